@@ -26,6 +26,8 @@ TABLES = """
 create table sessions (id text primary key, user_id bigint, ip_address text, user_agent text,
     payload text, last_activity integer);
 create table cache (key text primary key, value text, expiration integer);
+create table members (id integer primary key, password text, remember_token text);
+insert into members values (1, 'hash', 'token');
 """
 
 
@@ -186,18 +188,137 @@ def test_a_route_without_the_tag_is_started_once(backend, tmp_path):
 
 
 @pytest.mark.parametrize(("application", "driver"), [(WORKER, "database"), (SERVER, "cookie")])
-def test_a_refetch_leaves_the_session_alone(backend, tmp_path, monkeypatch, application, driver):
+def test_a_refetch_saves_only_its_changes(backend, tmp_path, monkeypatch, application, driver):
     monkeypatch.setenv("SESSION_DRIVER", driver)
     with running(application, backend, tmp_path) as site:
         first_url = str(site.http.get("/session/first").url)
         sessions = backend.app.select("select * from sessions")
-        refetch = site.http.get("/session/refetch", headers=REFETCH)
+        refetch = site.http.get("/session/first", headers=REFETCH)
         assert refetch.json() == ["first", None, first_url]
         assert "Set-Cookie" not in refetch.headers
         assert "no-store" in refetch.headers["Cache-Control"]
         assert backend.app.select("select * from sessions") == sessions
-        assert site.http.get("/session/second").json() == ["first", "from first", first_url]
+        site.http.get("/session/changed?quiet", headers=REFETCH)
+        assert site.http.get("/session/second").json() == ["changed", "from first", first_url]
         assert site.http.get("/session/third").json()[0] == "second"
+
+
+def test_a_refetch_keeps_what_another_request_did_to_its_session(site):
+    site.http.get("/session/first")
+    site.http.get("/session/second?during=grant", headers=REFETCH)
+    assert site.http.get("/account/download").status_code == 200
+    refetch = site.http.get("/session/third?during=logout", headers=REFETCH)
+    assert refetch.json()[0] == "second"
+    assert "Set-Cookie" not in refetch.headers
+    assert site.http.get("/session/fourth").json()[0] is None
+
+
+@pytest.mark.parametrize("has_cookie", [False, True])
+def test_a_remembered_user_is_signed_in_once(site, has_cookie):
+    site.http.get("/member?login").raise_for_status()
+    site.backend.app.sql("delete from sessions")
+    if not has_cookie:
+        site.http.cookies.delete("session")
+    refetches = [site.http.get("/member", headers=REFETCH) for _refetch in range(2)]
+    site.http.cookies.clear()
+    assert [refetch.json() for refetch in refetches] == [[1, True], [1, False]]
+    assert [list(refetch.cookies) for refetch in refetches] == [["session"], []]
+
+
+def test_a_refetch_of_a_document_without_the_tag_is_a_visit(site):
+    # The route's kind is stored after the response.
+    wait_for(lambda: site.http.get("/document", headers=REFETCH).text == "<html>false")
+    assert site.record("/document", REFETCH | {"HX-Request": "true"})[0].text == "<html>true"
+
+
+def test_an_own_cache_is_bypassed_only_with_a_permit(site, monkeypatch):
+    def get(headers, has_permit):
+        monkeypatch.setattr(site.proxy, "overrides", {"bypass_cache": has_permit})
+        response, recording_id = site.record("/own_cache", headers)
+        body = site.proxy.body(recording_id)
+        return *response.json(), body.get("cache_hits", 0), body.get("max_age_s")
+
+    assert get(RECORD, True) == (False, 1, None)
+    assert get(RECORD | REFETCH, False) == (False, 1, None)
+    assert get(RECORD | REFETCH, True) == (True, 0, None)
+    assert get(REFETCH, True) == (False, 0, 60)
+
+
+@pytest.mark.parametrize("kind", ["date", "interval", "flexible", "never"])
+def test_only_a_hit_on_a_value_that_expires_bounds_the_age(site, kind):
+    miss, hit = [site.proxy.body(site.record(f"/ttl/{kind}")[1]) for _request in range(2)]
+    assert "max_age_s" not in miss
+    assert hit.get("max_age_s") == (None if kind == "never" else pytest.approx(3600, abs=600))
+
+
+def test_a_rate_limiter_neither_wakes_a_page_nor_bounds_its_age(site):
+    path = f"/throttled/{TEAM}"
+    site.record(path)
+    _, recording_id = site.record(path)
+    assert "max_age_s" not in site.proxy.body(recording_id)
+    page = site.backend.subscribe(recording_id)
+    site.http.get(path)
+    site.backend.settle()
+    assert page.reasons() == []
+    site.backend.change("teams", "name", TEAM)
+    assert page.last_reason() == "changed"
+
+
+def test_a_connection_without_events_warns_and_bounds_the_age(site):
+    body = site.proxy.body(site.record(f"/silenced/{TEAM}")[1])
+    assert "QueryExecuted" in body["warnings"][0]
+    assert body["max_age_s"] == 60
+
+
+def test_concurrency_warns_and_bounds_the_age_where_laravel_has_it(site):
+    response, recording_id = site.record("/concurrent")
+    has_run = bool(response.json())
+    body = site.proxy.body(recording_id)
+    assert ("Concurrency::run()" in str(body.get("warnings"))) == has_run
+    assert body.get("max_age_s") == (60 if has_run else None)
+
+
+def test_a_failed_write_is_sent_without_its_values(site):
+    _, body = run_sql(site, ["select", "insert into visits values (1, 'hunter2') returning id"])
+    assert [entry["rows"] for entry in body["statements"]] == [0]
+    assert "hunter2" not in json.dumps(body)
+
+
+def test_the_shared_sql_vectors():
+    def normalize(vector):
+        outline = "".join(vector["outline"].lower().split()) if vector["kind"] == "write" else None
+        return vector["kind"], vector["effect"], outline
+
+    tools.need("laravel")
+    vectors = json.loads((ROOT / "clients/sql-vectors.json").read_text())
+    results = json.loads(subprocess.check_output(["php", ROOT / "clients/php/tests/vectors.php"]))
+    for vector, result in zip(vectors["statements"], results["statements"], strict=True):
+        assert normalize(result) == normalize(vector), vector["text"]
+    assert results["scripts"] == [script["statements"] for script in vectors["scripts"]]
+
+
+@pytest.mark.parametrize("has_url", [False, True])
+def test_the_tests_of_an_application_record_only_with_a_url(backend, tmp_path, has_url):
+    variables = ["APP_ENV=testing", *([] if has_url else ["TIDINGS_URL="])]
+    application = replace(SERVER, command=["env", *variables, *SERVER.command])
+    with running(application, backend, tmp_path) as site:
+        assert site.http.get("/_tidings/loader").is_success == has_url
+        response = site.http.get(f"/page/{TEAM}").raise_for_status()
+        assert ("tidings" in response.text) == (HEADER in response.headers) == has_url
+
+
+def test_the_schema_dump_omits_the_objects_of_tidings(backend, tmp_path):
+    backend.app.sql("create publication tidings_of_the_app for table members")
+    path = tmp_path / "schema.sql"
+    command = ["pg_dump", "-s", "-O", "-x", "-f", path, backend.app.database]
+    subprocess.run(command, env=tools.environment("postgres"), check=True)
+    before = path.read_text()
+    assert "PUBLICATION tidings " in before
+    with running(SERVER, backend, tmp_path) as site:
+        site.http.post("/dumped").raise_for_status()
+    assert not re.search(r"\b_?tidings\b", path.read_text())
+    for kept in ["PUBLICATION tidings_of_the_app", "TABLE public."]:
+        assert path.read_text().count(kept) == before.count(kept) > 0
 
 
 def test_only_the_deletion_of_a_session_signals(site):

@@ -6,6 +6,7 @@ declare(strict_types=1);
 return [
     'url' => env('TIDINGS_URL'),
     'public_url' => env('TIDINGS_PUBLIC_URL'),
+    'routes' => env('TIDINGS_ROUTES'),
     'token' => env('TIDINGS_TOKEN'),
     'timeout_s' => env('TIDINGS_TIMEOUT_S'),
 ];

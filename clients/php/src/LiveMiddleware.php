@@ -12,6 +12,7 @@ use Symfony\Component\HttpFoundation\Response;
 use Tidings\Laravel\Recording\Recorder;
 use Tidings\Laravel\Recording\Store;
 use Tidings\Laravel\Recording\Visit;
+use Tidings\Laravel\Session\RefetchSession;
 
 /** Names a GET request's recording in its response, and sends the recording after that. */
 final class LiveMiddleware
@@ -60,7 +61,9 @@ final class LiveMiddleware
     /** Runs for each response of the kernel, even one that has not reached this middleware. */
     public static function markRefetch(RequestHandled $event): void
     {
-        if (Tidings::isRefetch($event->request) && $event->response instanceof Response) {
+        $request = $event->request;
+        $isRefetch = Tidings::isRefetch($request) || $request->attributes->has(Routes::IS_IGNORED);
+        if ($isRefetch && $event->response instanceof Response) {
             $event->response->headers->set('Tidings-Recorder', '1');
         }
     }
@@ -69,8 +72,9 @@ final class LiveMiddleware
     {
         $request->headers->remove('If-None-Match');
         $request->headers->remove('If-Modified-Since');
-        $response = ReadOnlySession::during(static fn (): mixed => $next($request));
-        if ($response instanceof Response) {
+        $response = RefetchSession::during(static fn (): mixed => $next($request));
+        if ($response instanceof Response && Tidings::isRefetch($request)) {
+            RefetchSession::removeUnchangedCookies($request, $response);
             $response->headers->set('Cache-Control', 'no-store');
             $response->headers->remove('Expires');
         }
@@ -92,17 +96,18 @@ final class LiveMiddleware
             return;
         }
         Script::removeSharedUser($response, isFromCache: !$visit->hasTag);
+        $visit->noteResponse($response);
         if (!$visit->isLive()) {
             return;
         }
         $visit->start();
         $id = $visit->id();
-        if (!$visit->hasTag && Script::containsTag($response)) {
+        if (!$visit->hasTag && $visit->gaps->cacheHits === 0 && Script::containsTag($response)) {
             // The cache has hidden the statements, so this recording would never signal.
             $id = Recorder::PLACEHOLDER;
             app(Store::class)->warnOnce(
                 'a cache responded to a refetch, so the page is not live; bypass the cache if '
-                . 'Tidings::isRefetch() is true',
+                . 'Tidings::shouldBypassCache() is true',
             );
         }
         $response->headers->set(self::RESPONSE_HEADER, $id);

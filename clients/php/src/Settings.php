@@ -19,6 +19,21 @@ final class Settings
         return self::trimUrl(config('tidings.public_url') ?: self::urls()[0]);
     }
 
+    /** @return list<string>|null The paths to record, or null for all. */
+    public static function routes(): ?array
+    {
+        $routes = config('tidings.routes');
+        if (is_array($routes)) {
+            return $routes;
+        }
+        return blank($routes) ? null : array_map(trim(...), explode(',', $routes));
+    }
+
+    public static function isEnabled(): bool
+    {
+        return !app()->runningUnitTests() || filled(config('tidings.url'));
+    }
+
     public static function token(): string
     {
         return trim((string) config('tidings.token'));

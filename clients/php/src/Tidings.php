@@ -19,13 +19,26 @@ final class Tidings
     {
         $request ??= request();
         return $request->getRealMethod() === 'GET'
-            && $request->headers->get('Tidings-Refetch') === '1';
+            && $request->headers->get('Tidings-Refetch') === '1'
+            && !$request->attributes->has(Routes::IS_IGNORED)
+            && Routes::isListed($request);
+    }
+
+    /**
+     * Call it when your cache of pages or fragments has an entry for this request.
+     *
+     * True if Tidings permits this refetch to render afresh. Otherwise the call counts as a hit,
+     * and the page refetches later.
+     */
+    public static function shouldBypassCache(): bool
+    {
+        return Visit::current()?->bypassesCache() ?? false;
     }
 
     /**
      * Makes the current page refetch after any write to these tables, and at this age.
      *
-     * It is for what the recorder cannot see, such as a cache, another service or the time.
+     * It is for what the recorder cannot see, such as raw PDO, another service or the time.
      *
      * @param string|list<string> $tables The names of tables or of model classes.
      */
@@ -34,7 +47,7 @@ final class Tidings
         if ($maxAgeS !== null && $maxAgeS < 1) {
             throw new InvalidArgumentException("maxAgeS must be positive, found $maxAgeS");
         }
-        Visit::current()?->follow(array_map(self::tableName(...), (array) $tables), $maxAgeS);
+        Visit::current()?->gaps->follow(array_map(self::tableName(...), (array) $tables), $maxAgeS);
     }
 
     /** Returns the HTML of `@tidingsScript`, which is empty unless the page can be live. */

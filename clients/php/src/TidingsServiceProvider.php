@@ -4,22 +4,32 @@ declare(strict_types=1);
 
 namespace Tidings\Laravel;
 
+use Illuminate\Cache\Events\CacheHit;
+use Illuminate\Concurrency\ConcurrencyManager;
 use Illuminate\Contracts\Http\Kernel;
+use Illuminate\Database\Connectors\PostgresConnector;
+use Illuminate\Database\Connectors\SQLiteConnector;
+use Illuminate\Database\Events\SchemaDumped;
 use Illuminate\Foundation\Http\Events\RequestHandled;
 use Illuminate\Routing\Events\RouteMatched;
 use Illuminate\Support\ServiceProvider;
 use Illuminate\View\Compilers\BladeCompiler;
+use Tidings\Laravel\Database\CountingConnector;
 use Tidings\Laravel\Database\Listener;
 use Tidings\Laravel\Recording\Recorder;
 use Tidings\Laravel\Recording\Store;
 use Tidings\Laravel\Recording\Visit;
 
-/** Adds the middleware, the listeners and `@tidingsScript`. */
+/** Adds the middleware, the listeners and `@tidingsScript`. Tests record only with TIDINGS_URL. */
 final class TidingsServiceProvider extends ServiceProvider
 {
     public function register(): void
     {
         $this->mergeConfigFrom(__DIR__ . '/../config/tidings.php', 'tidings');
+        if (!Settings::isEnabled()) {
+            return;
+        }
+        $this->wrapDrivers();
         $store = new Store($this->app->storagePath() . '/framework/cache');
         $this->app->instance(Store::class, $store);
         $this->app->singleton(Recorder::class, static fn (): Recorder => new Recorder(
@@ -31,6 +41,8 @@ final class TidingsServiceProvider extends ServiceProvider
 
         $events = $this->app->make('events');
         (new Listener($store))->subscribe($events);
+        $events->listen(CacheHit::class, Caches::onHit(...));
+        $events->listen(SchemaDumped::class, SchemaDump::filter(...));
         $events->listen(RequestHandled::class, LiveMiddleware::markRefetch(...));
         $events->listen(RouteMatched::class, Writes::observeSession(...));
         $events->listen(RouteMatched::class, static function (RouteMatched $event): void {
@@ -46,13 +58,28 @@ final class TidingsServiceProvider extends ServiceProvider
 
     public function boot(): void
     {
-        $this->callAfterResolving(Kernel::class, static function (Kernel $kernel): void {
-            $kernel->prependMiddleware(LiveMiddleware::class);
-        });
+        if ($this->app->bound(Recorder::class)) {
+            $this->callAfterResolving(Kernel::class, static function (Kernel $kernel): void {
+                $kernel->prependMiddleware(LiveMiddleware::class);
+            });
+        }
         $this->callAfterResolving('blade.compiler', static function (BladeCompiler $blade): void {
             $blade->directive('tidingsScript', static function (string $nonce): string {
                 return '<?php echo \\' . Tidings::class . "::script($nonce); ?>";
             });
         });
+    }
+
+    /** The application's own connectors take precedence. */
+    private function wrapDrivers(): void
+    {
+        $connectors = ['pgsql' => PostgresConnector::class, 'sqlite' => SQLiteConnector::class];
+        foreach ($connectors as $driver => $class) {
+            $this->app->bindIf("db.connector.$driver", static fn (): CountingConnector
+                => new CountingConnector(new $class()));
+        }
+        // The manager rebinds its closure, which therefore cannot be static.
+        $this->app->extend(ConcurrencyManager::class, fn (object $manager): object
+            => $manager->extend('process', fn (): object => app(ObservedProcessDriver::class)));
     }
 }

@@ -13,6 +13,7 @@ use Illuminate\Database\Events\TransactionBeginning;
 use Illuminate\Database\Events\TransactionRolledBack;
 use PDO;
 use Throwable;
+use Tidings\Laravel\Caches;
 use Tidings\Laravel\Recording\Store;
 use Tidings\Laravel\Recording\Visit;
 use Tidings\Laravel\Writes;
@@ -23,7 +24,7 @@ final class Listener
 {
     /** @var WeakMap<PDO, Session> */
     private WeakMap $sessions;
-    /** @var array{string, bool}|null The arguments that `$lastSql` was converted from. */
+    /** @var array{string, Lexer}|null The arguments that `$lastSql` was converted from. */
     private ?array $lastQuery = null;
     private Sql $lastSql;
 
@@ -48,11 +49,8 @@ final class Listener
             try {
                 $listener($event);
             } catch (Throwable $error) {
-                if ($visit = Visit::current()) {
-                    $visit->statements->isComplete = false;
-                    // Its message could quote a parameter.
-                    $this->store->warnOnce('a statement is missing because of ' . $error::class);
-                }
+                // Its message could quote a parameter.
+                Visit::current()?->gaps->noteMissing('of ' . $error::class);
             }
         };
     }
@@ -62,9 +60,15 @@ final class Listener
     {
         $visit = Visit::current();
         $query = $event->statement->queryString;
-        if ($visit?->start() && !Sql::isControl($query)) {
-            $connection = $event->connection;
-            $sql = $this->convert($connection, $query);
+        if (!$visit?->start() || Caches::isRateLimiting($query)) {
+            return;
+        }
+        $connection = $event->connection;
+        foreach (self::lexer($connection)->split($query) as $part) {
+            $sql = $this->convert($connection, $part);
+            if ($sql->isControl() || (!$sql->isRead() && !self::isSupported($connection))) {
+                continue;
+            }
             $pdos = self::candidates($connection, $sql->isRead() ? null : 'write');
             $visit->statements->noteAttempt($sql, $this->describe($connection, $pdos));
         }
@@ -77,15 +81,18 @@ final class Listener
             return;
         }
         $visit = Visit::current();
-        $queries = Sql::split($event->sql);
-        foreach ($queries as $query) {
-            if (Session::isAffectedBy($query)) {
+        foreach (self::lexer($connection)->split($event->sql) as $query) {
+            $sql = $this->convert($connection, $query);
+            if ($sql->endsTransaction() || Session::isChangedBy($sql)) {
                 foreach (self::candidates($connection, $event->readWriteType ?? null) as $pdo) {
-                    $this->session($connection, $pdo)->note($query, $event->bindings);
+                    $this->session($connection, $pdo)->note($sql, $event->bindings);
                 }
             }
-            if ($visit?->start() && !Sql::isControl($query)) {
-                $this->record($visit, $event, count($queries) === 1 ? $event->sql : $query);
+            if ($visit?->start() && !$sql->isControl()) {
+                $sql->isRead()
+                    ? $this->recordRead($visit, $event, $sql)
+                    : $this->recordWrite($visit, $event, $sql);
+                $visit->statements->confirmAttempt($sql);
             }
         }
     }
@@ -98,26 +105,47 @@ final class Listener
         }
     }
 
-    private function record(Visit $visit, QueryExecuted $event, string $query): void
+    private function recordRead(Visit $visit, QueryExecuted $event, Sql $sql): void
     {
-        $connection = $event->connection;
-        $sql = $this->convert($connection, $query);
-        $isRead = $sql->isRead();
-        if (!$isRead && !Writes::isRoutine($query, $connection->getTablePrefix())) {
-            $visit->hasWritten = true;
+        if (Caches::isRateLimiting($event->sql)) {
+            return;
         }
-        $params = $isRead ? $sql->params($connection->prepareBindings($event->bindings)) : null;
-        $pdos = self::candidates($connection, $isRead ? $event->readWriteType ?? null : 'write');
+        $connection = $event->connection;
+        $params = $sql->params($connection->prepareBindings($event->bindings));
+        $pdos = self::candidates($connection, $event->readWriteType ?? null);
         foreach ($this->describe($connection, $pdos) as $description) {
             $visit->statements->add($sql, $params, $description);
         }
-        $visit->statements->confirmAttempt($sql);
+    }
+
+    private function recordWrite(Visit $visit, QueryExecuted $event, Sql $sql): void
+    {
+        $connection = $event->connection;
+        if (!Writes::isRoutine($sql->text, $connection->getTablePrefix())) {
+            $visit->hasWritten = true;
+        }
+        if (self::isSupported($connection)) {
+            $rows = $sql->countsRows() ? CountingStatement::takeRows($event->sql) : null;
+            [$description] = $this->describe($connection, self::candidates($connection, 'write'));
+            $visit->statements->addWrite($sql, $rows ?? 1, $description);
+        }
+    }
+
+    /** Another kind of database quotes differently, so a write's outline could keep a value. */
+    private static function isSupported(Connection $connection): bool
+    {
+        return in_array($connection->getDriverName(), ['pgsql', 'sqlite'], true);
+    }
+
+    private static function lexer(Connection $connection): Lexer
+    {
+        return $connection->getDriverName() === 'pgsql' ? Lexer::Postgres : Lexer::Sqlite;
     }
 
     /** Both events of a statement need its SQL, and so does each further turn of a loop. */
     private function convert(Connection $connection, string $query): Sql
     {
-        $arguments = [$query, $connection->getDriverName() === 'pgsql'];
+        $arguments = [$query, self::lexer($connection)];
         if ($arguments !== $this->lastQuery) {
             $this->lastSql = Sql::fromPdo(...$arguments);
             $this->lastQuery = $arguments;

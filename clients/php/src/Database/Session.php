@@ -23,9 +23,9 @@ final class Session
     // A description names the time at which Postgres started, so a restart outdates it.
     private const DESCRIPTION_MAX_AGE_S = 10;
     private const CHANGE_WORDS = ['attach', 'create', 'discard', 'load', 'pragma', 'reset', 'set'];
-    private const TRANSACTION_WORDS = ['abort', 'begin', 'commit', 'end', 'rollback', 'start'];
     private const HARMLESS = '~^\s*(?:(?:re)?set\s+(?:local\s+|session\s+)?'
-        . '(?:\w+_timeout|application_name|characteristics|constraints|transaction|work_mem)\b'
+        . '(?:\w+_timeout|application_name|characteristics|client_min_messages|constraints'
+        . '|intervalstyle|standard_conforming_strings\s*(?:=|to)\s*on|transaction|work_mem)\b'
         . '|pragma\s++(?!case_sensitive_like|reverse_unordered_selects)|create\s++(?!temp))~i';
     private const IDENTITY = '~role|schema|search_path|authorization|zone|\ball\b~i';
 
@@ -33,7 +33,7 @@ final class Session
     private readonly string $key;
     private readonly bool $isPersistent;
     private bool $isChanged = false;
-    private bool $isShared = true;
+    private bool $isShared;
     /** @var array{members: array, inspectedAt: int}|null */
     private ?array $description = null;
     private bool $wasInTransaction = false;
@@ -45,9 +45,12 @@ final class Session
             // `DB::reconnect()` uses these options, but does not update the connection's copy.
             config("database.connections.{$connection->getName()}"),
             $connection->getNameWithReadWriteType(),
-            $pdo === $connection->getRawPdo(),
         ], JSON_PARTIAL_OUTPUT_ON_ERROR | JSON_INVALID_UTF8_SUBSTITUTE);
         $this->isPersistent = $pdo->getAttribute(PDO::ATTR_PERSISTENT);
+        // The same options can lead to the primary in one request, and to a standby in the next.
+        $this->isShared = $pdo === $connection->getRawPdo()
+            && !str_ends_with((string) $connection->getNameWithReadWriteType(), '::read')
+            && !str_contains(implode(',', (array) $connection->getConfig('host')), ',');
         // A persistent connection outlives this object, with the settings of earlier requests.
         if ($this->isPersistent && $store->get("changed $this->key")) {
             $this->isChanged = true;
@@ -56,18 +59,17 @@ final class Session
     }
 
     /** True if this statement can change what later ones on its connection return. */
-    public static function isAffectedBy(string $query): bool
+    public static function isChangedBy(Sql $sql): bool
     {
-        $word = Sql::firstWord($query);
-        return in_array($word, self::CHANGE_WORDS, true)
-            ? !preg_match(self::HARMLESS, $query)
-            : in_array($word, self::TRANSACTION_WORDS, true) || stripos($query, 'set_config');
+        return in_array($sql->verb, self::CHANGE_WORDS, true)
+            ? !preg_match(self::HARMLESS, $sql->code)
+            : preg_match('~\bset_config\s*\(~i', $sql->code) === 1;
     }
 
-    /** Takes a statement for which `isAffectedBy` is true. */
-    public function note(string $query, array $bindings): void
+    /** Takes a statement that changes the session, or ends a transaction. */
+    public function note(Sql $sql, array $bindings): void
     {
-        if (in_array(Sql::firstWord($query), self::TRANSACTION_WORDS, true)) {
+        if ($sql->endsTransaction()) {
             $this->noteTransaction();
             return;
         }
@@ -75,7 +77,7 @@ final class Session
             $this->store->put("changed $this->key", true);
         }
         $this->isChanged = true;
-        $words = implode(' ', [$query, ...array_filter($bindings, is_string(...))]);
+        $words = implode(' ', [$sql->text, ...array_filter($bindings, is_string(...))]);
         if (preg_match(self::IDENTITY, $words)) {
             $this->isShared = false;
             $this->description = null;

@@ -14,16 +14,6 @@ use Stringable;
  */
 final class Sql
 {
-    private const COMMENT = '--[^\n]*+|/\*.*?\*/';
-    private const STRING = <<<'REGEX'
-        \be'(?:[^'\\]++|\\.|'')*+'|(?:'[^']*+')++|(?<!\w)\$(?<tag>(?:[a-z_]\w*)?)\$.*?\$\k<tag>\$
-        REGEX;
-    /** The start of a pattern that does not match within comments, names and strings. */
-    private const OUTSIDE = '~(?:' . self::COMMENT . '|"[^"]*+"|' . self::STRING . ')(*SKIP)(*F)|';
-    // A placeholder cannot replace the string in `interval '1 day'`, or a number in `numeric(8)`.
-    private const VALUE = '~"[^"]*+"(*SKIP)(*F)|(?<comment>' . self::COMMENT . ')'
-        . '|(?<lead>(?:[=<>]|\b(?:like|limit|offset))\s*+)?(?:' . self::STRING
-        . '|(?<placeholder>(?<!\w)\$\d+)|(?<!\w)-?\d[\d.]*+(?!\w))~is';
     private const ITEM = "(?:[\\x00?]|-?\\d++|'[^']*+')";
     private const ITEMS = '\(\s*+' . self::ITEM . '(?:\s*+,\s*+' . self::ITEM . ')*+\s*+\)';
 
@@ -34,19 +24,28 @@ final class Sql
         'reset', 'rollback', 'savepoint', 'set', 'show', 'start', 'unlisten', 'vacuum',
     ];
 
+    /** The text without its strings, quoted names and comments. */
+    public readonly string $code;
+    /** The first keyword, in lower case. */
+    public readonly string $verb;
+
     private ?self $outline = null;
 
     /** @param list<int|string> $keys The binding of each placeholder. */
-    private function __construct(
+    public function __construct(
         public readonly string $text,
-        private readonly bool $isPostgres,
+        private readonly Lexer $lexer,
         private readonly array $keys = [],
     ) {
+        $this->code = $lexer->code($text);
+        preg_match('~^[\s(]*+(\w*)~', $this->code, $match);
+        $this->verb = strtolower($match[1]);
     }
 
     /** Replaces PDO's placeholders, `?` and `:name`. */
-    public static function fromPdo(string $query, bool $isPostgres): self
+    public static function fromPdo(string $query, Lexer $lexer): self
     {
+        $isPostgres = $lexer === Lexer::Postgres;
         $keys = [];
         $position = 0;
         $replace = static function (array $token) use ($isPostgres, &$keys, &$position): string {
@@ -59,37 +58,38 @@ final class Sql
             $number = $index === false ? array_push($keys, $key) : $index + 1;
             return $isPostgres ? "\$$number" : '?';
         };
-        $text = preg_replace_callback(self::OUTSIDE . '\?\??|(?<![:\w]):\w+~is', $replace, $query);
-        return new self($text, $isPostgres, $keys);
+        $text = preg_replace_callback($lexer->outside('\?\??|(?<![:\w]):\w+'), $replace, $query);
+        return new self($text, $lexer, $keys);
     }
 
-    /** @return list<string> The statements of a script. */
-    public static function split(string $query): array
+    public function isControl(): bool
     {
-        $parts = str_contains($query, ';') ? preg_split(self::OUTSIDE . ';~is', $query) : [$query];
-        return array_values(array_filter($parts, static fn (string $part): bool
-            => self::firstWord($part) !== ''));
+        return in_array($this->verb, self::CONTROL_WORDS, true);
     }
 
-    /** Returns the first keyword, in lower case. */
-    public static function firstWord(string $query): string
+    public function endsTransaction(): bool
     {
-        preg_match('~^(?:[\s(]|' . self::COMMENT . ')*+(\w*)~s', $query, $match);
-        return strtolower($match[1]);
+        return in_array($this->verb, ['abort', 'commit', 'end', 'rollback'], true);
     }
 
-    public static function isControl(string $query): bool
+    /** True if the driver's row count is that of the changed rows. */
+    public function countsRows(): bool
     {
-        return in_array(self::firstWord($query), self::CONTROL_WORDS, true);
+        return in_array($this->verb, ['delete', 'insert', 'merge', 'replace', 'update'], true);
     }
 
     /** A statement that is not recognised counts as a write, which is sent without its values. */
     public function isRead(): bool
     {
-        $word = self::firstWord($this->text);
-        $write = self::OUTSIDE . '\b(?:delete|insert|merge|replace\s+into|update)\b~is';
-        return in_array($word, ['select', 'table', 'values'], true)
-            || ($word === 'with' && preg_match($write, $this->text) === 0);
+        $write = '~[()]\s*+(?:delete|insert|merge|replace\s+into|update)\b~i';
+        return in_array($this->verb, ['select', 'table', 'values'], true)
+            || ($this->verb === 'with' && preg_match($write, $this->code) === 0);
+    }
+
+    /** Has NULL for every value, and no comments. */
+    public function writeOutline(): self
+    {
+        return new self($this->lexer->outline($this->text), $this->lexer);
     }
 
     /**
@@ -120,18 +120,24 @@ final class Sql
     }
 
     /**
-     * Keeps the tables and columns, and drops comments, compared literals and lists.
+     * For a read beyond the limits. Keeps the tables and columns, and drops comments, compared
+     * literals and lists.
      *
      *     select * from notes where team_id in (1, 2, 3) and title = 'a' limit 20
      *     select * from notes where team_id in ($1) and title = $2 limit $3
      */
     public function outline(): self
     {
-        return $this->outline ??= new self($this->withoutValues(), $this->isPostgres);
+        return $this->outline ??= new self($this->withoutValues(), $this->lexer);
     }
 
     private function withoutValues(): string
     {
+        $lexer = $this->lexer;
+        // A placeholder cannot replace the string in `interval '1 day'`, or the 8 in `numeric(8)`.
+        $value = "~(?:{$lexer->quotedName()})(*SKIP)(*F)|(?<comment>{$lexer->comment()})"
+            . '|(?<lead>(?:[=<>]|\b(?:like|limit|offset))\s*+)?(?:' . $lexer->string()
+            . '|(?<placeholder>(?<!\w)\$\d+)|(?<!\w)-?\d[\d.]*+(?!\w))~isx';
         // No driver accepts NUL in SQL, so it can mark the place of a value.
         $flags = PREG_UNMATCHED_AS_NULL;
         $mark = static fn (array $token): string => match (true) {
@@ -139,13 +145,13 @@ final class Sql
             isset($token['lead']), isset($token['placeholder']) => "{$token['lead']}\0",
             default => $token[0],
         };
-        $text = preg_replace_callback(self::VALUE, $mark, $this->text, flags: $flags);
-        $text = preg_replace(self::OUTSIDE . '\bin\s*+' . self::ITEMS . '~is', "in (\0)", $text);
-        $rows = '\bvalues\s*+' . self::ITEMS . '\K(?:\s*+,\s*+' . self::ITEMS . ')++~is';
-        $text = preg_replace(self::OUTSIDE . $rows, '', $text);
+        $text = preg_replace_callback($value, $mark, $this->text, flags: $flags);
+        $text = preg_replace($lexer->outside('\bin\s*+' . self::ITEMS), "in (\0)", $text);
+        $rows = '\bvalues\s*+' . self::ITEMS . '\K(?:\s*+,\s*+' . self::ITEMS . ')++';
+        $text = preg_replace($lexer->outside($rows), '', $text);
         $number = 0;
         return preg_replace_callback('~\x00~', function () use (&$number): string {
-            return $this->isPostgres ? '$' . ++$number : '?';
+            return $this->lexer === Lexer::Postgres ? '$' . ++$number : '?';
         }, $text);
     }
 }

@@ -48,12 +48,16 @@ final class Recorder
         $this->key = implode(' ', ['breaker', $token, ...$urls]);
     }
 
-    /** Returns the ID of a new recording, or the placeholder. */
-    public function start(?string $name): string
+    /**
+     * @param array $members Of the POST.
+     * @return array{string, bool} The ID of a new recording or the placeholder, and whether a
+     *     refetch may bypass caches.
+     */
+    public function start(array $members): array
     {
         $state = $this->state();
         $isOpen = self::failureAgeS($state) < self::FAILURE_MAX_AGE_S;
-        return $isOpen ? self::PLACEHOLDER : $this->post($state, $name);
+        return $isOpen ? [self::PLACEHOLDER, false] : $this->post($state, $members);
     }
 
     /** Closes the breaker if Tidings is back. Call it after the response. */
@@ -63,7 +67,7 @@ final class Recorder
         if ($state['failedAt'] !== null && self::failureAgeS($state) > self::PROBE_INTERVAL_S) {
             // Other processes need not probe meanwhile.
             $this->store->put($this->key, ['failedAt' => microtime(true)] + $state);
-            $this->post($state, null);
+            $this->post($state, []);
         }
     }
 
@@ -96,10 +100,11 @@ final class Recorder
         return $state['failedAt'] === null ? INF : abs(microtime(true) - $state['failedAt']);
     }
 
-    private function post(array $state, ?string $name): string
+    /** @return array{string, bool} */
+    private function post(array $state, array $members): array
     {
         $node = $state['node'];
-        $body = json_encode((object) array_filter(['name' => $name]), JSON_INVALID_UTF8_SUBSTITUTE);
+        $body = json_encode((object) array_filter($members), JSON_INVALID_UTF8_SUBSTITUTE);
         try {
             $response = $this->call($node, 'POST', '/v1/recordings', $body, $this->timeoutS);
             $id = $response['id'] ?? null;
@@ -108,13 +113,14 @@ final class Recorder
             }
         } catch (CallFailed $failure) {
             $this->openBreaker($node, $failure);
-            return self::PLACEHOLDER;
+            return [self::PLACEHOLDER, false];
         }
         if ($state['failedAt'] !== null) {
             $this->store->put($this->key, ['failedAt' => null, 'status' => null] + $state);
             Store::log('info', 'pages are live again');
         }
-        return $id;
+        // An older server issues no permits.
+        return [$id, ($response['bypass_cache'] ?? true) === true];
     }
 
     private function openBreaker(int $node, CallFailed $failure): void

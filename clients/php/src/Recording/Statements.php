@@ -27,6 +27,8 @@ final class Statements
     private array $connections = [];
     /** @var array<string, array{Sql, int}> Each statement and its connection, by their JSON. */
     private array $entries = [];
+    /** @var array<string, int> The rows that each entry of a write has affected. */
+    private array $rows = [];
     private int $bytes = 0;
     /** @var array<string, true> The outlines that stand for all statements of their form. */
     private array $coarse = [];
@@ -47,6 +49,19 @@ final class Statements
         // Bytes that are not UTF-8 have no JSON.
         $exact = $params === null ? false : json_encode($members, self::JSON);
         $this->insert($exact ?: self::entry($sql, $index), $sql, $index);
+        if ($this->load() > 1) {
+            $this->shrink();
+        }
+    }
+
+    /** Adds a write as its outline. */
+    public function addWrite(Sql $sql, int $rows, array $connection): void
+    {
+        $index = $this->connectionIndex($connection);
+        $outline = $sql->writeOutline();
+        $entry = self::entry($outline, $index);
+        $this->rows[$entry] = ($this->rows[$entry] ?? 0) + $rows;
+        $this->insert($entry, $outline, $index);
         if ($this->load() > 1) {
             $this->shrink();
         }
@@ -77,7 +92,9 @@ final class Statements
     {
         foreach (array_splice($this->attempts, 0) as [$sql, $connections]) {
             foreach ($connections as $connection) {
-                $this->add($sql, null, $connection);
+                $sql->isRead()
+                    ? $this->add($sql, null, $connection)
+                    : $this->addWrite($sql, 0, $connection);
             }
         }
     }
@@ -85,9 +102,12 @@ final class Statements
     /** Returns the body of the PUT, with these further members, of which there is at least one. */
     public function encode(array $members): string
     {
+        $withRows = fn (string $entry): string => isset($this->rows[$entry])
+            ? substr($entry, 0, -1) . ",\"rows\":{$this->rows[$entry]}}"
+            : $entry;
         return sprintf(
             '{"statements":[%s],"connections":[%s],%s',
-            implode(',', array_keys($this->entries)),
+            implode(',', array_map($withRows, array_keys($this->entries))),
             implode(',', array_keys($this->connections)),
             substr(self::json($members), 1),
         );
@@ -113,7 +133,7 @@ final class Statements
 
     private function remove(string $entry): void
     {
-        unset($this->entries[$entry]);
+        unset($this->entries[$entry], $this->rows[$entry]);
         $this->bytes -= strlen($entry) + 1;
     }
 
@@ -122,7 +142,7 @@ final class Statements
     {
         $forms = [];
         foreach ($this->entries as $entry => [$sql, $connection]) {
-            if (!isset($this->coarse[$entry])) {
+            if (!isset($this->coarse[$entry]) && !isset($this->rows[$entry])) {
                 $forms[self::entry($sql->outline(), $connection)][] = $entry;
             }
         }

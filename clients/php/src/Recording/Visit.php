@@ -6,9 +6,13 @@ namespace Tidings\Laravel\Recording;
 
 use Closure;
 use Illuminate\Container\Container;
+use Illuminate\Database\Events\QueryExecuted;
 use Illuminate\Http\Request;
+use Symfony\Component\HttpFoundation\Response;
 use Throwable;
 use Tidings\Laravel\Reload;
+use Tidings\Laravel\RouteKind;
+use Tidings\Laravel\Routes;
 use Tidings\Laravel\Tidings;
 
 /**
@@ -23,27 +27,28 @@ use Tidings\Laravel\Tidings;
  */
 final class Visit
 {
-    // Bounds how long a page stays stale if one of its statements could not be sent.
-    private const INCOMPLETE_MAX_AGE_S = 60;
-
     public bool $hasTag = false;
     public bool $hasWritten = false;
     public readonly Statements $statements;
+    public readonly Gaps $gaps;
 
+    private readonly Routes $routes;
+    private readonly bool $isRefetch;
     private readonly bool $isRequested;
     private ?string $route = null;
     private bool $isDecided = false;
     private ?string $routeAtStart = null;
     private ?string $id = null;
-    /** @var list<string> */
-    private array $tables = [];
-    private ?int $maxAgeS = null;
+    private bool $hasPermit = false;
+    private bool $isDocument = false;
 
     private function __construct(public readonly Request $request, private readonly Store $store)
     {
         $this->statements = new Statements();
-        $this->isRequested = Tidings::isRefetch($request)
-            || $request->headers->get('Tidings-Record') === '1';
+        $this->routes = new Routes($store);
+        $this->isRefetch = Tidings::isRefetch($request);
+        $this->gaps = new Gaps($this->isRefetch);
+        $this->isRequested = $this->isRefetch || $request->headers->get('Tidings-Record') === '1';
     }
 
     public static function current(): ?self
@@ -52,12 +57,12 @@ final class Visit
         return $app->bound(self::class) ? $app->make(self::class) : null;
     }
 
-    /** Makes this request the current one. Returns null unless it is a GET. */
+    /** Makes this request the current one. Returns null unless it is a GET of a listed route. */
     public static function begin(Request $request): ?self
     {
         if (self::current()?->request !== $request) {
             app()->forgetInstance(self::class);
-            if ($request->getRealMethod() === 'GET') {
+            if ($request->getRealMethod() === 'GET' && Routes::isListed($request)) {
                 Reload::mark($request);
                 app()->instance(self::class, new self($request, app(Store::class)));
             }
@@ -68,7 +73,31 @@ final class Visit
     /** True if a successful response names a recording. */
     public function isLive(): bool
     {
-        return $this->hasTag || $this->isRequested;
+        return $this->hasTag || ($this->isRequested && !$this->isDocument);
+    }
+
+    /** Takes a hit in a page or fragment cache. True if the entry must be ignored. */
+    public function bypassesCache(): bool
+    {
+        $this->start();
+        $canBeLive = $this->request->headers->has('Tidings-Record')
+            || $this->routes->kind($this->route) !== RouteKind::Data;
+        if ($this->hasPermit && $canBeLive && Tidings::isRefetch($this->request)) {
+            return true;
+        }
+        // After hits, the server signals again, which is futile if no permit would be used.
+        if ($this->isRefetch && !$canBeLive) {
+            $cause = 'a cache served a refetch without Tidings-Record';
+            $this->gaps->noteMissing($cause, 'update the client');
+        } else {
+            $this->gaps->cacheHits++;
+        }
+        return false;
+    }
+
+    public function noteResponse(Response $response): void
+    {
+        $this->isDocument = !$this->hasTag && !$this->isFragment() && Routes::isDocument($response);
     }
 
     public function isHtmx(): bool
@@ -85,6 +114,10 @@ final class Visit
     public function noteRoute(string $pattern): void
     {
         $this->route ??= mb_substr('/' . ltrim($pattern, '/'), 0, 200);
+        $isWholeRefetch = $this->isRefetch && !$this->isFragment();
+        if ($isWholeRefetch && $this->routes->kind($this->route) === RouteKind::Document) {
+            $this->request->attributes->set(Routes::IS_IGNORED, true);
+        }
         $this->start();
     }
 
@@ -94,20 +127,12 @@ final class Visit
         if (!$this->isDecided) {
             $this->isDecided = true;
             $this->routeAtStart = $this->route;
-            if ($this->isLive() || $this->store->get("page $this->route") !== false) {
-                $this->guarded(function (): void {
-                    $this->id = app(Recorder::class)->start($this->route);
-                });
+            $kind = $this->routes->kind($this->route) ?? RouteKind::Page;
+            if ($this->isLive() || $kind === RouteKind::Page) {
+                $this->guarded($this->post(...));
             }
         }
         return $this->id() !== Recorder::PLACEHOLDER;
-    }
-
-    /** @param list<string> $tables */
-    public function follow(array $tables, ?int $maxAgeS): void
-    {
-        $this->tables = array_values(array_unique([...$this->tables, ...$tables]));
-        $this->maxAgeS = min($this->maxAgeS ?? $maxAgeS, $maxAgeS ?? $this->maxAgeS);
     }
 
     /** Ends the request, once its response is sent. */
@@ -136,16 +161,42 @@ final class Visit
         }
     }
 
-    /** Once a route has rendered the tag, it stays a page. */
+    /** htmx and Turbo can take a fragment from a whole document. */
+    private function isFragment(): bool
+    {
+        return $this->isHtmx() || $this->request->headers->has('Turbo-Frame');
+    }
+
+    private function post(): void
+    {
+        $replaced = (string) $this->request->headers->get('Tidings-Record');
+        $isNamed = $this->isRefetch && preg_match('/^[A-Za-z0-9_-]{2,128}$/D', $replaced);
+        [$this->id, $this->hasPermit] = app(Recorder::class)->start([
+            'name' => $this->route,
+            'refetch' => $this->isRefetch,
+            'replaces' => $isNamed ? $replaced : null,
+        ]);
+    }
+
     private function rememberRoute(): void
     {
-        if ($this->isRequested && !$this->hasTag) {
-            return;
+        $kind = $this->isDocument ? RouteKind::Document : RouteKind::Data;
+        foreach (array_unique([$this->routeAtStart, $this->route]) as $route) {
+            $this->routes->learn($route, $this->hasTag ? RouteKind::Page : $kind);
         }
-        $key = "page $this->routeAtStart";
-        $wasPage = $this->store->get($key);
-        if ($wasPage === null || ($this->hasTag && !$wasPage)) {
-            $this->store->put($key, $this->hasTag);
+    }
+
+    /** The recorder sees statements and cache hits only through Laravel's events. */
+    private function noteMissingEvents(): void
+    {
+        foreach (app()->resolved('db') ? app('db')->getConnections() : [] as $connection) {
+            if (!$connection->getEventDispatcher()?->hasListeners(QueryExecuted::class)) {
+                $this->gaps->noteMissing('a connection sends no QueryExecuted events');
+            }
+        }
+        $setting = 'cache.stores.' . config('cache.default') . '.events';
+        if (config($setting) === false) {
+            $this->gaps->noteMissing('the cache reports no hits', "set $setting to true");
         }
     }
 
@@ -153,21 +204,16 @@ final class Visit
     {
         $this->statements->addFailedAttempts();
         if (!$this->statements->isComplete) {
-            $this->follow([], self::INCOMPLETE_MAX_AGE_S);
-            $this->store->warnOnce(sprintf(
-                'some statements of %s cannot be recorded, so its pages also refetch every %d s; '
-                . 'name their tables with Tidings::follow()',
-                $this->route ?? 'a request',
-                self::INCOMPLETE_MAX_AGE_S,
-            ));
+            $this->gaps->noteMissing('of the limits of a recording');
         }
+        $this->noteMissingEvents();
         $now = microtime(true);
         $durationS = $now - (float) $this->request->server('REQUEST_TIME_FLOAT', $now);
         return $this->statements->encode(array_filter([
             'name' => $this->route,
             'duration_ms' => max(1, (int) round($durationS * 1000)),
-            'tables' => $this->tables,
-            'max_age_s' => $this->maxAgeS,
+            'refetch' => $this->isRefetch,
+            ...$this->gaps->report($this->store, $this->route ?? 'a request'),
         ]));
     }
 }

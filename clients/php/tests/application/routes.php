@@ -5,14 +5,18 @@ declare(strict_types=1);
 use Illuminate\Auth\GenericUser;
 use Illuminate\Contracts\Http\Kernel;
 use Illuminate\Cookie\Middleware\AddQueuedCookiesToResponse;
+use Illuminate\Cookie\Middleware\EncryptCookies;
 use Illuminate\Database\Eloquent\Builder;
 use Illuminate\Database\Eloquent\Model;
+use Illuminate\Database\Events\SchemaDumped;
 use Illuminate\Database\QueryException;
 use Illuminate\Foundation\Http\Middleware\VerifyCsrfToken;
 use Illuminate\Http\Middleware\SetCacheHeaders;
 use Illuminate\Http\Request;
+use Illuminate\Routing\Middleware\ThrottleRequests;
 use Illuminate\Session\Middleware\StartSession;
 use Illuminate\Support\Facades\Cache;
+use Illuminate\Support\Facades\Concurrency;
 use Illuminate\Support\Facades\DB;
 use Illuminate\Support\Facades\Route;
 use Symfony\Component\HttpFoundation\StreamedResponse;
@@ -68,6 +72,25 @@ Route::get('write/{id}', static function (int $id) use ($readTeam): array {
     return $readTeam($id);
 });
 
+Route::get('literal/{id}', static function (int $id) use ($readTeam): array {
+    foreach ([70002, 70003] as $last) {
+        DB::statement("update counters set label = 'hunter2' /* hunter2 */ where id <= $last");
+    }
+    DB::delete('delete from counters where id = 0');
+    return $readTeam($id);
+});
+
+Route::get('counted/{id}', static function (int $id): array {
+    DB::table('counters')->where('id', $id)->increment('views');
+    return (array) DB::table('counters')->find($id, ['views', 'label']);
+});
+
+Route::get('report/{id}', static fn (int $id): string
+    => "<!doctype html><html><body>{$readTeam($id)['name']}</body></html>");
+
+Route::get('remembered/{id}', static fn (int $id): string => Tidings::script()
+    . Cache::store('file')->remember('hunter2', 600, static fn () => $readTeam($id)['name']));
+
 Route::get('tenant/{id}', static fn (int $id): array
     => DB::transaction(static function () use ($readTeam, $id): array {
         DB::statement('SET LOCAL search_path = tenant, public');
@@ -88,6 +111,12 @@ Route::prefix('account')->middleware(StartSession::class)->group(static function
         return redirect('account/plain');
     });
     Route::get('plain', $tag);
+    Route::get('logout', static fn (): array => [session()->invalidate()]);
+    Route::get('renew', $tag);
+    Route::get('rotate', static fn (): string => $tag() . '|' . session()->increment('number'));
+    Route::get('grant', static fn (): mixed => session()->put('once', true));
+    Route::get('download', static fn (): mixed
+        => response('file', session()->pull('once') ? 200 : 403, ['Content-Type' => 'text/plain']));
     Route::get('cart', static fn (): mixed => session()->push('cart', 'tea'));
     Route::get('public', $tag)->middleware(SetCacheHeaders::class . ':public;max_age=60');
     Route::get('cached', static fn (): string => Cache::store('file')->remember('tag', 600, $tag));
@@ -108,9 +137,44 @@ Route::get('sometimes', static fn (): mixed
 
 Route::get('cached', static function (): string {
     Tidings::follow('teams', maxAgeS: 300);
-    return Cache::remember('page', 60, static fn (): string
+    return Cache::remember('page', 600, static fn (): string
         => request('tag') ? view('page', ['name' => ''])->render() : 'no tag');
 });
+
+Route::get('own_cache', static fn (): array => [Tidings::shouldBypassCache()]);
+
+Route::get('document', static fn (): string => '<html>' . json_encode(Tidings::isRefetch()));
+
+Route::get('ttl/{kind}', static function (string $kind): string {
+    $cache = Cache::store('file');
+    $ttls = ['date' => now()->addHour(), 'interval' => new DateInterval('PT1H'), 'never' => null];
+    return $kind === 'flexible' && method_exists($cache, 'flexible')
+        ? Cache::memo('file')->flexible($kind, [3600, 7200], static fn (): string => 'value')
+        : $cache->remember($kind, ($ttls + [$kind => 3600])[$kind], static fn (): string => 'a');
+});
+
+Route::get('throttled/{id}', static fn (int $id): array => $readTeam($id))
+    ->middleware(ThrottleRequests::class . ':1000,60');
+
+Route::get('silenced/{id}', static function (int $id) use ($readTeam): array {
+    DB::connection()->unsetEventDispatcher();
+    return $readTeam($id);
+});
+
+Route::get('concurrent', static fn (): array
+    => class_exists(Concurrency::class) ? [Concurrency::run([])] : []);
+
+Route::post('dumped', static fn (): mixed
+    => event(new SchemaDumped(DB::connection(), storage_path('schema.sql'))));
+
+Route::get('member', static function (): array {
+    $guard = auth('member');
+    if (request()->has('login')) {
+        $guard->loginUsingId(1, remember: true);
+    }
+    cookie()->queue('theme', 'dark', 60);
+    return [$guard->user()?->id, $guard->viaRemember()];
+})->middleware([EncryptCookies::class, AddQueuedCookiesToResponse::class, StartSession::class]);
 
 Route::get('inlined', static function () use ($query): array {
     foreach (range(1, 1100) as $id) {
@@ -142,6 +206,15 @@ Route::get('session/{step}', static function (Request $request, string $step): a
     $session = $request->session();
     $before = [$session->get('step'), $session->get('message'), $session->previousUrl()];
     $session->put('step', $step);
-    $session->flash('message', "from $step");
+    if (!$request->has('quiet')) {
+        $session->flash('message', "from $step");
+    }
+    // What another request does to the stored session meanwhile.
+    $other = clone $session;
+    match ($request->query('during')) {
+        'logout' => $session->getHandler()->destroy($session->getId()),
+        'grant' => [$other->start(), $other->put('once', true), $other->save()],
+        null => null,
+    };
     return $before;
 })->middleware([AddQueuedCookiesToResponse::class, StartSession::class]);

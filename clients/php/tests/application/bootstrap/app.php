@@ -27,6 +27,8 @@ $app->afterBootstrapping(LoadConfiguration::class, static function () use ($stor
     config([
         'auth.defaults.guard' => 'web',
         'auth.guards.web' => ['driver' => 'session', 'provider' => 'users'],
+        'auth.guards.member' => ['driver' => 'session', 'provider' => 'members'],
+        'auth.providers.members' => ['driver' => 'database', 'table' => 'members'],
         'auth.providers.users' => ['driver' => 'database', 'table' => 'users'],
         'cache' => ['default' => 'database', 'stores' => [
             'database' => ['driver' => 'database', 'table' => 'cache'],

@@ -3,7 +3,7 @@
 declare(strict_types=1);
 
 return [
-    'env' => 'production',
+    'env' => env('APP_ENV', 'production'),
     'key' => str_repeat('k', 32),
     'cipher' => 'AES-256-CBC',
     'locale' => 'en',
@@ -22,6 +22,7 @@ return [
         Illuminate\Session\SessionServiceProvider::class,
         Illuminate\Translation\TranslationServiceProvider::class,
         Illuminate\View\ViewServiceProvider::class,
+        ...array_filter([Illuminate\Concurrency\ConcurrencyServiceProvider::class], 'class_exists'),
         // Laravel discovers a package that Composer has installed.
         ...is_dir(base_path('vendor')) ? [] : [Tidings\Laravel\TidingsServiceProvider::class],
     ],

@@ -2,7 +2,7 @@
 
 declare(strict_types=1);
 
-namespace Tidings\Laravel;
+namespace Tidings\Laravel\Session;
 
 use Closure;
 use Illuminate\Container\Container;
@@ -11,15 +11,17 @@ use Illuminate\Session\Middleware\StartSession;
 use Illuminate\Session\NullSessionHandler;
 use Illuminate\Session\Store;
 use SessionHandlerInterface;
+use Symfony\Component\HttpFoundation\Cookie;
 use Symfony\Component\HttpFoundation\Response;
+use Tidings\Laravel\Tidings;
 
 /**
  * Wraps `StartSession`, or the application's subclass of it, during a refetch.
  *
- * The session is read as usual, but nothing is saved, so its expiry, flash data and previous URL
+ * The session is read as usual, but only `Snapshot` saves it, so its flash data and previous URL
  * stay as they are. A refetch can overlap a sign-in, so it must not send the old cookie either.
  */
-final class ReadOnlySession
+final class RefetchSession
 {
     private const IS_INSTALLED = 'tidings.intercepts_sessions';
 
@@ -59,18 +61,23 @@ final class ReadOnlySession
     {
         $session = null;
         $handler = null;
-        $disarm = static function (Request $request) use ($next, &$session, &$handler): mixed {
-            if (self::appliesTo($request)) {
-                $session = $request->session();
-                $handler = $session->getHandler();
-                self::setHandler($session, new NullSessionHandler());
-                // Pending flash data is for the next page that the user opens.
-                $session->ageFlashData();
+        $unsent = [];
+        $inner = static function (Request $request) use ($next, &$session, &$handler, &$unsent) {
+            if (!self::appliesTo($request)) {
+                return $next($request);
             }
-            return $next($request);
+            $session = $request->session();
+            $handler = $session->getHandler();
+            $snapshot = new Snapshot($session);
+            $response = $next($request);
+            $unsent = $snapshot->saveChanges($request, (string) $response->getContent());
+            self::setHandler($session, new NullSessionHandler());
+            // `EncryptCookies` runs later, and makes every value differ.
+            self::removeUnchangedCookies($request, $response);
+            return $response;
         };
         try {
-            $response = $this->middleware->handle($request, $disarm, ...$parameters);
+            $response = $this->middleware->handle($request, $inner, ...$parameters);
         } finally {
             // Under Octane, the next request gets the same object.
             if ($session !== null) {
@@ -78,20 +85,29 @@ final class ReadOnlySession
             }
         }
         if ($session !== null && $response instanceof Response) {
-            self::removeCookies($response, [$session->getName(), 'XSRF-TOKEN']);
+            self::removeCookies($response, static fn (Cookie $cookie): bool
+                => in_array($cookie->getName(), $unsent, true));
         }
         return $response;
     }
 
-    /** A reload must save a new session, or the CSRF token of its forms would be refused. */
+    /** A cookie that is sent again unchanged would be renewed, and could overwrite a newer one. */
+    public static function removeUnchangedCookies(Request $request, Response $response): void
+    {
+        $isUnchanged = static fn (Cookie $cookie): bool => !$cookie->isCleared()
+            && $cookie->getValue() === ($request->cookies->all()[$cookie->getName()] ?? false);
+        self::removeCookies($response, $isUnchanged);
+        $queued = app()->resolved('cookie') ? cookie()->getQueuedCookies() : [];
+        foreach (array_filter($queued, $isUnchanged) as $cookie) {
+            cookie()->unqueue($cookie->getName(), $cookie->getPath());
+        }
+    }
+
     private static function appliesTo(Request $request): bool
     {
-        if (!$request->hasSession() || !$request->session() instanceof Store) {
-            return false;
-        }
-        $session = $request->session();
-        return !$request->attributes->has(Reload::ATTRIBUTE)
-            || $session->getHandler()->read($session->getId());
+        return Tidings::isRefetch($request)
+            && $request->hasSession()
+            && $request->session() instanceof Store;
     }
 
     /** Laravel 8 lacks `Store::setHandler`. */
@@ -102,15 +118,12 @@ final class ReadOnlySession
         })->call($session);
     }
 
-    /** @param list<string> $names */
-    private static function removeCookies(Response $response, array $names): void
+    /** @param Closure(Cookie): bool $isUnwanted */
+    private static function removeCookies(Response $response, Closure $isUnwanted): void
     {
         $headers = $response->headers;
-        foreach ($headers->getCookies() as $cookie) {
-            $name = $cookie->getName();
-            if (in_array($name, $names, true)) {
-                $headers->removeCookie($name, $cookie->getPath(), $cookie->getDomain());
-            }
+        foreach (array_filter($headers->getCookies(), $isUnwanted) as $cookie) {
+            $headers->removeCookie($cookie->getName(), $cookie->getPath(), $cookie->getDomain());
         }
     }
 }

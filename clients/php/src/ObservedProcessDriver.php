@@ -1,0 +1,19 @@
+<?php
+
+declare(strict_types=1);
+
+namespace Tidings\Laravel;
+
+use Closure;
+use Illuminate\Concurrency\ProcessDriver;
+use Tidings\Laravel\Recording\Visit;
+
+/** The driver of `Concurrency::run`, whose tasks run their statements in other processes. */
+final class ObservedProcessDriver extends ProcessDriver
+{
+    public function run(Closure|array $tasks, mixed ...$options): array
+    {
+        Visit::current()?->gaps->noteMissing('Concurrency::run() uses other processes');
+        return parent::run($tasks, ...$options);
+    }
+}

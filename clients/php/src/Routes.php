@@ -1,0 +1,49 @@
+<?php
+
+declare(strict_types=1);
+
+namespace Tidings\Laravel;
+
+use Illuminate\Http\Request;
+use Illuminate\Support\Str;
+use Symfony\Component\HttpFoundation\Response;
+use Tidings\Laravel\Recording\Store;
+
+/** Which routes can be live: those that are listed, and what their responses have shown so far. */
+final class Routes
+{
+    /** The attribute of a request whose `Tidings-Refetch` has no effect. */
+    public const IS_IGNORED = 'tidings.is_ignored';
+
+    private const DOCUMENT_START = '~^(?:\xEF\xBB\xBF|\s|<!--.*?-->)*+<(?:!doctype\s+)?html\b~is';
+
+    public function __construct(private readonly Store $store)
+    {
+    }
+
+    public static function isListed(Request $request): bool
+    {
+        $path = mb_scrub(rawurldecode($request->getBaseUrl() . $request->getPathInfo()));
+        $routes = Settings::routes();
+        return $routes === null || Str::is($routes, $path);
+    }
+
+    /** True for a whole HTML document without the tag. */
+    public static function isDocument(Response $response): bool
+    {
+        return preg_match(self::DOCUMENT_START, (string) $response->getContent())
+            && !Script::containsTag($response);
+    }
+
+    public function kind(?string $route): ?RouteKind
+    {
+        return RouteKind::tryFrom((int) $this->store->get("route $route"));
+    }
+
+    public function learn(?string $route, RouteKind $kind): void
+    {
+        if ($kind->value > ($this->kind($route)->value ?? 0)) {
+            $this->store->put("route $route", $kind->value);
+        }
+    }
+}
