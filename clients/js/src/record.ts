@@ -21,6 +21,7 @@ import {
   type ServerOptions,
 } from "./record/handlers/node.js";
 import { templatePages } from "./record/handlers/pages.js";
+import { unlistedRequests } from "./record/handlers/routes.js";
 import type { RecordOptions } from "./record/handlers/visit.js";
 
 export { scriptTag } from "./record/handlers/pages.js";
@@ -68,7 +69,8 @@ export function liveMiddleware(
  * argument, it is about the request that the running code works for.
  */
 export function isRefetch(request?: RequestHead): boolean {
-  return request ? asksForRefetch(request) : (currentRecording()?.isRefetch ?? false);
+  if (!request) return currentRecording()?.isRefetch ?? false;
+  return asksForRefetch(request) && !unlistedRequests().has(request);
 }
 
 /**
@@ -86,5 +88,8 @@ export function follow(
   if (maxAgeS !== undefined && !(Number.isSafeInteger(maxAgeS) && maxAgeS > 0)) {
     throw new RangeError(`\`maxAgeS\` must be a positive integer, found ${maxAgeS}`);
   }
-  currentRecording()?.follow(names, maxAgeS);
+  const recording = currentRecording();
+  if (!recording) return;
+  recording.hasCalledFollow = true;
+  recording.follow(names, maxAgeS);
 }

@@ -1,15 +1,16 @@
 /** The Node recorder's wrappers and its two calls, with Hono, Express and a real server. */
 
 import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
+import { once } from "node:events";
 import { createServer } from "node:http";
 import { after, before, describe, test } from "node:test";
+import { Worker } from "node:worker_threads";
 
 import { createAdaptorServer } from "@hono/node-server";
 import Database from "better-sqlite3";
 import compression from "compression";
-import cookieSession from "cookie-session";
 import express from "express";
-import session from "express-session";
 import { Hono } from "hono";
 import { cors } from "hono/cors";
 import { etag } from "hono/etag";
@@ -209,6 +210,27 @@ describe("the Node recorder", { skip: noBinary }, () => {
       assert.throws(() => follow([{}]), /SQL name/);
     });
 
+    test("follows nothing for a whole document without the script", async () => {
+      const handler = liveHandler(() => new Response(`<!DOCTYPE html>${read("report")}`));
+      assert.deepEqual(await keysOf(await handler(recorded())), []);
+    });
+
+    test("warns of another thread or process, unless `follow` covers it", async (t) => {
+      t.mock.method(console, "warn", () => {});
+      const pooled = new Worker("", { eval: true });
+      const post = () => pooled.postMessage("job");
+      for (const [work, maxAgeS] of [
+        [post, 60],
+        [() => once(new Worker("", { eval: true }), "exit"), 60],
+        [() => once(execFile("true"), "exit"), 60],
+        [() => [post(), follow([])], undefined],
+      ]) {
+        const response = await liveHandler(async () => Response.json([await work()]))(recorded());
+        const { max_age_s, warnings } = await proxy.recordingOf(response);
+        assert.deepEqual([max_age_s, /worker thread/.test(warnings)], [maxAgeS, maxAgeS === 60]);
+      }
+    });
+
     test("serves Hono with its streams, ETags and preflights", async (t) => {
       const app = new Hono().use(cors({ allowHeaders: ["Authorization"] }));
       app.get("/teams/:id", etag(), (context) => context.json([read("team"), isRefetch()]));
@@ -294,6 +316,15 @@ describe("the Node recorder", { skip: noBinary }, () => {
       assert.equal(await response.text(), "thrown");
     });
 
+    test("records a write that a refetch has not awaited", async (t) => {
+      const handler = liveHandler((_request, response) => {
+        process.nextTick(() => database.exec("delete from words where key = 'none'"));
+        response.end();
+      });
+      const response = await fetch(await serve(t, createServer(handler)), { headers: REFETCH });
+      assert.equal((await proxy.recordingOf(response)).statements[0].rows, 0);
+    });
+
     test("fails only its response if a delayed `end` throws", async (t) => {
       const warnings = t.mock.method(console, "warn", () => {}).mock;
       const handler = liveHandler((_request, response) => response.end({}), { waitUntil: false });
@@ -355,31 +386,16 @@ describe("the Node recorder", { skip: noBinary }, () => {
       await plain;
     });
 
-    test("a refetch neither saves nor renews a session", async (t) => {
-      const store = new session.MemoryStore();
-      const writes = ["set", "touch"].map((method) => t.mock.method(store, method).mock);
-      const options = { secret: "test", store, rolling: true, resave: false };
-      const app = express().use(liveMiddleware());
-      app.use("/stored", session({ ...options, saveUninitialized: true }));
-      app.use("/cookie", cookieSession({ secret: "test" }));
-      app.use((request, response) => {
-        if ("count" in request.query) request.session.count = (request.session.count ?? 0) + 1;
-        if ("save" in request.query) request.session.save?.();
-        response.cookie("authjs.session-token", "renewed").cookie("other", "kept");
-        response.json(request.session.count);
-      });
+    test("records only its routes, also in a nested wrapper", async (t) => {
+      const app = express().use(liveMiddleware({ routes: ["/teams/*/notes", "/é"] }));
+      app.use(liveHandler((request, response) => response.json(isRefetch(request))));
       const url = await serve(t, createServer(app));
-      for (const path of ["/stored", "/cookie"]) {
-        const visit = await fetch(`${url}${path}?count`, { headers: RECORD });
-        const cookies = visit.headers.getSetCookie().map((cookie) => cookie.split(";")[0]);
-        const headers = { ...REFETCH, Cookie: cookies.join("; ") };
-        for (const write of writes) write.resetCalls();
-        for (const query of ["count", "count&save", ""]) {
-          const refetch = await fetch(`${url}${path}?${query}`, { headers });
-          assert.equal(await refetch.json(), query ? 2 : 1);
-          assert.deepEqual(refetch.headers.getSetCookie(), ["other=kept; Path=/"]);
-        }
-        assert.equal(writes[0].callCount() + writes[1].callCount(), 0);
+      const listed = ["/teams/7/notes?all", "/é"];
+      for (const path of [...listed, "/teams/notes", "/teams/7/notes/1", "/teams/7?/notes"]) {
+        const response = await fetch(url + path, { headers: REFETCH });
+        assert.equal(await response.json(), listed.includes(path), path);
+        if (listed.includes(path)) await proxy.recordingOf(response);
+        else assert.equal(response.headers.get("Tidings-Recording"), null);
       }
     });
   });

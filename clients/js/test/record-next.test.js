@@ -34,7 +34,10 @@ describe("Next.js", { skip }, () => {
     tab.refetches = 0;
     tab.on("pageerror", (error) => problems.push(error));
     tab.on("request", (request) => {
-      if (request.headers()["tidings-refetch"]) tab.refetches += 1;
+      if (!request.headers()["tidings-refetch"]) return;
+      tab.refetches += 1;
+      const named = request.headers()["tidings-record"];
+      if (named !== "1") tab.replaces = named;
     });
     tab.prefetched = "";
     await tab.route(/_rsc=/, async (route) => {
@@ -88,8 +91,8 @@ describe("Next.js", { skip }, () => {
     for (const [path, pattern, expected = ["team acme"]] of routes) {
       const { starts } = proxy;
       const response = await fetch(url + path, { headers: { "Tidings-Record": "1" } });
-      const { name, keys } = await proxy.recordingOf(response);
-      assert.deepEqual([name, keys], [pattern, expected]);
+      const { name, keys, warnings } = await proxy.recordingOf(response);
+      assert.deepEqual([name, keys, warnings], [pattern, expected, undefined]);
       assert.equal(proxy.starts, starts + 1);
     }
   });
@@ -116,6 +119,20 @@ describe("Next.js", { skip }, () => {
     assert.equal((await proxy.recordingOf(response)).cache_hits, 1);
   });
 
+  test("a cached value is named, and bounds the age if it expires", async () => {
+    const headers = { "Tidings-Refetch": "1" };
+    for (const kind of ["directive", "expiring", "lasting"]) {
+      let hit;
+      await until(async () => {
+        hit = await proxy.recordingOf(await fetch(`${url}/api/cached/${kind}`, { headers }));
+        return hit.keys.length === 0 && hit.max_age_s !== 60;
+      });
+      assert.match(hit.warnings.join(), kind === "directive" ? /use cache/ : /unstable_cache/);
+      assert.equal(hit.max_age_s > 60 && hit.max_age_s <= 901, kind !== "lasting");
+      assert.doesNotMatch(JSON.stringify(hit), /hunter2|cache_hits/);
+    }
+  });
+
   test("layouts, pages, streamed components and metadata are live", async (t) => {
     const tab = await open(t, "/teams/1");
     await tab.getByLabel("draft").fill("unsaved");
@@ -124,6 +141,7 @@ describe("Next.js", { skip }, () => {
     await until(async () => (await tab.title()) === title);
     assert.equal(await tab.getByLabel("draft").inputValue(), "unsaved");
     assert.equal(await tab.locator("#team").getAttribute("data-refetch"), "true");
+    assert.ok(proxy.recordings.has(tab.replaces));
   });
 
   test("a navigation and Back keep everything followed, without a refresh", async (t) => {

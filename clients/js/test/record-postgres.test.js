@@ -15,9 +15,11 @@ import QueryStream from "pg-query-stream";
 import postgres4 from "postgres";
 import postgres3 from "postgres-3";
 import { currentScope, runInScope } from "../dist/record/context.js";
+import { instrumentation } from "../dist/record/statements.js";
 import { prismaClass } from "./record/prisma.js";
 import {
   assertAttributed,
+  assertRowCounts,
   captureWarnings,
   reads,
   recorded,
@@ -37,6 +39,7 @@ const database = temporaryDatabase(`
     insert into notes select id, id, 'note' from teams;
     insert into "Tag" values (1);
     insert into "_NoteToTag" select id, 1 from notes;
+    create table counts (id integer primary key);
     create role blind;
     revoke execute on function pg_postmaster_start_time from public`);
 
@@ -185,6 +188,21 @@ describe("pg", { skip }, () => {
     });
   });
 
+  test("a write has the number of its rows", async () => {
+    const pool = instrument(openPool());
+    await assertRowCounts((sql) => pool.query(sql));
+    const client = await pool.connect();
+    await assertRowCounts((sql) => client.query(`show role; ${sql}`));
+    await assertRowCounts((text) =>
+      inCallback(
+        (callback) => client.query({ text, callback }),
+        () => {},
+      ),
+    );
+    client.release();
+    assert.equal(reads(await recorded(() => pool.query("select 1")))[0].replica, false);
+  });
+
   test("one inspection serves many requests, and keeps their order", async (context) => {
     const query = context.mock.method(pg.Client.prototype, "query");
     const client = instrument(new pg.Client(`${database.url}?options=-c%20timezone%3DAsia/Tokyo`));
@@ -280,6 +298,12 @@ for (const [version, postgres] of Object.entries({ 3: postgres3, 4: postgres4 })
         params: ['"a"', TIME.toISOString(), "t"],
         connection: 0,
       });
+    });
+
+    test("a write has the number of its rows", async () => {
+      const sql = open();
+      await assertRowCounts((text) => sql.unsafe(text));
+      if (sql.batch) await assertRowCounts((text) => sql.batch([sql`show role`, sql.unsafe(text)]));
     });
 
     test("a file and each query of a batch are recorded", async () => {
@@ -441,6 +465,26 @@ describe("Prisma", { skip }, () => {
       assert.ok(tablesOf(exact).size > 1);
       assert.deepEqual(tablesOf(wide), tablesOf(exact), String(operation));
     }
+  });
+
+  test("without its SQL, a write has its columns and the number of its rows", async () => {
+    const db = openOpaque();
+    await assertRowCounts((sql) => db.$executeRawUnsafe(sql));
+    const update = { where: { id: { lt: 70_003 } }, data: { isDone: false } };
+    const { sql, rows } = (await recorded(() => db.note.updateMany(update))).statements.at(-1);
+    assert.deepEqual([sql, rows], ['update "notes" set "is_done" = NULL', 3]);
+  });
+
+  test("a missing hook is logged, and makes every recording incomplete", async (context) => {
+    const warnings = captureWarnings(context);
+    context.after(() => instrumentation().missingHooks.clear());
+    const db = open();
+    delete db._requestHandler.dataloader.options.batchBy;
+    instrument(db);
+    assert.match(warnings().join(), /`batchBy`/);
+    const body = await recorded(() => {});
+    assert.equal(body.max_age_s, 60);
+    assert.match(body.warnings.join(), /`batchBy`/);
   });
 
   test("a client that had connected before is followed by its models", async (context) => {

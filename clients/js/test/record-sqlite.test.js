@@ -14,7 +14,13 @@ import { drizzle as libsql } from "drizzle-orm-1/libsql";
 import { integer, sqliteTable } from "drizzle-orm-1/sqlite-core";
 import knex from "knex";
 import { outline } from "../dist/record/sql-text.js";
-import { assertAttributed, captureWarnings, reads, recorded } from "./record/support.js";
+import {
+  assertAttributed,
+  assertRowCounts,
+  captureWarnings,
+  reads,
+  recorded,
+} from "./record/support.js";
 
 const folder = mkdtempSync(join(tmpdir(), "tidings-drivers-"));
 const path = join(folder, "app.db");
@@ -73,8 +79,17 @@ test("better-sqlite3's values keep their types and positions", async () => {
     await sentFor(() =>
       db.prepare("insert into notes values (1, @title)").run({ title: "secret" }),
     ),
-    '{"sql":"insert into notes values (1, ?)"}',
+    '{"sql":"insert into notes values (NULL, NULL)","rows":1}',
   );
+});
+
+test("a write has the number of its rows", async () => {
+  const db = instrument(new Database(path)).exec("create table counts (id primary key)");
+  await assertRowCounts((sql) => db.exec(sql));
+  await assertRowCounts((sql) => db.prepare(sql)[sql.includes("returning") ? "get" : "run"]());
+  const client = instrument(createClient({ url: `file:${path}` }));
+  await assertRowCounts((sql) => client.execute(sql));
+  await assertRowCounts((sql) => client.batch(["pragma user_version", sql]));
 });
 
 test("a connection is described with its file and its functions", async () => {

@@ -17,8 +17,8 @@ export class Recording {
   isInPage = false;
   /** True if the response already has a status that cannot be live. */
   hasFailed: () => boolean = () => false;
-  /** True if the ID was rendered into a response that then failed. Each refetch would reload it. */
-  isInErrorPage = false;
+  /** True if a response has the ID, but is an error page or a document without the script. */
+  isWithdrawn = false;
   /** True if every refusal passes through the recorder, and so gets `Tidings-Recorder`. */
   isOutermost = false;
   /** Returns the digest of the signed-in user, if that is known. */
@@ -26,6 +26,10 @@ export class Recording {
   /** True once a statement has written. */
   hasWritten = false;
   hasChangedSession: () => boolean = () => false;
+  /** True once the request has passed work to another thread or process. */
+  hasDelegated = false;
+  /** True if the application has called `follow`, and so has named what is invisible. */
+  hasCalledFollow = false;
   /** How often a cache has hidden statements. */
   cacheHits = 0;
   readonly #tables = new Set<string>();
@@ -46,9 +50,16 @@ export class Recording {
   /** Returns the body of the `PUT`. */
   async encode(name: string | undefined, durationMs: number): Promise<string> {
     // An empty recording never changes, whereas a missing one would cause a refetch at once.
-    if (this.isInErrorPage) return JSON.stringify({ name, statements: [] });
+    if (this.isWithdrawn) return JSON.stringify({ name, statements: [] });
+    if (this.hasDelegated && !this.hasCalledFollow) {
+      this.statements.markIncomplete(
+        "a request used a worker thread or child process, where no statement is recorded",
+        "pass the tables that it reads to `follow`, or `[]` if there are none",
+      );
+    }
     return this.statements.encode({
       name,
+      refetch: this.isRefetch || undefined,
       duration_ms: Math.max(1, Math.round(durationMs)),
       tables: this.#tables.size > 0 ? [...this.#tables].sort() : undefined,
       max_age_s: this.#maxAgeS,

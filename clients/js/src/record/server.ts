@@ -87,12 +87,14 @@ export class Server {
     name: string | undefined,
     isRefetch: boolean,
     waitUntil?: WaitUntil,
+    replaces?: string,
   ): Promise<string> {
+    const body = JSON.stringify(isRefetch ? { name, refetch: true, replaces } : { name });
     const outage = this.#outage;
-    if (!outage || (isRefetch && !(outage.reason in FIXES))) return this.#post(name);
+    if (!outage || (isRefetch && !(outage.reason in FIXES))) return this.#post(body);
     if (this.#now() < outage.probeAt) return PLACEHOLDER;
     outage.probeAt = this.#now() + postTimeoutMs() + PROBE_INTERVAL_MS;
-    const probe = this.#post(name);
+    const probe = this.#post(body);
     // A refusal comes as quickly as an ID would.
     if (outage.reason !== "timeout") return probe;
     waitUntil?.(probe);
@@ -127,9 +129,8 @@ export class Server {
     else if (error.reason !== 404) warnOnce(`a recording was not accepted: ${error.message}`);
   }
 
-  async #post(name: string | undefined): Promise<string> {
+  async #post(body: string): Promise<string> {
     try {
-      const body = JSON.stringify({ name });
       const { id } = await this.#call("POST", "/v1/recordings", body, postTimeoutMs());
       if (typeof id !== "string" || !/^[\w-]{1,128}$/.test(id)) {
         throw new CallFailed("the response is not from Tidings; set TIDINGS_URL", 404);

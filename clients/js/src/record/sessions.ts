@@ -14,7 +14,7 @@
 
 import { POSTGRES_STATE } from "../adapters/connection-state.js";
 import { runInScope } from "./context.js";
-import { fromKeyword, split } from "./sql-text.js";
+import { type Dialect, fromKeyword, keywordsOf, split } from "./sql-text.js";
 import type { Description } from "./statements.js";
 import { warnOnce } from "./warnings.js";
 
@@ -36,16 +36,18 @@ const SETTINGS = [
 
 /** Returns one text, so that the application's parsers and transforms do not matter. */
 export const INSPECTION = `select json_build_object(
-  'id', id, 'role', role, 'search_path', path::json, 'settings', json_build_object(${SETTINGS})
+  'id', id, 'role', role, 'search_path', path::json, 'settings', json_build_object(${SETTINGS}),
+  'replica', pg_is_in_recovery()
   )::text as description from (${POSTGRES_STATE}) as state`;
 
 const FAILED_TRANSACTION = "25P02";
 
 const PLAIN = /^\s*(?:select|insert|update|delete|with)\b/i;
-const CHANGE = /^(?:set|reset|discard|load|create\s+(?:\w+\s+)?temp(?:orary)?)\b|set_config/i;
+const CHANGE = /^(?:set|reset|discard|load|create\s+(?:\w+\s+)?temp(?:orary)?)\b/i;
+const SQLITE_CHANGE = /^(?:attach|detach|create|pragma\s+(?:\w+\.)?case_sensitive_like)\b/i;
 const HARMLESS = new RegExp(
   String.raw`^(?:re)?set\s+(?:local\s+|session\s+)?(?:\w+_timeout|application_name|` +
-    "characteristics|client_min_messages|constraints|transaction|work_mem|" +
+    "characteristics|client_min_messages|constraints|intervalstyle|transaction|work_mem|" +
     String.raw`standard_conforming_strings\s*(?:=|to)\s*on)\b`,
   "i",
 );
@@ -124,9 +126,10 @@ export class Session {
     if (PLAIN.test(sql) && !sql.includes(";") && !/set_config/i.test(sql)) return;
     for (const statement of split(sql, "postgres")) {
       const text = fromKeyword(statement);
+      const effect = effectOf(text, "postgres");
       if (/^(?:begin|start)\b/i.test(text)) this.isInTransaction = true;
-      else if (TRANSACTION_END.test(text)) this.#noteEnd(text);
-      else if (CHANGE.test(text) && !HARMLESS.test(text)) this.#noteChange(text, values);
+      else if (effect === "transaction_end") this.#noteEnd(text);
+      else if (effect === "changed") this.#noteChange(text, values);
     }
   }
 
@@ -179,10 +182,22 @@ export class Session {
   }
 }
 
+/** Whether later results on the connection can differ after a statement. */
+export function effectOf(sql: string, dialect: Dialect): "changed" | "transaction_end" | "none" {
+  const text = fromKeyword(sql, dialect);
+  if (TRANSACTION_END.test(text)) return "transaction_end";
+  if (dialect === "sqlite") return SQLITE_CHANGE.test(text) ? "changed" : "none";
+  if (CHANGE.test(text)) return HARMLESS.test(text) ? "none" : "changed";
+  if (!/set_config/i.test(text)) return "none";
+  // The body of `DO` is a string.
+  const isCall = /^do\b|"set_config"/i.test(text) || /set_config/i.test(keywordsOf(text, dialect));
+  return isCall ? "changed" : "none";
+}
+
 /** True if a statement can change the role, search path or time zone. */
 export function changesIdentity(statement: string, values?: unknown): boolean {
   const text = fromKeyword(statement);
-  if (!CHANGE.test(text) || HARMLESS.test(text)) return false;
+  if (effectOf(text, "postgres") !== "changed") return false;
   const isIdentity = (value: unknown) => typeof value === "string" && IDENTITY.test(value);
   return isIdentity(text) || (Array.isArray(values) && values.some(isIdentity));
 }

@@ -2,17 +2,33 @@
 
 export type Dialect = "postgres" | "sqlite";
 
-const COMMENT = String.raw`--[^\n]*|/\*[^]*?\*/`;
-const IDENTIFIER = { postgres: '"[^"]*"', sqlite: '"[^"]*"|`[^`]*`|\\[[^\\]]*\\]' };
-const DOLLAR_QUOTED = String.raw`\$(?<tag>[a-z_]\w*|)\$[^]*?\$\k<tag>\$`;
-const STRING = {
-  postgres: String.raw`\be'[^'\\]*(?:(?:\\[^]|'')[^'\\]*)*'|(?:'[^']*')+|${DOLLAR_QUOTED}`,
-  sqlite: String.raw`(?:\bx)?(?:'[^']*')+`,
+/** Postgres's comments nest. Beyond this depth, the rest of the text counts as a comment. */
+const COMMENT_DEPTH_MAX = 8;
+const COMMENT = {
+  postgres: String.raw`--[^\n\r]*|${nestedComment(COMMENT_DEPTH_MAX)}`,
+  sqlite: String.raw`--[^\n]*|/\*[^]*?(?:\*/|$)`,
 };
+const IDENTIFIER = { postgres: '"[^"]*"', sqlite: '"[^"]*"|`[^`]*`|\\[[^\\]]*\\]' };
+const WORD_START = String.raw`(?<![\w$\x80-\uffff])`;
+const QUOTED = "(?:'[^']*(?:'|$))+";
+const ESCAPED = String.raw`e'[^'\\]*(?:(?:\\[^]?|'')[^'\\]*)*(?:'|$)`;
+const DOLLAR_QUOTED = String.raw`\$(?!\d)(?<tag>[\w\x80-\uffff]*)\$[^]*?(?:\$\k<tag>\$|$)`;
+const STRING = {
+  postgres: `${QUOTED}|${WORD_START}(?:${ESCAPED}|(?:[bnx]|u&)${QUOTED}|${DOLLAR_QUOTED})`,
+  sqlite: `(?:${WORD_START}x)?${QUOTED}`,
+};
+
+function nestedComment(depth: number): string {
+  if (depth === 0) return String.raw`/\*[^]*`;
+  return String.raw`/\*(?:[^*/]+|${nestedComment(depth - 1)}|\*(?!/)|/)*(?:\*/|$)`;
+}
 
 /** Returns a pattern whose first group matches `code` outside comments, strings and names. */
 export function codePattern(dialect: Dialect, code: string): RegExp {
-  return new RegExp(`(${code})|${COMMENT}|${IDENTIFIER[dialect]}|${STRING[dialect]}`, "gi");
+  return new RegExp(
+    `(${code})|${COMMENT[dialect]}|${IDENTIFIER[dialect]}|${STRING[dialect]}`,
+    "gi",
+  );
 }
 
 function byDialect(code: string): Record<Dialect, RegExp> {
@@ -20,8 +36,29 @@ function byDialect(code: string): Record<Dialect, RegExp> {
 }
 
 const SEMICOLON = byDialect(";");
-const NUMBER_OR_PLACEHOLDER = byDialect(String.raw`[$?]\d+|\?|\b\d[\d.]*\b`);
-const LEADING = new RegExp(String.raw`^(?:[\s(]|${COMMENT})*`);
+const NUMBER = String.raw`0[box][\da-f_]+|(?:\d[\d_]*\.?|\.\d)[\d_]*(?:e[+-]?\d+)?`;
+const SIZED_TYPE =
+  String.raw`(?:(?<=::\s?|\bas )\w+|bit|decimal|numeric|varchar|varying)` +
+  String.raw`\s*\(\s*\d+(?:\s*,\s*\d+)?\s*\)`;
+const VALUE_OR_TYPE = {
+  postgres: codePattern("postgres", String.raw`${WORD_START}(?:${SIZED_TYPE}|\$\d+|${NUMBER})`),
+  sqlite: codePattern("sqlite", String.raw`\?\d*|${WORD_START}(?:${SIZED_TYPE}|${NUMBER})`),
+};
+const INTERVAL_UNIT = String.raw`\s+(?:to\s+)?(?:year|month|day|hour|minute|second)\b`;
+/** Further values in a text from `markValues`. A type or a unit cannot stand next to NULL. */
+const KEYWORD_VALUE = byDialect(
+  String.raw`${WORD_START}(?:(?:true|false|null)(?![\w$\x80-\uffff])|` +
+    "(?:bytea|date|interval|jsonb?|numeric|text|uuid|time(?:stamp)?(?:tz)?)" +
+    String.raw`(?:\s+with(?:out)?\s+time\s+zone)?\s*\0(?:${INTERVAL_UNIT})*)`,
+);
+const WRITE_KEYWORD = String.raw`(?:insert|update|delete|merge|replace(?=\s+into))\b`;
+const LEADING = {
+  postgres: new RegExp(String.raw`^(?:[\s(]|${COMMENT.postgres})*`),
+  sqlite: new RegExp(String.raw`^(?:[\s(]|${COMMENT.sqlite})*`),
+};
+/** `FOR UPDATE` only locks. */
+const WRITE = new RegExp(String.raw`\b(?<!\bfor\s+(?:no\s+key\s+)?)${WRITE_KEYWORD}`, "i");
+const NESTED_WRITE = new RegExp(String.raw`\(\s*${WRITE_KEYWORD}`, "i");
 const CONTROL = new RegExp(
   "^(?:abort|analyze|attach|begin|close|commit|deallocate|detach|discard|end|fetch|listen|lock|" +
     "move|notify|pragma|release|reset|rollback|savepoint|set|show|start|unlisten|vacuum)\\b",
@@ -40,40 +77,75 @@ export function split(sql: string, dialect: Dialect): string[] {
     }
   }
   statements.push(sql.slice(start));
-  return statements.filter((statement) => fromKeyword(statement) !== "");
+  return statements.filter((statement) => fromKeyword(statement, dialect) !== "");
 }
 
 /** Removes the comments and brackets before a statement's first keyword. */
-export function fromKeyword(statement: string): string {
-  return statement.replace(LEADING, "");
+export function fromKeyword(statement: string, dialect: Dialect = "postgres"): string {
+  return statement.replace(LEADING[dialect], "");
 }
 
-/** True if a statement returns nothing from a table, as `BEGIN` and `SET` do. */
-export function isControl(statement: string): boolean {
-  return CONTROL.test(fromKeyword(statement));
-}
-
-/** True if a statement certainly does not write, so that its values can be sent. */
-export function isRead(statement: string): boolean {
-  const text = fromKeyword(statement);
-  if (/^(?:select|table|values)\b/i.test(text)) return true;
-  return /^with\b/i.test(text) && !/\b(?:insert|update|delete|merge|replace\s+into)\s/i.test(text);
+/** Removes comments, strings and quoted names, in which any keyword can occur. */
+export function keywordsOf(statement: string, dialect: Dialect): string {
+  return statement.replace(SEMICOLON[dialect], " ");
 }
 
 /**
- * Keeps a statement's tables and columns, and drops its values, lists and comments.
+ * A `control`, such as `BEGIN` or `SET`, returns nothing from a table. Whatever is not certainly a
+ * `read` is a `write`, whose values are not sent.
+ */
+export function kindOf(statement: string, dialect: Dialect): "read" | "write" | "control" {
+  const text = fromKeyword(statement, dialect);
+  if (/^(?:select|table|values)\b/i.test(text)) return "read";
+  if (CONTROL.test(text)) return "control";
+  return /^with\b/i.test(text) && !WRITE.test(keywordsOf(text, dialect)) ? "read" : "write";
+}
+
+export function isRead(statement: string): boolean {
+  return kindOf(statement, "postgres") === "read";
+}
+
+/** True if the count that the database reports for a write is that of the rows that it affected. */
+export function hasRowCount(statement: string, dialect: Dialect): boolean {
+  const keywords = keywordsOf(statement, dialect);
+  const isCounted = /^\s*(?:insert|update|delete|merge|replace|with)\b/i.test(keywords);
+  return isCounted && !NESTED_WRITE.test(keywords);
+}
+
+/** Drops comments, and replaces each value by NUL, which no driver accepts in SQL. */
+function markValues(sql: string, dialect: Dialect): string {
+  return sql.replace(VALUE_OR_TYPE[dialect], (token, code?: string) => {
+    if (/^["`[]/.test(token) || code?.endsWith(")")) return token;
+    return /^[-/]/.test(token) ? " " : "\0";
+  });
+}
+
+/**
+ * Returns a write without its values and comments.
+ *
+ *     update users set token = 'secret' where id in (1, 2, $1)
+ *     update users set token = NULL where id in (NULL)
+ */
+export function writeOutline(sql: string, dialect: Dialect): string {
+  return markValues(sql, dialect)
+    .replace(KEYWORD_VALUE[dialect], (token, value?: string) => (value ? "\0" : token))
+    .replace(/\b(in\s*\()\s*\0[\s,\0]*\)/gi, "$1\0)")
+    .replace(/\b(values\s*(\([^()]*\)))(?:\s*,\s*\2)+/gi, "$1")
+    .replace(/\b\0/g, " \0")
+    .replace(/\0\b/g, "\0 ")
+    .replaceAll("\0", "NULL")
+    .trim();
+}
+
+/**
+ * Keeps a read's tables and columns, and drops its values, lists and comments.
  *
  *     select * from users where name = 'Ann' and id in (1, 2, $1)
  *     select * from users where name = $1 and id in ($2)
  */
 export function outline(sql: string, dialect: Dialect): string {
-  // No driver accepts the character NUL in SQL, so it can mark the values.
-  const marked = sql.replace(NUMBER_OR_PLACEHOLDER[dialect], (token) => {
-    if (/^["`[]/.test(token)) return token;
-    return /^[-/]/.test(token) ? " " : "\0";
-  });
   let number = 0;
-  return marked
+  return markValues(sql, dialect)
     .replace(/\0(?:\s*,\s*\0)+/g, "\0")
     .replace(/\(\0\)(?:\s*,\s*\(\0\))+/g, "(\0)")
     .replaceAll("\0", () => (dialect === "sqlite" ? "?" : `$${++number}`));

@@ -14,7 +14,10 @@ const STATEMENTS_MAX = 1000;
 /** The server accepts 2 MiB. The remainder is for the other members of the body. */
 const BYTES_MAX = 2 * 1024 * 1024 - 64 * 1024;
 /** Bounds how long a page stays stale if one of its statements could not be sent. */
-const INCOMPLETE_MAX_AGE_S = 60;
+export const INCOMPLETE_MAX_AGE_S = 60;
+const WARNINGS_MAX = 20;
+/** How long a recording waits for a write that its request has not awaited. */
+const WRITE_WAIT_MS = 1000;
 
 /** An item of `connections`. */
 export interface Description {
@@ -25,6 +28,7 @@ export interface Description {
   functions?: string[];
   changed?: boolean;
   approximate?: boolean;
+  replica?: boolean;
 }
 
 export interface Statement {
@@ -33,6 +37,8 @@ export interface Statement {
   /** The JSON text of each value. Without them, a read is followed by its tables. */
   params?: string[] | undefined;
   part?: string | undefined;
+  /** Set for a write. Its driver corrects the number when the result arrives. */
+  affected?: { rows: number } | undefined;
   /** Resolves to undefined if the connection could not be inspected, and never rejects. */
   connection: Promise<Description | undefined>;
 }
@@ -41,9 +47,35 @@ interface Entry extends Omit<Statement, "connection"> {
   connection: number;
 }
 
+interface Instrumentation {
+  isUsed: boolean;
+  hasPrisma: boolean;
+  /** The required methods that could not be hooked. */
+  missingHooks?: Set<string>;
+}
+
 /** What `instrument` has been called with in this process. */
-export function instrumentation(): { isUsed: boolean; hasPrisma: boolean } {
+export function instrumentation(): Instrumentation {
   return shared("instrumentation", () => ({ isUsed: false, hasPrisma: false }));
+}
+
+/** Without a hook, any statement can be lost or go to another request. */
+export function reportMissingHook(name: string): void {
+  const state = instrumentation();
+  state.missingHooks ??= new Set();
+  state.missingHooks.add(name);
+  warnOnce(incompleteWarning(...missingHook(name)));
+}
+
+function missingHook(name: string): [cause: string, fix: string] {
+  return [
+    `the method \`${name}\` of your database library or framework cannot be hooked`,
+    "upgrade @tidings/client, or use a version of that library that its manual lists",
+  ];
+}
+
+function incompleteWarning(cause: string, fix: string): string {
+  return `${cause}, so the page refetches every ${INCOMPLETE_MAX_AGE_S} s; ${fix}`;
 }
 
 const encoder = new TextEncoder();
@@ -60,6 +92,10 @@ export class Statements {
   readonly #connections: string[] = [];
   readonly #unfinished = new Set<() => void>();
   readonly #undescribed = new Set<Promise<void>>();
+  /** The executions of each write, by the JSON text of its entry. */
+  readonly #executions = new Map<string, { rows: number }[]>();
+  readonly #writesInFlight = new Set<Promise<void>>();
+  readonly #warnings = new Set<string>();
   #bytes = 0;
 
   get isEmpty(): boolean {
@@ -69,7 +105,11 @@ export class Statements {
   add(statement: Statement): void {
     const added = statement.connection.then((description) => {
       this.#undescribed.delete(added);
-      if (!description) this.isComplete = false;
+      if (!description) {
+        this.isComplete = false;
+        const cause = "a database connection could not be inspected";
+        this.addWarning(incompleteWarning(cause, "see the application's log"));
+      }
       this.#insert({ ...statement, connection: this.#indexOf(description ?? { changed: true }) });
     });
     this.#undescribed.add(added);
@@ -95,11 +135,33 @@ export class Statements {
   /** Reports that a statement cannot be followed reliably. */
   markIncomplete(cause: string, fix: string): void {
     this.isComplete = false;
-    warnOnce(`${cause}, so the page refetches every ${INCOMPLETE_MAX_AGE_S} s; ${fix}`);
+    const warning = incompleteWarning(cause, fix);
+    this.addWarning(warning);
+    warnOnce(warning);
+  }
+
+  /** The console shows it. It has at most 300 bytes, and no values. */
+  addWarning(warning: string): void {
+    if (this.#warnings.size < WARNINGS_MAX) this.#warnings.add(warning);
+  }
+
+  /** Makes `encode` wait for a write's commit and count. Call the result at its end. */
+  startWrite(): () => void {
+    let end: () => void;
+    const write = new Promise<void>((resolve) => (end = resolve));
+    this.#writesInFlight.add(write);
+    return () => {
+      this.#writesInFlight.delete(write);
+      end();
+    };
   }
 
   /** Returns the body of the `PUT`, with these further members. */
   async encode(members: Record<string, unknown>): Promise<string> {
+    if (this.#writesInFlight.size > 0) await this.#waitForWrites();
+    for (const name of instrumentation().missingHooks ?? []) {
+      this.markIncomplete(...missingHook(name));
+    }
     for (const finish of this.#unfinished) finish();
     await Promise.all(this.#undescribed);
     if (this.#entries.size === 0 && !members.tables && !instrumentation().isUsed) {
@@ -109,12 +171,36 @@ export class Statements {
       );
     }
     const maxAgeS = Math.min(Number(members.max_age_s ?? Infinity), INCOMPLETE_MAX_AGE_S);
-    const rest = JSON.stringify(this.isComplete ? members : { ...members, max_age_s: maxAgeS });
-    const entries = this.hasParts
-      ? [...this.#entries.keys()]
-      : [...new Set([...this.#entries.values()].map(toJsonWithoutPart))];
+    const rest = JSON.stringify({
+      ...members,
+      ...(!this.isComplete && { max_age_s: maxAgeS }),
+      ...(this.#warnings.size > 0 && { warnings: [...this.#warnings] }),
+    });
+    const entries = this.#encodeEntries();
     const lists = `"statements":[${entries}],"connections":[${this.#connections}]`;
     return rest === "{}" ? `{${lists}}` : `{${lists},${rest.slice(1)}`;
+  }
+
+  async #waitForWrites(): Promise<void> {
+    let timer = 0;
+    const timeout = new Promise((resolve) => (timer = setTimeout(resolve, WRITE_WAIT_MS)));
+    await Promise.race([Promise.all(this.#writesInFlight), timeout]);
+    clearTimeout(timer);
+  }
+
+  #encodeEntries(): string[] {
+    const sums = new Map<string, number | undefined>();
+    for (const [json, entry] of this.#entries) {
+      const key = this.hasParts ? json : toJsonWithoutPart(entry);
+      const executions = this.#executions.get(json);
+      sums.set(
+        key,
+        executions?.reduce((sum, { rows }) => sum + rows, sums.get(key) ?? 0),
+      );
+    }
+    return [...sums].map(([json, rows]) =>
+      rows === undefined ? json : `${json.slice(0, -1)},"rows":${rows}}`,
+    );
   }
 
   #indexOf(description: Description): number {
@@ -127,6 +213,11 @@ export class Statements {
   }
 
   #insert(entry: Entry): void {
+    if (entry.affected) {
+      const json = toJson(entry);
+      if (!this.#executions.has(json)) this.#executions.set(json, []);
+      this.#executions.get(json)?.push(entry.affected);
+    }
     if (this.#outlines.size > 0 && this.#outlines.has(toJson(outlineOf(entry)))) return;
     const isFull = this.#outlines.size >= STATEMENTS_MAX || entry.connection < 0;
     if (isFull) {
@@ -204,6 +295,7 @@ function sizeOf(json: string): number {
 }
 
 function outlineOf(entry: Entry): Entry {
+  if (entry.affected) return entry;
   return { ...entry, sql: outline(entry.sql, entry.dialect), params: undefined };
 }
 

@@ -9,7 +9,7 @@ import { liveHandler, liveMiddleware, scriptTag } from "@tidings/client/record";
 import { ORMS } from "./orms.js";
 
 const [ormName, frameworkName] = process.argv.slice(2);
-const { db, queries, transaction, setTenant } = await ORMS[ormName](process.env.DATABASE_URL);
+const { db, queries, transaction, setTenant, raw } = await ORMS[ormName](process.env.DATABASE_URL);
 
 async function readTeam(db, id, isFiltered = false) {
   const team = await queries(db).team(id);
@@ -36,6 +36,18 @@ const ROUTES = {
     await queries(db).visit("hunter2");
     return readTeam(db, id);
   },
+  async literal(id) {
+    for (const last of [70002, 70003]) {
+      await raw(`update counters set label = 'hunter2' /* hunter2 */ where id <= ${last}`);
+    }
+    await raw("delete from counters where id = 0");
+    return readTeam(db, id);
+  },
+  async counted(id) {
+    await raw(`update counters set views = views + 1 where id = ${id}`);
+    const [{ views, label }] = await raw(`select views, label from counters where id = ${id}`);
+    return { views: Number(views), label };
+  },
   tenant: (id) =>
     transaction(async (tx) => {
       await setTenant(tx);
@@ -61,12 +73,34 @@ async function accountRoutes(express) {
   let cached;
   return express
     .Router()
-    .use(sessions({ secret: "scenarios", resave: false, saveUninitialized: false }))
+    .use(sessions({ secret: "scenarios", rolling: true, resave: false, saveUninitialized: false }))
     .get("/login", ({ session, query }, response) => {
       session.passport = { user: query.user };
       response.redirect("/account/plain");
     })
     .get("/plain", (_request, response) => response.send(scriptTag()))
+    .get("/logout", (request, response) => {
+      if (request.session.destroy) return request.session.destroy(() => response.end());
+      request.session = null;
+      response.end();
+    })
+    .get("/renew", ({ session }, response) => {
+      if (sessions === cookieSession) session.nowInMinutes = (session.nowInMinutes ?? 0) + 1;
+      response.send(scriptTag());
+    })
+    .get("/rotate", ({ session }, response) => {
+      session.number = (session.number ?? 0) + 1;
+      response.send(`${scriptTag()}|${session.number}`);
+    })
+    .get("/grant", ({ session }, response) => {
+      session.once = true;
+      response.end();
+    })
+    .get("/download", ({ session }, response) => {
+      const { once } = session;
+      delete session.once;
+      response.sendStatus(once ? 200 : 403);
+    })
     .get("/cart", ({ session }, response) => {
       session.cart ??= [];
       response.json(session.cart.push("tea"));
@@ -117,6 +151,10 @@ const FRAMEWORKS = {
       const { name } = await readTeam(db, Number(params.id));
       response.type("text/vnd.turbo-stream.html").send(name);
     });
+    app.get("/report/:id", async ({ params }, response) => {
+      const { name } = await readTeam(db, Number(params.id));
+      response.send(`<!doctype html><html><body>${name}</body></html>`);
+    });
     app.all("/page/:id", async ({ params }, response) => {
       const team = await readTeam(db, Number(params.id));
       response.status(team ? 200 : 404).render("page", { name: team?.name });
@@ -134,7 +172,7 @@ const FRAMEWORKS = {
 
   http: () =>
     liveHandler(async (request, response) => {
-      const [, name, id] = request.url.split("/");
+      const [, name, id] = request.url.split(/[/?]/);
       if (name === "stream") return writeStream(response, Number(id));
       try {
         const team = await ROUTES[name]?.(Number(id));

@@ -1,6 +1,7 @@
 /**
  * The queries of the shared scenarios, for each ORM and driver. Each function opens a database, and
- * returns `{ queries(db), db, transaction(work), setTenant(tx) }`.
+ * returns `{ queries(db), db, transaction(work), setTenant(tx), raw(sql) }`. For a `SELECT`, `raw`
+ * returns the rows.
  */
 
 import { instrument } from "@tidings/client/record";
@@ -32,6 +33,11 @@ async function drizzleOver(db, core, transaction = (work) => db.transaction(work
     db,
     transaction,
     setTenant: (tx) => tx.execute(sql.raw(TENANT)),
+    async raw(text) {
+      const sqliteMethod = text.startsWith("select") ? "all" : "run";
+      const result = await db[core.pgTable ? "execute" : sqliteMethod](sql.raw(text));
+      return result.rows ?? result;
+    },
     queries: (db) => ({
       team: async (id) => (await db.select().from(teams).where(eq(teams.id, id)))[0],
       note: (id) => db.select({ title: notes.title }).from(notes).where(eq(notes.id, id)),
@@ -67,6 +73,7 @@ async function prismaOver(provider, adapter) {
     db,
     transaction: (work) => db.$transaction(work, { maxWait: 60_000, timeout: 60_000 }),
     setTenant: (tx) => tenants.add(tx) && tx.$executeRawUnsafe(TENANT),
+    raw: (text) => db[text.startsWith("select") ? "$queryRawUnsafe" : "$executeRawUnsafe"](text),
     queries: (db) => ({
       team: (id) => db.team.findUnique({ where: { id } }),
       note: (id) => db.note.findUnique({ where: { id }, select: { title: true } }),
@@ -126,6 +133,7 @@ export const ORMS = {
       db,
       transaction: (work) => db.transaction().execute(work),
       setTenant: (tx) => sql.raw(TENANT).execute(tx),
+      raw: async (text) => (await sql.raw(text).execute(db)).rows,
       queries: (db) => ({
         team: (id) => db.selectFrom("teams").select("name").where("id", "=", id).executeTakeFirst(),
         note: (id) => db.selectFrom("notes").select("title").where("id", "=", id).execute(),
@@ -153,6 +161,7 @@ export const ORMS = {
       db,
       transaction: (work) => db.transaction(work),
       setTenant: (tx) => tx.raw(TENANT),
+      raw: async (text) => (await db.raw(text)).rows,
       queries: (db) => ({
         team: (id) => db("teams").first("name").where({ id }),
         note: (id) => db("notes").select("title").where({ id }),

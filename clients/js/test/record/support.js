@@ -65,3 +65,19 @@ export function temporaryDatabase(schema) {
   });
   return database;
 }
+
+/** `run` takes SQL. The table `counts` must have the primary key `id`, and no rows. */
+export async function assertRowCounts(run) {
+  const { statements } = await recorded(async () => {
+    await run("insert into counts values (1), (2)");
+    await run("insert into counts values (3)");
+    await run("update counts set id = id where id < 3 returning id");
+    await assert.rejects(async () => run("update counts set id = 1"));
+    await run("delete from counts where id = 9");
+    await run("delete from counts");
+  });
+  assert.deepEqual(
+    statements.map((statement) => statement.rows),
+    [3, 2, 0, 0, 3],
+  );
+}

@@ -2,7 +2,7 @@
 
 import { currentScope, runInScope, shared } from "../context.js";
 import { DescriptionCache } from "../sessions.js";
-import { wrap } from "./hooks.js";
+import { type EndWrite, wrap, wrapIfPresent } from "./hooks.js";
 import { inspectSqlite, type Rows, recordSqlite, type SqliteConnection } from "./sqlite.js";
 
 interface Prepared {
@@ -43,14 +43,13 @@ function attach(database: BetterSqlite3, sample: Prepared): void {
   connections.set(database, connection);
   wrapStatements(Object.getPrototypeOf(sample));
   for (const name of ["aggregate", "function", "loadExtension", "table"]) {
-    wrap(database, name, (register) => (...args: unknown[]) => {
+    wrapIfPresent(database, name, (register) => (...args: unknown[]) => {
       connection.cache.clear();
       return register.apply(database, args);
     });
   }
   wrap(database, "exec", (exec) => (sql: string) => {
-    observe(database, sql, []);
-    return exec.call(database, sql);
+    return runCounted(database, observe(database, sql, []), () => exec.call(database, sql));
   });
 }
 
@@ -72,11 +71,35 @@ function wrapStatements(prototype: Prepared): void {
       name,
       (execute) =>
         function (...args: unknown[]) {
-          if (currentScope())
-            observe(this.database, this.source, boundValues.get(this) ?? args.flat());
-          return execute.apply(this, args);
+          if (!currentScope()) return execute.apply(this, args);
+          const end = observe(this.database, this.source, boundValues.get(this) ?? args.flat());
+          return runCounted(
+            this.database,
+            end,
+            () => execute.apply(this, args),
+            name === "iterate",
+          );
         },
     );
+  }
+}
+
+/** `isLazy` is true if the statement has not run when `execute` returns. */
+function runCounted(
+  database: BetterSqlite3,
+  end: EndWrite | undefined,
+  execute: () => unknown,
+  isLazy = false,
+): unknown {
+  if (!end) return execute();
+  let counts: Parameters<EndWrite>[0] = "failed";
+  try {
+    const result = execute();
+    const readCount = () => Number(database.prepare("select changes() as count").all()[0]?.count);
+    counts = isLazy ? [] : [runInScope(undefined, readCount)];
+    return result;
+  } finally {
+    end(counts);
   }
 }
 
@@ -90,13 +113,13 @@ function copy(value: unknown): unknown {
   return Object.fromEntries(Object.entries(value).map(([name, item]) => [name, copy(item)]));
 }
 
-function observe(database: BetterSqlite3, sql: unknown, values: unknown[]): void {
+function observe(database: BetterSqlite3, sql: unknown, values: unknown[]): EndWrite | undefined {
   const scope = currentScope();
   const connection = connections.get(database);
   if (!scope || !connection || typeof sql !== "string") return;
   const named = values.find(isNamed);
   const anonymous = values.filter((value) => !isNamed(value)).values();
-  recordSqlite(scope, connection, sql, ({ name }) =>
+  return recordSqlite(scope, connection, sql, ({ name }) =>
     name ? named?.[name] : anonymous.next().value,
   );
 }

@@ -3,8 +3,8 @@
 import { encodeParam } from "../../adapters/params.js";
 import { currentScope, runInScope, type Scope } from "../context.js";
 import { changesIdentity } from "../sessions.js";
-import { type Dialect, isControl, isRead, split } from "../sql-text.js";
-import type { Statement, Statements } from "../statements.js";
+import { type Dialect, hasRowCount, isRead, kindOf, split, writeOutline } from "../sql-text.js";
+import { reportMissingHook, type Statement, type Statements } from "../statements.js";
 
 // biome-ignore lint/suspicious/noExplicitAny: a wrapper passes on whatever it gets
 export type Method<This = unknown> = (this: This, ...args: any[]) => any;
@@ -14,16 +14,24 @@ const WRAPPER = Symbol.for("tidings.record.wrapper");
 const SESSION_WRITE =
   /^\s*(?:(?:insert|replace)[a-z ]* into|update|delete from) \S*sessions?\b.*\bsid\b/is;
 
-/** Replaces a method, unless it is missing, or any copy of this module has already done so. */
-export function wrap<This>(
-  target: This,
-  name: string,
-  around: (original: Method<This>) => Method<This>,
-): void {
+type Around<This> = (original: Method<This>) => Method<This>;
+
+/** Replaces a method. If it cannot, every recording is incomplete. */
+export function wrap<This>(target: This, name: string, around: Around<This>): void {
+  if (!wrapIfPresent(target, name, around)) reportMissingHook(name);
+}
+
+/** Returns true if the method is now replaced, by this or any other copy of the module. */
+export function wrapIfPresent<This>(target: This, name: string, around: Around<This>): boolean {
   const original = Reflect.get(Object(target), name);
-  if (typeof original !== "function" || WRAPPER in original) return;
+  if (typeof original !== "function") return false;
+  if (WRAPPER in original) return true;
   const value = Object.assign(around(original), { [WRAPPER]: true });
-  Object.defineProperty(target, name, { value, writable: true, configurable: true });
+  return Reflect.defineProperty(Object(target), name, {
+    value,
+    writable: true,
+    configurable: true,
+  });
 }
 
 /** True if `value` has all these methods. */
@@ -60,19 +68,43 @@ export interface Script {
   describe(): Statement["connection"];
 }
 
-/** Adds the statements of one call to a recording. */
-export function record({ recording, part }: Scope, script: Script): void {
+/**
+ * Takes the driver's row count for each statement of a call that has ended. A write whose count is
+ * unknown has affected one row.
+ */
+export type EndWrite = (counts: unknown[] | "failed") => void;
+
+/** Adds the statements of one call to a recording. If it writes, the driver calls the result. */
+export function record({ recording, part }: Scope, script: Script): EndWrite | undefined {
   const { dialect } = script;
   const all = split(script.sql, dialect);
-  const wanted = all.filter((sql) => !isControl(sql));
-  if (wanted.length === 0) return;
+  const kinds = all.map((sql) => kindOf(sql, dialect));
+  if (kinds.every((kind) => kind === "control")) return undefined;
   if (dialect === "postgres" && all.length > 1) checkScript(all, recording.statements);
   const connection = script.describe();
-  for (const sql of wanted) {
-    recording.hasWritten ||= !isRead(sql) && !SESSION_WRITE.test(sql);
-    const params = all.length === 1 && isRead(sql) ? paramsOf(script) : undefined;
-    recording.statements.add({ dialect, sql, params, part, connection });
+  const writes: { index: number; sql: string; affected: { rows: number } }[] = [];
+  for (const [index, text] of all.entries()) {
+    if (kinds[index] === "read") {
+      const params = all.length === 1 ? paramsOf(script) : undefined;
+      recording.statements.add({ dialect, sql: text, params, part, connection });
+    } else if (kinds[index] === "write") {
+      const sql = writeOutline(text, dialect);
+      const affected = { rows: 1 };
+      recording.hasWritten ||= !SESSION_WRITE.test(sql);
+      recording.statements.add({ dialect, sql, affected, part, connection });
+      writes.push({ index, sql, affected });
+    }
   }
+  if (writes.length === 0) return undefined;
+  const end = recording.statements.startWrite();
+  return (counts) => {
+    for (const { index, sql, affected } of writes) {
+      const count = counts.length === all.length && hasRowCount(sql, dialect) && counts[index];
+      if (counts === "failed") affected.rows = 0;
+      else if (Number.isSafeInteger(count)) affected.rows = Number(count);
+    }
+    end();
+  };
 }
 
 /** A connection is described before a call, so that description misses a `SET` within it. */

@@ -2,7 +2,7 @@
 
 import { currentScope, runInScope, shared } from "../context.js";
 import { DescriptionCache } from "../sessions.js";
-import { wrap } from "./hooks.js";
+import { type EndWrite, wrap, wrapIfPresent } from "./hooks.js";
 import { inspectSqlite, type Placeholder, type Rows, recordSqlite } from "./sqlite.js";
 
 type Values = unknown[] | Record<string, unknown>;
@@ -32,25 +32,25 @@ export function instrumentLibsql(client: Libsql): void {
       client.protocol === "file" ? inspectSqlite(run) : { id: "remote" };
     const observe = (inputs: Input[]) => {
       const scope = currentScope();
-      if (!scope) return;
-      for (const [sql, values = []] of inputs.map(toPair)) {
-        if (typeof sql !== "string") continue;
-        recordSqlite(scope, { cache, inspect }, sql, (placeholder) => {
+      if (!scope) return [];
+      return inputs.map(toPair).map(([sql, values = []]) => {
+        if (typeof sql !== "string") return undefined;
+        return recordSqlite(scope, { cache, inspect }, sql, (placeholder) => {
           const value = valueAt(values, placeholder);
           return booleans.get(value) ?? value;
         });
-      }
+      });
     };
     for (const name of ["execute", "executeMultiple"]) {
       wrap(executor, name, (execute) => (input: Input, values?: Values) => {
-        observe([typeof input === "string" ? [input, values ?? []] : input]);
-        return execute.call(executor, input, values);
+        const ends = observe([typeof input === "string" ? [input, values ?? []] : input]);
+        return counted(execute.call(executor, input, values), ends);
       });
     }
-    for (const name of ["batch", "migrate"]) {
-      wrap(executor, name, (batch) => (inputs: Input[], ...rest: unknown[]) => {
-        if (Array.isArray(inputs)) observe(inputs);
-        return batch.call(executor, inputs, ...rest);
+    for (const [name, hook] of Object.entries({ batch: wrap, migrate: wrapIfPresent })) {
+      hook(executor, name, (batch) => (inputs: Input[], ...rest: unknown[]) => {
+        const ends = Array.isArray(inputs) ? observe(inputs) : [];
+        return counted(batch.call(executor, inputs, ...rest), ends);
       });
     }
     return executor;
@@ -62,6 +62,24 @@ export function instrumentLibsql(client: Libsql): void {
     (begin) =>
       async (...args: unknown[]) =>
         attach(await begin.apply(client, args)),
+  );
+}
+
+/** `ends` has an item for each statement of the call. */
+function counted(call: Promise<unknown>, ends: (EndWrite | undefined)[]): Promise<unknown> {
+  if (!ends.some(Boolean)) return call;
+  return call.then(
+    (outcome) => {
+      const results = [outcome].flat().map(Object);
+      // With `RETURNING`, a local database reports no affected rows.
+      const counts = results.map(({ rows, rowsAffected }) => rowsAffected || rows?.length);
+      for (const [index, end] of ends.entries()) end?.([counts[index]]);
+      return outcome;
+    },
+    (error) => {
+      for (const end of ends) end?.("failed");
+      throw error;
+    },
   );
 }
 

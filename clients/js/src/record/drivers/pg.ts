@@ -13,7 +13,16 @@
 import { builtin, currentScope, runInScope, type Scope, shared } from "../context.js";
 import { DescriptionCache, Session } from "../sessions.js";
 import { instrumentation } from "../statements.js";
-import { encodeValue, keepScope, type Method, record, UncertainValue, wrap } from "./hooks.js";
+import {
+  type EndWrite,
+  encodeValue,
+  keepScope,
+  type Method,
+  record,
+  UncertainValue,
+  wrap,
+  wrapIfPresent,
+} from "./hooks.js";
 
 interface QueryConfig {
   text?: string;
@@ -98,12 +107,41 @@ export function instrumentPgClient(target: PgClient): void {
         if (!config || inspections.has(config as object)) return query.call(this, config, ...rest);
         const scope = currentScope();
         const state = stateOf(this);
-        observe(this, state, scope, config, rest[0], query);
+        const endWrite = observe(this, state, scope, config, rest[0], query);
         const args = [withScope(config, scope), ...rest.map((arg) => keepScope(arg, scope))];
-        return state.held
-          ? hold(state, args, () => query.apply(this, args))
-          : query.apply(this, args);
+        const send = () =>
+          state.held ? hold(state, args, () => query.apply(this, args)) : query.apply(this, args);
+        return endWrite ? sendWrite(args, send, endWrite) : send();
       },
+  );
+}
+
+/** Reports the result, whether a callback or a promise gets it. `send` uses the changed `args`. */
+function sendWrite(args: unknown[], send: Method<void>, endWrite: EndWrite): unknown {
+  const config: QueryConfig = Object(args[0]);
+  if (config.submit) {
+    endWrite([]);
+    return send();
+  }
+  const report = (error: unknown, results?: unknown) =>
+    endWrite(error ? "failed" : [results].flat().map((result) => Object(result).rowCount));
+  const reporting = (callback: unknown): Method =>
+    function (...outcome) {
+      report(outcome[0], outcome[1]);
+      return (callback as Method).apply(this, outcome);
+    };
+  const index = args.findLastIndex((arg) => typeof arg === "function");
+  if (index >= 0) args[index] = reporting(args[index]);
+  else if (typeof config.callback === "function") config.callback = reporting(config.callback);
+  return send()?.then(
+    (results: unknown) => {
+      report(undefined, results);
+      return results;
+    },
+    (error: unknown) => {
+      report(error);
+      throw error;
+    },
   );
 }
 
@@ -173,7 +211,7 @@ function observe(
   config: string | QueryConfig,
   argument: unknown,
   query: Method<PgClient>,
-): void {
+): EndWrite | undefined {
   const source: QueryConfig =
     typeof config === "string" ? { text: config } : (config.cursor ?? config);
   const { parsedStatements, submittedNamedStatements } = client.connection ?? {};
@@ -184,22 +222,23 @@ function observe(
     return;
   }
   const values = Array.isArray(argument) && !source.submit ? argument : (source.values ?? []);
-  if (scope) {
-    const run = (script: string) => enqueue(state, () => inspect(client, query, script));
+  const run = (script: string) => enqueue(state, () => inspect(client, query, script));
+  const endWrite =
+    scope &&
     record(scope, {
       dialect: "postgres",
       sql,
       params: () => values.map((value) => encode(value, client)),
       describe: () => state.session.describe(sql, (scripts) => scripts.map(run)),
     });
-  }
   state.session.note(sql, values);
+  return endWrite;
 }
 
 function withScope(config: string | QueryConfig, scope: Scope | undefined): unknown {
   if (typeof config === "string") return config;
   if (config.submit) {
-    for (const name of EVENTS) wrap(config, name, (handle) => keepScope(handle, scope));
+    for (const name of EVENTS) wrapIfPresent(config, name, (handle) => keepScope(handle, scope));
   } else if (config.callback) {
     const value = keepScope(config.callback, scope);
     return Object.create(config, { callback: { value, writable: true, enumerable: true } });

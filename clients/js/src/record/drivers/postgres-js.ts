@@ -8,7 +8,7 @@
 
 import { currentScope, type Scope, shared } from "../context.js";
 import { DescriptionCache, type Run, Session } from "../sessions.js";
-import { codePattern, isControl, split } from "../sql-text.js";
+import { codePattern, kindOf, split } from "../sql-text.js";
 import type { Statement } from "../statements.js";
 import {
   checkScript,
@@ -18,6 +18,7 @@ import {
   record,
   UncertainValue,
   wrap,
+  wrapIfPresent,
 } from "./hooks.js";
 
 type Handler = (query: Query) => void;
@@ -97,7 +98,8 @@ function register(target: Target): void {
   const { sql, session, pool } = target;
   targets.set(sql.unsafe("").handler, target);
   for (const name of ["begin", "savepoint"]) {
-    wrap(sql, name, (start) => (...args: unknown[]) => {
+    const hook = pool && name === "begin" ? wrap : wrapIfPresent;
+    hook(sql, name, (start) => (...args: unknown[]) => {
       const withTarget = (work: Method) => (inner: Sql) => {
         register({ sql: inner, session: pool ? session.lease(true) : session });
         return work(inner);
@@ -109,7 +111,7 @@ function register(target: Target): void {
       return start.call(sql, ...(isTag ? [] : args.slice(0, -1)), withTarget(work as Method));
     });
   }
-  wrap(sql, "file", (file) => (...args: unknown[]) => {
+  wrapIfPresent(sql, "file", (file) => (...args: unknown[]) => {
     const query: Query = file.apply(sql, args);
     targets.set(query.handler, target);
     wrap(query, "resolve", (resolve) => (result: unknown) => {
@@ -132,6 +134,10 @@ function observe(query: Query, target: Target): void {
   if (!connection) return;
   const { identityChanges } = target.session;
   const { statements } = scope.recording;
+  const isWrite = split(script, "postgres").some((sql) => kindOf(sql, "postgres") === "write");
+  const stopWaiting = isWrite ? statements.startWrite() : undefined;
+  /** The result of each part. */
+  let results: unknown[] | "failed" = [];
   const finish = statements.defer(() => {
     // `sendReserved` replaces the handler.
     const isPooled = target.pool !== undefined && targets.has(query.handler);
@@ -141,15 +147,27 @@ function observe(query: Query, target: Target): void {
     for (const [index, part] of parts.entries()) {
       const params = () => sentValues(part).map(encode);
       const sql = texts[index] ?? "";
-      record(scope, { dialect: "postgres", sql, params, describe: () => connection });
+      const end = record(scope, { dialect: "postgres", sql, params, describe: () => connection });
+      end?.(results === "failed" ? results : [Object(results[index]).count]);
     }
   });
-  onSettled(query, finish);
+  const settle = (outcome: typeof results) => {
+    results = outcome;
+    finish();
+    stopWaiting?.();
+  };
+  onSettled(
+    query,
+    (result) => settle(query.parts ? Object(result) : [result]),
+    () => settle("failed"),
+  );
 }
 
 /** False for a file, whose text is not known yet. */
 function isOnlyControl(script: string): boolean {
-  return script !== "" && split(script, "postgres").every(isControl);
+  return (
+    script !== "" && split(script, "postgres").every((sql) => kindOf(sql, "postgres") === "control")
+  );
 }
 
 /** The text without its values and helpers, which is enough to recognise a `SET`. */
@@ -186,8 +204,8 @@ function reportMixedPool({ recording }: Scope): void {
 }
 
 /** The query's own `then` would start it. */
-function onSettled(query: Query, callback: () => void): void {
-  Promise.prototype.then.call(query, callback, callback);
+function onSettled(query: Query, onResult: (result: unknown) => void, onError = onResult): void {
+  Promise.prototype.then.call(query, onResult, onError);
 }
 
 /** Makes a query run on a connection that has just been inspected. */

@@ -18,9 +18,10 @@
 import type { Scope } from "../context.js";
 import { changesIdentity } from "../sessions.js";
 import type { Statement } from "../statements.js";
-import { encodeValue, record, UncertainValue } from "./hooks.js";
+import { type EndWrite, encodeValue, record, UncertainValue } from "./hooks.js";
 import {
   columnOf,
+  declarationOf,
   type Field,
   fieldsOf,
   joinColumns,
@@ -56,10 +57,10 @@ export function recordOperation(
   schema: Schema,
   scope: Scope,
   connection: Statement["connection"],
-): void {
+): EndWrite | undefined {
   const add = (sql: string, values: () => unknown[]) => {
     const params = () => values().map(encode);
-    record(scope, { dialect: schema.dialect, sql, params, describe: () => connection });
+    return record(scope, { dialect: schema.dialect, sql, params, describe: () => connection });
   };
   const args = query.arguments ?? {};
   if (modelName === undefined) {
@@ -70,8 +71,7 @@ export function recordOperation(
         "use Prisma's client engine with a driver adapter",
       );
     }
-    add(sql, () => JSON.parse(String(args.parameters ?? "[]")));
-    return;
+    return add(sql, () => JSON.parse(String(args.parameters ?? "[]")));
   }
   const isRead = READ.test(action);
   const all = allRows(tableOf(modelName, schema));
@@ -79,11 +79,35 @@ export function recordOperation(
   const root = args.cursor ? all : filterRows(all, args.where, modelName, schema);
   // A nested write can read rows that are not related yet.
   const related = relatedRows(query, modelName, isRead ? root : all, schema);
-  for (const { table, from, depth, conditions, values } of [root, ...related]) {
+  for (const { from, depth, conditions, values } of [root, ...related]) {
     const where = conditions.length > 0 ? ` where ${conditions.join(" and ")}` : "";
     add(`select t${depth}.* from ${from}${where}`, () => values);
-    if (!isRead) add(`delete from ${table} where false`, () => []);
   }
+  if (isRead) return undefined;
+  // Whether a relation was written is unknown, so no change of its table counts as the request's.
+  for (const { table } of related) add(`delete from ${table} where false`, () => [])?.([0]);
+  return add(writeOf(action, args.data ?? args.update, modelName, schema), () => []);
+}
+
+/** The number of rows that a write with this result has affected. */
+export function rowsOf({ action }: Operation, result: unknown): unknown {
+  if (action.endsWith("AndReturn")) return Object(result).length;
+  if (action.endsWith("Many")) return Object(result).count;
+  return action === "executeRaw" ? result : 1;
+}
+
+/** Returns a statement with the table and the columns that an operation writes. */
+function writeOf(action: string, data: unknown, modelName: string, schema: Schema): string {
+  const table = tableOf(modelName, schema);
+  if (action.startsWith("create")) return `insert into ${table} default values`;
+  if (action.startsWith("delete")) return `delete from ${table}`;
+  const fields = fieldsOf(modelName, schema).filter((field) => field.kind !== "object");
+  const assigned = fields.filter(
+    (field) => field.name in Object(data) || declarationOf(modelName, field, schema).isUpdatedAt,
+  );
+  // An update that only connects a relation sets its foreign key.
+  const columns = (assigned.length > 0 ? assigned : fields).map(columnOf);
+  return `update ${table} set ${columns.map((column) => `${column} = null`)}`;
 }
 
 function allRows(table: string): Rows {

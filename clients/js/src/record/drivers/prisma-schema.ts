@@ -17,9 +17,10 @@ export interface Schema {
   source: string;
 }
 
-/** What a relation's line in schema.prisma declares. */
+/** What a field's line in schema.prisma declares. */
 interface Declaration {
   isList: boolean;
+  isUpdatedAt: boolean;
   fields: string[];
   references: string[];
 }
@@ -87,7 +88,7 @@ function endsOf(modelName: string, relation: Field, schema: Schema): Declaration
   ];
 }
 
-function declarationOf(modelName: string, field: Field, { source }: Schema): Declaration {
+export function declarationOf(modelName: string, field: Field, { source }: Schema): Declaration {
   const known = declarations.get(field);
   if (known) return known;
   const model = String.raw`^\s*(?:model|view)\s+${modelName}\s*\{`;
@@ -99,6 +100,7 @@ function declarationOf(modelName: string, field: Field, { source }: Schema): Dec
     new RegExp(String.raw`\b${argument}\s*:\s*\[([^\]]*)`).exec(text)?.[1]?.match(/[^\s,]+/g) ?? [];
   const declaration = {
     isList: /^[^\s[]+\s*\[/.test(text),
+    isUpdatedAt: text.includes("@updatedAt"),
     fields: names("fields"),
     references: names("references"),
   };

@@ -19,8 +19,8 @@ import { currentScope, runInScope, type Scope, shared } from "../context.js";
 import { DescriptionCache, INSPECTION } from "../sessions.js";
 import { type Description, instrumentation } from "../statements.js";
 import { warnOnce } from "../warnings.js";
-import { wrap } from "./hooks.js";
-import { type Operation, recordOperation } from "./prisma-models.js";
+import { type EndWrite, wrap } from "./hooks.js";
+import { type Operation, recordOperation, rowsOf } from "./prisma-models.js";
 import type { Schema } from "./prisma-schema.js";
 import { inspectSqlite, type Rows } from "./sqlite.js";
 
@@ -73,11 +73,21 @@ export function instrumentPrisma(client: Prisma, instrumentDriver: InstrumentDri
         const scope = currentScope();
         if (!scope) return send.call(this, request);
         scopes.set(request, scope);
+        let counts: Parameters<EndWrite>[0] = [];
         // The first operation is the one that connects the adapter.
         const finish = scope.recording.statements.defer(() => {
-          if (!isRecordedByDriver(this.client)) recordModels(this.client, cache, request, scope);
+          if (isRecordedByDriver(this.client)) return;
+          recordModels(this.client, cache, request, scope)?.(counts);
         });
-        return send.call(this, request).finally(finish);
+        const onResult = (result: unknown) => {
+          counts = [rowsOf(request.protocolQuery, result)];
+          return result;
+        };
+        const onError = (error: unknown) => {
+          counts = "failed";
+          throw error;
+        };
+        return send.call(this, request).then(onResult, onError).finally(finish);
       },
   );
 }
@@ -140,7 +150,7 @@ function recordModels(
   cache: DescriptionCache,
   request: Request,
   scope: Scope,
-): void {
+): EndWrite | undefined {
   const provider = client._activeProvider;
   const run = (sql: string) => runInScope(undefined, async () => client.$queryRawUnsafe(sql));
   const inspect = async (): Promise<Description> => {
@@ -157,5 +167,5 @@ function recordModels(
   const connection = cache
     .get(inspect)
     .then((members) => members && { ...members, approximate: true });
-  recordOperation(request.protocolQuery, schema, scope, connection);
+  return recordOperation(request.protocolQuery, schema, scope, connection);
 }

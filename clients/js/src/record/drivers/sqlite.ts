@@ -2,10 +2,10 @@
 
 import { fileId } from "../../adapters/connection-state.js";
 import type { Scope } from "../context.js";
-import type { DescriptionCache } from "../sessions.js";
-import { codePattern } from "../sql-text.js";
+import { type DescriptionCache, effectOf } from "../sessions.js";
+import { codePattern, split } from "../sql-text.js";
 import type { Description } from "../statements.js";
-import { encodeValue, record, UncertainValue } from "./hooks.js";
+import { type EndWrite, encodeValue, record, UncertainValue } from "./hooks.js";
 
 export type Rows = Record<string, unknown>[];
 
@@ -40,8 +40,9 @@ export function recordSqlite(
   connection: SqliteConnection,
   text: string,
   valueAt: (placeholder: Placeholder) => unknown,
-): void {
-  if (/^\s*(?:attach|detach|pragma|create)\b/i.test(text)) connection.cache.clear();
+): EndWrite | undefined {
+  const isChange = (statement: string) => effectOf(statement, "sqlite") === "changed";
+  if (split(text, "sqlite").some(isChange)) connection.cache.clear();
   const placeholders: Placeholder[] = [];
   const indexes = new Map<string, number>();
   let count = 0;
@@ -55,7 +56,7 @@ export function recordSqlite(
     placeholders.push({ name, index });
     return "?";
   });
-  record(scope, {
+  return record(scope, {
     dialect: "sqlite",
     sql,
     params: () => placeholders.map((placeholder) => encode(valueAt(placeholder))),

@@ -1,10 +1,9 @@
 /** What Express, Connect and their session middleware need beyond Node's own requests. */
 
 import { runInScope } from "../context.js";
-import { header } from "./headers.js";
+import { reportMissingHook } from "../statements.js";
 import { guessPattern, parameterNames } from "./names.js";
-import { type NodeRequest, type NodeResponse, SCOPE, wrap } from "./node-types.js";
-import { hasCsrfToken, isReload } from "./reload.js";
+import { type NodeRequest, observe, SCOPE } from "./node-types.js";
 
 const IS_PATCHED = Symbol.for("tidings.record.isPatched");
 const ROUTINE_KEY = /^(?:cookie|flash)$|[cx]srf/i;
@@ -49,6 +48,7 @@ function patchLayers({ app }: NodeRequest): void {
   const prototype = layer && Object.getPrototypeOf(layer);
   if (!prototype || prototype === Object.prototype || prototype[IS_PATCHED]) return;
   prototype[IS_PATCHED] = true;
+  if (!prototype.handleRequest && !prototype.handle_request) reportMissingHook("handleRequest");
   for (const name of ["handleRequest", "handle_request"]) {
     const handle = prototype[name];
     if (!handle) continue;
@@ -57,37 +57,6 @@ function patchLayers({ app }: NodeRequest): void {
       return SCOPE in request ? runInScope(request[SCOPE], work) : work();
     };
   }
-}
-
-/** Keeps express-session from saving or touching the session, and from renewing its cookie. */
-export function freezeSession(request: NodeRequest, response: NodeResponse): void {
-  let isWrapped = false;
-  observe(request, "session", () => {
-    if (!request.sessionStore || !request.session) return;
-    // A CSRF token can be bound to the ID of a session that the reload has just created.
-    if (isReload(request) && !header(request, "cookie").includes(request.sessionID ?? "")) return;
-    const needsToken = isReload(request) && !hasCsrfToken(request);
-    const { session } = request;
-    const saveSession = Object(session).save?.bind(session);
-    const hasNewToken = () => needsToken && hasCsrfToken(request);
-    const save = (done?: () => void) => (hasNewToken() ? saveSession(done) : void done?.());
-    Object.defineProperty(session, "save", { value: save, configurable: true });
-    if (isWrapped) return;
-    isWrapped = true;
-    // By now the middleware has hooked both methods. Its hooks ignore a session without an ID.
-    for (const method of ["writeHead", "end"] as const) {
-      wrap(response, method, (original, args) => {
-        if (hasNewToken()) return original(...args);
-        const { sessionID } = request;
-        request.sessionID = undefined;
-        try {
-          return original(...args);
-        } finally {
-          request.sessionID = sessionID;
-        }
-      });
-    }
-  });
 }
 
 /** The result returns true if the data of express-session or cookie-session has changed. */
@@ -104,29 +73,4 @@ export function observeSession(request: NodeRequest): () => boolean {
     const { isNew, isPopulated, isChanged } = Object(request.session);
     return Boolean(isNew ? isPopulated : isChanged);
   };
-}
-
-/** The names of the cookies of cookie-session that a refetch must not send. */
-export function sessionCookies(request: NodeRequest): string[] {
-  const { sessionOptions } = request;
-  if (!sessionOptions) return [];
-  if (isReload(request) && hasCsrfToken(request) && request.session?.isChanged) return [];
-  const name = sessionOptions.name ?? "session";
-  return [name, `${name}.sig`];
-}
-
-/** Calls `onAssigned` now, and after each assignment of the property. */
-function observe(request: NodeRequest, name: keyof NodeRequest, onAssigned: () => void): void {
-  onAssigned();
-  if (Object.getOwnPropertyDescriptor(request, name)?.get) return;
-  let value = request[name];
-  Object.defineProperty(request, name, {
-    configurable: true,
-    enumerable: true,
-    get: () => value,
-    set(assigned) {
-      value = assigned;
-      onAssigned();
-    },
-  });
 }

@@ -1,6 +1,6 @@
 /** Records a function that takes a `Request`, or an event with one, and returns a `Response`. */
 
-import { currentScope, runInScope, type Scope } from "../context.js";
+import { currentScope, runInScope } from "../context.js";
 import { warnOnce } from "../warnings.js";
 import {
   allowRequestHeaders,
@@ -11,6 +11,8 @@ import {
   RECORDING_HEADER,
 } from "./headers.js";
 import { guessPattern, parameterNames } from "./names.js";
+import { wholeServer } from "./node.js";
+import { isListed, unlistedRequests } from "./routes.js";
 import { isSuccess, type RecordOptions, Visit } from "./visit.js";
 
 type Handler = (args: unknown[]) => unknown;
@@ -31,7 +33,15 @@ export function recordFetch(handler: Handler, args: unknown[], options: RecordOp
   // A request that a recorded one makes within the process stays in its scope.
   if (!request || !asksForRecording(request)) return handler(args);
   const outer = currentScope();
-  if (!outer) return record(handler, args, request, options);
+  if (!outer) {
+    // Next.js makes a `Request` of its own from one that `liveServer` has left out.
+    const isLeftOut =
+      unlistedRequests().has(request) ||
+      !isListed(request.url, options.routes ?? wholeServer().routes);
+    if (!isLeftOut) return record(handler, args, request, options);
+    unlistedRequests().add(request);
+    return handler(args);
+  }
   outer.recording.name = options.name ?? outer.recording.name;
   return runNested(handler, args);
 }
@@ -119,24 +129,25 @@ async function complete(
     onSent(sent);
     if (visit.isBlocking) await sent;
   };
-  return copy(response, streamInScope(body, visit.scope, onEnd), headers);
+  return copy(response, streamInScope(body, visit, onEnd), headers);
 }
 
 /**
  * Reads `body` within the scope, since producing a chunk can run statements. `onEnd` is also called
  * after a cancellation or an error, because the client can use the chunks that it has received.
  */
-function streamInScope(body: ReadableStream, scope: Scope, onEnd: () => Promise<void>) {
+function streamInScope(body: ReadableStream, visit: Visit, onEnd: () => Promise<void>) {
   const reader = body.getReader();
   let ending: Promise<void> | undefined;
   const end = () => (ending ??= onEnd());
   let isCancelled = false;
   const source: UnderlyingDefaultSource = {
     async pull(controller) {
-      const chunk = await runInScope(scope, () => reader.read()).catch(async (error) => {
+      const chunk = await runInScope(visit.scope, () => reader.read()).catch(async (error) => {
         await end();
         throw error;
       });
+      visit.noteBody(chunk.value);
       if (chunk.done) await end();
       if (isCancelled) return;
       if (chunk.done) controller.close();

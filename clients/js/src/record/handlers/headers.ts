@@ -12,9 +12,6 @@ export const CONDITIONAL_HEADERS = ["if-none-match", "if-modified-since"];
  */
 export const NESTED = "nested";
 
-/** Auth.js renews its cookie whenever the session is read. */
-const AUTH_JS_COOKIE = /^(?:__Secure-)?(?:authjs|next-auth)\.session-token(?:\.\d+)?$/;
-
 export interface RequestHead {
   method?: string | undefined;
   headers: Pick<Headers, "get"> | Record<string, string | string[] | undefined>;
@@ -28,9 +25,16 @@ export function header({ headers }: RequestHead, name: string): string {
 }
 
 export function asksForRecording(request: RequestHead): boolean {
-  const isExplicit = header(request, "tidings-record") === "1";
+  const isRefetch = header(request, "tidings-refetch") === "1";
+  const isExplicit =
+    header(request, "tidings-record") === "1" || (isRefetch && replacedId(request) !== undefined);
   if (request.method === "POST") return isExplicit;
-  return request.method === "GET" && (isExplicit || header(request, "tidings-refetch") === "1");
+  return request.method === "GET" && (isExplicit || isRefetch);
+}
+
+/** The recording that a refetch claims to replace. */
+export function replacedId(request: RequestHead): string | undefined {
+  return /^[\w-]{2,128}$/.exec(header(request, "tidings-record"))?.[0];
 }
 
 export function asksForRefetch(request: RequestHead): boolean {
@@ -54,23 +58,11 @@ export function setRecording(headers: ResponseHeaders, id: string): void {
   extend(headers, "Vary", REQUEST_HEADERS);
 }
 
-/**
- * Keeps a refetch's response out of caches, and from renewing a session. Other cookies stay, since
- * one could hold a refresh token that has just replaced the previous one.
- */
-export function markRefetch(headers: ResponseHeaders, sessionCookies: readonly string[]): void {
-  headers.set("Tidings-Recorder", "1");
+export function preventCaching(headers: ResponseHeaders): void {
   headers.set("Cache-Control", "no-store");
   for (const name of ["Expires", "Surrogate-Control"]) headers.delete(name);
   for (const vendor of ["", "Cloudflare-", "Netlify-", "Vercel-"]) {
     headers.delete(`${vendor}CDN-Cache-Control`);
-  }
-  const cookies = headers.getSetCookie();
-  headers.delete("Set-Cookie");
-  for (const cookie of cookies) {
-    const name = cookie.slice(0, cookie.indexOf("="));
-    const isSession = sessionCookies.includes(name) || AUTH_JS_COOKIE.test(name);
-    if (!isSession) headers.append("Set-Cookie", cookie);
   }
 }
 

@@ -59,3 +59,19 @@ export function wrap<Name extends string>(
   const original = target[name].bind(target);
   target[name] = (...args) => replacement(original, args);
 }
+
+/** Calls `onAssigned` now, and after each assignment of the property. */
+export function observe<Target>(target: Target, name: keyof Target, onAssigned: () => void): void {
+  onAssigned();
+  if (Object.getOwnPropertyDescriptor(target, name)?.get) return;
+  let value = target[name];
+  Object.defineProperty(target, name, {
+    configurable: true,
+    enumerable: target !== globalThis,
+    get: () => value,
+    set(assigned) {
+      value = assigned;
+      onAssigned();
+    },
+  });
+}

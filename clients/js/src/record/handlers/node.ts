@@ -2,7 +2,8 @@
 
 import { builtin, runInScope, type Scope, shared } from "../context.js";
 import { warnOnce } from "../warnings.js";
-import { freezeSession, observeRouting, observeSession, sessionCookies } from "./express.js";
+import type { CookieRule } from "./cookies.js";
+import { observeRouting, observeSession } from "./express.js";
 import {
   allowRequestHeaders,
   asksForRecording,
@@ -16,6 +17,8 @@ import { guessPattern } from "./names.js";
 import { NEXT_META, type NodeRequest, type NodeResponse, SCOPE, wrap } from "./node-types.js";
 import { asksForLoader, serveLoader, templatePages } from "./pages.js";
 import { markReload } from "./reload.js";
+import { isListed, unlistedRequests } from "./routes.js";
+import { protectSessions } from "./session-middleware.js";
 import { observeUser } from "./user.js";
 import { isSuccess, type RecordOptions, Visit } from "./visit.js";
 
@@ -38,14 +41,20 @@ function scopesByKey(): Map<string, Scope> {
   return shared("parents", () => new Map());
 }
 
+interface WholeServer extends Pick<RecordOptions, "routes"> {
+  isRecorded: boolean;
+  hasLivePages: boolean;
+}
+
 /** What `liveServer` and the component for Next.js know of each other. */
-export function wholeServer(): { isRecorded: boolean; hasLivePages: boolean } {
+export function wholeServer(): WholeServer {
   return shared("wholeServer", () => ({ isRecorded: false, hasLivePages: false }));
 }
 
 export function recordServers(options: ServerOptions): void {
   if (wholeServer().isRecorded) return;
   wholeServer().isRecorded = true;
+  wholeServer().routes = options.routes;
   type Emit = (event: string, ...args: unknown[]) => boolean;
   for (const name of ["node:http", "node:https"]) {
     const prototype = builtin<{ Server?: { prototype: { emit: Emit } } }>(name)?.Server?.prototype;
@@ -66,16 +75,23 @@ export function isNodeCall([request, response]: unknown[]): boolean {
 export function recordNode(work: () => unknown, args: unknown[], options: WrapperOptions): unknown {
   const [request, response] = args as [NodeRequest, NodeResponse];
   if (options.pages && asksForLoader(request)) return serveLoader(request, response);
-  markReload(request);
+  const parent = scopesByKey().get(header(request, PARENT_HEADER));
+  const target = request.originalUrl ?? request.url ?? "/";
+  if (!parent && !request[SCOPE] && !isListed(target, options.routes)) {
+    unlistedRequests().add(request);
+  }
+  const isAllowed = !unlistedRequests().has(request);
+  if (isAllowed) markReload(request);
   // An outer wrapper without the option `pages` has not recorded a page.
   if (request[SCOPE] || (SCOPE in request && !(options.pages && isLivePage(request, options)))) {
     const scope = request[SCOPE];
     if (scope && options.name) scope.recording.name = options.name;
     return runInScope(scope, work);
   }
-  const parent = scopesByKey().get(header(request, PARENT_HEADER));
   if (parent) return enter(parent, args, work);
-  if (asksForRecording(request) || isLivePage(request, options)) return record(work, args, options);
+  const isAsked = asksForRecording(request) || isLivePage(request, options);
+  if (isAllowed && isAsked) return record(work, args, options);
+  // A query library sends our headers to every route, so a preflight must allow them everywhere.
   if (isPreflight(request)) beforeHeaders(response, (_status, all) => allowRequestHeaders(all));
   // A request without a server is made within the process, perhaps by one that is recorded.
   if (!request.socket?.server) return work();
@@ -107,28 +123,43 @@ async function record(
   const key = crypto.randomUUID();
   request.headers[PARENT_HEADER] = key;
   scopesByKey().set(key, scope);
+  let cookieRules: CookieRule[] = [];
   if (asksForRecording(request)) {
     removeConditions(request);
-    beforeHeaders(response, (status, all) => visit.annotate(status, all, sessionCookies(request)));
+    beforeHeaders(response, (status, all) => visit.annotate(status, all, cookieRules));
   } else if (options.pages) {
     beforeHeaders(response, (status, all) => {
       if (!scope.recording.isInPage) return;
       visit.reportWrite(all);
       if (isSuccess(status)) setRecording(all, scope.recording.id);
-      else scope.recording.isInErrorPage = true;
+      else scope.recording.isWithdrawn = true;
     });
   }
   const findRoute = observeRouting(request);
   const findName = () =>
     request[NEXT_META]?.match?.definition?.pathname ?? findRoute() ?? guessPattern(path, new Map());
-  finishWith(response, visit, () => {
+  finishWith(response, visit, async () => {
     scopesByKey().delete(key);
+    // A write that the handler has not awaited, such as a view count, may still be on its way to
+    // the driver. Unless it is recorded, it causes the next refetch.
+    if (scope.recording.isRefetch) await new Promise((resolve) => setTimeout(resolve));
     return visit.finish(findName);
   });
-  if (scope.recording.isRefetch) freezeSession(request, response);
+  if (asksForRecording(request)) observeBody(response, visit);
+  if (scope.recording.isRefetch) cookieRules = protectSessions(request, response);
   else if (header(request, "hx-request"))
     scope.recording.hasChangedSession = observeSession(request);
   return enter(scope, args, work);
+}
+
+function observeBody(response: NodeResponse, visit: Visit): void {
+  // Only Express's `send` has the body before `compression` does.
+  for (const method of ["send", "write", "end"].filter((name) => name in response)) {
+    wrap(Object(response), method, (send, args) => {
+      if (method === "send" || !response.getHeader("Content-Encoding")) visit.noteBody(args[0]);
+      return send(...args);
+    });
+  }
 }
 
 function enter(scope: Scope, args: unknown[], work: () => unknown) {

@@ -16,8 +16,3 @@ export function isReload(request: NodeRequest): boolean {
   const isNavigation = mode ? mode === "navigate" : header(request, "accept").includes("text/html");
   return request.method === "GET" && isNavigation;
 }
-
-/** A reload that creates the token must save the session, or its forms would be refused. */
-export function hasCsrfToken({ session }: NodeRequest): boolean {
-  return Object.keys(session ?? {}).some((key) => /[cx]srf/i.test(key));
-}

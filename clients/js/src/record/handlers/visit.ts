@@ -1,26 +1,32 @@
 /** One recorded request, from the POST to the PUT, for any kind of handler. */
 
+import { noteCached, watchBlindSpots } from "../blind-spots.js";
 import { runInScope, type Scope } from "../context.js";
 import { PLACEHOLDER, Recording } from "../recording.js";
 import { server, type WaitUntil } from "../server.js";
 import { warnOnce } from "../warnings.js";
+import { type CookieRule, type Cookies, cookiesOf, removeRenewals } from "./cookies.js";
 import {
   asksForRefetch,
   header,
-  markRefetch,
   NESTED,
+  preventCaching,
   RECORDING_HEADER,
   type RequestHead,
   type ResponseHeaders,
+  replacedId,
   setRecording,
 } from "./headers.js";
 import { findWaitUntil } from "./hosts.js";
 
 const NAME_CHARS_MAX = 200;
+const DOCUMENT_START = /^\s*<(?:!doctype\s+)?html/i;
 
 export interface RecordOptions {
   /** What the console calls the route. By default its pattern, or else its path without IDs. */
   name?: string | undefined;
+  /** Records only these paths, in which `*` matches any text. By default `TIDINGS_ROUTES`. */
+  routes?: readonly string[] | undefined;
   /**
    * Keeps a serverless function running until the recording is sent. With `false`, it is sent
    * before the response ends. The common hosts are detected.
@@ -37,6 +43,9 @@ export class Visit {
   /** True once a response has given the ID to a client. */
   #isWanted = false;
   #isHtmx = false;
+  /** What the body has shown so far. Only a whole `document` needs the script's tag to be live. */
+  #body: "unknown" | "document" | "live" = "unknown";
+  #cookies: Cookies = new Map();
 
   private constructor(recording: Recording, waitUntil: WaitUntil | false | undefined) {
     this.scope = { recording };
@@ -53,12 +62,33 @@ export class Visit {
     const hostWaitUntil = options.waitUntil ?? findWaitUntil(args);
     const waitUntil = hostWaitUntil && guarded(hostWaitUntil);
     const isRefetch = asksForRefetch(request);
-    const id = await server().start(shorten(options.name), isRefetch, waitUntil || undefined);
+    watchBlindSpots();
+    const id = await server().start(
+      shorten(options.name),
+      isRefetch,
+      waitUntil || undefined,
+      replacedId(request),
+    );
     const recording = new Recording(id, isRefetch);
     recording.name = options.name;
     const visit = new Visit(recording, waitUntil);
     visit.#isHtmx = header(request, "hx-request") !== "";
+    if (visit.#isHtmx || header(request, "turbo-frame")) visit.#body = "live";
+    if (isRefetch) visit.#cookies = cookiesOf(request);
     return visit;
+  }
+
+  /** Takes each chunk of the response, if possible before its headers are sent. */
+  noteBody(chunk: unknown): void {
+    if (this.#body === "live" || this.scope.recording.isInPage) return;
+    const text = chunk instanceof Uint8Array ? new TextDecoder().decode(chunk) : chunk;
+    if (typeof text !== "string" || text === "") return;
+    const isDocument = this.#body === "document" || DOCUMENT_START.test(text);
+    this.#body = isDocument && !text.includes("tidings-recording") ? "document" : "live";
+  }
+
+  get #lacksTag(): boolean {
+    return this.#body === "document" && !this.scope.recording.isInPage;
   }
 
   /** Keeps the page from repeating an action. Without an ID, statements are not collected. */
@@ -70,9 +100,17 @@ export class Visit {
   }
 
   /** Adds our headers to those of the response to a request that asked for a recording. */
-  annotate(status: number, headers: ResponseHeaders, sessionCookies: readonly string[] = []): void {
+  annotate(status: number, headers: ResponseHeaders, cookieRules: CookieRule[] = []): void {
     const { recording } = this.scope;
-    if (recording.isRefetch) markRefetch(headers, sessionCookies);
+    if (recording.isRefetch) {
+      headers.set("Tidings-Recorder", "1");
+      // This includes the login page to which a refetch is redirected.
+      removeRenewals(this.#cookies, headers, cookieRules);
+    }
+    // If a later chunk has the tag, the page takes the ID from there.
+    if (isSuccess(status) && this.#lacksTag) return;
+    this.#noteRouteCache(headers);
+    if (recording.isRefetch) preventCaching(headers);
     if (!isSuccess(status)) {
       headers.delete(RECORDING_HEADER);
       recording.isOver = true;
@@ -91,7 +129,16 @@ export class Visit {
           "with `follow`",
       );
     }
-    if (/HIT|STALE/.test(headers.get("x-nextjs-cache") ?? "")) recording.cacheHits += 1;
+  }
+
+  #noteRouteCache(headers: ResponseHeaders): void {
+    const { recording } = this.scope;
+    const state = headers.get("x-nextjs-cache");
+    if (state !== "HIT" && state !== "STALE") return;
+    // The server repeats a refetch that has hits, but no refetch can bypass this cache.
+    if (!recording.isRefetch) recording.cacheHits += 1;
+    const lifeS = Number(/s-maxage=(\d+)/.exec(headers.get("Cache-Control") ?? "")?.[1]);
+    noteCached(recording, "a static route of Next.js", state === "STALE" ? 0 : lifeS);
   }
 
   /** Ends the recording, and sends it if a client has its ID. It never rejects. */
@@ -100,6 +147,7 @@ export class Visit {
     const isWanted = !recording.isOver && (this.#isWanted || recording.isInPage);
     recording.isOver = true;
     if (!isWanted) return;
+    recording.isWithdrawn ||= this.#lacksTag;
     const durationMs = performance.now() - this.#startedAt;
     const encode = async () =>
       recording.encode(shorten(recording.name ?? (await findName())), durationMs);

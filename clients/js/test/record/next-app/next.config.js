@@ -3,6 +3,7 @@ export default {
   turbopack: { root: process.env.REPOSITORY },
   experimental: {
     cpus: 1,
+    useCache: true,
     turbopackMinify: false,
     turbopackSourceMaps: false,
     turbopackFileSystemCacheForBuild: false,

@@ -1,0 +1,41 @@
+/** Removes the cookies that only renew a session from the response to a refetch. */
+
+import { needlessAuthJsCookies } from "./auth-js.js";
+import { header, type RequestHead, type ResponseHeaders } from "./headers.js";
+
+/** Values by name. That of a cookie which the response removes is empty. */
+export type Cookies = ReadonlyMap<string, string>;
+
+/** Returns the names of further cookies to remove. */
+export type CookieRule = (received: Cookies, sent: Cookies) => string[];
+
+export function cookiesOf(request: RequestHead): Cookies {
+  // Of two cookies with one name, libraries take the first.
+  return new Map(header(request, "cookie").split(";").map(toPair).reverse());
+}
+
+/** Any other cookie stays, since it could hold a token that has just replaced the previous one. */
+export function removeRenewals(received: Cookies, headers: ResponseHeaders, rules: CookieRule[]) {
+  const lines = headers.getSetCookie();
+  const sent = new Map(lines.map(parseSetCookie));
+  const removed = [needlessAuthJsCookies, ...rules].flatMap((rule) => rule(received, sent));
+  headers.delete("Set-Cookie");
+  for (const line of lines) {
+    const [name] = toPair(line);
+    const isUnchanged = sent.get(name) === received.get(name);
+    if (!isUnchanged && !removed.includes(name)) headers.append("Set-Cookie", line);
+  }
+}
+
+function toPair(text: string): [name: string, value: string] {
+  const [, name = "", value = ""] = /^([^=;]*)=([^;]*)/.exec(text) ?? [];
+  return [name.trim(), value.trim()];
+}
+
+function parseSetCookie(line: string): [name: string, value: string] {
+  const [name, value] = toPair(line);
+  const maxAge = /;\s*max-age=([^;]*)/i.exec(line)?.[1];
+  const expires = /;\s*expires=([^;]*)/i.exec(line)?.[1] ?? "";
+  const isRemoval = maxAge ? Number(maxAge) <= 0 : Date.parse(expires) <= Date.now();
+  return [name, isRemoval ? "" : value];
+}

@@ -1,0 +1,44 @@
+/** Restricts recording to the paths that the application lists. */
+
+import { environment } from "../../adapters/http.js";
+import { shared } from "../context.js";
+
+/** The requests that a wrapper has left out. The wrappers within it do the same. */
+export function unlistedRequests(): WeakSet<object> {
+  return shared("unlisted", () => new WeakSet());
+}
+
+/** `target` is a URL, or a path with its query. */
+export function isListed(
+  target: string,
+  routes: readonly string[] | undefined = environment("TIDINGS_ROUTES")?.split(","),
+): boolean {
+  if (!routes) return true;
+  const [encoded = ""] = target.replace(/^\w+:\/\/[^/?#]*/, "").split(/[?#]/);
+  const path = decode(encoded);
+  // Some routers take `/teams/../admin` for `/admin`.
+  if (path.split(/[/\\]/).includes("..")) return false;
+  return routes.some((route) => matches(route.trim(), path));
+}
+
+function decode(path: string): string {
+  try {
+    return decodeURI(path);
+  } catch {
+    return path.replace(/%2e/gi, ".");
+  }
+}
+
+/** Unlike a regular expression, this does not backtrack over a long path. */
+function matches(route: string, path: string): boolean {
+  const [first = "", ...middle] = route.split("*");
+  const last = middle.pop();
+  if (last === undefined) return path === first;
+  let position = first.length;
+  for (const text of middle) {
+    const index = path.indexOf(text, position);
+    if (index < 0) return false;
+    position = index + text.length;
+  }
+  return path.startsWith(first) && path.slice(position).endsWith(last);
+}

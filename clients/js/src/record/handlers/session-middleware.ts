@@ -1,0 +1,195 @@
+/**
+ * Keeps a refetch from renewing a session of express-session or cookie-session, and from consuming
+ * its flash messages. Every other change is saved, since anyone can claim to be a refetch.
+ *
+ *     stored        { token: 1, once: true, flash: { info: ["Saved"] } }
+ *     the view's    { token: 2, flash: {} }
+ *     saved         { token: 2, flash: { info: ["Saved"] } }
+ */
+
+import { type CookieRule, cookiesOf } from "./cookies.js";
+import { header } from "./headers.js";
+import { type NodeRequest, type NodeResponse, observe, wrap } from "./node-types.js";
+import { isReload } from "./reload.js";
+
+/** The manual of cookie-session renews a session with `nowInMinutes`. */
+const SUPPRESSED_KEY = /^(?:cookie|flash|nowInMinutes|last_?(?:seen|active|activity)(?:_?at)?)$/i;
+const USER_KEY = /^(?:(?:current_?)?(?:user|account)(?:_?id|name)?|uid)$/i;
+
+type Data = Record<string, unknown>;
+type Done = (error?: unknown) => void;
+
+interface StoredSession extends Data {
+  id: string;
+  save(done?: Done): unknown;
+  touch(): void;
+}
+
+interface Store {
+  load(id: string, done: (error: unknown, session?: StoredSession) => void): void;
+  touch?: unknown;
+}
+
+export function protectSessions(request: NodeRequest, response: NodeResponse): CookieRule[] {
+  return [protectStoredSession(request, response), protectCookieSession(request, response)];
+}
+
+function protectStoredSession(request: NodeRequest, response: NodeResponse): CookieRule {
+  /** The ID in the request's cookie, if that is validly signed. Otherwise, a new one. */
+  let firstId: string | undefined;
+  const earlier: unknown = request.session;
+  let isAlive = false;
+  let needsSaving: (() => boolean) | undefined;
+  const namesWith = (id: string | undefined, cookies = cookiesOf(request)) =>
+    [...cookies.keys()].filter((name) => id && hasId(cookies.get(name) ?? "", id));
+  observe(request, "sessionID", () => {
+    firstId ??= request.sessionID;
+  });
+  observe(request, "session", () => {
+    const session = request.session as StoredSession | undefined;
+    if (!request.sessionStore || !session?.save) return;
+    if (!needsSaving)
+      hideSessionUnless(() => !request.session || needsSaving?.(), request, response);
+    // A new session gets its `cookie` after this assignment, unless its middleware precedes ours.
+    if (session === earlier ? hasId(header(request, "cookie"), session.id) : session.cookie) {
+      isAlive = true;
+      needsSaving = saveOnlyChanges(session, request.sessionStore as Store);
+    } else {
+      // A CSRF token can be bound to the ID of the empty session that a reload has created.
+      needsSaving = () => isAlive || isReload(request) || changedKeys({}, session).length > 0;
+    }
+  });
+  return (received, sent) => {
+    if (isAlive || mayReplaceDeadCookie(request)) return [];
+    const replaced = namesWith(Object(request.session).id, sent).filter((name) =>
+      received.has(name),
+    );
+    return [...namesWith(firstId), ...replaced];
+  };
+}
+
+/** A client can percent-encode any character of its cookie. */
+function hasId(cookies: string, id: string): boolean {
+  return cookies.replace(/%[0-7][\da-f]/gi, decodeURIComponent).includes(id);
+}
+
+/** express-session has hooked both methods by now. Its hooks ignore a session without an ID. */
+function hideSessionUnless(isShown: () => unknown, request: NodeRequest, response: NodeResponse) {
+  for (const method of ["writeHead", "end"] as const) {
+    wrap(response, method, (original, args) => {
+      if (isShown()) return original(...args);
+      const { sessionID } = request;
+      request.sessionID = undefined;
+      try {
+        return original(...args);
+      } finally {
+        request.sessionID = sessionID;
+      }
+    });
+  }
+}
+
+/**
+ * Makes `save` apply the changed keys to what is stored by then, so that it cannot undo a sign-out.
+ * The result returns true while there are unsaved changes.
+ */
+function saveOnlyChanges(session: StoredSession, store: Store): () => boolean {
+  let saved = snapshot(session);
+  let saving: Promise<unknown> = Promise.resolve();
+  const apply = (changes: Data, done: Done) =>
+    store.load(session.id, (error, current) => {
+      // A store of files reports a deleted session in this way.
+      if (!current) return done(Object(error).code === "ENOENT" ? undefined : error);
+      copyKeys(Object.keys(changes), changes, current);
+      // Such a store keeps the true expiry elsewhere, and the one in the data may have passed.
+      if (store.touch) current.touch();
+      current.save(done);
+    });
+  const save = (done?: Done) => {
+    const changes = changedKeys(saved, session).map((key) => [key, session[key]]);
+    saved = snapshot(session);
+    if (changes.length > 0) {
+      const next = () => new Promise((resolve) => apply(Object.fromEntries(changes), resolve));
+      saving = saving.then(next).catch((error) => error);
+    }
+    saving.then(done);
+    return session;
+  };
+  Object.defineProperty(session, "save", { value: save, configurable: true, writable: true });
+  return () => changedKeys(saved, session).length > 0;
+}
+
+function protectCookieSession(request: NodeRequest, response: NodeResponse): CookieRule {
+  let removed: string[] = [];
+  beforeHeaderHooks(response, () => {
+    if (!request.sessionOptions) return;
+    const name = request.sessionOptions.name ?? "session";
+    const cookie = cookiesOf(request).get(name);
+    const stored = decodeSession(cookie);
+    const session = request.session as Data | null;
+    // Only then has the middleware verified the cookie's signature.
+    const isLoaded = stored && session && !session.isNew;
+    if (isLoaded) {
+      const keys = Object.keys({ ...stored, ...session }).filter((key) => SUPPRESSED_KEY.test(key));
+      copyKeys(keys, stored, session);
+    }
+    const isUnchanged = changedKeys(stored ?? {}, session ?? {}).length === 0;
+    const isDead = cookie && !stored && !mayReplaceDeadCookie(request);
+    if (isUnchanged || isDead) removed = [name, `${name}.sig`];
+  });
+  return () => removed;
+}
+
+/** Calls `listener` before every hook on `writeHead`, including those that are added later. */
+function beforeHeaderHooks(response: NodeResponse, listener: () => void): void {
+  let isCalled = false;
+  const precede =
+    (writeHead: NodeResponse["writeHead"]) =>
+    (...args: unknown[]) => {
+      const isFirst = !isCalled;
+      isCalled = true;
+      if (isFirst) listener();
+      return writeHead.apply(response, args);
+    };
+  let outermost = precede(response.writeHead);
+  Object.defineProperty(response, "writeHead", {
+    configurable: true,
+    get: () => outermost,
+    set(hook) {
+      outermost = precede(hook);
+    },
+  });
+}
+
+/** True for a sign-in from a remember-me token, and for a reload, whose forms need a session. */
+function mayReplaceDeadCookie(request: NodeRequest): boolean {
+  const { session } = request;
+  const hasUser = Object.entries(session ?? {}).some(([key, value]) => value && USER_KEY.test(key));
+  return hasUser || session?.passport?.user !== undefined || isReload(request);
+}
+
+function decodeSession(cookie = ""): Data | undefined {
+  try {
+    return JSON.parse(Object(globalThis).Buffer.from(cookie, "base64"));
+  } catch {
+    return undefined;
+  }
+}
+
+function snapshot(data: Data): Data {
+  return JSON.parse(JSON.stringify(data));
+}
+
+function changedKeys(before: Data, after: Data): string[] {
+  return Object.keys({ ...before, ...after }).filter(
+    (key) =>
+      !SUPPRESSED_KEY.test(key) && JSON.stringify(before[key]) !== JSON.stringify(after[key]),
+  );
+}
+
+function copyKeys(keys: string[], source: Data, target: Data): void {
+  for (const key of keys) {
+    if (source[key] === undefined) delete target[key];
+    else target[key] = source[key];
+  }
+}
