@@ -5,13 +5,17 @@ import { after, before, describe, test } from "node:test";
 
 import { BROWSER, launch, skip } from "./support/browser.js";
 import { until } from "./support/clock.js";
-import { ScriptedTidings, Site } from "./support/page-site.js";
+import { librarySource, ScriptedTidings, Site } from "./support/page-site.js";
 
 const CONTROLS = `<form method=post action=/out><button id=form>out</button></form>
   <button id=submit onclick="document.forms[0].submit()">out</button>
   <a id=link href=/out>out</a>
   <button id=fetch onclick="window.fetch('/out', { method: 'DELETE' })">out</button>
   <button id=xhr onclick="x = new XMLHttpRequest(); x.open('POST', '/out'); x.send()">out</button>`;
+
+/** As in earlier releases of Turbo 8. */
+const CAPTURING_TURBO = `const captured = fetch;
+  ${librarySource("turbo").replace("window.fetch(", "captured(")}`;
 
 // The pages of the WebKit harness share no cookies.
 describe("a refetch and a write", { skip: skip || BROWSER === "webkit" }, () => {
@@ -25,17 +29,19 @@ describe("a refetch and a write", { skip: skip || BROWSER === "webkit" }, () => 
    * Opens two tabs of a site that renews its cookie in each response. Refetches, `/out` and `/poll`
    * wait for `respond()`. The clock of both tabs stands still until `elapse` moves it.
    */
-  async function open(t) {
+  async function open(t, head) {
     const tidings = await new ScriptedTidings().start();
-    const site = Object.assign(await new Site().start(), { tidings });
+    const site = Object.assign(await new Site().start(), { tidings, head });
+    site.scripts = { "/turbo.js": CAPTURING_TURBO, "/new.js": ";" };
     site.render = async (request) => {
       const { path, headers } = request;
-      if (headers["tidings-refetch"] || ["/out", "/poll"].includes(path)) {
+      request.isReload = /tidings-reload/.test(headers.cookie);
+      if (headers["tidings-refetch"] || request.isReload || ["/out", "/poll"].includes(path)) {
         await new Promise((respond) => Object.assign(request, { respond }));
       }
       const cookie = { "/in": "user=ann", "/out": "user=nobody" }[path] ?? headers.cookie;
       const body = `<p>${cookie}</p>${CONTROLS}`;
-      return { body, isLive: path !== "/out", headers: { "Set-Cookie": cookie } };
+      return { head: site.head, body, isLive: path !== "/out", headers: { "Set-Cookie": cookie } };
     };
     const context = await browser.newContext();
     t.after(async () => {
@@ -58,6 +64,8 @@ describe("a refetch and a write", { skip: skip || BROWSER === "webkit" }, () => 
       return find();
     };
     return {
+      site,
+      reload: () => arrival(() => site.requests.find((request) => request.isReload)),
       writer,
       reader,
       id,
@@ -74,7 +82,7 @@ describe("a refetch and a write", { skip: skip || BROWSER === "webkit" }, () => 
 
   for (const control of ["form", "submit", "link", "fetch", "xhr"]) {
     test(`a sign-out in another tab is not undone: ${control}`, async (t) => {
-      const { writer, reader, id, signal, refetch, write } = await open(t);
+      const { writer, reader, id, signal, refetch, write, elapse } = await open(t);
       await signal();
       const early = await refetch(0);
       const clicked =
@@ -84,6 +92,11 @@ describe("a refetch and a write", { skip: skip || BROWSER === "webkit" }, () => 
       await until(() => early.isClosed);
       (await write("/out")).respond();
       await clicked;
+      if (!["fetch", "xhr"].includes(control)) {
+        // A browser need not deliver the last message of a document.
+        await writer.waitForURL("**/out");
+        await elapse(5000);
+      }
       const { headers, respond } = await refetch(1);
       assert.deepEqual([headers.cookie, headers["tidings-record"]], ["user=nobody", id]);
       early.respond();
@@ -91,6 +104,27 @@ describe("a refetch and a write", { skip: skip || BROWSER === "webkit" }, () => 
       await reader.getByText("user=nobody").waitFor();
     });
   }
+
+  test("a form counts even if Turbo has captured `fetch`", async (t) => {
+    const { writer, signal, refetch, write } = await open(t, "<script src=/turbo.js></script>");
+    await signal();
+    const early = await refetch(0);
+    await writer.click("#form");
+    await until(() => early.isClosed);
+    (await write("/out")).respond();
+    assert.equal((await refetch(1)).headers.cookie, "user=nobody");
+  });
+
+  test("a reload is stopped by a write in another tab", async (t) => {
+    const { site, writer, signal, refetch, reload, elapse } = await open(t);
+    site.head = "<script src=/new.js></script>";
+    await elapse(5000);
+    await signal();
+    (await refetch(0)).respond();
+    const request = await reload();
+    await post(writer, "/save");
+    await until(() => request.isClosed);
+  });
 
   test("an XMLHttpRequest is repeated without an event, unless its owner aborts it", async (t) => {
     const { reader, refetch, write } = await open(t);

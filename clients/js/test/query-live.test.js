@@ -116,6 +116,8 @@ describe("query keys with a real server", { skip: noBinary }, () => {
   }
 
   async function handle(request) {
+    // Earlier recorders ignore a POST with any other value.
+    if (request.method === "POST") assert.equal(request.headers.get("Tidings-Record") ?? "1", "1");
     const [, route, id] = new URL(request.url).pathname.split("/");
     if (route === "rows") return Response.json(await read(Number(id), request));
     const options = { endpoint: "/trpc", createContext, allowMethodOverride: true };

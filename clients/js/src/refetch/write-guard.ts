@@ -2,13 +2,13 @@
  * Keeps the response to a refetch from overwriting the cookie of a write, in any tab of the origin.
  *
  *     tab 1   sends a refetch with the session's cookie
- *     tab 2   starts to sign out     tab 1 aborts its request, whose response would renew the cookie
+ *     tab 2   starts to sign out     tab 1 aborts its request, which would renew the cookie
  *     tab 2   has the response       tab 1 sends its request again, without the cookie
  *
- * This wraps `fetch` and `XMLHttpRequest`, so whoever sends `Tidings-Refetch` sees one slow request.
+ * This wraps `fetch` and `XMLHttpRequest`, so the sender of a refetch sees one slow request.
  *
- * An abort loses any token that the refetch has rotated. So a refetch is left alone once its headers
- * have arrived, and a write does not count if it has no cookies, or repeats without a click.
+ * An abort loses any token that the refetch has rotated. So a refetch is left alone once its
+ * headers have arrived, and a write does not count if it has no cookies, or repeats unprompted.
  */
 
 /** A slower write, such as an upload or one whose tab has died, no longer postpones refetches. */
