@@ -33,6 +33,8 @@ insert into members values (1, 'hash', 'token');
 
 @pytest.fixture(scope="module")
 def backend(postgres_backend):
+    causes = ["a value came from", "update the client", "QueryExecuted", "Concurrency::run"]
+    postgres_backend.app.expected_warnings += causes
     postgres_backend.app.sql(TABLES)
     recorder = postgres_backend.recorder
     postgres_backend.subscribe(recorder.record(recorder.statement("select from sessions, cache")))

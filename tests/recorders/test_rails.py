@@ -17,12 +17,13 @@ REFETCH = {"Tidings-Refetch": "1"}
 APP = ROOT / "clients/ruby/test/app.rb"
 
 
-def application(database, *flags):
-    return Application("rails", "-".join(flags), database, ["ruby", str(APP), *flags])
+def application(database, *flags, ruby="ruby"):
+    return Application("rails", "-".join(flags), database, [ruby, str(APP), *flags])
 
 
 @pytest.fixture(scope="module")
 def shared_site(postgres_backend, tmp_path_factory):
+    postgres_backend.app.expected_warnings.append("a value came from")
     folder = tmp_path_factory.mktemp("rails")
     with running(application("postgres", "fork"), postgres_backend, folder) as site:
         yield site
@@ -45,7 +46,8 @@ def stored_site(postgres_backend, tmp_path_factory):
 @pytest.fixture(scope="module")
 def devise_site(postgres_backend, tmp_path_factory):
     folder = tmp_path_factory.mktemp("rails")
-    with running(application("postgres", "devise"), postgres_backend, folder) as site:
+    devise = application("postgres", "devise", ruby=str(tools.need("devise")))
+    with running(devise, postgres_backend, folder) as site:
         yield site
 
 
@@ -151,6 +153,7 @@ def test_only_a_hit_on_a_value_that_expires_bounds_the_age(site, method):
 
 def test_an_own_cache_is_bypassed_only_with_a_permit(stored_site, monkeypatch):
     site = stored_site
+    site.backend.app.expected_warnings.append("update the client")
 
     def get(headers, has_permit):
         monkeypatch.setattr(site.proxy, "overrides", {"bypass_cache": has_permit})
@@ -165,6 +168,7 @@ def test_an_own_cache_is_bypassed_only_with_a_permit(stored_site, monkeypatch):
 
 
 def test_a_fork_and_a_missing_hook_warn_and_bound_the_age(sqlite_backend, tmp_path):
+    sqlite_backend.app.expected_warnings += ["forked a process", "Comparable#post"]
     with running(application("sqlite"), sqlite_backend, tmp_path) as site:
         for route, cause in [("forked", "forked a process"), ("unhooked", "Comparable#post")]:
             body = site.proxy.body(site.record(f"/{route}/{TEAM}")[1])

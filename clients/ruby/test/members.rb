@@ -37,10 +37,10 @@ class MembersController < ApplicationController
   end
 end
 
-# Devise configures Warden once, which it did before these routes existed.
-Devise.class_eval("@@warden_configured = nil", __FILE__, __LINE__)
 Scenarios.routes.append do
   devise_for :members
+  # Devise configures Warden once, which it did before this route existed.
+  Devise.class_eval("@@warden_configured = nil", __FILE__, __LINE__)
   Devise.configure_warden!
   get "members/login"
   get "members/page"
