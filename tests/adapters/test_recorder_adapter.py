@@ -588,7 +588,4 @@ def test_tidings_follows_what_the_recorder_sends(variant, request, tmp_path):
             site.app.sql("insert into note values (1, 'tea') on conflict do nothing")
             page = follow(site, path, params)
             site.app.sql("delete from note")
-            if "insert" in params.get("steps", ""):
-                assert page.reason() == "unsure"
-            else:
-                assert page.last_reason() == "changed", (path, params)
+            assert page.last_reason() == "changed", (path, params)
