@@ -16,10 +16,15 @@ const RELEASED = {
   "@tidings/client/persist": "createOfflineStore keyValueStorage",
   "@tidings/client/prisma": "capture live",
   "@tidings/client/react": `${HOOKS} TidingsProvider useSuspenseQuery`,
+  "@tidings/client/record":
+    "follow instrument isRefetch liveHandler liveMiddleware liveRouter liveServer scriptTag",
   "@tidings/client/server": "live preload",
   "@tidings/client/solid": `${HOOKS} TidingsProvider`,
   "@tidings/client/store": STORE,
   "@tidings/client/svelte": `${HOOKS} setStore`,
+  "@tidings/client/swr": "liveSWR",
+  "@tidings/client/tanstack-query": "connectQueryClient",
+  "@tidings/client/trpc": "liveLink",
   "@tidings/client/vue": HOOKS,
   "@tidings/client/webtransport": "webTransport",
 };

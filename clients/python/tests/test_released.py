@@ -55,6 +55,7 @@ def test_released_calls_are_accepted(line):
 
 def test_live_keeps_its_options():
     released = {"user", "public", "key", "ttl_s", "refresh", "schema", "role", "claims"}
+    released |= {"tenant", "name", "connection"}
     assert released <= tidings.LiveOptions.__optional_keys__
 
 

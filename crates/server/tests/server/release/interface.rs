@@ -7,7 +7,8 @@ use serde_json::Value;
 use testkit::process::{ServerProcess, ask, free_tcp_port};
 
 use super::stores::serve;
-use super::{CONFIG, TESTDATA, TIDINGS, create_sqlite, fixture, posted, run};
+use super::transcript::replay;
+use super::{CONFIG, TESTDATA, TIDINGS, create_sqlite, fixture, posted, recording, run};
 
 #[test]
 fn nothing_is_removed_from_the_released_interface() {
@@ -16,15 +17,18 @@ fn nothing_is_removed_from_the_released_interface() {
             guarded_server(),
             development_server(),
             posting_server(),
+            recording_server(),
             commands(""),
             config_keys(""),
             config_keys(&format!("--config {CONFIG}")),
             config_keys(&format!("--config {TESTDATA}/448cdbb/tidings.toml")),
             config_keys(&format!("--config {TESTDATA}/448cdbb/postgres.toml")),
+            config_keys(&format!("--config {TESTDATA}/1bc4ffb/tidings.toml")),
+            config_keys(&format!("--config {TESTDATA}/1bc4ffb/postgres.toml")),
         ]
         .concat(),
     );
-    for release in ["3a063c3", "6ed87b7", "448cdbb"] {
+    for release in ["3a063c3", "6ed87b7", "448cdbb", "1bc4ffb"] {
         assert_includes(&current, &format!("{release}/interface.txt"));
     }
 }
@@ -88,6 +92,15 @@ fn posting_server() -> Vec<String> {
         .filter(|path| server.admin_get(path).unwrap().0 != 404)
         .map(|path| format!("admin {path}"));
     [routes(&server), metrics(&server), pages.collect()].concat()
+}
+
+/// The interface of a server with recordings.
+fn recording_server() -> Vec<String> {
+    let dir = tempfile::tempdir().unwrap();
+    let server = recording::serve_fixture(&dir);
+    // Some series exist only after their first use.
+    replay(&server, "1bc4ffb/data.ndjson");
+    [routes(&server), metrics(&server)].concat()
 }
 
 fn commands(command: &str) -> Vec<String> {

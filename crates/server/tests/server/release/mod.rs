@@ -3,6 +3,7 @@
 mod documents;
 pub(crate) mod interface;
 mod posted;
+mod recording;
 mod stores;
 pub(crate) mod transcript;
 
@@ -13,6 +14,7 @@ use std::process::Command;
 use std::time::UNIX_EPOCH;
 
 use tempfile::TempDir;
+use testkit::process::ServerProcess;
 
 const TIDINGS: &str = env!("CARGO_BIN_EXE_tidings");
 const TESTDATA: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata");
@@ -40,6 +42,15 @@ fn create_sqlite(release: &str, dir: &TempDir) -> String {
         "sql --create --database {database} --file {TESTDATA}/{release}/sqlite.sql"
     ));
     database
+}
+
+/// Starts a server on a copy of a release's data directory, with one of its configurations.
+fn serve_copy(release: &str, dir: &TempDir, config: &str, database: &str) -> ServerProcess {
+    let data = dir.path().join("data");
+    copy_data(release, &data);
+    let config = format!("{TESTDATA}/{release}/{config}");
+    let flags = ["--config", &config, "--database", database];
+    ServerProcess::start(TIDINGS, &data, &flags)
 }
 
 /// Copies a release's data directory so that the server takes it for the original.

@@ -1,0 +1,16 @@
+CREATE TABLE _tidings_changes (id INTEGER PRIMARY KEY, stamp INTEGER DEFAULT (random()), source TEXT, delta INTEGER, k1, k2, k3, k4, k5, k6, k7, k8);
+INSERT INTO "_tidings_changes" VALUES(7285984183997697,-3306990434121740394,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO "_tidings_changes" VALUES(7285984183997698,453520656210961085,'notes',1,3,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+CREATE TABLE _tidings_meta (version INTEGER, history TEXT);
+INSERT INTO "_tidings_meta" VALUES(1,'f8586035c6d9dc4d');
+CREATE TABLE _tidings_mutations (key TEXT PRIMARY KEY, digest TEXT, response TEXT, expires_at INTEGER);
+INSERT INTO "_tidings_mutations" VALUES('sha256-c01b54d3795f30da6368f651bd002b9d9c9c81df9625b813c2e7feac216b0d3c 7','sha256-cf2b66e62aeceecd97cd6ca85e1e645c40c646411e12b3f48e41a5964a58ca7b','{"written_at":{"secs_since_epoch":7285984185,"nanos_since_epoch":105235152},"inputs":"sha256-ae0cc3a051d1604c323c4f8db4be5c26a1ba601291d90c7acf1f1601aa40aeeb","cursor":null,"txid":7285984183997698,"records":{"notes":[{"key":["3"],"version":7285984183997698,"row":{"id":3,"owner":"42"}}]}}',7286588985);
+CREATE TABLE notes (id integer primary key, owner text, former_editor text);
+INSERT INTO "notes" VALUES(1,'ann','ann');
+INSERT INTO "notes" VALUES(2,'bo','bo');
+INSERT INTO "notes" VALUES(3,'42',NULL);
+CREATE TABLE tags (id integer primary key, editor text);
+INSERT INTO "tags" VALUES(1,'bo');
+INSERT INTO "tags" VALUES(2,'ann');
+CREATE TRIGGER _tidings_prune AFTER INSERT ON _tidings_changes WHEN new.id % 256 = 0 BEGIN DELETE FROM _tidings_changes WHERE id <= new.id - 65536; END;
+CREATE INDEX _tidings_mutations_expiry ON _tidings_mutations (expires_at);
