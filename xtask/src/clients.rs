@@ -1,7 +1,8 @@
 //! The packages that the clients' tests and linters need. They stay inside the checkout.
 
+use std::ffi::OsStr;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -33,23 +34,69 @@ pub(crate) fn install_js() -> anyhow::Result<bool> {
     Ok(true)
 }
 
-/// Installs the Python packages in a virtual environment. Returns false if Python is missing.
-pub(crate) fn install_python() -> anyhow::Result<bool> {
-    let Some(interpreter) = skipped::need("python")? else {
-        return Ok(false);
-    };
-    let requirements = root().join(PYTHON_DIR).join("requirements.txt");
-    let venv = target().join("python");
-    install_if_changed(&requirements, &venv, || {
-        let mut create = Command::new(interpreter);
-        create.args(["-m", "venv"]).arg(&venv);
-        run(create)?;
-        let mut pip = python(&["pip", "install", "-q", "--disable-pip-version-check", "-r"]);
+/// A virtual environment with the packages of `tests/requirements.txt`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Venv {
+    Pinned,
+    /// With the latest release of Django in place of the pinned one.
+    CurrentDjango,
+}
+
+impl Venv {
+    /// Installs the packages. Returns false if Python is missing.
+    pub(crate) fn install(self) -> anyhow::Result<bool> {
+        let (tool, upgrade) = match self {
+            Self::Pinned => ("python", None),
+            Self::CurrentDjango => ("django-current", Some("Django")),
+        };
+        let Some(interpreter) = skipped::need(tool)? else {
+            return Ok(false);
+        };
+        let requirements = root().join(PYTHON_DIR).join("requirements.txt");
+        install_if_changed(&requirements, &self.directory(), || {
+            let mut create = Command::new(interpreter);
+            create.args(["-m", "venv"]).arg(self.directory());
+            run(create)?;
+            self.pip_install("--requirement", &requirements)
+        })?;
+        if let Some(package) = upgrade {
+            self.pip_install("--upgrade", package)?;
+        }
+        Ok(true)
+    }
+
+    pub(crate) fn pytest(self) -> Command {
+        let mut pytest = self.python(&["pytest", "--quiet", "--tb=short"]);
+        // Importing the plugins of installed packages takes seconds, and only this one is used.
+        pytest.env("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1");
+        pytest.args(["-p", "timeout", "-p", "no:cacheprovider"]);
+        pytest
+    }
+
+    fn pip_install(self, flag: &str, value: impl AsRef<OsStr>) -> anyhow::Result<()> {
+        let mut pip = self.python(&["pip", "install", "-q", "--disable-pip-version-check", flag]);
         // Tests import a small part of the packages, and Python compiles that on demand.
-        pip.arg(&requirements).arg("--no-compile");
+        pip.arg(value).arg("--no-compile");
         download::run(pip)
-    })?;
-    Ok(true)
+    }
+
+    fn python(self, module_and_arguments: &[&str]) -> Command {
+        let mut command = Command::new(self.directory().join("bin/python"));
+        command
+            // Each process would otherwise compile the packages again.
+            .env_remove("PYTHONDONTWRITEBYTECODE")
+            .arg("-m")
+            .args(module_and_arguments)
+            .current_dir(root());
+        command
+    }
+
+    fn directory(self) -> PathBuf {
+        target().join(match self {
+            Self::Pinned => "python",
+            Self::CurrentDjango => "python-current",
+        })
+    }
 }
 
 /// Calls `install` unless `dir` was installed from the same `manifest`.
@@ -92,12 +139,5 @@ pub(crate) fn npm(arguments: &[&str]) -> Command {
 }
 
 pub(crate) fn python(module_and_arguments: &[&str]) -> Command {
-    let mut command = Command::new(target().join("python/bin/python"));
-    command
-        // Each process would otherwise compile the packages again.
-        .env_remove("PYTHONDONTWRITEBYTECODE")
-        .arg("-m")
-        .args(module_and_arguments)
-        .current_dir(root());
-    command
+    Venv::Pinned.python(module_and_arguments)
 }

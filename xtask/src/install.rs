@@ -6,6 +6,7 @@ use anyhow::Error;
 use tools::{Source, Tool, catalog};
 
 use crate::download;
+use crate::steps::root;
 
 /// Installs those of `tools` that are missing. After a failure, their tests report a skip.
 pub(crate) fn missing<'a>(tools: impl IntoIterator<Item = &'a Tool>) {
@@ -32,6 +33,12 @@ fn install(tool: &Tool) -> anyhow::Result<()> {
             apt(&arguments)
         }
         Source::Unpacked(package) => Ok(tools::debian::unpack_into(&tool.directory(), &[package])?),
+        Source::Unstable(packages) => {
+            let mut unpack = Command::new(root().join("xtask/unpack-unstable.sh"));
+            unpack.arg(tool.directory());
+            unpack.args(packages.split_whitespace());
+            download::run(unpack)
+        }
         Source::Conda(package) => {
             let mut micromamba = Command::new("micromamba");
             micromamba.args(["create", "--yes", "--quiet", "-c", "conda-forge", "-p"]);

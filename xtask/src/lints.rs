@@ -51,7 +51,7 @@ pub(crate) fn clients() -> anyhow::Result<Vec<Job>> {
     if clients::install_js()? {
         jobs.push(Job::new("Biome and tsc", npm(&["run", "lint"])));
     }
-    if clients::install_python()? {
+    if clients::Venv::Pinned.install()? {
         let format = python(&["ruff", "format", "--check", "--no-cache"]);
         let mut mypy = python(&["mypy", "--cache-dir"]);
         mypy.arg(target().join("mypy"))

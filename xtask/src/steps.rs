@@ -16,7 +16,7 @@ pub(crate) fn bench(rest: &[String]) -> anyhow::Result<()> {
     }
     let needs_django = |part: &String| matches!(&**part, "all" | "endpoints" | "endpoints-cost");
     if rest.iter().any(needs_django) {
-        clients::install_python()?;
+        clients::Venv::Pinned.install()?;
     }
     cargo(&[
         "build",

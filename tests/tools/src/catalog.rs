@@ -1,6 +1,6 @@
 //! Every outside program that tests and linters run.
 
-use crate::Source::{self, Conda, Debian, Go, Manual, Unpacked};
+use crate::Source::{self, Conda, Debian, Go, Manual, Unpacked, Unstable};
 use crate::Tool;
 
 /// What `--all` and `--lint` need.
@@ -8,6 +8,7 @@ pub const ALL: &[Tool] = &[
     tool("actionlint", Conda("actionlint")),
     tool("chromium", Debian("chromium chromium-headless-shell")),
     tool("composer", Debian("composer")),
+    tool("devise", Debian("ruby-devise")).probed("ruby", &["-e", "gem 'devise'"], ""),
     tool("docker-compose", Conda("docker-compose")),
     tool("helm", Conda("kubernetes-helm")),
     tool("laravel", Debian(LARAVEL_PACKAGES)).probed("php", &["-r", LARAVEL_PROBE], "8"),
@@ -30,8 +31,12 @@ pub const ALL: &[Tool] = &[
 
 /// What only `--matrix` needs.
 pub const MATRIX: &[Tool] = &[
+    // Django itself comes from pip, but needs a newer Python.
+    tool("django-current", Conda("python=3.14")).probed("python3", &["-c", PYTHON_PROBE], "3.12"),
     tool("firefox", Debian("firefox-esr")).probed("firefox-esr", &[], ""),
+    tool("laravel-current", Unstable(LARAVEL_PACKAGES)).probed("php", &["-r", LARAVEL_PROBE], "13"),
     tool("postgres-18", Conda("postgresql=18")).probed("initdb", VERSION, "18"),
+    tool("rails-current", Unstable(RAILS_PACKAGES)).probed("ruby", &["-e", RAILS_PROBE], "7.2"),
     tool("webkit", Debian("libwebkit2gtk-4.1-0 xvfb xdotool")).probed("MiniBrowser", &[], ""),
 ];
 

@@ -32,6 +32,8 @@ pub enum Source {
     Debian(&'static str),
     /// A Debian package that is only unpacked, because installing it would start a service.
     Unpacked(&'static str),
+    /// Ruby or PHP packages of Debian unstable, which are unpacked with all their dependencies.
+    Unstable(&'static str),
     /// A package of conda-forge.
     Conda(&'static str),
     /// A Go module, which is built from source.

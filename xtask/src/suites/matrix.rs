@@ -1,7 +1,12 @@
 //! `cargo xtask test --matrix`: the suites that concern a tool, with another version of it.
 
+use std::env;
+use std::ffi::OsString;
+use std::path::Path;
+
 use super::selection::Selection;
 use super::{Options, parse, prepare};
+use crate::clients::Venv;
 use crate::jobs::Job;
 use crate::workspace::Crate;
 use crate::{install, skipped};
@@ -9,6 +14,7 @@ use crate::{install, skipped};
 const PAGE_SUITES: &str = "browser:page-morph.test.js browser:page-script.test.js \
     browser:page-safety.test.js browser:page-live.test.js browser:page-check.test.js";
 const POSTGRES_SUITES: &str = "postgres queries:postgres oracles:postgres";
+const DJANGO_SUITES: &str = "adapters recorders:django";
 
 pub(super) fn names() -> Vec<&'static str> {
     Vec::from_iter(tools::catalog::MATRIX.iter().map(|tool| tool.name))
@@ -33,8 +39,15 @@ pub(super) fn jobs(
         };
         let (suites, variable, value) = match tool.name {
             "firefox" | "webkit" => (PAGE_SUITES, "TIDINGS_BROWSER", tool.name.into()),
-            "postgres-18" => (POSTGRES_SUITES, "TIDINGS_TEST_POSTGRES", program),
+            "postgres-18" => (POSTGRES_SUITES, "TIDINGS_TEST_POSTGRES", program.into()),
+            "django-current" => (DJANGO_SUITES, "PATH", path_with(&program)?),
+            "laravel-current" => ("recorders:laravel", "PATH", path_with(&program)?),
+            "rails-current" => ("recorders:rails", "PATH", path_with(&program)?),
             other => anyhow::bail!("{} names no suites for `{other}`", file!()),
+        };
+        let venv = match tool.name {
+            "django-current" => Venv::CurrentDjango,
+            _ => Venv::Pinned,
         };
         let own = parse(suites.split(' '), None, crates)?;
         let selection = if options.is_default_selection() {
@@ -42,11 +55,18 @@ pub(super) fn jobs(
         } else {
             selection
         };
-        for mut job in prepare(selection, options, crates)? {
+        for mut job in prepare(selection, options, crates, venv)? {
             job.name = format!("{} with {}", job.name, tool.name);
             job.command.env(variable, &value);
             jobs.push(job);
         }
     }
     Ok(jobs)
+}
+
+/// A value of `PATH` in which the directory of `program` is the first.
+fn path_with(program: &Path) -> anyhow::Result<OsString> {
+    let mut dirs = vec![program.with_file_name("")];
+    dirs.extend(env::split_paths(&env::var_os("PATH").unwrap_or_default()));
+    Ok(env::join_paths(dirs)?)
 }

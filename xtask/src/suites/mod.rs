@@ -16,6 +16,7 @@ use anyhow::{anyhow, bail, ensure};
 
 use self::selection::Selection;
 use crate::build::{self, Build};
+use crate::clients::Venv;
 use crate::jobs::{self, Job};
 use crate::workspace::{self, Crate};
 use crate::{install, lints};
@@ -44,7 +45,7 @@ pub(crate) struct Options {
     /// Count changes from where HEAD branched off REV [default: origin/main, or else main].
     #[arg(long, value_name = "REV", requires = "changed")]
     since: Option<String>,
-    /// Test with further browsers and database versions instead of the usual ones [default: all].
+    /// Test with other browsers, and newer databases and frameworks [default: all].
     #[arg(long, value_name = "TOOL", num_args = 0.., value_parser = matrix::names())]
     matrix: Option<Vec<String>>,
     /// First install the missing tools. This uses apt (through sudo), micromamba and Go.
@@ -104,7 +105,7 @@ pub(crate) fn test(options: &Options) -> anyhow::Result<()> {
     let selection = select(options, &crates)?;
     let jobs = match &options.matrix {
         Some(names) => matrix::jobs(names, &selection, options, &crates)?,
-        None => prepare(&selection, options, &crates)?,
+        None => prepare(&selection, options, &crates, Venv::Pinned)?,
     };
     let passed = jobs::run(jobs)?;
     match &options.filter {
@@ -162,7 +163,12 @@ fn parse<'a>(
 }
 
 /// Compiles and downloads at the same time, and returns the jobs that can run.
-fn prepare(selection: &Selection, options: &Options, crates: &[Crate]) -> anyhow::Result<Vec<Job>> {
+fn prepare(
+    selection: &Selection,
+    options: &Options,
+    crates: &[Crate],
+    venv: Venv,
+) -> anyhow::Result<Vec<Job>> {
     let is_selected = |member: &&Crate| selection.contains(member.name());
     let tested = Vec::from_iter(crates.iter().filter(is_selected));
     let with_server = client_suites().any(|(name, _)| selection.contains(name));
@@ -178,7 +184,7 @@ fn prepare(selection: &Selection, options: &Options, crates: &[Crate]) -> anyhow
     install::missing(tools.iter().filter(|tool| tool.name == "python"));
     let (built, client_jobs) = thread::scope(|scope| {
         scope.spawn(|| install::missing(tools));
-        let preparing = scope.spawn(|| client_jobs(selection));
+        let preparing = scope.spawn(|| client_jobs(selection, venv));
         (build.tests(&tested, with_server), preparing.join())
     });
     built?;
@@ -199,8 +205,8 @@ fn prepare(selection: &Selection, options: &Options, crates: &[Crate]) -> anyhow
     Ok(jobs)
 }
 
-fn client_jobs(selection: &Selection) -> anyhow::Result<Vec<Job>> {
-    let mut jobs = python::jobs(selection)?;
+fn client_jobs(selection: &Selection, venv: Venv) -> anyhow::Result<Vec<Job>> {
+    let mut jobs = python::jobs(selection, venv)?;
     jobs.extend(javascript::jobs(selection)?);
     Ok(jobs)
 }

@@ -1,7 +1,7 @@
 //! The Python suites, which pytest runs against the built server.
 
 use super::selection::Selection;
-use crate::clients::{self, PYTHON_CLIENT_DIR, PYTHON_DIR};
+use crate::clients::{self, PYTHON_CLIENT_DIR, PYTHON_DIR, Venv};
 use crate::jobs::Job;
 use crate::steps::root;
 
@@ -22,13 +22,13 @@ pub(super) const SUITES: [(&str, &str); 9] = [
 const NO_TESTS_STATUS: i32 = 5;
 
 /// Installs the packages that the selected suites need, and returns those that can run.
-pub(super) fn jobs(selection: &Selection) -> anyhow::Result<Vec<Job>> {
+pub(super) fn jobs(selection: &Selection, venv: Venv) -> anyhow::Result<Vec<Job>> {
     let mut jobs = Vec::new();
     for (suite, _) in SUITES {
         let Some(filters) = selection.filters(suite) else {
             continue;
         };
-        if !clients::install_python()? {
+        if !venv.install()? {
             break;
         }
         if !matches!(suite, "oracles" | "api" | "backends" | "python") {
@@ -37,21 +37,19 @@ pub(super) fn jobs(selection: &Selection) -> anyhow::Result<Vec<Job>> {
         // In one process, it would outlast all other suites.
         let shards = if suite == "queries" { 3 } else { 1 };
         for shard in 1..=shards {
-            jobs.push(job(suite, &format!("{shard}/{shards}"), &filters));
+            jobs.push(job(suite, &format!("{shard}/{shards}"), &filters, venv));
         }
     }
     Ok(jobs)
 }
 
-fn job(suite: &str, shard: &str, filters: &[&str]) -> Job {
+fn job(suite: &str, shard: &str, filters: &[&str], venv: Venv) -> Job {
     let (dir, folder) = match suite {
         "python" => (PYTHON_CLIENT_DIR, "tests"),
         _ => (PYTHON_DIR, suite),
     };
-    let mut pytest = clients::python(&["pytest", "--quiet", "-p", "no:cacheprovider"]);
-    // Importing the plugins of installed packages takes seconds, and only this one is used.
-    pytest.env("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1");
-    pytest.args(["-p", "timeout", "--tb=short", "-k", &filters.join(" or ")]);
+    let mut pytest = venv.pytest();
+    pytest.args(["-k", &filters.join(" or ")]);
     pytest.env("TIDINGS_SHARD", shard);
     pytest.arg(folder).current_dir(root().join(dir));
     let mut job = Job::new(format!("{suite} {shard}").trim_end_matches(" 1/1"), pytest);
