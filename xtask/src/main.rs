@@ -3,6 +3,7 @@
 mod build;
 mod clients;
 mod cluster;
+mod compare;
 mod deadline;
 mod dist;
 mod download;
@@ -47,6 +48,14 @@ enum Command {
         /// Chooses the faults and the nodes [default: the current time].
         #[arg(long)]
         seed: Option<u64>,
+    },
+    /// Build a release, list where its server differs from this one, and test mixed versions.
+    Compare {
+        /// The release's commit or tag.
+        revision: String,
+        /// Only the tests whose name contains NAME, such as `differences` or `mixed`.
+        #[arg(short = 'k', value_name = "NAME")]
+        filter: Option<String>,
     },
     /// Build a server archive, and npm packages and wheels with and without the server.
     Dist {
@@ -106,6 +115,7 @@ fn main() -> ExitCode {
         Command::Bench { rest } => steps::bench(&rest),
         Command::Cluster => cluster::start(),
         Command::ClusterSoak { minutes, seed } => cluster::soak(minutes, seed),
+        Command::Compare { revision, filter } => compare::run(&revision, filter.as_deref()),
         Command::Dist { binary, out } => dist::build(binary.as_deref(), out.as_deref()),
         Command::Lint { rust: true, .. } => lints::run(lints::rust()),
         Command::Lint { clients: true, .. } => lints::clients().and_then(lints::run),
