@@ -108,7 +108,7 @@ def helpdesk(app):
 
 
 def live_text(tab):
-    return tab.evaluate(f"document{LIVE_TEXT}")
+    return tab.read(f"document{LIVE_TEXT}")
 
 
 def wait_for_text(tab, text):

@@ -20,6 +20,10 @@ UNTRACED = """{
 }"""
 
 
+class NavigatedError(AssertionError):
+    """The page has left the document in which a call began."""
+
+
 @contextlib.contextmanager
 def browser(home, *flags):
     """Starts a browser that can reach only 127.0.0.1, and yields its DevTools connection."""
@@ -67,6 +71,8 @@ class Tab:
         self.devtools.send(json.dumps(request))
         while "id" not in (response := json.loads(self.devtools.recv(PATIENCE_S))):
             pass
+        if re.search("navigated|context", response.get("error", {}).get("message", "")):
+            raise NavigatedError(f"{method}: {response}")
         assert "error" not in response, f"{method}: {response}"
         return response["result"]
 
@@ -74,6 +80,15 @@ class Tab:
         result = self.call("Runtime.evaluate", expression=UNTRACED % expression)
         assert "exceptionDetails" not in result, f"{expression}: {result}"
         return result["result"].get("value")
+
+    def read(self, expression):
+        """Evaluates an expression without side effects, in a page that can reload meanwhile."""
+
+        def attempt():
+            with contextlib.suppress(NavigatedError):
+                return [self.evaluate(expression)]
+
+        return wait_for(attempt)[0]
 
     def set_visible(self, is_visible):
         """Shows or hides this tab alone. By itself, Chromium hides a tab when another opens."""
@@ -103,7 +118,7 @@ class Tab:
             awaited.discard(json.loads(self.devtools.recv(PATIENCE_S)).get("method", "response"))
 
     def text(self):
-        return self.evaluate("document.body?.innerText ?? ''")
+        return self.read("document.body?.innerText ?? ''")
 
     def running(self):
         return True
