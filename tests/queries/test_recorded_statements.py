@@ -137,7 +137,15 @@ def test_a_moving_bound_does_not_hide_newer_rows(site):
     assert site.check(fixed, quiet=[rename(5)], loud=rename(1)) == []
 
 
-def test_a_session_signals_when_it_is_deleted(app):
+def test_the_time_of_day_is_a_moving_bound(app):
+    site = Site(app, schema="create table shifts (id int primary key, starts time)")
+    sql = "select id from shifts where starts <= ?"
+    statement = site.statement(sql, f"{datetime.now(UTC):%H:%M:%S}")
+    later = "insert into shifts values (1, '23:59:59.9')"
+    assert_finding(site.check(statement, loud=later), "touch", "clock")
+
+
+def test_a_session_signals_when_it_ends(app):
     schema = """
     create table django_session (session_key text primary key, session_data text,
         expire_date timestamp);
@@ -149,6 +157,9 @@ def test_a_session_signals_when_it_is_deleted(app):
     assert site.check(statement, quiet=[renewal], loud="delete from django_session") == []
 
     app.sql("insert into django_session values ('k', '', '2100-01-01 00:00:00')")
+    fill = f"update django_session set session_data = '{'x' * 200}'"
+    for ending in ["session_data = 'e30'", "expire_date = '2020-01-01 00:00:00'"]:
+        site.check(statement, quiet=[fill], loud=f"update django_session set {ending}")
     page = site.open(statement, {"sql": renewal})
     app.sql("delete from django_session")
     assert page.last_reason() == "changed"
@@ -239,7 +250,6 @@ def test_what_is_not_followed_is_reported(app):
     for extra, members, words in [
         ([site.statement("select * from scratch")], {}, "no table `scratch`"),
         ([], {"tables": ["scratch"]}, "no table `scratch`"),
-        ([], {"connections": [{"replica": True}]}, "replica"),
         ([elsewhere], {"connections": [{}, {"id": "0/0"}]}, "another database"),
     ]:
         assert_finding(site.check(team, *extra, loud=rename(1), **members), "unfollowed", words)

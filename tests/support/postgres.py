@@ -58,7 +58,8 @@ class Postgres:
         if is_secure:
             self.url += f"?password={quote(PASSWORD)}&sslmode=require&channel_binding=require"
 
-    def start(self, *settings):
+    def start(self, *settings, primary=None):
+        """With `primary`, it becomes a standby of that server."""
         data = f"{self.folder}/data"
         serve = [self.bin / "postgres", "-D", data, "-p", str(self.port), "-k", ""]
         serve += ["-c", "fsync=off", "-c", "wal_level=logical"]
@@ -73,6 +74,9 @@ class Postgres:
             serve += ["-c", "ssl=on", "-c", f"ssl_cert_file={self.certificate}"]
             serve += ["-c", f"ssl_key_file={self.folder}/server.key"]
             wait_or_kill(self.run(SIGN))
+        elif primary:
+            copy = [self.bin / "pg_basebackup", "-RN", "-cfast", "-D", data, "-d", primary.url]
+            assert wait_or_kill(self.run(copy)) == 0
         else:
             subprocess.run(["cp", "-Rp", template(), data], check=True, timeout=PATIENCE_S)
         self.process = self.run([*serve, "-c", "listen_addresses=127.0.0.1"])

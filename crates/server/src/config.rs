@@ -134,6 +134,7 @@ pub(crate) struct Settings {
     pub(crate) channels: ChannelTables,
     pub(crate) database_url: Option<Secret>,
     pub(crate) replication_url: Option<Secret>,
+    pub(crate) replicas: Vec<Secret>,
     /// The server is not ready while the database is unavailable.
     pub(crate) always_prepares: bool,
     pub(crate) database_required: bool,
@@ -219,6 +220,7 @@ impl Default for Settings {
             channels: ChannelTables::default(),
             database_url: None,
             replication_url: None,
+            replicas: Vec::new(),
             always_prepares: false,
             database_required: true,
             database_sleep_after: Duration::ZERO,
@@ -471,9 +473,12 @@ impl Settings {
         self.front.signed_urls()?;
         self.holds.database()?;
         if self.database_url.is_some() {
-            if matches!(self.database()?, DatabaseUrl::Sqlite(_)) && self.replication_url.is_some()
-            {
+            let is_sqlite = matches!(self.database()?, DatabaseUrl::Sqlite(_));
+            if is_sqlite && self.replication_url.is_some() {
                 return Err(ConfigError::ReplicationUrl);
+            }
+            if is_sqlite && !self.replicas.is_empty() {
+                return Err(ConfigError::Replicas);
             }
             if self.http.is_none() {
                 return Err(ConfigError::DatabaseWithoutHttp);

@@ -60,6 +60,9 @@ pub(crate) fn open_postgres(settings: &Settings) -> anyhow::Result<Postgres> {
         settings.query_limits.database,
         settings.time_zone.as_deref(),
     )?;
+    for url in &settings.replicas {
+        postgres.add_replica(url.as_str())?;
+    }
     if settings.always_prepares {
         postgres.always_prepare();
     }
@@ -130,7 +133,8 @@ impl Checked {
             true => Arc::new(open_postgres(settings)?),
             false => open(settings)?,
         };
-        let schema = Schema::load(&*database, &settings.rows()?, &settings.query_limits).await?;
+        let config = settings.rows()?;
+        let schema = Box::pin(Schema::load(&*database, &config, &settings.query_limits)).await?;
         if schema.problems.iter().any(is_fatal) {
             settings.queries.check(&schema.problems)?;
         }

@@ -1,9 +1,7 @@
 //! `/v1/recordings`: the statements of an application's request (`docs/protocol/recordings.md`).
 
 use hyper::{HeaderMap, Method, StatusCode};
-use rows::{NewRecording, RECORDING_BYTES_MAX, RecordingRequest, Rows};
-use schemars::JsonSchema;
-use serde::Serialize;
+use rows::{NewRecording, RECORDING_BYTES_MAX, RecordingRequest, Rows, StartedRecording};
 use source::{Code, Fault};
 use tidings_http::answer::{self, Answer};
 use tidings_http::route::{Content, Parameter, Reply};
@@ -62,18 +60,12 @@ const FINISH: Route = Route {
     ..Route::BLANK
 };
 
-#[derive(Serialize, JsonSchema)]
-struct StartedRecording {
-    /// Anyone who has it can subscribe.
-    id: String,
-}
-
 async fn start(mut call: Call) -> Result<Answer, Fault> {
     let rows = authorize(&call)?;
     let upload = upload::receive(&mut call, START_BYTES_MAX).await?;
     let request = NewRecording::parse(&upload.bytes)?;
-    let id = rows.start_recording(request.name.as_deref())?;
-    Ok(answer::json(StatusCode::CREATED, &StartedRecording { id }).into())
+    let started = rows.start_recording(&request)?;
+    Ok(answer::json(StatusCode::CREATED, &started).into())
 }
 
 async fn finish(mut call: Call) -> Result<Answer, Fault> {

@@ -131,6 +131,12 @@ pub trait Database: Debug + Send + Sync {
         self.read(Vec::new()).await.map(drop)
     }
 
+    /// A position whose commits every later snapshot on each listed replica includes. Returns
+    /// `None` if no replica is listed, and fails unless all of them report their positions.
+    async fn replayed_position(&self) -> Result<Option<u64>, Error> {
+        Ok(None)
+    }
+
     /// Takes a connection and a read-only snapshot. Fails if no stream is running.
     ///
     /// The snapshot includes every commit that was passed to the sink before the call. On return,

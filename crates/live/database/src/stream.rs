@@ -101,8 +101,8 @@ pub struct Commit {
     /// Tables with further changes that are not listed, as after TRUNCATE or above
     /// [`Options::transaction_bytes`](crate::Options::transaction_bytes).
     pub invalidated: BTreeSet<TableId>,
-    /// In SQLite, the keys that were written more than once. A reader may have seen values between
-    /// those writes, which no change shows.
+    /// In SQLite, a key for each write after its first, up to a limit. A reader may have seen
+    /// values between those writes, which no change shows.
     pub rewritten: Vec<(TableId, Row)>,
 }
 

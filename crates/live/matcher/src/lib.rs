@@ -39,7 +39,10 @@ pub use self::matcher::{
 pub use self::observer::{Event, Lag, Observer, Role, Subscriber};
 pub use self::origin::RecordOrigin;
 pub use self::query::{Query, QueryKind};
-pub use self::recordings::{Reason, Signal, StartPosition, Trigger, WatchEvent, WatchEvents};
+pub use self::recordings::{
+    OwnWrites, Reason, RequestWrites, Signal, StartPosition, StatementWrite, Trigger, WatchEvent,
+    WatchEvents,
+};
 pub use self::results::change_log::{ChangeLog, Mark, RowChange, Transaction};
 pub use self::results::guard::OutputGuard;
 pub use self::results::history::History;

@@ -34,7 +34,7 @@ use crate::fault;
 use crate::limits::{Limits, MemoryBudget};
 use crate::observer::{Event, Observer, Role};
 use crate::query::Query;
-use crate::recordings::{CommitLog, Reason, Signal, Trigger, Watches};
+use crate::recordings::{CommitLog, Echoes, Reason, Signal, Trigger, Watches};
 use crate::results::guard::OutputGuard;
 use crate::results::history::History;
 use crate::results::output::Output;
@@ -107,6 +107,7 @@ pub struct Matcher {
     unsaved: Unsaved,
     stream_number: u64,
     commit_log: CommitLog,
+    echoes: Echoes,
     watches: Watches,
     /// The names of the recorded statements that are too slow to run.
     slow_statements: BTreeSet<String>,
@@ -147,6 +148,7 @@ impl Matcher {
             unsaved: HashMap::new(),
             stream_number: 0,
             commit_log: CommitLog::default(),
+            echoes: Echoes::default(),
             watches: Watches::default(),
             slow_statements: BTreeSet::new(),
         }
@@ -173,6 +175,7 @@ impl Matcher {
             *awaited = seq.min(*awaited);
         }
         self.commit_log.visible.seq = seq;
+        self.watches.stop_waiting();
         self.watches.release(u64::MAX);
         self.continue_at(database, is_clustered, seq);
     }
@@ -284,8 +287,7 @@ impl Matcher {
     /// Removes the results that have had no subscriber for long enough.
     pub fn sweep(&mut self, now: Instant) {
         self.end_long_pause(now);
-        self.commit_log.sweep(now);
-        self.watches.sweep();
+        self.sweep_recordings(now);
         self.sweep_lags();
         let exists = |id: &Id| self.instances.contains_key(id);
         self.index.hot_rows.sweep(exists);
@@ -338,7 +340,8 @@ impl Matcher {
         stopped.fold(self.position().saturating_sub(margin), u64::min)
     }
 
-    fn position(&self) -> u64 {
+    /// The position of the last commit.
+    pub fn position(&self) -> u64 {
         self.head.load(Ordering::Acquire)
     }
 
@@ -398,7 +401,7 @@ impl Matcher {
         if instance.recorded.is_some() {
             let signal = Signal::new(Reason::Expired, Trigger::Failure);
             self.watches.expire(id, &signal.of_query(&instance.query));
-            self.confirm_visible(0);
+            self.release_due_signals();
         }
         if instance.output.mark_stale() > 0 && instance.is_saved() {
             self.unsaved

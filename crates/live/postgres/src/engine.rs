@@ -26,6 +26,7 @@ use crate::failure::Failure;
 use crate::flush;
 use crate::monitor::Monitor;
 use crate::publication::{self, Coverage};
+use crate::replicas;
 use crate::replication::Replication;
 use crate::reset::ResetWatch;
 use crate::schema::{self, Schema};
@@ -50,6 +51,7 @@ pub struct Postgres {
     pub(crate) replication: Address,
     reads: Pool,
     writes: Pool,
+    replicas: Vec<Pool>,
     /// For our own statements, which must not wait behind the application's.
     pub(crate) control: Arc<Pool>,
     /// That of the stream that started last.
@@ -100,6 +102,7 @@ impl Postgres {
         Ok(Self {
             reads: reads.with_preemption(control.clone()),
             writes: Pool::new(&address, options, &[]),
+            replicas: Vec::new(),
             control,
             replication: address,
             delivery: Mutex::default(),
@@ -120,6 +123,13 @@ impl Postgres {
             .time_zone
             .clone_from(&self.reads.address.time_zone);
         Ok(self)
+    }
+
+    /// Adds a standby that the application reads.
+    pub fn add_replica(&mut self, url: &str) -> Result<(), Error> {
+        let address = parse("database.replicas", url)?;
+        self.replicas.push(Pool::new(&address, self.control.options, &[]));
+        Ok(())
     }
 
     /// Prepares statements even behind a proxy that invents the cancel key, as a pooler does.
@@ -426,12 +436,17 @@ impl Database for Postgres {
         self.run(&capture, Some(seq), sink).await
     }
 
+    async fn replayed_position(&self) -> Result<Option<u64>, Error> {
+        replicas::replayed_position(&self.replicas).await
+    }
+
     fn disconnect(&self) {
         lock(&self.parked).take();
         self.member.iter().for_each(Member::forget_position);
         self.reset.iter().for_each(ResetWatch::stop);
         [&self.reads, &self.writes, &*self.control]
             .into_iter()
+            .chain(&self.replicas)
             .for_each(Pool::clear);
     }
 

@@ -26,6 +26,7 @@ mod publication;
 mod reader;
 mod reads;
 mod receipts;
+mod replicas;
 mod replication;
 mod reset;
 mod revision;

@@ -56,7 +56,10 @@ pub use matcher::{
 pub use mutations::{Action, KeyedRow, Mutated, MutationRequest};
 pub use recordings::Peers;
 pub use recordings::fuzz::fuzz_recording;
-pub use recordings::request::{NewRecording, RECORDING_BYTES_MAX, RecordingRequest};
+pub use recordings::refetches::Notice;
+pub use recordings::request::{
+    NewRecording, RECORDING_BYTES_MAX, RecordingRequest, StartedRecording,
+};
 pub use reload::ReloadError;
 pub use schema::{Needs, Problem, Schema};
 pub use service::{QueryResult, Rows};

@@ -50,6 +50,7 @@ mod routing;
 mod scan;
 mod session;
 mod text;
+mod unset;
 mod value_type;
 mod window;
 
@@ -71,13 +72,13 @@ pub use predicate::{Bindings, Predicate, Undecidable};
 pub use query::QueryPlan;
 pub use recorded::{
     Advice, ForeignSession, Ignored, MovingBounds, Outline, Recorded, RecordedPlan, RelationName,
-    StatementKind, has_clock_word,
+    SessionColumn, StatementKind, has_clock_word,
 };
 pub use routing::{
     Alternative, Conversion, Link, Partitioning, Path, Reach, ReadPlan, Selectivity, Trace,
     can_look_up,
 };
-pub use session::Settings;
+pub use session::{Settings, UNSET_SETTING_REFUSAL};
 pub use window::WindowPlan;
 
 #[cfg(test)]

@@ -15,6 +15,9 @@ use crate::catalog;
 use crate::error::Result;
 use crate::statement::{self, decode, integer};
 
+/// How often one key is listed in [`Commit::rewritten`].
+const REWRITES_MAX: usize = 16;
+
 /// A captured table.
 #[derive(Debug)]
 struct Source {
@@ -104,8 +107,11 @@ impl ChangeReader {
         };
         let mut budget = self.bytes_max;
         for source in self.sources.values_mut() {
-            let rewritten = source.pending.keys.iter().filter(|(_, count)| **count > 1);
-            let rewritten = Vec::from_iter(rewritten.map(|(key, _)| (source.id, key.clone())));
+            let rewritten = source.pending.keys.iter().flat_map(|(key, count)| {
+                let repeats = (1..*count).take(REWRITES_MAX);
+                repeats.map(|_| (source.id, key.clone()))
+            });
+            let rewritten = Vec::from_iter(rewritten);
             if let Some(changes) = source.take_changes(db, &mut budget)? {
                 commit.changes.extend(changes);
                 commit.rewritten.extend(rewritten);

@@ -47,6 +47,9 @@ pub(crate) enum ConfigError {
     /// SQLite has no replication connection.
     #[error("database.replication_url requires a postgres:// database.url")]
     ReplicationUrl,
+    /// SQLite has no standbys.
+    #[error("database.replicas requires a postgres:// database.url")]
+    Replicas,
     /// A cluster's slot is permanent.
     #[error(
         "database.sleep_after_ms cannot be combined with bus.url, because Postgres would retain \

@@ -54,6 +54,8 @@ pub(super) enum Kind {
     /// A file of roots, or `system`.
     Root(Field<Option<NotifyRoot>>),
     Secret(Field<Option<Secret>>),
+    /// A list that is never shown.
+    SecretList(Field<Vec<Secret>>),
     /// A secret of any length, which somebody else has chosen.
     SharedKey(Field<Option<Secret>>),
     Switch(Field<Option<bool>>),
@@ -132,7 +134,7 @@ impl Key {
             | Kind::Number(..)
             | Kind::OptionalNumber(..)
             | Kind::Values(_) => Some(word.to_ascii_lowercase()),
-            Kind::List(_) | Kind::OptionalList(_) => value::list(line),
+            Kind::List(_) | Kind::OptionalList(_) | Kind::SecretList(_) => value::list(line),
             Kind::OptionalPath(_) | Kind::Path(_) | Kind::Root(_) => Some(value::path(typed)),
             Kind::Millis(..) => value::milliseconds(word).map(|it| it.to_string()),
             _ if self.is_size() => value::bytes(word).map(|it| it.to_string()),
@@ -243,6 +245,7 @@ impl Key {
                 });
             }
             Kind::Secret(field) => *field(settings) = Some(Secret::new(value)?),
+            Kind::SecretList(field) => *field(settings) = Secret::list(value),
             Kind::SharedKey(field) => *field(settings) = Some(Secret::shared(value)?),
             Kind::Switch(field) => *field(settings) = Some(value.parse().ok()?),
             Kind::Text(field) => *field(settings) = value.to_owned(),
@@ -261,6 +264,7 @@ impl Key {
     pub(super) fn show(&self, settings: &Settings) -> Shown {
         let is_hidden = match &self.kind {
             Kind::Secret(field) | Kind::SharedKey(field) => field(&mut settings.clone()).is_some(),
+            Kind::SecretList(field) => !field(&mut settings.clone()).is_empty(),
             _ => false,
         };
         match self.value(settings) {
@@ -305,7 +309,7 @@ impl Key {
                 NotifyRoot::File(path) => path.display().to_string(),
                 NotifyRoot::System => SYSTEM.to_owned(),
             }),
-            Kind::Secret(_) | Kind::SharedKey(_) => return None,
+            Kind::Secret(_) | Kind::SecretList(_) | Kind::SharedKey(_) => return None,
             Kind::Switch(field) => field(settings).as_ref()?.to_string(),
             Kind::Text(field) => quoted(field(settings).clone()),
             Kind::Values(field) => quoted(match field(settings) {
@@ -317,7 +321,7 @@ impl Key {
 
     /// The texts of a list as they stand in one text; `None` if no list is taken.
     pub(super) fn joined(&self, texts: &[toml::Value]) -> Option<String> {
-        let (Kind::List(_) | Kind::OptionalList(_)) = self.kind else {
+        let (Kind::List(_) | Kind::OptionalList(_) | Kind::SecretList(_)) = self.kind else {
             return None;
         };
         let texts: Option<Vec<&str>> = texts.iter().map(toml::Value::as_str).collect();
@@ -343,7 +347,9 @@ impl Key {
             Kind::Number(min, max, _) | Kind::OptionalNumber(min, max, _) => {
                 format!("a number from {min} to {max}")
             }
-            Kind::List(_) => "a list of strings (comma-separated in a variable)".to_owned(),
+            Kind::List(_) | Kind::SecretList(_) => {
+                "a list of strings (comma-separated in a variable)".to_owned()
+            }
             Kind::Listener(_) => format!("{ADDRESS}, or \"{OFF}\""),
             Kind::Map(_) => "a table of strings".to_owned(),
             Kind::Millis(min, max, _) => {
@@ -373,7 +379,9 @@ impl Key {
             wanted: self.wanted() + units,
             found: match self.kind {
                 _ if found.is_empty() => "empty".to_owned(),
-                Kind::Secret(_) | Kind::SharedKey(_) => "the given value (redacted)".to_owned(),
+                Kind::Secret(_) | Kind::SecretList(_) | Kind::SharedKey(_) => {
+                    "the given value (redacted)".to_owned()
+                }
                 _ if !units.is_empty() && plain != found.trim() => {
                     format!("{} ({plain})", found.trim())
                 }
@@ -420,6 +428,7 @@ impl Key {
             | Kind::OptionalPath(_)
             | Kind::OptionalText(_)
             | Kind::Path(_)
+            | Kind::SecretList(_)
             | Kind::SharedKey(_)
             | Kind::Switch(_)
             | Kind::Text(_) => None,

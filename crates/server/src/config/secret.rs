@@ -19,6 +19,14 @@ impl Secret {
         (!text.is_empty()).then(|| Self(text.to_owned()))
     }
 
+    /// Splits a comma-separated list.
+    pub(super) fn list(text: &str) -> Vec<Self> {
+        text.split(',')
+            .map(str::trim)
+            .filter_map(Self::shared)
+            .collect()
+    }
+
     /// The secret without a line ending, for use in a URL or a header.
     pub(crate) fn as_str(&self) -> &str {
         super::value::without_line_ending(&self.0)

@@ -5,6 +5,7 @@
 //! C ── find ID ───────────────▶ all nodes     repeated until C has the statements, or gives up
 //! C ◀── piece, piece ────────── B             as many as `max_payload` requires
 //! C ── refetches 120 ms ──────▶ all nodes     each charges its own budget
+//! C ── notice ────────────────▶ all nodes     a refetch is due, has started, or has written
 //! ```
 //!
 //! Nothing is stored or acknowledged. A recording that is not found is `expired`, and its page
@@ -16,7 +17,7 @@ use std::time::Duration;
 use bus::Bus;
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
-use rows::{Peers, RECORDING_BYTES_MAX, Rows};
+use rows::{Notice, Peers, RECORDING_BYTES_MAX, Rows};
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
@@ -55,6 +56,7 @@ enum Message {
     Refetches {
         cost_us: u64,
     },
+    Notice(Notice),
 }
 
 #[derive(Debug)]
@@ -68,6 +70,10 @@ impl Peers for Outbox {
     fn report_refetches(&self, cost: Duration) {
         let cost_us = cost.as_micros().try_into().unwrap_or(u64::MAX);
         drop(self.0.try_send(Message::Refetches { cost_us }));
+    }
+
+    fn announce(&self, notice: Notice) {
+        drop(self.0.try_send(Message::Notice(notice)));
     }
 }
 
@@ -110,6 +116,7 @@ async fn receive(rows: Rows, bus: Bus, mut payloads: impl stream::Stream<Item = 
                 }
             }
             Message::Refetches { cost_us } => rows.charge_refetches(Duration::from_micros(cost_us)),
+            Message::Notice(notice) => rows.apply_notice(notice),
         }
     }
 }

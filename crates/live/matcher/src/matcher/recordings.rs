@@ -3,13 +3,15 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use database::{Polled, TableId, Visibility};
+use database::{Polled, Visibility};
 
 use super::instance::State;
 use super::polling::Polling;
 use super::{Matcher, get};
 use crate::query::Query;
-use crate::recordings::{Reason, Signal, StartPosition, Trigger, WatchEvents};
+use crate::recordings::{
+    OwnWrites, Reason, RequestWrites, Signal, StartPosition, Trigger, WatchEvents,
+};
 use crate::results::guard::OutputGuard;
 use crate::routing::Id;
 use crate::scheduling::{Logged, Read};
@@ -45,7 +47,48 @@ impl Matcher {
     pub fn confirm_visible(&mut self, seq: u64) {
         let visible = &mut self.commit_log.visible;
         visible.seq = visible.seq.max(seq);
-        self.watches.release(visible.seq);
+        self.release_due_signals();
+    }
+
+    pub(super) fn release_due_signals(&mut self) {
+        self.watches.release(self.commit_log.visible.seq);
+    }
+
+    /// Notes a refetch that may write. `key` identifies it.
+    pub fn start_refetch(&mut self, key: u64, start: StartPosition, now: Instant) {
+        self.echoes.start(key, start, now);
+    }
+
+    /// Takes what a refetch has written.
+    pub fn finish_refetch(&mut self, key: u64, writes: RequestWrites, now: Instant) {
+        self.echoes.finish(key, writes, now);
+        self.find_all_echoes();
+    }
+
+    pub(super) fn sweep_recordings(&mut self, now: Instant) {
+        self.commit_log.sweep(now);
+        self.echoes.sweep(now);
+        self.watches.sweep(now);
+        self.find_all_echoes();
+    }
+
+    fn find_all_echoes(&mut self) {
+        for id in self.watches.undecided_results() {
+            self.find_echoes(id);
+        }
+        self.release_due_signals();
+    }
+
+    /// Decides who has made the changes of a result. One that is being read waits until that ends.
+    fn find_echoes(&mut self, id: Id) {
+        let instance = self.instances.get(&id);
+        if let Some(contents) = instance.and_then(|instance| instance.contents.as_ref()) {
+            self.watches.decide(id, |change, first_view| {
+                let log = &self.commit_log;
+                self.echoes
+                    .judge(change, first_view, &contents.read_set, log)
+            });
+        }
     }
 
     /// Follows a recording whose statements have these `results`, which must be kept meanwhile.
@@ -57,10 +100,13 @@ impl Matcher {
         start: StartPosition,
         started_at: Instant,
         results: &[OutputGuard],
-        written: &BTreeSet<TableId>,
+        writes: OwnWrites,
     ) -> WatchEvents {
         let ids = BTreeSet::from_iter(results.iter().map(|output| output.id));
-        let events = self.watches.add(start, started_at, &ids, written);
+        if let Some(first_view) = &writes.first_view {
+            self.echoes.learn_columns(first_view);
+        }
+        let events = self.watches.add(start, started_at, &ids, writes);
         let head = self.position();
         for id in ids {
             let Some(instance) = self.instances.get(&id) else {
@@ -75,27 +121,40 @@ impl Matcher {
                 self.set_baseline(id);
             }
         }
-        self.confirm_visible(0);
+        self.release_due_signals();
         events
     }
 
     /// If `read` is of a recorded statement, signals the pages that have an earlier one.
     pub(super) fn compare_read(&mut self, read: &mut Read, now: Instant) {
-        let Some(fingerprint) = read.fingerprint.take() else {
+        let Some(mut fingerprint) = read.fingerprint.take() else {
             return;
         };
         let read_at = read.included_to;
+        let position = StartPosition {
+            seq: read_at,
+            ..self.commit_log.visible
+        };
         let instance = get(&mut self.instances, read.id);
         instance.is_new = false;
+        // A foreign table can change without a write to this database.
+        let has_own_tables = instance.query.plan.audit.polled.is_empty();
+        if let Some(seq) = read
+            .polled_at
+            .filter(|_| has_own_tables && self.polls.tables == Polled::All)
+        {
+            fingerprint.set_position(seq);
+        }
         let query = &instance.query;
         let polled_at = read.polled_at.map(|_| now);
         if let Some(recorded) = &mut instance.recorded
-            && let Some(signal) =
-                recorded.load(fingerprint, read_at, read.was_stale, polled_at, query)
+            && let Some((signal, change)) =
+                recorded.load(fingerprint, position, read.was_stale, polled_at, query)
         {
             self.published_changes += 1;
             let signal = signal.of_query(query);
-            self.watches.signal_followers(read.id, &signal, read_at);
+            self.watches
+                .signal_followers(read.id, &signal, change, read_at);
         }
     }
 
@@ -114,10 +173,15 @@ impl Matcher {
                 None => by_commits(),
                 Some(Polling::Stream) => by_polls(),
                 Some(Polling::Relation) => by_commits().or_else(by_polls),
-            };
-            signal.map(|signal| signal.of_query(&instance.query))
+            }?;
+            let change = instance
+                .polling
+                .is_none()
+                .then(|| recorded.change_since(start, head));
+            Some((signal.of_query(&instance.query), change))
         };
         self.watches.set_baseline(id, head, can_judge, judge);
+        self.find_echoes(id);
     }
 
     /// Notes how long a recorded statement has taken.

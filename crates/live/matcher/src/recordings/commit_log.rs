@@ -5,11 +5,12 @@ use std::time::{Duration, Instant};
 
 use database::identity::Digest;
 use database::{Change, Commit, Polled, Row, TableId, Value};
+use serde::{Deserialize, Serialize};
 
 use crate::limits::lowered_in_tests;
 
 /// A page subscribes within a minute of its request, or finds its recording gone.
-const AGE_MAX: Duration = Duration::from_secs(90);
+pub(super) const AGE_MAX: Duration = Duration::from_secs(90);
 
 /// The memory for all tables together.
 const BYTES_MAX: usize = lowered_in_tests(32 << 20, 4 << 10);
@@ -18,7 +19,7 @@ const BYTES_MAX: usize = lowered_in_tests(32 << 20, 4 << 10);
 const WINDOW_LEN_MAX: usize = 5_000;
 
 /// A position whose commits every later read of the application includes.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct StartPosition {
     /// Positions can be compared only within one history. It is 0 while no stream runs.
     pub history: u64,

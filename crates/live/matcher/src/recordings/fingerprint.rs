@@ -3,7 +3,7 @@
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-use database::TableId;
+use database::{TableId, Value};
 
 use crate::results::record::Record;
 use crate::routing::{TraceDigest, digest_values, hasher};
@@ -17,6 +17,10 @@ pub(crate) struct Fingerprint {
     trace: u64,
     /// True if the trace has every value that the result depends on.
     has_exact_trace: bool,
+    lacks_large_values: bool,
+    /// For a poll, a number that differs if anything beyond its trace has changed.
+    untraced: Option<u64>,
+    session_weight: u64,
     /// A short digest of each traced column, after its table and index. They only explain a change.
     columns: Box<[(u32, u16, u16)]>,
 }
@@ -49,25 +53,54 @@ impl Fingerprint {
         trace.columns.hash(&mut hasher);
         self.trace = hasher.finish();
         self.has_exact_trace = !trace.is_partial;
+        self.lacks_large_values = trace.lacks_values;
+        self.session_weight = trace.session_weight;
         let columns = trace.columns.iter();
         self.columns = columns
             .map(|((table, column), digest)| (*table as u32, *column as u16, *digest as u16))
             .collect();
     }
 
+    /// True if only the rows beyond its trace keep it from being compared.
+    pub(crate) const fn needs_checksums(&self) -> bool {
+        !(self.has_exact_rows || self.has_exact_trace || self.lacks_large_values)
+    }
+
+    /// Notes the checksums of those rows. One is NULL if they are too many.
+    pub(crate) fn set_checksums(&mut self, checksums: &[Value]) {
+        self.untraced = (!checksums.contains(&Value::Null)).then(|| digest_values(checksums));
+    }
+
+    /// Notes a position that moves with every write to the database, in place of checksums.
+    pub(crate) fn set_position(&mut self, seq: u64) {
+        self.untraced.get_or_insert(seq);
+    }
+
     /// Notes that the same traced rows can give another result from now on.
     pub(super) const fn distrust_trace(&mut self) {
         self.has_exact_trace = false;
+        self.untraced = None;
     }
 
-    pub(super) const fn compare(&self, other: &Self) -> Comparison {
-        if self.rows != other.rows {
+    /// True if a session has ended since the read `earlier`.
+    pub(super) const fn has_lost_session(&self, earlier: &Self) -> bool {
+        self.session_weight < earlier.session_weight
+    }
+
+    pub(super) const fn has_exact_trace(&self) -> bool {
+        self.has_exact_trace
+    }
+
+    /// Compares it with an earlier read.
+    pub(super) fn compare(&self, other: &Self) -> Comparison {
+        let has_same_untraced = self.untraced.is_some() && self.untraced == other.untraced;
+        if self.rows != other.rows || self.has_lost_session(other) {
             Comparison::Different
         } else if self.has_exact_rows && other.has_exact_rows {
             Comparison::Equal
         } else if self.trace != other.trace {
             Comparison::Different
-        } else if self.has_exact_trace && other.has_exact_trace {
+        } else if self.has_exact_trace && other.has_exact_trace || has_same_untraced {
             Comparison::Equal
         } else {
             Comparison::Unknown

@@ -28,9 +28,11 @@
 //! request began, which is the only rule that compares times.
 //!
 //! `commit_log` keeps the commits of recent windows, `result` judges a window, `fingerprint`
-//! compares two reads, and `watches` has the results of each recording.
+//! compares two reads, `echoes` recognises the writes of refetches, and `watches` has the results
+//! of each recording.
 
 mod commit_log;
+mod echoes;
 mod fingerprint;
 mod result;
 mod signal;
@@ -38,8 +40,10 @@ mod watches;
 
 pub(crate) use self::commit_log::CommitLog;
 pub use self::commit_log::StartPosition;
+pub(crate) use self::echoes::Echoes;
+pub use self::echoes::{RequestWrites, StatementWrite};
 pub(crate) use self::fingerprint::Fingerprint;
 pub(crate) use self::result::RecordedResult;
 pub use self::signal::{Reason, Signal, Trigger};
 pub(crate) use self::watches::Watches;
-pub use self::watches::{WatchEvent, WatchEvents};
+pub use self::watches::{OwnWrites, WatchEvent, WatchEvents};

@@ -1,10 +1,12 @@
 //! The result of one recorded statement: when it was touched, and whether a window affects it.
 
+use std::collections::BTreeMap;
 use std::time::Instant;
 
 use database::{Change, TableId};
 
 use super::commit_log::{CommitLog, StartPosition, Write};
+use super::echoes::{ResultChange, Span};
 use super::fingerprint::{Comparison, Fingerprint};
 use super::signal::{Reason, Signal, Trigger};
 use crate::query::Query;
@@ -28,6 +30,12 @@ pub(crate) struct RecordedResult {
     is_touch_pending: bool,
     /// If it is polled, when the first poll ended that found the present fingerprint.
     unchanged_since: Option<Instant>,
+    /// When the last read ended, if it was a poll.
+    polled_at: Option<Instant>,
+    /// Since this position, it has had the same rows, and its traces were complete.
+    same_rows_since: u64,
+    /// For each column that has changed since then, the last `read_at` at which it differed.
+    column_changes: BTreeMap<(TableId, usize), u64>,
 }
 
 impl RecordedResult {
@@ -49,32 +57,34 @@ impl RecordedResult {
         }
     }
 
-    /// Takes a read that includes no commit after `read_at`. It `was_stale` unless only the time
+    /// Takes a read that includes no commit after `position`. It `was_stale` unless only the time
     /// has caused it. If it is a poll, it ended at `polled_at`. Returns the signal for the pages
-    /// whose baseline is an earlier read.
+    /// whose baseline is an earlier read, and the change if that can be an echo.
     pub(crate) fn load(
         &mut self,
         fingerprint: Fingerprint,
-        read_at: u64,
+        position: StartPosition,
         was_stale: bool,
         polled_at: Option<Instant>,
         query: &Query,
-    ) -> Option<Signal> {
-        self.read_at = read_at;
+    ) -> Option<(Signal, Option<ResultChange>)> {
+        self.read_at = position.seq;
+        let columns = self.note_changed_columns(&fingerprint, query);
         let is_touched = std::mem::take(&mut self.is_touch_pending);
+        let last_poll = std::mem::replace(&mut self.polled_at, polled_at);
         let unchanged_since = std::mem::replace(&mut self.unchanged_since, polled_at);
         let previous = self.fingerprint.replace(fingerprint)?;
         let current = self.fingerprint.as_ref()?;
         let comparison = current.compare(&previous);
-        if comparison != Comparison::Different && polled_at.is_some() {
+        if comparison == Comparison::Equal && polled_at.is_some() {
             self.unchanged_since = unchanged_since.or(polled_at);
         }
         let is_poll = polled_at.is_some() && !is_touched;
         let trigger = match (comparison, was_stale) {
             (Comparison::Equal, _) | (Comparison::Unknown, false) => return None,
-            // Each poll would repeat it, and pages delay an `unsure` that repeats.
+            // Each poll could repeat it, and pages delay an `unsure` that repeats.
             (Comparison::Unknown, _) if is_poll => {
-                return Some(Signal::new(Reason::Unsure, Trigger::Poll));
+                return Some((Signal::new(Reason::Unsure, Trigger::Poll), None));
             }
             (Comparison::Different, _) if is_poll => Trigger::Poll,
             (Comparison::Different, false) => Trigger::Clock,
@@ -83,22 +93,73 @@ impl RecordedResult {
             (Comparison::Unknown, true) => Trigger::CoarseWrite,
         };
         let mut signal = Signal::new(Reason::Changed, trigger);
-        if let Some((_, table)) = self.touch.filter(|_| is_touched) {
+        let mut span = polled_at.and(last_poll).map(Span::SincePoll);
+        if let Some((seq, table)) = self.touch.filter(|_| is_touched) {
             self.has_changed = true;
-            let changed = current.changed_columns(&previous).into_iter();
-            let changed = changed.filter(|(owner, _)| *owner == table);
+            let mut changed = current.changed_columns(&previous);
+            changed.retain(|(owner, _)| *owner == table);
             signal.table_id = Some(table);
-            signal.columns = changed.map(|(_, column)| column).collect();
-            let is_in_key = |column: &usize| {
-                let table = query.catalog.tables.get(table);
-                table.is_none_or(|table| table.key.contains(column))
-            };
-            if signal.columns.iter().any(is_in_key) {
-                signal.columns.clear();
+            if !has_key_column(&changed, query) {
+                signal.columns = changed.into_iter().map(|(_, column)| column).collect();
             }
             self.changed_columns = signal.columns.as_slice().into();
+            if polled_at.or(last_poll).is_none() {
+                let after = StartPosition {
+                    seq: seq - 1,
+                    ..position
+                };
+                span = Some(Span::Commits {
+                    after,
+                    until: position.seq,
+                });
+            }
         }
-        Some(signal)
+        let span = span.filter(|_| !current.has_lost_session(&previous));
+        Some((signal, span.map(|span| ResultChange { span, columns })))
+    }
+
+    /// Returns the columns in which `current` differs, if it is known to have the same rows.
+    fn note_changed_columns(
+        &mut self,
+        current: &Fingerprint,
+        query: &Query,
+    ) -> Option<Vec<(TableId, usize)>> {
+        let previous = self.fingerprint.as_ref();
+        let columns = previous
+            .filter(|previous| previous.has_exact_trace() && current.has_exact_trace())
+            .map(|previous| current.changed_columns(previous))
+            .filter(|columns| !has_key_column(columns, query));
+        if columns.is_none() {
+            self.same_rows_since = self.read_at;
+            self.column_changes.clear();
+        }
+        let changes = columns
+            .iter()
+            .flatten()
+            .map(|column| (*column, self.read_at));
+        self.column_changes.extend(changes);
+        columns
+    }
+
+    /// What has changed in the window from `start` to `head`.
+    pub(crate) fn change_since(&self, start: StartPosition, head: u64) -> ResultChange {
+        let changes = self
+            .column_changes
+            .iter()
+            .filter(|(_, seq)| **seq > start.seq);
+        let columns = changes.map(|(column, _)| *column);
+        let is_known = self.same_rows_since <= start.seq
+            && self
+                .fingerprint
+                .as_ref()
+                .is_some_and(Fingerprint::has_exact_trace);
+        ResultChange {
+            span: Span::Commits {
+                after: start,
+                until: head,
+            },
+            columns: is_known.then(|| columns.collect()),
+        }
     }
 
     /// False if a commit up to `start` has outdated the last read. The application has seen that
@@ -187,4 +248,12 @@ impl RecordedResult {
         });
         findings.max()
     }
+}
+
+/// True if the change of these columns means that rows have come or gone.
+fn has_key_column(columns: &[(TableId, usize)], query: &Query) -> bool {
+    columns.iter().any(|(table, column)| {
+        let table = query.catalog.tables.get(*table);
+        table.is_none_or(|table| table.key.is_empty() || table.key.contains(column))
+    })
 }

@@ -43,6 +43,12 @@ pub enum Trigger {
     Interruption,
     /// The request itself writes to the table.
     OwnWrite,
+    /// A refetch changed a result some minutes ago.
+    Echo,
+    /// The request has read a replica, which may have lacked a commit.
+    Replica,
+    /// A cache has answered a refetch.
+    Cache,
     /// A write has touched a result between the request's start and its subscription.
     WriteDuringRequest,
     /// A write in that window may have, but its old values are unknown.

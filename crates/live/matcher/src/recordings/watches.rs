@@ -1,5 +1,6 @@
 //! The recordings that depend on each result, and the signals that they are sent.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
@@ -7,6 +8,7 @@ use database::TableId;
 use futures_channel::mpsc::{UnboundedReceiver, UnboundedSender, unbounded};
 
 use super::commit_log::StartPosition;
+use super::echoes::{REPORT_WAIT, RequestWrites, ResultChange, Span, Verdict};
 use super::signal::{Reason, Signal, Trigger};
 use crate::routing::Id;
 
@@ -17,12 +19,25 @@ type WatchId = u64;
 pub enum WatchEvent {
     /// Each of its results has a baseline.
     Followed,
+    /// Its request writes, and such a request has changed one of its results. It is sent once.
+    Echo(Signal),
     /// Its page must refetch. At most one is [`Reason::Unsure`], and any other is the last event.
     Refetch(Signal),
 }
 
-/// The events of one recording, which are at most three. Dropping it ends the watch.
+/// The events of one recording, which are at most four. Dropping it ends the watch.
 pub type WatchEvents = UnboundedReceiver<WatchEvent>;
+
+/// What the request of a recording has written.
+#[derive(Clone, Debug, Default)]
+pub struct OwnWrites {
+    /// The tables of the writes whose rows the recorder has not counted.
+    pub uncounted: BTreeSet<TableId>,
+    /// True if it has other writes, so that echoes do not wake its page.
+    pub ignores_echoes: bool,
+    /// Those writes, if it was a first view. They wake every page but its own.
+    pub first_view: Option<Box<RequestWrites>>,
+}
 
 #[derive(Debug, Default)]
 pub(crate) struct Watches {
@@ -33,6 +48,19 @@ pub(crate) struct Watches {
     following: BTreeSet<(Id, WatchId)>,
     /// The signals that wait until a position is visible, in the order in which they arose.
     held: Vec<(u64, UnboundedSender<WatchEvent>, Signal)>,
+    /// The changes of each result that may be echoes.
+    undecided: BTreeMap<Id, Vec<Undecided>>,
+}
+
+/// A signal that is sent to `watches` unless its change proves to be an echo.
+#[derive(Debug)]
+struct Undecided {
+    watches: Vec<WatchId>,
+    signal: Signal,
+    seq: u64,
+    change: ResultChange,
+    /// The first sweep that found it.
+    waiting_since: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -42,8 +70,8 @@ struct Watch {
     results: Box<[Id]>,
     /// How many of them have no baseline yet.
     awaited: usize,
-    /// The tables that the request has written.
-    written: Box<[TableId]>,
+    writes: OwnWrites,
+    has_echo: bool,
     is_unsure: bool,
     /// An `unsure` waits for the last baseline. Otherwise the refetch could start before the first
     /// read of another result, and be unsure again.
@@ -57,7 +85,7 @@ impl Watches {
         start: StartPosition,
         started_at: Instant,
         results: &BTreeSet<Id>,
-        written: &BTreeSet<TableId>,
+        writes: OwnWrites,
     ) -> WatchEvents {
         let (events, receiver) = unbounded();
         if results.is_empty() {
@@ -72,7 +100,8 @@ impl Watches {
             started_at,
             results: results.iter().copied().collect(),
             awaited: results.len(),
-            written: written.iter().copied().collect(),
+            writes,
+            has_echo: false,
             is_unsure: false,
             deferred: None,
             events,
@@ -88,7 +117,7 @@ impl Watches {
         result: Id,
         head: u64,
         can_judge: impl Fn(StartPosition) -> bool,
-        judge: impl Fn(StartPosition, Instant) -> Option<Signal>,
+        judge: impl Fn(StartPosition, Instant) -> Option<(Signal, Option<ResultChange>)>,
     ) {
         for id in watches_of(&self.awaiting, result) {
             let Watch {
@@ -99,8 +128,8 @@ impl Watches {
             }
             self.awaiting.remove(&(result, id));
             self.following.insert((result, id));
-            if let Some(signal) = judge(start, started_at) {
-                self.signal(id, signal, head);
+            if let Some((signal, change)) = judge(start, started_at) {
+                self.signal_unless_echo(result, vec![id], &signal, change, head);
             }
             if let Some(watch) = self.all.get_mut(&id) {
                 watch.awaited -= 1;
@@ -115,9 +144,95 @@ impl Watches {
     }
 
     /// Signals the watches whose baseline of `result` is outdated, once `seq` is visible.
-    pub(crate) fn signal_followers(&mut self, result: Id, signal: &Signal, seq: u64) {
-        for id in watches_of(&self.following, result) {
+    pub(crate) fn signal_followers(
+        &mut self,
+        result: Id,
+        signal: &Signal,
+        change: Option<ResultChange>,
+        seq: u64,
+    ) {
+        let followers = watches_of(&self.following, result);
+        self.signal_unless_echo(result, followers, signal, change, seq);
+    }
+
+    fn signal_unless_echo(
+        &mut self,
+        result: Id,
+        watches: Vec<WatchId>,
+        signal: &Signal,
+        change: Option<ResultChange>,
+        seq: u64,
+    ) {
+        let must_wait = |id: &WatchId| change.is_some() && self.all[id].writes.ignores_echoes;
+        let (writers, readers): (Vec<_>, Vec<_>) = watches.into_iter().partition(must_wait);
+        for id in readers {
             self.signal(id, signal.clone(), seq);
+        }
+        if let Some(change) = change.filter(|_| !writers.is_empty()) {
+            self.undecided.entry(result).or_default().push(Undecided {
+                watches: writers,
+                signal: signal.clone(),
+                seq,
+                change,
+                waiting_since: None,
+            });
+        }
+    }
+
+    /// The results that have a change which may be an echo.
+    pub(crate) fn undecided_results(&self) -> Vec<Id> {
+        self.undecided.keys().copied().collect()
+    }
+
+    /// Applies the verdicts of `judge` to those changes of `result`.
+    pub(crate) fn decide(
+        &mut self,
+        result: Id,
+        judge: impl Fn(&ResultChange, Option<&RequestWrites>) -> Verdict,
+    ) {
+        for mut undecided in self.undecided.remove(&result).unwrap_or_default() {
+            let change = &undecided.change;
+            let common_verdict = LazyCell::new(|| judge(change, None));
+            let is_concurrent = |writes: &&RequestWrites| matches!(change.span, Span::Commits { after, .. } if after.seq < writes.end);
+            undecided.watches.retain(|id| {
+                let Some(watch) = self.all.get(id) else {
+                    return false;
+                };
+                let verdict = match watch.writes.first_view.as_deref().filter(is_concurrent) {
+                    Some(writes) => judge(change, Some(writes)),
+                    None => *common_verdict,
+                };
+                self.apply(verdict, *id, undecided.signal.clone(), undecided.seq);
+                verdict == Verdict::Pending
+            });
+            if !undecided.watches.is_empty() {
+                self.undecided.entry(result).or_default().push(undecided);
+            }
+        }
+    }
+
+    fn apply(&mut self, verdict: Verdict, id: WatchId, mut signal: Signal, seq: u64) {
+        match verdict {
+            Verdict::Echo => {
+                if let Some(watch) = self.all.get_mut(&id).filter(|watch| !watch.has_echo) {
+                    watch.has_echo = true;
+                    drop(watch.events.unbounded_send(WatchEvent::Echo(signal)));
+                }
+            }
+            Verdict::Pending => {}
+            Verdict::Ambiguous => {
+                signal.reason = Reason::Unsure;
+                signal.trigger = Trigger::OwnWrite;
+                self.signal(id, signal, seq);
+            }
+            Verdict::OtherWriter => self.signal(id, signal, seq),
+        }
+    }
+
+    /// Signals the changes that may be echoes, because their stream has been replaced.
+    pub(crate) fn stop_waiting(&mut self) {
+        for result in self.undecided_results() {
+            self.decide(result, |_, _| Verdict::OtherWriter);
         }
     }
 
@@ -126,7 +241,7 @@ impl Watches {
         for id in watches_of(&self.awaiting, result) {
             self.signal(id, signal.clone(), 0);
         }
-        self.signal_followers(result, signal, 0);
+        self.signal_followers(result, signal, None, 0);
     }
 
     /// Sends the signals whose commits are visible.
@@ -136,8 +251,18 @@ impl Watches {
         }
     }
 
-    /// Removes the watches whose events nobody receives.
-    pub(crate) fn sweep(&mut self) {
+    /// Removes the watches whose events nobody receives, and ends long waits for a verdict.
+    pub(crate) fn sweep(&mut self, now: Instant) {
+        let mut overdue = BTreeSet::new();
+        for (result, changes) in &mut self.undecided {
+            for undecided in changes {
+                let waited = now - *undecided.waiting_since.get_or_insert(now);
+                overdue.extend((waited >= REPORT_WAIT).then_some(*result));
+            }
+        }
+        for result in overdue {
+            self.decide(result, |_, _| Verdict::Ambiguous);
+        }
         let closed = self
             .all
             .iter()
@@ -152,8 +277,8 @@ impl Watches {
         let Some(watch) = self.all.get_mut(&id) else {
             return;
         };
-        // A request that writes what it reads would wake itself. Pages delay an `unsure`.
-        let is_own = |table: TableId| watch.written.contains(&table);
+        // Without counts, any change to that table can be an echo. Pages delay an `unsure`.
+        let is_own = |table: TableId| watch.writes.uncounted.contains(&table);
         if signal.trigger != Trigger::FirstUse && signal.table_id.is_some_and(is_own) {
             signal.reason = Reason::Unsure;
             signal.trigger = Trigger::OwnWrite;

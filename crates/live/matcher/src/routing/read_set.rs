@@ -244,12 +244,17 @@ impl ReadSet {
         change.row.as_ref().is_some_and(is_in_reach) || old.as_ref().is_some_and(may_be_in_reach)
     }
 
-    /// True if it lists every row and value that its result depends on.
-    pub(super) fn is_fully_traced(&self) -> bool {
-        let mut reaches = self.plan.reaches.iter().zip(&self.is_traced);
-        reaches.all(|(reach, is_traced)| {
-            reach.is_ignored || *is_traced && !reach.uses_unlisted_columns
-        })
+    /// True if `row` meets the conditions of the reach `index`, or lacks a value to say.
+    pub(crate) fn may_include(&self, index: usize, row: &[Value]) -> bool {
+        let parents = self.parents(index, row);
+        parents.is_none_or(|parents| !parents.is_empty())
+    }
+
+    /// True if the trace of the reach `index` has the row with this key.
+    pub(crate) fn lists_key(&self, index: usize, key: &[Value]) -> bool {
+        let reach = &self.plan.reaches[index];
+        let term = tuple_term(reach.id, &reach.table.key, key);
+        self.store.find(term, Role::key(index)).next().is_some()
     }
 
     /// The terms for the changes that its keys and join values do not find.
@@ -535,10 +540,11 @@ fn has_same_values(
         return false;
     };
     let is_known = |column: &usize| old[*column] != Value::Unchanged;
+    let digest = |row: &[Value]| digest_values(reach.columns.iter().map(|column| &row[*column]));
     (change.old_row.is_some() || dialect.tells_inserts_from_updates())
         && !reach.uses_unlisted_columns
         && reach.columns.iter().all(is_known)
-        && digest(reach, old) == digest(reach, new)
+        && digest(old) == digest(new)
 }
 
 pub(super) fn key_term(reach: &Reach, row: &[Value]) -> u64 {
@@ -553,7 +559,7 @@ pub(super) fn project(row: &[Value], columns: &[usize]) -> Row {
 /// Stands for the columns that matter. An omitted value counts as a value of its own: if the next
 /// change has the same digest, it omits that column too, and so has left it as it was.
 pub(super) fn digest(reach: &Reach, row: &[Value]) -> u64 {
-    digest_values(reach.columns.iter().map(|column| &row[*column]))
+    digest_values(reach.columns.iter().map(|column| &row[*column])) ^ reach.session_weight(row)
 }
 
 pub(crate) fn digest_values<'a>(values: impl IntoIterator<Item = &'a Value>) -> u64 {

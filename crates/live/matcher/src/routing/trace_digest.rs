@@ -2,16 +2,23 @@
 
 use std::collections::BTreeMap;
 
-use database::{TableId, Value};
+use database::{Statement, TableId, Value};
 use sql::Reach;
 
 use super::index::hash;
-use super::read_set::{digest, digest_values, key_term};
+use super::read_set::{ReadSet, digest, digest_values, key_term};
+
+/// The rows of one checksum. Each poll computes it again.
+const CHECKSUM_ROWS_MAX: usize = 100_000;
 
 #[derive(Debug, Default)]
 pub(crate) struct TraceDigest {
     /// Sums, since a trace lists rows in any order.
     pub(crate) columns: BTreeMap<(TableId, usize), u64>,
+    /// The total weight of the sessions among its rows.
+    pub(crate) session_weight: u64,
+    /// True if the trace has left out a value because of its size.
+    pub(crate) lacks_values: bool,
     /// True if the result depends on a value that the trace has not listed.
     pub(crate) is_partial: bool,
 }
@@ -24,11 +31,39 @@ impl TraceDigest {
         } else {
             key_term(reach, row)
         };
+        self.session_weight += reach.session_weight(row);
         for column in &reach.columns {
             let value = &row[*column];
-            self.is_partial |= *value == Value::Unchanged;
+            self.lacks_values |= *value == Value::Unchanged;
             let sum = self.columns.entry((reach.id, *column)).or_default();
             *sum = sum.wrapping_add(hash(&(key, digest_values([value]))));
         }
+    }
+}
+
+impl ReadSet {
+    /// True if it lists every row and value that its result depends on.
+    pub(super) fn is_fully_traced(&self) -> bool {
+        let mut reaches = self.plan.reaches.iter().zip(&self.is_traced);
+        reaches.all(|(reach, is_traced)| {
+            reach.is_ignored || *is_traced && !reach.uses_unlisted_columns
+        })
+    }
+
+    /// The statements whose checksums cover all rows that it does not list, if that is possible.
+    pub(crate) fn checksums(&self) -> Option<Vec<Statement>> {
+        let mut statements = Vec::new();
+        let reaches = self.plan.reaches.iter().enumerate();
+        for (index, reach) in reaches.filter(|(_, reach)| !reach.is_ignored) {
+            if reach.uses_unlisted_columns {
+                return None;
+            }
+            for path in reach.paths.iter().filter(|_| !self.is_traced[index]) {
+                let mut trace = self.plan.trace(index);
+                trace.filter(&path.filter, self.bindings());
+                statements.push(trace.checksum(CHECKSUM_ROWS_MAX)?);
+            }
+        }
+        Some(statements).filter(|statements| !statements.is_empty())
     }
 }

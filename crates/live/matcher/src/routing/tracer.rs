@@ -184,7 +184,7 @@ impl Tracer {
     /// Takes the digest of its rows, if it keeps one and has no further level.
     pub(crate) fn take_digest(&mut self, set: &ReadSet) -> Option<Box<TraceDigest>> {
         let mut digest = self.digest.take_if(|_| self.pending.is_empty())?;
-        digest.is_partial |= !set.is_fully_traced();
+        digest.is_partial = digest.lacks_values || !set.is_fully_traced();
         Some(digest)
     }
 

@@ -122,6 +122,8 @@ enum Step {
     Trace(Tracer),
     /// Lists one page for the key filter.
     Keys,
+    /// Summarises the rows that the trace of a poll has not listed.
+    Checksums(Vec<Statement>),
     Done,
 }
 
@@ -188,7 +190,7 @@ impl Read {
     /// hidden now can become visible.
     pub(super) fn session(&self) -> Option<Arc<Session>> {
         match self.step {
-            Step::Trace(_) | Step::Keys | Step::Done => None,
+            Step::Trace(_) | Step::Keys | Step::Checksums(_) | Step::Done => None,
             _ => self.query.plan.inputs.session(&self.inputs).map(Arc::new),
         }
     }
@@ -225,6 +227,7 @@ impl Read {
             Step::Denied => vec![fill(self.select().0)],
             Step::Trace(tracer) => tracer.statements(read_set),
             Step::Keys => Vec::from_iter(read_set.key_statement()),
+            Step::Checksums(statements) => statements.clone(),
             Step::Done => Vec::new(),
         }
     }
@@ -253,6 +256,12 @@ impl Read {
                 let unlisted = self.contents.read_set.load_keys(rows, is_late);
                 self.unlisted = unlisted.or(self.unlisted);
                 Ok(self.continue_listing())
+            }
+            Step::Checksums(_) => {
+                if let Some(fingerprint) = &mut self.fingerprint {
+                    fingerprint.set_checksums(&results.concat().concat());
+                }
+                Ok(Step::Done)
             }
             Step::Done => return,
         };
@@ -299,7 +308,8 @@ impl Read {
 
     /// True if a failure is that of the author's statement or of its rows, and not of a trace.
     pub(crate) fn is_at_statement(&self) -> bool {
-        self.target != Target::Trace && !matches!(self.step, Step::Trace(_) | Step::Keys)
+        self.target != Target::Trace
+            && !matches!(self.step, Step::Trace(_) | Step::Keys | Step::Checksums(_))
     }
 
     /// The table whose keys the current step lists.
@@ -317,13 +327,13 @@ impl Read {
     pub(crate) fn fallback(&self, error: &Error) -> Option<Tracing> {
         let tracing = self.contents.tracing;
         if matches!(error, Error::Sql(_))
-            && !matches!(self.step, Step::Trace(_) | Step::Keys)
+            && !matches!(self.step, Step::Trace(_) | Step::Keys | Step::Checksums(_))
             && self.query.plan.policy_first.is_some()
         {
             return (tracing != Tracing::PolicyFirst).then_some(Tracing::PolicyFirst);
         }
         let is_derived = match self.step {
-            Step::Partitions(_) | Step::Trace(_) => true,
+            Step::Partitions(_) | Step::Trace(_) | Step::Checksums(_) => true,
             Step::Keys => false,
             _ if *error == Error::Timeout => false,
             _ => self.partitioning().is_some() || self.target == Target::Gate,
@@ -468,8 +478,16 @@ impl Read {
     }
 
     fn continue_listing(&self) -> Step {
-        match self.contents.read_set.table_to_list() {
+        let read_set = &self.contents.read_set;
+        let needs_checksums = self.polled_at.is_some()
+            && self.contents.tracing == Tracing::On
+            && self
+                .fingerprint
+                .as_ref()
+                .is_some_and(Fingerprint::needs_checksums);
+        match read_set.table_to_list() {
             Some(_) if !self.must_run_alone() => Step::Keys,
+            None if needs_checksums => read_set.checksums().map_or(Step::Done, Step::Checksums),
             _ => Step::Done,
         }
     }

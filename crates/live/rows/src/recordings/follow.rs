@@ -1,24 +1,27 @@
 //! The task that follows one recording, from its first subscriber until a minute after its last.
 
-use std::pin::pin;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use auth::Identity;
-use database::Catalog;
 use futures_util::StreamExt;
-use matcher::{Caller, OutputGuard, Reason, Signal, Trigger, WatchEvent, WatchEvents, resume_id};
+use futures_util::stream::BoxStream;
+use matcher::{
+    Caller, OutputGuard, OwnWrites, Reason, RequestWrites, Signal, Trigger, WatchEvent, resume_id,
+};
 use mutex::lock;
 use source::{Code, Fault, RETRY_SOON};
 use tokio::task::AbortHandle;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout};
 
+use super::Recordings;
 use super::bodies::Body;
 use super::id::RecordingId;
 use super::page::{Page, Subscriber};
+use super::replicas::ASSUMED_LAG;
 use super::request::RecordingRequest;
+use super::signals::{Started, expiry, with_replica_doubt};
 use super::statements::{self, Resolved};
-use super::stats::PageStats;
 use super::subscribe::{PREFIX, parse};
 use crate::fault;
 use crate::shared::Shared;
@@ -38,9 +41,6 @@ const IDLE_MAX: Duration = Duration::from_secs(60);
 
 /// How long the results of a signalled page are kept for the recording of its refetch.
 const REFETCH_WAIT: Duration = Duration::from_secs(10);
-
-/// `max_age` is shortened by up to this part, so that pages which were opened together separate.
-const MAX_AGE_JITTER: f64 = 0.1;
 
 /// The parts of one recording that can be followed. A page can name any, and each has a task.
 const PARTS_MAX: usize = 256;
@@ -91,6 +91,13 @@ pub(super) fn subscribe(shared: &Arc<Shared>, scope: &Arc<str>) -> Result<Arc<Su
     Ok(subscriber)
 }
 
+/// True if this node follows the recording `id`, and has found no reason to refetch.
+pub(super) fn is_current(recordings: &Recordings, id: &str) -> bool {
+    let following = lock(&recordings.following);
+    let known = following.get(format!("{PREFIX}{id}").as_str());
+    known.is_some_and(|known| !known.page.has_signal())
+}
+
 /// Forgets the recordings that have no subscriber.
 fn evict_idle(shared: &Shared) {
     let mut following = lock(&shared.recordings.following);
@@ -139,51 +146,14 @@ async fn follow(
     page: &Page,
     results: &mut Vec<OutputGuard>,
 ) -> Signal {
-    let started = Box::pin(start(shared, id, part, body, page, results)).await;
-    let Started {
-        mut events,
-        max_age,
-        stats,
-        obstructing_catalog,
-    } = match started {
-        Ok(started) => started,
+    match Box::pin(start(shared, id, part, body, page, results)).await {
+        Ok(started) => started.run(shared, id, page).await,
         Err(fault) if matches!(fault.code, Code::SubscriptionLimit | Code::Busy) => {
             evict_idle(shared);
-            return expiry(Trigger::Limit);
+            expiry(Trigger::Limit)
         }
-        Err(_) => return expiry(Trigger::Failure),
-    };
-    let max_age = max_age.mul_f64(1.0 - MAX_AGE_JITTER * id.jitter());
-    let deadline = Instant::now() + max_age.saturating_sub(id.age());
-    let mut replaced = pin!(statements::wait_until_replaced(shared, obstructing_catalog));
-    loop {
-        let event = tokio::select! {
-            event = timeout_at(deadline, events.next()) => event,
-            // The page's next recording may be followed better.
-            () = &mut replaced => return expiry(Trigger::Interruption),
-        };
-        if let Ok(Some(WatchEvent::Refetch(signal))) = &event {
-            stats.record_signal(signal);
-        }
-        match event {
-            Ok(Some(WatchEvent::Followed)) => _ = page.is_ready.send_replace(true),
-            Ok(Some(WatchEvent::Refetch(signal))) if signal.reason == Reason::Unsure => {
-                page.signal(signal, &shared.recordings);
-            }
-            Ok(Some(WatchEvent::Refetch(signal))) => return signal,
-            Ok(None) => return expiry(Trigger::Failure),
-            Err(_) => return expiry(Trigger::MaxAge),
-        }
+        Err(_) => expiry(Trigger::Failure),
     }
-}
-
-/// A recording that the matcher follows.
-struct Started {
-    events: WatchEvents,
-    max_age: Duration,
-    stats: PageStats,
-    /// See [`Resolved::obstructing_catalog`].
-    obstructing_catalog: Option<Weak<Catalog>>,
 }
 
 /// Plans the statements, and has the matcher follow them.
@@ -211,11 +181,12 @@ async fn start(
     let _awake = shared.sleep.wake().await?;
     let attempt = async || {
         let stream_number = shared.matcher(|matcher| matcher.stream_number());
-        let resolved = statements::resolve(shared, &config, &request, part, id.issued_at).await?;
+        let resolved = statements::resolve(shared, &config, &request, part, id).await?;
         if !resolved.results.is_empty() {
             shared.sync_in_task().await?;
         }
-        let (guards, events) = watch(shared, id, &resolved, caller, stream_number)?;
+        let writes = own_writes(shared, id, &resolved, request.refetch);
+        let (guards, events) = watch(shared, id, &resolved, &writes, caller, stream_number)?;
         Ok::<_, Fault>((guards, events, resolved))
     };
     let deadline = Instant::now() + PLANNING_WAIT;
@@ -232,13 +203,52 @@ async fn start(
     let findings = resolved.findings.iter();
     let noticeable = findings.filter(|finding| finding.is_unfollowed() || finding.is_polled());
     page.set_warnings(noticeable.map(ToString::to_string).collect());
+    if request.refetch && request.cache_hits > 0 {
+        // The signal permits the next refetch to bypass the cache.
+        page.signal(
+            Signal::new(Reason::Unsure, Trigger::Cache),
+            &shared.recordings,
+        );
+    }
     let max_age = request.max_age().unwrap_or(Duration::MAX);
     Ok(Started {
         events,
         max_age: max_age.min(config.max_age),
         stats: page_stats,
+        reads_replica: resolved.reads_replica,
         obstructing_catalog: resolved.obstructing_catalog,
     })
+}
+
+/// The stream must have delivered the request's commits.
+fn own_writes(
+    shared: &Shared,
+    id: RecordingId,
+    resolved: &Resolved,
+    is_refetch: bool,
+) -> OwnWrites {
+    let mut own = OwnWrites {
+        uncounted: resolved.writes.uncounted.clone(),
+        ignores_echoes: !resolved.writes.counted.is_empty(),
+        first_view: None,
+    };
+    if !own.ignores_echoes {
+        return own;
+    }
+    shared.matcher(|matcher| {
+        let writes = RequestWrites {
+            start: id.start,
+            end: matcher.position(),
+            statements: resolved.writes.counted.clone(),
+        };
+        if is_refetch {
+            // The report that follows its PUT can still be on its way.
+            matcher.finish_refetch(id.key(), writes, Instant::now().into());
+        } else {
+            own.first_view = Some(writes.into());
+        }
+    });
+    own
 }
 
 /// Fails unless the stream is still the one that has covered the results' tables.
@@ -246,9 +256,10 @@ fn watch(
     shared: &Shared,
     id: RecordingId,
     resolved: &Resolved,
+    writes: &OwnWrites,
     caller: Caller,
     stream_number: u64,
-) -> Result<(Vec<OutputGuard>, WatchEvents), Fault> {
+) -> Result<(Vec<OutputGuard>, BoxStream<'static, WatchEvent>), Fault> {
     let results = resolved.results.iter();
     let results = results.map(|(query, inputs)| (query, inputs, resume_id(&query.name, inputs)));
     let results = Vec::from_iter(results);
@@ -265,7 +276,22 @@ fn watch(
             let (guard, _) = matcher.acquire(query, inputs.clone(), identity, caller, observer)?;
             guards.push(guard);
         }
-        let events = matcher.watch(id.start, started_at, &guards, &resolved.written);
+        let mut watch =
+            |start, started_at| matcher.watch(start, started_at, &guards, writes.clone());
+        // Polls have no positions, so they go by this time even if the replicas report theirs.
+        let replayed_at = started_at.checked_sub(ASSUMED_LAG).unwrap_or(started_at);
+        let events = match id.replayed {
+            _ if !resolved.reads_replica => watch(id.start, started_at).boxed(),
+            Some(replayed) => {
+                let mut start = id.start;
+                start.seq = start.seq.min(replayed);
+                watch(start, replayed_at).boxed()
+            }
+            None => {
+                let earlier = shared.recordings.replicas.position_at(replayed_at);
+                with_replica_doubt(watch(id.start, started_at), watch(earlier, replayed_at))
+            }
+        };
         Ok((guards, events))
     })
 }
@@ -309,10 +335,6 @@ async fn idle_for(page: &Page, duration: Duration) {
             return;
         }
     }
-}
-
-const fn expiry(trigger: Trigger) -> Signal {
-    Signal::new(Reason::Expired, trigger)
 }
 
 fn end(shared: &Shared, page: &Page, signal: Signal) {

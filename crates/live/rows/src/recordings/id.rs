@@ -3,12 +3,14 @@
 //!
 //! | bytes | contents, big-endian |
 //! |--:|---|
-//! | 1 | the format, 1 |
+//! | 1 | the format: 2, or 1 if the two further fields would be 0 |
 //! | 16 | the start position: its history and its sequence number |
 //! | 8 | when it was issued, in milliseconds since 1970 |
 //! | 1 | a digest of the route, or 0 |
 //! | 2 | the usual duration of that route, in milliseconds |
 //! | 16 | random |
+//! | 8 | format 2: the position that the replicas had replayed, or 0 |
+//! | 1 | format 2: how many refetches in a row were for an echo |
 //! | 4 | a checksum, so that a damaged ID does not wait for its statements |
 
 use std::fmt;
@@ -17,13 +19,14 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::{Buf, BufMut};
+use database::identity::Digest;
 use jiff::Timestamp;
 use matcher::StartPosition;
 use wire::ContentHash;
 
-const FORMAT: u8 = 1;
 const CHECKSUM_LEN: usize = 4;
-const LEN: usize = 48;
+const FORMAT_1_LEN: usize = 48;
+const FORMAT_2_LEN: usize = 57;
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct RecordingId {
@@ -32,6 +35,8 @@ pub(super) struct RecordingId {
     pub(super) route: u8,
     cost_ms: u16,
     random: u128,
+    pub(super) replayed: Option<u64>,
+    pub(super) echo_repeats: u8,
 }
 
 impl RecordingId {
@@ -48,16 +53,20 @@ impl RecordingId {
                 .try_into()
                 .unwrap_or(u16::MAX),
             random: u128::from_be_bytes(random),
+            replayed: None,
+            echo_repeats: 0,
         }
     }
 
     pub(super) fn parse(text: &str) -> Option<Self> {
-        let bytes: [u8; LEN] = URL_SAFE_NO_PAD.decode(text).ok()?.try_into().ok()?;
-        let (mut fields, stated) = bytes.split_at(LEN - CHECKSUM_LEN);
-        if stated != checksum(fields) || fields.get_u8() != FORMAT {
+        let bytes = URL_SAFE_NO_PAD.decode(text).ok()?;
+        let (mut fields, stated) = bytes.split_last_chunk()?;
+        let is_intact = *stated == checksum(fields);
+        let format = fields.try_get_u8().ok()?;
+        if !is_intact || !matches!((format, bytes.len()), (1, FORMAT_1_LEN) | (2, FORMAT_2_LEN)) {
             return None;
         }
-        Some(Self {
+        let id = Self {
             start: StartPosition {
                 history: fields.get_u64(),
                 seq: fields.get_u64(),
@@ -66,7 +75,24 @@ impl RecordingId {
             route: fields.get_u8(),
             cost_ms: fields.get_u16(),
             random: fields.get_u128(),
-        })
+            replayed: fields.try_get_u64().ok().filter(|seq| *seq > 0),
+            echo_repeats: fields.try_get_u8().unwrap_or(0),
+        };
+        (id.format() == format).then_some(id)
+    }
+
+    /// Format 1 is preferred, because the older nodes of a cluster accept no other.
+    const fn format(&self) -> u8 {
+        if self.replayed.is_none() && self.echo_repeats == 0 {
+            1
+        } else {
+            2
+        }
+    }
+
+    /// Identifies the recording among the nodes of a cluster.
+    pub(super) fn key(&self) -> u64 {
+        Digest::new().string(&self.to_string()).finish()
     }
 
     /// What a request to its route took when it was issued.
@@ -93,14 +119,18 @@ pub(super) fn checksum(fields: &[u8]) -> [u8; CHECKSUM_LEN] {
 
 impl fmt::Display for RecordingId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut bytes = Vec::with_capacity(LEN);
-        bytes.put_u8(FORMAT);
+        let mut bytes = Vec::with_capacity(FORMAT_2_LEN);
+        bytes.put_u8(self.format());
         bytes.put_u64(self.start.history);
         bytes.put_u64(self.start.seq);
         bytes.put_i64(self.issued_at.as_millisecond());
         bytes.put_u8(self.route);
         bytes.put_u16(self.cost_ms);
         bytes.put_u128(self.random);
+        if self.format() == 2 {
+            bytes.put_u64(self.replayed.unwrap_or(0));
+            bytes.put_u8(self.echo_repeats);
+        }
         bytes.extend(checksum(&bytes));
         f.write_str(&URL_SAFE_NO_PAD.encode(bytes))
     }
@@ -124,11 +154,14 @@ mod tests {
             history: u64,
             seq: u64,
             route: u8,
+            replayed in proptest::option::of(1_u64..),
+            echo_repeats in 0..3_u8,
             position in 0..64_usize,
             replacement: char,
         ) {
             let start = StartPosition { history, seq };
             let id = RecordingId::new(start, Timestamp::UNIX_EPOCH, route, Duration::MAX);
+            let id = RecordingId { replayed, echo_repeats, ..id };
             let text = id.to_string();
             prop_assert_eq!(RecordingId::parse(&text), Some(id));
 

@@ -8,6 +8,9 @@
 //! page ◀── subscribe ◀─── pacer ◀── page           keeps refetches within the budget
 //! ```
 //!
+//! `signals` delays a signal for an echo or for the `replicas`. `refetches` reports what a refetch
+//! has written, and `permits` decides whether it bypasses caches.
+//!
 //! Everything is in memory. An ID that the server does not know is `expired`, and its page makes a
 //! new recording, so a restart loses nothing.
 
@@ -18,13 +21,17 @@ pub(crate) mod fuzz;
 mod id;
 mod pacer;
 mod page;
+mod permits;
+pub(crate) mod refetches;
+mod replicas;
 pub(crate) mod request;
+mod signals;
 mod statements;
 pub(crate) mod stats;
 pub(crate) mod subscribe;
 mod tasks;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
@@ -42,13 +49,19 @@ use self::follow::Following;
 use self::id::RecordingId;
 use self::pacer::Pacer;
 use self::page::Delivery;
-use self::request::RecordingRequest;
+use self::permits::Permits;
+use self::refetches::Notice;
+use self::replicas::Replicas;
+use self::request::{NewRecording, RecordingRequest, StartedRecording};
 use self::statements::StatementCache;
 use self::stats::RecordingStats;
 pub(crate) use self::tasks::run;
 use crate::config::RecordingsConfig;
 use crate::service::Rows;
 use crate::shared::Shared;
+
+/// The refetches whose writes can wait for the database at once. Further ones wake pages.
+const REPORTS_MAX: usize = 64;
 
 /// The other nodes of a cluster. A recording's three calls can reach three of them.
 pub trait Peers: Debug + Send + Sync {
@@ -58,6 +71,9 @@ pub trait Peers: Debug + Send + Sync {
 
     /// Has the others [charge](Rows::charge_refetches) their budgets for refetches of this node.
     fn report_refetches(&self, cost: Duration);
+
+    /// Has the others [apply](Rows::apply_notice) `notice`. It does not block, and can be lost.
+    fn announce(&self, notice: Notice);
 }
 
 /// The recordings of one server.
@@ -69,6 +85,11 @@ pub(crate) struct Recordings {
     bodies: Mutex<Bodies>,
     costs: Mutex<Costs>,
     statements: StatementCache,
+    permits: Mutex<Permits>,
+    /// The digests of the routes whose requests have written.
+    writing_routes: Mutex<BTreeSet<u8>>,
+    reports: Semaphore,
+    replicas: Replicas,
     /// By scope.
     following: Mutex<BTreeMap<Arc<str>, Following>>,
     planning_bytes: Semaphore,
@@ -87,6 +108,10 @@ impl Recordings {
             bodies: Mutex::default(),
             costs: Mutex::default(),
             statements: StatementCache::default(),
+            permits: Mutex::default(),
+            writing_routes: Mutex::default(),
+            reports: Semaphore::new(REPORTS_MAX),
+            replicas: Replicas::default(),
             following: Mutex::default(),
             planning_bytes: Semaphore::new(follow::PLANNING_BYTES_MAX),
             pacer: Mutex::new(Pacer::new(Instant::now())),
@@ -113,14 +138,23 @@ impl Rows {
         self.0.recordings_config().map(drop)
     }
 
-    /// Returns the ID for a request to the route `name` that has not run a statement yet. The
-    /// caller must be authorised to record.
-    pub fn start_recording(&self, name: Option<&str>) -> Result<String, Fault> {
+    /// Returns the ID for a request that has not run a statement yet. The caller must be
+    /// authorised to record.
+    pub fn start_recording(&self, request: &NewRecording) -> Result<StartedRecording, Fault> {
         self.require_recordings()?;
         let start = self.0.matcher(|matcher| matcher.start_position());
-        let route = name.map_or(0, costs::route_digest);
+        let route = request.name.as_deref().map_or(0, costs::route_digest);
         let cost = lock(&self.0.recordings.costs).estimate(route);
-        Ok(RecordingId::new(start, Timestamp::now(), route, cost).to_string())
+        let mut id = RecordingId::new(start, Timestamp::now(), route, cost);
+        id.replayed = self.0.recordings.replicas.replayed();
+        let replaces = request.replaces.as_deref();
+        let bypass_cache = request
+            .refetch
+            .then(|| refetches::start(&self.0, &mut id, replaces));
+        Ok(StartedRecording {
+            id: id.to_string(),
+            bypass_cache,
+        })
     }
 
     /// Keeps the statements of a recording, as a [`RecordingRequest`] in JSON. The caller must be
@@ -140,6 +174,7 @@ impl Rows {
             lock(&recordings.costs).record(costs::route_digest(request.route()), duration);
             let route = recordings.stats.route(request.route());
             route.record_request(&request, duration);
+            refetches::finish(&self.0, id, request);
         }
         Ok(())
     }
@@ -160,6 +195,11 @@ impl Rows {
         if let Some(id) = RecordingId::parse(id) {
             drop(lock(&self.0.recordings.bodies).insert(id, body, Instant::now()));
         }
+    }
+
+    /// Takes what another node has [announced](Peers::announce).
+    pub fn apply_notice(&self, notice: Notice) {
+        refetches::apply(&self.0, notice.0);
     }
 
     /// Counts the refetches that another node has caused against the budget.

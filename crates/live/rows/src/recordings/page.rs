@@ -4,14 +4,16 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
 use feed::Notifier;
-use matcher::{Reason, Signal};
+use matcher::{Reason, Signal, Trigger};
 use mutex::lock;
 use tokio::sync::{Notify, watch};
 
 use super::Recordings;
 use super::id::RecordingId;
 use super::pacer::Route;
+use super::refetches::{self, Step};
 use super::stats::{OpenPage, RouteStats};
+use crate::shared::Shared;
 
 /// Anyone can make up an ID, so the cost that it claims counts only up to this.
 const CLAIMED_COST_MAX: Duration = Duration::from_secs(1);
@@ -22,6 +24,9 @@ pub(super) struct Page {
     /// True once subscriptions can be acknowledged. Each subscriber holds a receiver.
     pub(super) is_ready: watch::Sender<bool>,
     pub(super) has_new_subscriber: Notify,
+    /// The [key](RecordingId::key) and the `echo_repeats` of its ID.
+    key: u64,
+    echo_repeats: u8,
     state: Mutex<PageState>,
 }
 
@@ -72,6 +77,8 @@ impl Page {
         Arc::new(Self {
             is_ready: watch::Sender::new(false),
             has_new_subscriber: Notify::new(),
+            key: id.map_or(0, RecordingId::key),
+            echo_repeats: id.map_or(0, |id| id.echo_repeats),
             state: Mutex::new(state),
         })
     }
@@ -85,6 +92,10 @@ impl Page {
         for subscriber in state.subscribers.iter().filter_map(Weak::upgrade) {
             lock(&subscriber.state).open_page = Some(stats.open_page());
         }
+    }
+
+    pub(super) fn has_signal(&self) -> bool {
+        lock(&self.state).signal.is_some()
     }
 
     pub(super) fn set_warnings(&self, warnings: Vec<String>) {
@@ -117,6 +128,9 @@ impl Page {
     /// Queues `signal` for every present and later subscriber.
     pub(super) fn signal(&self, signal: Signal, recordings: &Recordings) {
         let mut state = lock(&self.state);
+        if signal.reason == Reason::Unsure && state.signal.is_some() {
+            return;
+        }
         state.signal = Some(signal);
         for subscriber in state.subscribers.iter().filter_map(Weak::upgrade) {
             state.enqueue(&subscriber, recordings);
@@ -155,13 +169,23 @@ impl Delivery {
     }
 
     /// Releases the page's signal to the subscriber, which has `waited` for its turn.
-    pub(super) fn deliver(self, waited: Duration, recordings: &Recordings) {
+    pub(super) fn deliver(self, waited: Duration, shared: &Shared) {
         let Some(subscriber) = self.0.upgrade() else {
             return;
         };
         let page = lock(&subscriber.page.state);
         let Some(signal) = &page.signal else { return };
-        recordings
+        // Anyone can make up an ID, so only one with statements gets a permit.
+        if page.stats.is_some() {
+            let echo_repeats = match signal.trigger {
+                Trigger::Echo => subscriber.page.echo_repeats.saturating_add(1),
+                _ => 0,
+            };
+            let key = subscriber.page.key;
+            refetches::announce(shared, Step::Signalled { key, echo_repeats });
+        }
+        shared
+            .recordings
             .stats
             .record_refetch(page.stats.as_deref(), signal, waited);
         let mut state = lock(&subscriber.state);

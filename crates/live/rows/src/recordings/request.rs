@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use schemars::JsonSchema;
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 use source::{Code, Fault};
 
@@ -23,12 +23,31 @@ const NAME_LEN_MAX: usize = 1_000;
 
 const PART_LEN_MAX: usize = 200;
 
+/// The age at which a page refetches if a cache has hidden some of its statements. Most views end
+/// sooner, and so still profit from the cache.
+const CACHED_MAX_AGE: Duration = Duration::from_secs(60);
+
 /// A request that is about to run its first statement.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(expecting = "an object")]
 pub struct NewRecording {
     /// The route's pattern. It keeps the pacing of refetches fair after a restart.
     pub name: Option<String>,
+    /// True if the request has the header `Tidings-Refetch`.
+    #[serde(default)]
+    pub refetch: bool,
+    /// The recording that a refetch names in `Tidings-Record`.
+    pub replaces: Option<String>,
+}
+
+/// The response to a [`NewRecording`].
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct StartedRecording {
+    /// Anyone who has it can subscribe.
+    pub id: String,
+    /// For a refetch, whether it may bypass page and fragment caches.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub bypass_cache: Option<bool>,
 }
 
 /// The statements that one request has run.
@@ -52,6 +71,12 @@ pub struct RecordingRequest {
     /// How often a page or fragment cache has answered.
     #[serde(default)]
     pub(super) cache_hits: u32,
+    /// True if the request has the header `Tidings-Refetch`.
+    #[serde(default)]
+    pub(super) refetch: bool,
+    /// What the recorder could not follow, each as `cause; fix`. The console shows the first 20.
+    #[serde(default)]
+    pub(super) warnings: Vec<String>,
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -65,6 +90,8 @@ pub(super) struct RecordedStatement {
     pub(super) part: Option<String>,
     /// An index into `connections`. By default, 0.
     pub(super) connection: Option<usize>,
+    /// For a write, the rows that all its executions have affected.
+    pub(super) rows: Option<u64>,
 }
 
 #[derive(Debug, Default, Deserialize, JsonSchema)]
@@ -169,7 +196,20 @@ impl RecordingRequest {
     }
 
     pub(super) fn max_age(&self) -> Option<Duration> {
-        Duration::try_from_secs_f64(self.max_age_s?).ok()
+        let stated = self.max_age_s.map(Duration::try_from_secs_f64);
+        let if_cached = (self.cache_hits > 0).then_some(CACHED_MAX_AGE);
+        stated
+            .and_then(Result::ok)
+            .into_iter()
+            .chain(if_cached)
+            .min()
+    }
+
+    /// True if the recorder has counted a written row.
+    pub(super) fn has_written(&self) -> bool {
+        self.statements
+            .iter()
+            .any(|statement| statement.rows > Some(0))
     }
 }
 

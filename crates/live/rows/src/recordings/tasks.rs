@@ -6,6 +6,7 @@ use mutex::lock;
 use tokio::time::{interval, sleep, sleep_until};
 
 use super::page::Delivery;
+use super::replicas;
 use crate::shared::Shared;
 
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
@@ -18,7 +19,11 @@ const CONFIRM_PAUSE: Duration = Duration::from_millis(10);
 const IDLE_CONFIRM_PAUSE: Duration = Duration::from_millis(250);
 
 pub(crate) async fn run(shared: &Shared) {
-    tokio::join!(deliver_signals(shared), confirm_commits(shared));
+    tokio::join!(
+        deliver_signals(shared),
+        confirm_commits(shared),
+        replicas::track(shared)
+    );
 }
 
 /// Releases signals as the budget allows.
@@ -35,7 +40,7 @@ async fn deliver_signals(shared: &Shared) {
         for turn in std::iter::from_fn(next) {
             cost += turn.cost;
             if let Some((delivery, waited)) = turn.due {
-                delivery.deliver(waited, recordings);
+                delivery.deliver(waited, shared);
             }
         }
         if let Some(peers) = recordings.peers.get().filter(|_| !cost.is_zero()) {
@@ -54,6 +59,9 @@ fn sweep(shared: &Shared) {
     let recordings = &shared.recordings;
     let now = Instant::now();
     lock(&recordings.bodies).sweep(now);
+    lock(&recordings.permits).sweep(now);
+    let position = shared.matcher(|matcher| matcher.start_position());
+    recordings.replicas.note_position(position, now);
     let (waiting, longest_wait) = lock(&recordings.pacer).sweep(now, Delivery::is_wanted);
     let followed = lock(&recordings.following).len();
     recordings.stats.sample(followed, waiting, longest_wait);

@@ -9,11 +9,12 @@
 //! ```
 
 use std::cmp::Ordering;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use database::{Catalog, TableId};
 
+use super::sign_out::SessionColumn::{self, Data, Expiry, User};
 use super::ties::Determined;
 use crate::bind::{Expr, Op, Select, Tree};
 use crate::planner::Prepared;
@@ -30,6 +31,8 @@ struct SessionTable {
     /// The further columns to ignore, or `None` for all. The others can change a page, as a user's
     /// active organisation does.
     ignored: Option<&'static [&'static str]>,
+    /// The ignored columns by which an update can end a session.
+    sign_out: &'static [(&'static str, SessionColumn)],
 }
 
 const SESSION_TABLES: [SessionTable; 6] = [
@@ -38,6 +41,7 @@ const SESSION_TABLES: [SessionTable; 6] = [
         columns: ["sessionkey", "sessiondata"],
         expiry: "expiredate",
         ignored: None,
+        sign_out: &[("sessiondata", Data), ("expiredate", Expiry)],
     },
     // Rails
     SessionTable {
@@ -45,6 +49,7 @@ const SESSION_TABLES: [SessionTable; 6] = [
         columns: ["sessionid", "data"],
         expiry: "updatedat",
         ignored: None,
+        sign_out: &[("data", Data)],
     },
     // Laravel
     SessionTable {
@@ -52,6 +57,7 @@ const SESSION_TABLES: [SessionTable; 6] = [
         columns: ["id", "payload"],
         expiry: "lastactivity",
         ignored: None,
+        sign_out: &[("userid", User)],
     },
     // Better Auth
     SessionTable {
@@ -59,6 +65,7 @@ const SESSION_TABLES: [SessionTable; 6] = [
         columns: ["token", "userid"],
         expiry: "expiresat",
         ignored: Some(&["updatedat"]),
+        sign_out: &[("expiresat", Expiry)],
     },
     // Auth.js
     SessionTable {
@@ -66,6 +73,7 @@ const SESSION_TABLES: [SessionTable; 6] = [
         columns: ["sessiontoken", "userid"],
         expiry: "expires",
         ignored: Some(&["updatedat"]),
+        sign_out: &[("expires", Expiry)],
     },
     // express-session
     SessionTable {
@@ -73,6 +81,7 @@ const SESSION_TABLES: [SessionTable; 6] = [
         columns: ["sid", "sess"],
         expiry: "expire",
         ignored: Some(&[]),
+        sign_out: &[("expire", Expiry)],
     },
 ];
 
@@ -85,6 +94,8 @@ pub struct Ignored {
     pub columns: BTreeSet<(TableId, usize)>,
     /// Those of them that do not even count as a bound in a filter.
     expiries: BTreeSet<(TableId, usize)>,
+    /// Those that count when they end a session.
+    pub(super) session_columns: BTreeMap<TableId, Vec<(usize, SessionColumn)>>,
 }
 
 impl Ignored {
@@ -92,6 +103,7 @@ impl Ignored {
         tables: BTreeSet::new(),
         columns: BTreeSet::new(),
         expiries: BTreeSet::new(),
+        session_columns: BTreeMap::new(),
     };
 
     /// Ignores the renewal of sessions, but not their inserts and deletes.
@@ -120,6 +132,9 @@ impl Ignored {
                     .columns
                     .extend(columns.into_iter().map(|column| (id, column)));
                 ignored.expiries.insert((id, expiry));
+                let sign_out = known.sign_out.iter();
+                let sign_out = sign_out.filter_map(|(name, kind)| Some((position(name)?, *kind)));
+                ignored.session_columns.insert(id, sign_out.collect());
             }
         }
         ignored

@@ -9,11 +9,13 @@
 //! 3. `dependence` finds what must not be run, or means something else on our connection.
 //! 4. `ties` finds where the database may choose among rows.
 //! 5. `ignored` removes the columns whose changes do not count.
+//! 6. `sign_out` recognises the updates of those columns that end a session.
 
 mod dependence;
 mod ignored;
 mod moving;
 mod outline;
+mod sign_out;
 #[cfg(test)]
 mod tests;
 mod ties;
@@ -29,6 +31,7 @@ use serde_json::{Map, Value as Json};
 pub use self::ignored::Ignored;
 pub use self::moving::{MovingBounds, has_clock_word};
 pub use self::outline::{Outline, RelationName, StatementKind};
+pub use self::sign_out::SessionColumn;
 use self::ties::Ties;
 use crate::audit::Audit;
 use crate::bind::{Expr, Limit, Op};
@@ -271,6 +274,13 @@ impl Planner<'_> {
     pub(crate) fn ignores(&self, id: TableId) -> bool {
         let recorded = self.options.recorded;
         recorded.is_some_and(|recorded| recorded.ignored.tables.contains(&id))
+    }
+
+    /// The columns of the table `id` that show a recording when its session ends.
+    pub(crate) fn session_columns(&self, id: TableId) -> Vec<(usize, SessionColumn)> {
+        let recorded = self.options.recorded;
+        let columns = recorded.and_then(|recorded| recorded.ignored.session_columns.get(&id));
+        columns.cloned().unwrap_or_default()
     }
 
     /// Decides whether a recorded statement is run, before its reaches are planned.

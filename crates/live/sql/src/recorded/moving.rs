@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use database::Dialect;
 use jiff::Timestamp;
-use jiff::civil::DateTime;
+use jiff::civil::{DateTime, Time};
 use jiff::tz::TimeZone;
 use serde_json::Value as Json;
 
@@ -125,11 +125,15 @@ pub fn has_clock_word(params: &[Json], dialect: Dialect) -> bool {
     texts.any(|text| text.len() <= WORD_LEN_MAX && clock::is_relative(text, dialect))
 }
 
-/// Reads a time of day with its date, or a number of seconds or milliseconds near `now_s`.
+/// Reads a timestamp, a time of today, or a number of seconds or milliseconds near `now_s`.
 fn unix_time(value: &Json, now_s: f64) -> Option<f64> {
     let value = value.get("$int").unwrap_or(value);
     let number = match value.as_str() {
         Some(text) if clock::is_timestamp(text) => return iso_time(text),
+        Some(text) if text.contains(':') => {
+            let since_midnight = text.parse::<Time>().ok()?.duration_since(Time::MIN);
+            return Some(now_s - now_s % 86_400.0 + since_midnight.as_secs_f64());
+        }
         Some(digits) => digits.parse().ok()?,
         None => value.as_f64()?,
     };
@@ -138,7 +142,7 @@ fn unix_time(value: &Json, now_s: f64) -> Option<f64> {
 }
 
 /// A time without an offset counts as UTC.
-fn iso_time(text: &str) -> Option<f64> {
+pub(super) fn iso_time(text: &str) -> Option<f64> {
     let text = text.replace(" +", "+").replace(" -", "-");
     let in_utc = || {
         TimeZone::UTC

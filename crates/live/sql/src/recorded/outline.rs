@@ -41,6 +41,10 @@ pub struct Outline {
     pub reads: BTreeSet<RelationName>,
     /// The relations that it changes.
     pub writes: BTreeSet<RelationName>,
+    /// The columns that it sets, in lower case, if it is one plain UPDATE.
+    pub assigned: Option<BTreeSet<String>>,
+    /// True if it starts with DELETE.
+    pub is_delete: bool,
     /// The words before an opening bracket, in lower case. They include its functions.
     pub calls: BTreeSet<String>,
     /// The number of its parameters.
@@ -108,6 +112,8 @@ impl Outline {
         }
         outline.find_relations(&text);
         outline.find_params(&text);
+        outline.assigned = assigned_columns(&text).filter(|_| !is_script);
+        outline.is_delete = text.is(0, "delete");
         let is_write = !outline.writes.is_empty();
         let has_returning = text.has_keyword("returning");
         if has_returning && text.has_keyword("update") {
@@ -263,6 +269,23 @@ impl Level {
             self.is_in_from = false;
         }
     }
+}
+
+/// The names in `UPDATE … SET a = …, b = …`. Returns `None` for any other form.
+fn assigned_columns(text: &Text) -> Option<BTreeSet<String>> {
+    if !text.is(0, "update") {
+        return None;
+    }
+    let is_end = |position: &usize| {
+        text.is_keyword(*position, "from|order|returning|where")
+            && !text.follows(*position, "distinct")
+    };
+    text.level(0)
+        .skip_while(|position| !text.is_keyword(*position, "set"))
+        .take_while(|position| !is_end(position))
+        .filter(|position| text.is(*position, "set|,"))
+        .map(|position| Some(name_at(text, position + 1)?.to_lowercase()))
+        .collect()
 }
 
 /// True for the operand of SQLite's `IN table`.

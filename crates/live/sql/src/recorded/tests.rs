@@ -555,3 +555,26 @@ fn a_form_takes_other_values_as_if_it_were_read_again() {
     let (expected, params) = form(10);
     assert_eq!(form(1).0.with_values(&params), Some(expected));
 }
+
+#[test]
+fn only_a_plain_update_has_assigned_columns() {
+    for (sql, expected) in [
+        (r#"update t set "A" = f(a, b), c = 1 returning d, e"#, "a c"),
+        (
+            "update t set a = b is distinct from c, d = 1 from u, v",
+            "a d",
+        ),
+        ("update t set (a, b) = (1, 2)", ""),
+        ("update t set a = 1; delete from t", ""),
+        (
+            "insert into t values (1) on conflict do update set a = 1",
+            "",
+        ),
+    ] {
+        let assigned = Outline::of(sql, Dialect::Postgres).assigned;
+        assert_eq!(
+            Vec::from_iter(assigned.unwrap_or_default()).join(" "),
+            expected
+        );
+    }
+}

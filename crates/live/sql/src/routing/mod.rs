@@ -51,6 +51,7 @@ use crate::error::{PlanError, optional};
 use crate::input::Template;
 use crate::planner::{Planner, Prepared};
 use crate::predicate::{Bindings, Node, Predicate};
+use crate::recorded::SessionColumn;
 use crate::scan::Scan;
 
 /// A statement, and the rows that its result depends on.
@@ -99,6 +100,8 @@ pub struct Reach {
     pub paths: Vec<Path>,
     /// The columns that matter, with the key.
     pub columns: Vec<usize>,
+    /// Further columns of a session table, which matter only by their weights.
+    pub session_columns: Vec<(usize, SessionColumn)>,
     /// True if an update can matter although it leaves `columns` as they are.
     pub uses_unlisted_columns: bool,
     /// False if its rows are never listed.
@@ -231,6 +234,7 @@ impl Planner<'_> {
                 link: None,
             }],
             columns: Vec::new(),
+            session_columns: Vec::new(),
             uses_unlisted_columns: true,
             is_traced: false,
             is_rival: false,
@@ -319,6 +323,7 @@ impl Planner<'_> {
                 alias: occurrence.alias.clone(),
                 paths,
                 columns: used[&member.table.id].clone(),
+                session_columns: self.session_columns(member.table.id),
                 uses_unlisted_columns: reads_unlisted_columns
                     || prepared.tree.has_opaque_names && !audit.is_confirmed
                     || self.options.role.is_some() && member.table.definition.has_row_security,

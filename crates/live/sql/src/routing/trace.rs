@@ -40,6 +40,19 @@ pub fn can_look_up(value: &Value) -> bool {
 }
 
 impl Reach {
+    /// The total [weight](crate::SessionColumn::weight) of a session. It is 0 in any other table.
+    pub fn session_weight(&self, row: &[Value]) -> u64 {
+        let columns = self.session_columns.iter();
+        columns
+            .map(|(column, kind)| kind.weight(&row[*column]))
+            .sum()
+    }
+
+    fn traced_columns(&self) -> impl Iterator<Item = &usize> {
+        let of_session = self.session_columns.iter().map(|(column, _)| column);
+        self.columns.iter().chain(of_session)
+    }
+
     /// How many rows with these `columns` are expected to fit in `bytes`. It is at least one.
     pub fn rows_within(&self, columns: &[usize], bytes: usize) -> usize {
         let value_bytes = |column: &usize| {
@@ -95,7 +108,11 @@ impl ReadPlan {
         Trace {
             plan: self,
             reach,
-            optional: reach.columns.iter().copied().filter(is_optional).collect(),
+            optional: reach
+                .traced_columns()
+                .copied()
+                .filter(is_optional)
+                .collect(),
             conditions: Vec::new(),
             params: Vec::new(),
         }
@@ -141,7 +158,7 @@ impl Trace<'_> {
                 self.name(*column)
             ),
         };
-        let values = self.reach.columns.iter().map(|column| {
+        let values = self.reach.traced_columns().map(|column| {
             if self.optional.contains(column) {
                 format!(
                     "CASE WHEN NOT {} THEN {} END",
@@ -162,6 +179,27 @@ impl Trace<'_> {
             sql: sql.into(),
             params: self.params,
         }
+    }
+
+    /// Selects one checksum of the used columns, or NULL if there are `limit` rows or more. Returns
+    /// `None` if the database has no hash function.
+    pub fn checksum(self, limit: usize) -> Option<Statement> {
+        let columns = self.reach.columns.iter().map(|column| self.name(*column));
+        let columns = Vec::from_iter(columns).join(", ");
+        let hash = match self.plan.dialect {
+            Dialect::Postgres => format!("hashtextextended(ROW({columns})::text, 0)"),
+            Dialect::Sqlite => return None,
+        };
+        let sql = format!(
+            "SELECT CASE WHEN count(*) < {limit} THEN coalesce(sum(hash), 0) END \
+             FROM (SELECT {hash} AS hash FROM {} WHERE {} LIMIT {limit}) hashes",
+            self.reach.table.sql_name(),
+            self.conditions.join(" AND "),
+        );
+        Some(Statement {
+            sql: sql.into(),
+            params: self.params,
+        })
     }
 
     /// Selects only `columns`, of the first `limit` rows whose keys follow `after`.
@@ -197,7 +235,7 @@ impl Trace<'_> {
     pub fn table_row(&self, selected: Row) -> Row {
         let mut row = vec![Value::Unchanged; self.reach.table.columns.len()];
         let mut selected = selected.into_iter();
-        for (column, value) in self.reach.columns.iter().zip(&mut selected) {
+        for (column, value) in self.reach.traced_columns().zip(&mut selected) {
             row[*column] = value;
         }
         for (column, is_large) in self.optional.iter().zip(selected) {

@@ -91,6 +91,13 @@ pub(super) const KEYS: &[Key] = &[
     ),
     key(
         "database",
+        "replicas",
+        Kind::SecretList(|settings| &mut settings.replicas),
+        "The URL of each Postgres standby that the application reads. Its pages refetch once all \
+         have replayed a change. Write a comma in a URL as `%2C`.",
+    ),
+    key(
+        "database",
         "always_prepare",
         Kind::Flag(|settings| &mut settings.always_prepares),
         "Postgres: prepare statements although `url` looks like a pooler, as Neon's direct \

@@ -135,3 +135,32 @@ fn the_refetches_of_one_node_delay_those_of_another() {
         metric(&other, "tidings_recordings_waiting_signals") >= 3
     });
 }
+
+#[test]
+fn an_echo_is_recognised_on_another_node() {
+    testkit::needs!("nats", "postgres");
+    let (postgres, cluster) = start(1000.0);
+    let issuer = cluster.node("issuer");
+    let watcher = cluster.node("watcher");
+    let mut body = reading_task(1);
+    body["refetch"] = true.into();
+    let write = json!({ "sql": "update tasks set points = NULL", "rows": 1 });
+    body["statements"].as_array_mut().unwrap().push(write);
+    let refetch = || {
+        let started = issuer.web("POST", "/v1/recordings", "", r#"{"refetch": true}"#);
+        let response: Value = serde_json::from_str(&started.unwrap().1).unwrap();
+        let id = response["id"].as_str().unwrap().to_owned();
+        write_task(&postgres, 1);
+        put(&issuer, &id, &body);
+        id
+    };
+    // The first requests find the table unfollowed, and their route not known to write.
+    wait_for("a page that outlasts the refetch of another", || {
+        let mut page = Page::open(&watcher, &refetch());
+        let id = post(&watcher);
+        put(&watcher, &id, &reading_task(1));
+        let mut reader = Page::open(&watcher, &id);
+        refetch();
+        reader.reason() == "changed" && (0..3).all(|_| page.poll().is_none())
+    });
+}

@@ -4,7 +4,7 @@ use sql::Recorded;
 
 use super::*;
 use crate::simulator::workload::plan_as;
-use crate::{StartPosition, WatchEvent, WatchEvents};
+use crate::{OwnWrites, StartPosition, WatchEvent, WatchEvents};
 
 const SCHEMA: &str = "create table t (id integer primary key, team integer)";
 
@@ -21,9 +21,12 @@ impl Recording {
         let mut matcher = Matcher::new(Limits::default());
         matcher.start("d", false, 10);
         let output = acquire(&mut matcher, query(Some(Recorded::default())), [0; 16]);
-        let written = written.iter().copied().collect();
+        let writes = OwnWrites {
+            uncounted: written.iter().copied().collect(),
+            ..OwnWrites::default()
+        };
         let results = std::slice::from_ref(&output);
-        let events = matcher.watch(matcher.start_position(), Instant::now(), results, &written);
+        let events = matcher.watch(matcher.start_position(), Instant::now(), results, writes);
         Self {
             matcher,
             output,
@@ -36,7 +39,7 @@ impl Recording {
         let results = std::slice::from_ref(&self.output);
         self.events = self
             .matcher
-            .watch(start, Instant::now(), results, &BTreeSet::new());
+            .watch(start, Instant::now(), results, OwnWrites::default());
     }
 
     /// Completes the next round, in which team 1 has these rows. Returns true if that has run the
@@ -74,7 +77,7 @@ impl Recording {
     fn signals(&mut self) -> Vec<(Reason, Trigger)> {
         let events = std::iter::from_fn(|| self.events.try_recv().ok());
         let signals = events.filter_map(|event| match event {
-            WatchEvent::Followed => None,
+            WatchEvent::Followed | WatchEvent::Echo(_) => None,
             WatchEvent::Refetch(signal) => Some((signal.reason, signal.trigger)),
         });
         signals.collect()
@@ -130,7 +133,7 @@ fn unsure_waits_until_every_result_has_a_baseline() {
     let matcher = &mut recording.matcher;
     let unread = acquire(matcher, query(Some(Recorded::default())), [1; 16]);
     let results = [recording.output.clone(), unread];
-    recording.events = matcher.watch(start, Instant::now(), &results, &BTreeSet::new());
+    recording.events = matcher.watch(start, Instant::now(), &results, OwnWrites::default());
     assert_eq!(recording.signals(), []);
     recording.read(&[], Duration::ZERO);
     let signals = recording.signals();

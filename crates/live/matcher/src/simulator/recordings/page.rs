@@ -1,6 +1,5 @@
 //! A page, and the requests by which the application renders it.
 
-use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Instant;
@@ -13,8 +12,8 @@ use super::statements::{STATEMENTS, Statement};
 use crate::simulator::Tally;
 use crate::simulator::database::{Database, Sqlite, State};
 use crate::{
-    Caller, Matcher, Observer, OutputGuard, Reason, Signal, StartPosition, Trigger, WatchEvent,
-    WatchEvents, resume_id,
+    Caller, Matcher, Observer, OutputGuard, OwnWrites, Reason, Signal, StartPosition, Trigger,
+    WatchEvent, WatchEvents, resume_id,
 };
 
 /// What a test counts, to show that its schedules have reached it.
@@ -129,7 +128,11 @@ impl Page {
                 request.start,
                 request.started_at,
                 &results,
-                &BTreeSet::new(),
+                // Without a refetch that has written, this must hide no change.
+                OwnWrites {
+                    ignores_echoes: delivered.is_multiple_of(2),
+                    ..OwnWrites::default()
+                },
             ),
             was_lagging: results.iter().any(|output| output.is_lagging()),
             request,

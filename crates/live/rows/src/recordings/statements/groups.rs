@@ -49,13 +49,6 @@ impl Group {
             _ => scope.find(&self.outline.reads, &self.outline.calls, search_path),
         }
     }
-
-    pub(super) fn writes(&self, scope: &Scope) -> Relations {
-        if self.session.target == Target::Other {
-            return Relations::default();
-        }
-        scope.find(&self.outline.writes, [], self.session.search_path())
-    }
 }
 
 /// The groups of `part`, or of all parts.

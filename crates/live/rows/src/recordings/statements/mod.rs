@@ -5,6 +5,7 @@
 //! 2. `scope` finds their tables, and says which of those are followed.
 //! 3. `capture` has the stream cover all of them in one step.
 //! 4. `follow` plans each group, or falls back to its tables.
+//! 5. `writes` lists what the request has written.
 //!
 //! Once its forms are planned, a recording needs neither the tokenizer nor the database.
 
@@ -14,16 +15,15 @@ mod groups;
 mod scope;
 mod session;
 mod texts;
+mod writes;
 
-use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use database::{CaptureMode, Catalog, Row, TableId};
+use database::{CaptureMode, Catalog, Row};
 use futures_util::{StreamExt, TryStreamExt, stream};
-use jiff::Timestamp;
-use matcher::Query;
+use matcher::{Query, StatementWrite};
 use mutex::lock;
 use source::Fault;
 use sql::{Advice, MovingBounds};
@@ -32,8 +32,11 @@ use tokio::time::sleep;
 use self::follow::{Outcome, follow, follow_relation};
 use self::groups::Group;
 use self::scope::Scope;
-use self::session::DatabaseIds;
+use self::session::{DatabaseIds, Target};
 use self::texts::Texts;
+use self::writes::Writes;
+use super::id::RecordingId;
+use super::replicas::ASSUMED_LAG;
 use super::request::RecordingRequest;
 use crate::config::RecordingsConfig;
 use crate::fault;
@@ -41,6 +44,10 @@ use crate::shared::Shared;
 
 /// The statements of one recording that are planned at once. More would only wait for a turn.
 const PLANNING_MAX: usize = 4;
+
+/// Further warnings of a recorder are dropped, and longer ones are cut.
+const WARNINGS_MAX: usize = 20;
+const WARNING_CHARS_MAX: usize = 500;
 
 /// How often a page that lacks a table asks whether that is still so.
 const OBSTACLE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
@@ -59,8 +66,8 @@ pub(super) struct StatementCache {
 pub(super) struct Resolved {
     /// Each query, whose tables the stream covers, and its inputs.
     pub(super) results: Vec<(Arc<Query>, Vec<Row>)>,
-    /// The tables that the request has written.
-    pub(super) written: BTreeSet<TableId>,
+    pub(super) writes: Writes,
+    pub(super) reads_replica: bool,
     pub(super) findings: Vec<Finding>,
     /// The catalog, if it lacks one of the tables or forbids reading it.
     pub(super) obstructing_catalog: Option<Weak<Catalog>>,
@@ -105,17 +112,17 @@ impl fmt::Display for Finding {
     }
 }
 
-/// Plans the statements of `part`, or all, for a request that started at `started_at`. A fault
-/// with `retry_after` means that the database is busy or unreachable. Cancel-safe.
+/// Plans the statements of `part`, or all, for the recording `id`. A fault with `retry_after`
+/// means that the database is busy or unreachable. Cancel-safe.
 pub(super) async fn resolve(
     shared: &Arc<Shared>,
     config: &RecordingsConfig,
     request: &RecordingRequest,
     part: Option<&str>,
-    started_at: Timestamp,
+    id: RecordingId,
 ) -> Result<Resolved, Fault> {
     let mut scope = current_scope(shared, config).await?;
-    let groups = groups::of(shared, config, &scope.catalog, request, part, started_at);
+    let groups = groups::of(shared, config, &scope.catalog, request, part, id.issued_at);
     let locate = |scope: &Scope| Vec::from_iter(groups.iter().map(|group| group.reads(scope)));
     let mut reads = locate(&scope);
     if scope.may_be_outdated(&reads) {
@@ -137,15 +144,15 @@ pub(super) async fn resolve(
         .buffered(PLANNING_MAX)
         .try_collect()
         .await?;
-    let mut resolved = Resolved::default();
+    let mut resolved = Resolved {
+        writes: writes::of(shared, &scope, request),
+        ..Resolved::default()
+    };
     let is_obstructed = reads.iter().any(|relations| scope.is_obstructed(relations));
     resolved.obstructing_catalog = is_obstructed.then(|| Arc::downgrade(&scope.catalog));
     let mut whole = Vec::new();
     for (group, outcome) in groups.iter().zip(outcomes) {
-        // Updates of a session never signal, and signing out must not be delayed.
-        let written = group.writes(&scope).ids.into_iter();
-        let written = written.filter(|id| !scope.is_session(*id));
-        resolved.written.extend(written);
+        resolved.reads_replica |= group.session.target == Target::Replica;
         resolved.results.extend(outcome.results);
         whole.extend(outcome.whole.into_iter().map(|id| (id, group)));
         for (precision, advice) in outcome.findings {
@@ -161,9 +168,19 @@ pub(super) async fn resolve(
         }
     }
     resolved.report_server_polling(shared);
+    resolved.report_request(request, id);
     resolved.findings.sort();
     resolved.findings.dedup();
     Ok(resolved)
+}
+
+/// The writes whose rows the recorder has counted.
+pub(super) async fn counted_writes(
+    shared: &Shared,
+    request: &RecordingRequest,
+) -> Result<Vec<StatementWrite>, Fault> {
+    let scope = current_scope(shared, &*shared.recordings_config()?).await?;
+    Ok(writes::of(shared, &scope, request).counted)
 }
 
 /// Completes once `catalog` has been replaced, as by a `GRANT` or a new table that another request
@@ -183,6 +200,30 @@ pub(super) async fn wait_until_replaced(shared: &Shared, catalog: Option<Weak<Ca
 }
 
 impl Resolved {
+    /// Adds the recorder's warnings, and one for a replica whose position is unknown.
+    fn report_request(&mut self, request: &RecordingRequest, id: RecordingId) {
+        let replica = (self.reads_replica && id.replayed.is_none()).then(|| {
+            format!(
+                "it read a replica whose position is unknown, so its pages refetch for {} s after \
+                 a write, and miss one that takes longer to arrive; list every standby in \
+                 `database.replicas`",
+                ASSUMED_LAG.as_secs()
+            )
+        });
+        for warning in request.warnings.iter().take(WARNINGS_MAX).chain(&replica) {
+            let printable = warning.chars().filter(|letter| !letter.is_control());
+            let warning = String::from_iter(printable.take(WARNING_CHARS_MAX));
+            let default = (&*warning, "name its tables with the recorder's `follow`");
+            let (cause, fix) = warning.split_once("; ").unwrap_or(default);
+            self.findings.push(Finding {
+                precision: Precision::Unfollowed,
+                sql: "(the request)".to_owned(),
+                cause: cause.to_owned(),
+                fix: fix.to_owned(),
+            });
+        }
+    }
+
     /// Adds one finding for the polling that no statement is the cause of.
     fn report_server_polling(&mut self, shared: &Shared) {
         let (cause, fix) = if self.results.is_empty() {

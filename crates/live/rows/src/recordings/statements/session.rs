@@ -133,11 +133,7 @@ impl Target {
     /// Why its statements are not followed reliably.
     pub(super) fn advice(self, database: &str) -> Option<Advice> {
         let (cause, fix) = match self {
-            Self::Ours => return None,
-            Self::Replica => (
-                "it ran on a replica, which can lack a write when the page refetches".to_owned(),
-                "read from the primary in live requests",
-            ),
+            Self::Ours | Self::Replica => return None,
             Self::Copy => (
                 format!("it ran on another server than that of `{database}`, or before a restart"),
                 "if this persists, connect the application and Tidings to the same server",

@@ -26,7 +26,8 @@ const OWN_TABLE_REFETCHES_MIN: u64 = 4;
 const IGNORE_EFFECT: &str = "An ignored column still counts where a statement filters, joins or \
     sorts by it. Set this under `[recordings]` in tidings.toml, and run `tidings reload`:";
 
-const OLD_VALUES_EFFECT: &str = "They add WAL to each update and delete. This briefly locks the \
+const OLD_VALUES_EFFECT: &str = "They add WAL to each update and delete. On Postgres 18, undo this \
+    before you add a virtual generated column, or updates fail. It briefly locks the \
     table; if it is partitioned, run it on each partition:";
 
 #[derive(Debug, Serialize)]
@@ -55,7 +56,8 @@ pub(super) fn for_route(report: &RouteReport, config: &RecordingsConfig) -> Vec<
     let causes = report.causes.iter();
     let recent = Vec::from_iter(causes.filter(|cause| cause.refetches.recent > 0));
     let summary = &report.summary;
-    let mut advice = Vec::from_iter(own_writes(&recent, config));
+    let own_writes = refetch_writes(summary).or_else(|| own_writes(&recent, config));
+    let mut advice = Vec::from_iter(own_writes);
     advice.extend(frequent_writes(&recent, summary, config));
     for cause in recent {
         advice.extend(for_cause(cause, summary.is_restless));
@@ -63,6 +65,17 @@ pub(super) fn for_route(report: &RouteReport, config: &RecordingsConfig) -> Vec<
     advice.extend(delays(summary, config));
     advice.extend(cache_hits(summary));
     advice
+}
+
+fn refetch_writes(summary: &RouteSummary) -> Option<Advice> {
+    let text = format!(
+        "This route has written {} in {}, which no person asked for. Pages that write show such \
+         a change only after some minutes. To keep refetches out of counters and logs, skip the \
+         write if the recorder says that the request is a refetch.",
+        code_list(&summary.refetch_writes),
+        plural(summary.writing_refetches.total, "refetch", "refetches"),
+    );
+    (summary.writing_refetches.total > 0).then(|| Advice::new("Writes during refetches", text))
 }
 
 /// One line for all of the route's own writes. The first recording of a loop does not know their
@@ -91,8 +104,8 @@ fn own_writes(recent: &[&CauseReport], config: &RecordingsConfig) -> Option<Advi
         plural(count, "refetch", "refetches"),
         code_list(&entries),
     );
-    Some(Advice {
-        fix: Some(ignore_line(&entries, config)?),
+    (!entries.is_empty()).then(|| Advice {
+        fix: ignore_line(&entries, config),
         ..Advice::new("Writes what it reads", text)
     })
 }
@@ -237,10 +250,10 @@ fn delays(summary: &RouteSummary, config: &RecordingsConfig) -> Option<Advice> {
 
 fn cache_hits(summary: &RouteSummary) -> Option<Advice> {
     let text = format!(
-        "In the last five minutes, first views had {} in a page or fragment cache. The statements \
-         behind a hit are not recorded, so their changes show only with the next refetch, which \
-         bypasses those caches. Name their tables in the recording's `tables` (with the \
-         recorder's `follow`), or stop caching that part.",
+        "In the last five minutes, requests had {} in a page or fragment cache. The statements \
+         behind a hit are not recorded, so their changes show only with a refetch, which comes \
+         within a minute. Name their tables in the recording's `tables` (with the recorder's \
+         `follow`), or stop caching that part.",
         plural(summary.cache_hits.recent, "hit", "hits"),
     );
     (summary.cache_hits.recent > 0).then(|| Advice::new("A cache hides statements", text))

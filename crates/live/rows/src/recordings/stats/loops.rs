@@ -84,6 +84,7 @@ const fn can_repeat(trigger: Trigger) -> bool {
         Trigger::OwnWrite
         | Trigger::WriteDuringRequest
         | Trigger::RewrittenRow
+        | Trigger::Cache
         | Trigger::LongWindow
         | Trigger::Failure
         | Trigger::Limit => true,
@@ -91,6 +92,8 @@ const fn can_repeat(trigger: Trigger) -> bool {
         Trigger::NoOldValues | Trigger::FirstUse => false,
         Trigger::Write
         | Trigger::CoarseWrite
+        | Trigger::Echo
+        | Trigger::Replica
         | Trigger::Clock
         | Trigger::Poll
         | Trigger::Interruption

@@ -2,13 +2,13 @@
 
 use std::borrow::Cow;
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use database::Table;
 use database::identity::Digest;
-use matcher::{Query, Reason, Signal, Trigger};
+use matcher::{Query, Reason, Signal, StatementWrite, Trigger};
 use mutex::lock;
 use serde::{Serialize, Serializer};
 use sql::Outline;
@@ -64,6 +64,9 @@ struct State {
     open_pages: u64,
     duration_sum: Duration,
     cache_hits: Counter,
+    writing_refetches: Counter,
+    /// What they have written, as `TABLE` or `TABLE.COLUMN`.
+    refetch_writes: BTreeSet<String>,
     changed: Counter,
     unsure: Counter,
     expired: Counter,
@@ -101,6 +104,8 @@ pub(super) struct RouteSummary {
     pub(super) open_pages: u64,
     mean_duration_seconds: Option<f64>,
     pub(super) cache_hits: Count,
+    pub(super) writing_refetches: Count,
+    pub(super) refetch_writes: Vec<String>,
     changed: Count,
     unsure: Count,
     expired: Count,
@@ -169,6 +174,27 @@ impl RouteStats {
             state.requests.add(1, minute);
             state.duration_sum = state.duration_sum.saturating_add(duration);
             state.cache_hits.add(request.cache_hits.into(), minute);
+        });
+    }
+
+    /// Counts a refetch that has made these writes.
+    pub(crate) fn record_writes(&self, writes: &[StatementWrite]) {
+        let names = writes.iter().flat_map(|write| {
+            let table = write.table.replace('"', "");
+            match &write.columns {
+                Some(columns) => columns
+                    .iter()
+                    .map(|name| format!("{table}.{name}"))
+                    .collect(),
+                None => vec![table],
+            }
+        });
+        self.update(|state, minute| {
+            state
+                .writing_refetches
+                .add((!writes.is_empty()).into(), minute);
+            let room = COLUMNS_MAX - state.refetch_writes.len();
+            state.refetch_writes.extend(names.take(room));
         });
     }
 
@@ -289,6 +315,8 @@ impl RouteStats {
             mean_duration_seconds: (requests.total > 0)
                 .then(|| state.duration_sum.as_secs_f64() / requests.total as f64),
             cache_hits: state.cache_hits.get(minute),
+            writing_refetches: state.writing_refetches.get(minute),
+            refetch_writes: state.refetch_writes.iter().cloned().collect(),
             changed: state.changed.get(minute),
             unsure: state.unsure.get(minute),
             expired: state.expired.get(minute),

@@ -1,0 +1,121 @@
+//! Follows a refetch from its signal to its writes. In a cluster, each step can reach another node.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use matcher::{RequestWrites, StartPosition};
+use mutex::lock;
+use serde::{Deserialize, Serialize};
+use source::Fault;
+
+use super::id::RecordingId;
+use super::request::RecordingRequest;
+use super::{follow, statements};
+use crate::shared::Shared;
+
+/// A step of a refetch, for all nodes. If it is lost, a page refetches once more or later.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Notice(pub(super) Step);
+
+/// Each `key` is a [`RecordingId::key`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Step {
+    /// A subscriber has been asked to refetch.
+    Signalled { key: u64, echo_repeats: u8 },
+    /// A refetch of a route that writes has started.
+    Started { key: u64, start: StartPosition },
+    Finished {
+        key: u64,
+        route: u8,
+        writes: RequestWrites,
+    },
+}
+
+/// Applies `step` on every node.
+pub(super) fn announce(shared: &Shared, step: Step) {
+    if let Some(peers) = shared.recordings.peers.get() {
+        peers.announce(Notice(step.clone()));
+    }
+    apply(shared, step);
+}
+
+pub(super) fn apply(shared: &Shared, step: Step) {
+    let recordings = &shared.recordings;
+    let now = Instant::now();
+    match step {
+        Step::Signalled { key, echo_repeats } => {
+            lock(&recordings.permits).grant(key, echo_repeats, now)
+        }
+        Step::Started { key, start } => {
+            shared.matcher(|matcher| matcher.start_refetch(key, start, now))
+        }
+        Step::Finished { key, route, writes } => {
+            lock(&recordings.writing_routes).insert(route);
+            shared.matcher(|matcher| matcher.finish_refetch(key, writes, now));
+        }
+    }
+}
+
+/// Completes the `id` of a refetch that `replaces` a recording. Returns true if it may bypass
+/// caches.
+pub(super) fn start(shared: &Shared, id: &mut RecordingId, replaces: Option<&str>) -> bool {
+    let recordings = &shared.recordings;
+    // A recorder can start before its framework has found the route.
+    let is_same_route = |old: &RecordingId| old.route == id.route || old.route.min(id.route) == 0;
+    let replaced = replaces.and_then(RecordingId::parse).filter(is_same_route);
+    let permit = replaced.and_then(|old| lock(&recordings.permits).redeem(old.key()));
+    id.echo_repeats = permit.unwrap_or(0);
+    if lock(&recordings.writing_routes).contains(&id.route) {
+        announce(
+            shared,
+            Step::Started {
+                key: id.key(),
+                start: id.start,
+            },
+        );
+    }
+    let is_current = replaces.is_some_and(|old| follow::is_current(recordings, old));
+    permit.is_some() || !is_current && lock(&recordings.permits).admit(id.route, Instant::now())
+}
+
+/// Reports the writes of a refetch. Other pages wait for that, even if its own never subscribes.
+pub(super) fn finish(shared: &Arc<Shared>, id: RecordingId, request: RecordingRequest) {
+    let mut writing_routes = lock(&shared.recordings.writing_routes);
+    writing_routes.extend(request.has_written().then_some(id.route));
+    if !request.refetch || !writing_routes.contains(&id.route) {
+        return;
+    }
+    let shared = shared.clone();
+    tokio::spawn(async move {
+        let writes = match shared.recordings.reports.try_acquire() {
+            Ok(_room) => writes_of(&shared, id, &request).await.unwrap_or_default(),
+            Err(_) => RequestWrites::default(),
+        };
+        let stats = shared.recordings.stats.route(request.route());
+        stats.record_writes(&writes.statements);
+        announce(
+            &shared,
+            Step::Finished {
+                key: id.key(),
+                route: id.route,
+                writes,
+            },
+        );
+    });
+}
+
+async fn writes_of(
+    shared: &Arc<Shared>,
+    id: RecordingId,
+    request: &RecordingRequest,
+) -> Result<RequestWrites, Fault> {
+    if !request.has_written() {
+        return Ok(RequestWrites::default());
+    }
+    Ok(RequestWrites {
+        start: id.start,
+        end: shared.sync_in_task().await?,
+        statements: statements::counted_writes(shared, request).await?,
+    })
+}

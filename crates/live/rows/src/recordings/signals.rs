@@ -1,0 +1,125 @@
+//! Passes the matcher's events to a page, and decides when its recording ends.
+
+use std::pin::pin;
+use std::sync::Weak;
+use std::time::Duration;
+
+use database::Catalog;
+use futures_util::stream::{self, BoxStream};
+use futures_util::{StreamExt, future};
+use matcher::{Reason, Signal, Trigger, WatchEvent, WatchEvents};
+use tokio::time::{Instant, timeout, timeout_at};
+
+use super::id::RecordingId;
+use super::page::Page;
+use super::statements;
+use super::stats::PageStats;
+use crate::shared::Shared;
+
+/// `max_age` is shortened by up to this part, so that pages which were opened together separate.
+const MAX_AGE_JITTER: f64 = 0.1;
+
+/// How long a page that writes goes without showing an echo. It doubles while that repeats.
+const ECHO_DELAY: Duration = Duration::from_mins(5);
+
+/// How long a signal waits for the replicas before the page is told that it is `unsure`.
+const REPLICA_WAIT: Duration = Duration::from_secs(5);
+
+/// A recording that the matcher follows.
+pub(super) struct Started {
+    pub(super) events: BoxStream<'static, WatchEvent>,
+    pub(super) max_age: Duration,
+    pub(super) stats: PageStats,
+    pub(super) reads_replica: bool,
+    /// See [`statements::Resolved::obstructing_catalog`].
+    pub(super) obstructing_catalog: Option<Weak<Catalog>>,
+}
+
+impl Started {
+    /// Signals `page` until the recording ends, and returns its last signal.
+    pub(super) async fn run(mut self, shared: &Shared, id: RecordingId, page: &Page) -> Signal {
+        let max_age = self.max_age.mul_f64(1.0 - MAX_AGE_JITTER * id.jitter());
+        let mut deadline = Instant::now() + max_age.saturating_sub(id.age());
+        let mut at_deadline = expiry(Trigger::MaxAge);
+        let mut replaced = pin!(statements::wait_until_replaced(
+            shared,
+            self.obstructing_catalog
+        ));
+        loop {
+            let event = tokio::select! {
+                event = timeout_at(deadline, self.events.next()) => event,
+                // The page's next recording may be followed better.
+                () = &mut replaced => return expiry(Trigger::Interruption),
+            };
+            match event {
+                Ok(Some(WatchEvent::Followed)) => _ = page.is_ready.send_replace(true),
+                Ok(Some(WatchEvent::Echo(signal))) => {
+                    deadline = deadline.min(Instant::now() + echo_delay(id.echo_repeats));
+                    at_deadline = Signal {
+                        reason: Reason::Expired,
+                        trigger: Trigger::Echo,
+                        ..signal
+                    };
+                }
+                Ok(Some(WatchEvent::Refetch(signal))) => {
+                    self.stats.record_signal(&signal);
+                    if self.reads_replica {
+                        // Boxed, because each open page has this future.
+                        _ = Box::pin(timeout_at(deadline, wait_for_replicas(shared, page))).await;
+                    }
+                    if signal.reason != Reason::Unsure {
+                        return signal;
+                    }
+                    page.signal(signal, &shared.recordings);
+                }
+                Ok(None) => return expiry(Trigger::Failure),
+                Err(_) => return at_deadline,
+            }
+        }
+    }
+}
+
+/// Adds to `events` an `unsure` if a watch of the same results, but with an `earlier` start, finds
+/// a commit in its window.
+pub(super) fn with_replica_doubt(
+    events: WatchEvents,
+    earlier: WatchEvents,
+) -> BoxStream<'static, WatchEvent> {
+    let doubts = earlier.filter_map(|event| {
+        let WatchEvent::Refetch(signal) = event else {
+            return future::ready(None);
+        };
+        let is_in_window =
+            signal.reason == Reason::Unsure || signal.trigger == Trigger::WriteDuringRequest;
+        let doubt = Signal {
+            reason: Reason::Unsure,
+            trigger: Trigger::Replica,
+            ..signal
+        };
+        future::ready(is_in_window.then_some(WatchEvent::Refetch(doubt)))
+    });
+    stream::select(events, doubts).boxed()
+}
+
+/// Completes once a refetch would see the present commits on every replica.
+async fn wait_for_replicas(shared: &Shared, page: &Page) {
+    let replicas = &shared.recordings.replicas;
+    let seq = shared.matcher(|matcher| matcher.start_position().seq);
+    page.is_ready.send_replace(true);
+    if timeout(REPLICA_WAIT, replicas.wait_for(seq)).await.is_err() {
+        // The refetch may reach a faster replica.
+        page.signal(
+            Signal::new(Reason::Unsure, Trigger::Replica),
+            &shared.recordings,
+        );
+        replicas.wait_for(seq).await;
+    }
+}
+
+fn echo_delay(repeats: u8) -> Duration {
+    ECHO_DELAY * u32::from(2_u16.saturating_pow(repeats.into()))
+}
+
+pub(super) const fn expiry(trigger: Trigger) -> Signal {
+    Signal::new(Reason::Expired, trigger)
+}
