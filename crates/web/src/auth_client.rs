@@ -143,7 +143,7 @@ async fn read_outcome(body: Incoming) -> Result<Outcome, Undecided> {
         Err(error) if error.is::<LengthLimitError>() => return Err(Undecided::BodyTooLarge),
         Err(_) => return Err(Undecided::Body),
     };
-    let json: Value = serde_json::from_slice(&body).unwrap_or_default();
+    let json: Value = auth::json::from_slice(&body).unwrap_or_default();
     if json["error"].is_object() || json["disconnect"].is_object() {
         return Ok(Verdict::Denied.into());
     }

@@ -64,7 +64,7 @@ async fn create(mut call: Call) -> Result<Answer, Fault> {
         .bytes
         .strip_prefix("\u{feff}".as_bytes())
         .unwrap_or(&upload.bytes);
-    let request = serde_json::from_slice(json)
+    let request = auth::json::from_slice(json)
         .map_err(|error| Fault::detailed(Code::BadBody, error.to_string()))?;
     drop(upload);
     let (handle, result) = rows

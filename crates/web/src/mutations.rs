@@ -97,7 +97,7 @@ async fn mutate(mut call: Call) -> Result<Answer, Fault> {
         .unwrap_or(&upload.bytes)
     {
         [] => Parameters::default(),
-        json => serde_json::from_slice(json).map_err(|error| {
+        json => auth::json::from_slice(json).map_err(|error| {
             Fault::detailed(Code::BadBody, format!("expected a JSON object: {error}"))
         })?,
     };

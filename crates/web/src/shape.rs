@@ -202,7 +202,7 @@ async fn parse(call: &mut Call) -> Result<Request, Fault> {
             .strip_prefix("\u{feff}".as_bytes())
             .unwrap_or(&upload.bytes);
         upload::admit_json(&call.context, json)?;
-        let subset = serde_json::from_slice(json);
+        let subset = auth::json::from_slice(json);
         request.subset = Some(subset.map_err(|it| Fault::detailed(Code::BadBody, it.to_string()))?);
     }
     Ok(request)

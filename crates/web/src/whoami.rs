@@ -4,6 +4,7 @@ use auth::Pattern;
 use hyper::StatusCode;
 use schemars::JsonSchema;
 use serde::Serialize;
+use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 use tidings_http::answer::{self, Answer};
 use tidings_http::route::{Content, Reply};
@@ -30,7 +31,8 @@ pub(crate) const ROUTES: &[Route] = &[Route {
 #[derive(Serialize, JsonSchema)]
 struct WhoAmI<'a> {
     anonymous: bool,
-    claims: &'a Map<String, Value>,
+    #[schemars(with = "Map<String, Value>")]
+    claims: Box<RawValue>,
     /// True if access control is disabled.
     dev: bool,
     #[schemars(extend("format" = "date-time"))]
@@ -45,11 +47,12 @@ fn whoami(call: &Call) -> Answer {
     let allowed = grants.allowed(&call.principal.caller, call.context.now());
     let token_expires = allowed.and_then(|allowed| allowed.expires);
     let expires = token_expires.or_else(|| call.principal.claims.expires());
+    let claims = auth::json::to_string(&call.principal.claims.members().clone().into());
     let who = WhoAmI {
         anonymous: call.principal.caller.is_anonymous() && call.principal.claims.is_anonymous(),
         dev: grants.is_dev(),
         label: allowed.map(|allowed| allowed.label),
-        claims: call.principal.claims.members(),
+        claims: RawValue::from_string(claims).expect("claims are written as JSON"),
         expires: expires.map(|it| it.to_string()),
         read: allowed.map_or_else(Vec::new, |allowed| texts(allowed.read)),
         publish: allowed.map_or_else(Vec::new, |allowed| texts(allowed.publish)),

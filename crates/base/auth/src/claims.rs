@@ -5,7 +5,7 @@ use std::sync::Once;
 use jiff::Timestamp;
 use serde_json::{Map, Value};
 
-use crate::Identity;
+use crate::{Identity, json};
 
 /// The claims that OAuth defines as words with spaces between them.
 const SCOPE_CLAIMS: [&str; 2] = ["scope", "scp"];
@@ -113,7 +113,9 @@ impl Claims {
         match self.members.get(claim)? {
             Value::String(text) if !text.is_empty() => Some(text.clone()),
             Value::Number(number) => number.as_i128().map(|it| it.to_string()),
-            _ => None,
+            other => json::long_number(other)
+                .filter(|number| !number.contains(['.', 'E', 'e']))
+                .map(str::to_owned),
         }
     }
 

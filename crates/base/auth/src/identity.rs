@@ -4,6 +4,8 @@ use std::fmt;
 
 use serde_json::Value;
 
+use crate::json;
+
 /// A subject within a tenant. Two tenants can both have a user `1`.
 ///
 /// A string claim counts as its text and any other as its JSON, so `1` and `"1"` are one subject.
@@ -20,7 +22,7 @@ impl Identity {
         let text = |claim: &Value| match claim {
             Value::Null => None,
             Value::String(text) => Some(text.clone()),
-            other => Some(other.to_string()),
+            other => Some(json::to_string(other)),
         };
         Self {
             subject: subject.and_then(text),

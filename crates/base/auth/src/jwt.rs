@@ -20,10 +20,11 @@ use arc_swap::ArcSwap;
 use jiff::{SignedDuration, Timestamp};
 use jsonwebtoken::errors::ErrorKind;
 use jsonwebtoken::{Algorithm, Header, Validation, crypto};
+use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 use thiserror::Error;
 
-use crate::Claims;
+use crate::{Claims, json};
 
 use fetches::Fetches;
 use keys::Key;
@@ -218,7 +219,11 @@ fn check_signature<'a>(
             continue;
         }
         match jsonwebtoken::decode(token, key.decoding(), &signature_alone(header.alg)) {
-            Ok(token) => return Ok(token.claims),
+            Ok(token) => {
+                let claims: Box<RawValue> = token.claims;
+                return json::from_slice(claims.get().as_bytes())
+                    .map_err(|_| TokenError::Malformed);
+            }
             Err(error) => refused = refusal(error.kind()),
         }
     }
@@ -251,7 +256,7 @@ fn date(members: &Map<String, Value>, claim: &str) -> Result<Option<Timestamp>, 
     // The cast of a fraction drops it, and saturates for what no calendar reaches.
     let seconds = value
         .as_i64()
-        .or_else(|| value.as_f64().map(|seconds| seconds as i64));
+        .or_else(|| json::as_f64(value).map(|seconds| seconds as i64));
     let seconds = seconds.ok_or(TokenError::Malformed)?;
     let nearest = seconds.clamp(Timestamp::MIN.as_second(), Timestamp::MAX.as_second());
     Timestamp::from_second(nearest)

@@ -26,6 +26,7 @@ mod pattern;
 mod snapshot;
 mod tokens;
 
+pub mod json;
 pub mod jwt;
 pub mod policy;
 

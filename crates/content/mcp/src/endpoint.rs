@@ -125,6 +125,12 @@ impl Endpoint {
     async fn post(&self, api: Api, head: Parts, body: Bytes) -> Result<Response<Body>, Fault> {
         let body = body.slice_ref(body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&body));
         let envelope = serde_json::from_slice::<Envelope>(&body).ok();
+        let body = match &envelope {
+            Some(envelope) if envelope.method == "tools/call" => {
+                auth::json::tag_long_numbers(&body).into_owned().into()
+            }
+            _ => body,
+        };
         let (context, request) = (&self.server.context, Request::from_parts(head, body));
         let mut handler = Handler {
             api,

@@ -101,7 +101,8 @@ impl Subset {
                 .map_err(|_| "expected a number of rows".to_owned())
         };
         let object = |it: &str| {
-            serde_json::from_str(it).map_err(|_| r#"expected JSON such as {"1":"a"}"#.to_owned())
+            auth::json::from_slice(it.as_bytes())
+                .map_err(|_| r#"expected JSON such as {"1":"a"}"#.to_owned())
         };
         Ok(Some(Self {
             filter: pairs.one("subset__where")?.map(String::from),
@@ -117,7 +118,7 @@ impl Subset {
         let text = |(number, json): (&String, &Json)| match json {
             Json::Null => (number.clone(), None),
             Json::String(text) => (number.clone(), Some(text.clone())),
-            other => (number.clone(), Some(other.to_string())),
+            other => (number.clone(), Some(auth::json::to_string(other))),
         };
         let params: Params = self.params.iter().flatten().map(text).collect();
         let [filter, order] =

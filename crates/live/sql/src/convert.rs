@@ -1,12 +1,13 @@
 //! Converts parameters and claims from JSON to the types that the database expects.
 
+use auth::json::{as_f64, is_beyond_exact_integers, is_rounded, long_number};
 use database::{Dialect, Type, Value};
 use jiff::fmt::temporal::Pieces;
 use serde_json::Value as Json;
 
 /// Reads a parameter from a URL, where everything is text.
 pub(crate) fn from_url(text: &str, kind: Type, is_list: bool) -> Json {
-    match (serde_json::from_str(text), kind) {
+    match (auth::json::from_slice(text.as_bytes()), kind) {
         (Ok(list @ Json::Array(_)), _) if is_list || kind == Type::Array => list,
         _ if is_list => {
             let items = text.split_terminator(',');
@@ -26,7 +27,7 @@ pub(crate) fn as_text(json: &Json) -> Json {
     match json {
         Json::Number(_) | Json::Bool(_) => json.to_string().into(),
         Json::Array(items) => items.iter().map(as_text).collect(),
-        other => other.clone(),
+        other => long_number(other).map_or_else(|| other.clone(), Json::from),
     }
 }
 
@@ -52,8 +53,9 @@ pub(crate) fn to_value(json: &Json, kind: Type, dialect: Dialect) -> Result<Valu
         Json::Null => return Ok(Value::Null),
         Json::String(text) if kind != Type::Json => text.clone(),
         Json::Array(_) if kind == Type::Array => array_literal(json),
-        _ => json.to_string(),
+        _ => auth::json::to_string(json),
     };
+    let is_number = as_f64(json).is_some();
     let boolean = || match &*text.to_ascii_lowercase() {
         "true" | "1" => Some(Value::Int(1)),
         "false" | "0" => Some(Value::Int(0)),
@@ -72,14 +74,25 @@ pub(crate) fn to_value(json: &Json, kind: Type, dialect: Dialect) -> Result<Valu
         (Type::Int, _) if !dialect.has_booleans() => int().or_else(boolean).ok_or("an integer"),
         (Type::Int, _) => int().ok_or("an integer"),
         (Type::Float, _) => float().ok_or("a number"),
-        (Type::Any, Json::Number(_)) => int().or_else(float).ok_or("a number"),
+        (Type::Any, _) if is_rounded_id(json) => Ok(text.as_str().into()),
+        (Type::Any, _) if is_number => int().or_else(float).ok_or("a number"),
         (Type::Uuid, _) => uuid(&text).ok_or("a UUID"),
         _ if text.contains('\0') => Err("text without NUL characters"),
-        (Type::Json | Type::Array | Type::Any, _) | (_, Json::String(_) | Json::Number(_)) => {
+        (Type::Json | Type::Array | Type::Any, _) | (_, Json::String(_)) => {
             Ok(text.as_str().into())
         }
+        _ if is_number => Ok(text.as_str().into()),
         _ => Err("a string"),
     }
+}
+
+/// True for an integer that the database has no type for, and that a float would change.
+pub(crate) fn is_rounded_id(json: &Json) -> bool {
+    if json.is_i64() || !as_f64(json).is_some_and(is_beyond_exact_integers) {
+        return false;
+    }
+    let text = auth::json::to_string(json);
+    !text.contains(['.', 'E', 'e']) && is_rounded(&text)
 }
 
 /// Like [`to_value`], but only `"7"` is the integer 7. `"07"` and `"true"` are other identities.
@@ -92,8 +105,23 @@ pub(crate) fn claim_to_value(
         (Json::String(text), Value::Int(int)) if kind == Type::Int && int.to_string() != *text => {
             Err("an integer")
         }
+        (_, Value::Float(_)) if is_rounded_claim(json) => {
+            Err("a number that a float holds exactly; keep long IDs in a text column")
+        }
+        // A column with numeric affinity would turn the text into a float.
+        _ if kind == Type::Any && is_rounded_id(json) => {
+            Err("an integer of at most 64 bits; keep longer IDs in a text column")
+        }
         (_, value) => Ok(value),
     }
+}
+
+/// True if other IDs become the same float. A small number with many decimals is a measurement.
+fn is_rounded_claim(json: &Json) -> bool {
+    let text = json
+        .as_str()
+        .map_or_else(|| auth::json::to_string(json), str::to_owned);
+    text.parse().is_ok_and(is_beyond_exact_integers) && is_rounded(&text)
 }
 
 /// Rejects a string that a policy would order differently from the value that the database reads.
@@ -172,7 +200,7 @@ pub(crate) fn array_literal(json: &Json) -> String {
             format!("{{{}}}", items.join(","))
         }
         Json::String(text) => quoted(text),
-        other => quoted(&other.to_string()),
+        other => quoted(&auth::json::to_string(other)),
     }
 }
 

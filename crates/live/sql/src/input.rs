@@ -432,7 +432,9 @@ impl Input {
                 .filter(|item| !item.is_null())
                 .cloned()
                 .collect(),
-            Json::Object(members) => members.keys().map(String::as_str).collect(),
+            json @ Json::Object(members) if auth::json::long_number(json).is_none() => {
+                members.keys().map(String::as_str).collect()
+            }
             Json::String(text) => claims.elements(path, text).into(),
             json => json.clone(),
         }

@@ -334,11 +334,9 @@ fn print(expr: &Expr, inputs: &Inputs) -> Option<String> {
             Value::SingleQuotedString(text) => quoted(&text.replace("''", "'")),
             _ => return None,
         },
-        Expr::UnaryOp { .. } => expr
-            .to_string()
-            .parse::<serde_json::Number>()
-            .ok()?
-            .to_string(),
+        Expr::UnaryOp { .. } => {
+            Some(expr.to_string()).filter(|text| text.parse::<serde_json::Number>().is_ok())?
+        }
         Expr::Nested(inner) => format!("({})", part(inner)?),
         Expr::IsNull(inner) => format!("{} == null", part(inner)?),
         Expr::IsNotNull(inner) => format!("{} != null", part(inner)?),

@@ -64,7 +64,7 @@ impl ParamClass {
             Json::Bool(_) => Self::Integer,
             Json::Number(number) if number.as_f64() == Some(0.0) => Self::Zero,
             Json::Number(number) if number.is_i64() => Self::Integer,
-            Json::Number(_) => Self::Real,
+            _ if auth::json::as_f64(json).is_some() => Self::Real,
             _ if tagged(json, "$int").is_some() => Self::Integer,
             _ if tagged(json, "$bytes").is_some() => Self::Bytes,
             _ => Self::Text,
@@ -254,7 +254,10 @@ pub(crate) fn to_value(
             let bytes = STANDARD.decode(encoded).map_err(|_| "base64")?;
             return Ok(Value::Blob(bytes.into()));
         }
-        Dialect::Sqlite if tagged(json, "$int").is_some_and(|int| int.parse::<i64>().is_err()) => {
+        Dialect::Sqlite
+            if tagged(json, "$int").is_some_and(|int| int.parse::<i64>().is_err())
+                || input.max.is_none() && convert::is_rounded_id(json) =>
+        {
             return Err("an integer of at most 64 bits");
         }
         Dialect::Postgres | Dialect::Sqlite => {}
@@ -263,7 +266,7 @@ pub(crate) fn to_value(
     let kind = match (input.kind, json) {
         // Some drivers bind every number as a real.
         _ if input.max.is_some()
-            && let Some(count) = json.as_f64() =>
+            && let Some(count) = auth::json::as_f64(json) =>
         {
             return Ok(Value::Int(count as i64));
         }

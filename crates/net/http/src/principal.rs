@@ -202,7 +202,7 @@ fn impersonate(context: &Context, text: &str) -> Result<Principal, Fault> {
         ));
     }
     let json = query::decode(encoded).unwrap_or_default();
-    let members = serde_json::from_str(&json)
+    let members = auth::json::from_slice(json.as_bytes())
         .map_err(|_| rejected("the claims of `as-user:` must be a percent-encoded JSON object"))?;
     let claims = Claims::new(members, None)
         .splitting_only_scopes(context.deployment.splits_only_scopes)

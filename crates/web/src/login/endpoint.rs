@@ -139,7 +139,7 @@ impl Endpoint {
         if body.trim_ascii().is_empty() {
             return Ok(None);
         }
-        let json: Value = serde_json::from_slice(body).map_err(|_| "the response is not JSON")?;
+        let json: Value = auth::json::from_slice(body).map_err(|_| "the response is not JSON")?;
         let mut members = Map::new();
         for (name, path) in &self.config.claims {
             let found = path

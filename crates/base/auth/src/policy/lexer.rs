@@ -1,15 +1,16 @@
 //! Takes an expression apart into words, texts, numbers and marks.
 
-use serde_json::Number;
+use serde_json::Value;
 
 use super::{ExpressionError, ExpressionFault};
+use crate::json;
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Token<'a> {
     /// A name or a keyword.
     Word(&'a str),
     Text(String),
-    Number(Number),
+    Number(Value),
     /// `==`, `<`, `(` and their like.
     Mark(&'static str),
     End,
@@ -81,7 +82,7 @@ impl<'a> Lexer<'a> {
     fn number(&mut self) -> Result<Token<'a>, ExpressionError> {
         let start = self.at;
         let text = self.take_while(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '+' | '.'));
-        let number = serde_json::from_str(text);
+        let number = json::from_slice(text.as_bytes());
         number
             .map(Token::Number)
             .map_err(|_| ExpressionError::new(start, ExpressionFault::Number))

@@ -138,7 +138,7 @@ impl<'a> Parser<'a> {
             Token::Word("true") => Value::Bool(true),
             Token::Word("false") => Value::Bool(false),
             Token::Text(text) => Value::String(text),
-            Token::Number(number) => Value::Number(number),
+            Token::Number(number) => number,
             Token::Word(word) if !is_keyword(word) => {
                 return Err(ExpressionError::new(at, ExpressionFault::Root));
             }

@@ -2,7 +2,9 @@
 
 use std::cmp::Ordering;
 
-use serde_json::{Number, Value};
+use serde_json::Value;
+
+use crate::json;
 
 /// A value, borrowed from the expression, the claims or the params.
 #[derive(Clone, Copy)]
@@ -47,14 +49,9 @@ impl<'a> Term<'a> {
     }
 
     pub(super) fn order(self, other: Self) -> Option<Ordering> {
-        match (self, other) {
-            (Self::Of(Value::Number(left)), Self::Of(Value::Number(right))) => {
-                order_of_numbers(left, right)
-            }
-            (Self::Of(Value::String(left)), Self::Of(Value::String(right))) => {
-                Some(left.cmp(right))
-            }
-            _ => None,
+        match (self.value()?, other.value()?) {
+            (Value::String(left), Value::String(right)) => Some(left.cmp(right)),
+            (left, right) => json::order(left, right),
         }
     }
 }
@@ -66,24 +63,15 @@ pub(super) type Equality = fn(&Value, &Value) -> bool;
 /// either form, whatever the type of the param that it is compared with.
 pub(super) fn is_same_id(left: &Value, right: &Value) -> bool {
     match (left, right) {
-        (Value::Number(number), Value::String(text))
-        | (Value::String(text), Value::Number(number)) => number.to_string() == *text,
+        (number, Value::String(text)) | (Value::String(text), number)
+            if json::as_f64(number).is_some() =>
+        {
+            json::to_string(number) == *text
+        }
         _ => is_equal(left, right),
     }
 }
 
 pub(super) fn is_equal(left: &Value, right: &Value) -> bool {
-    match (left, right) {
-        (Value::Number(left), Value::Number(right)) => {
-            order_of_numbers(left, right) == Some(Ordering::Equal)
-        }
-        _ => left == right,
-    }
-}
-
-fn order_of_numbers(left: &Number, right: &Number) -> Option<Ordering> {
-    match (left.as_i128(), right.as_i128()) {
-        (Some(left), Some(right)) => Some(left.cmp(&right)),
-        _ => left.as_f64()?.partial_cmp(&right.as_f64()?),
-    }
+    json::order(left, right).map_or_else(|| left == right, Ordering::is_eq)
 }

@@ -69,7 +69,7 @@ pub(super) async fn query(api: &Api, name: &str, mut arguments: JsonObject) -> R
     let params = arguments.iter().filter_map(|(name, value)| match value {
         Value::Null => None,
         Value::String(text) => Some((&**name, text.clone())),
-        other => Some((&**name, other.to_string())),
+        other => Some((&**name, auth::json::to_string(other))),
     });
     let target = format!("/v1/queries/{name}{}", uri::query_string(params));
     paging.apply(api.get_json(&target).await?, &["rows"])

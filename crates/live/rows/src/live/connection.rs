@@ -96,7 +96,7 @@ impl Connection {
         let json = self.settings.get(CLAIMS_SETTING).and_then(Option::as_deref);
         let claims = json
             .filter(|json| !json.is_empty())
-            .map(serde_json::from_str);
+            .map(|json| auth::json::from_slice(json.as_bytes()));
         claims.transpose().map_err(|_| {
             refusal(format!(
                 "the setting `{CLAIMS_SETTING}` must be a JSON object"

@@ -130,7 +130,7 @@ impl Rows {
             .inputs
             .bind(&request.claims, &request.params)
             .map_err(fault::unbound)?;
-        let body = serde_json::to_string(&request.params).map_err(|_| Code::Internal)?;
+        let body = auth::json::to_string(&request.params.clone().into());
         let events = events(&mutation, &request, &body)?;
         let fingerprint = Fingerprint::new(&request, &body, &bound);
         let key = fingerprint.find_key(&request, &*self.0.database).await;
@@ -393,7 +393,7 @@ fn events<'a>(
     let fill = |value: &str| match placeholder(value).map(|name| request.params.get(name)) {
         None => value.to_owned(),
         Some(Some(Json::String(text))) => text.clone(),
-        Some(other) => json!(other).to_string(),
+        Some(other) => auth::json::to_string(&json!(other)),
     };
     let event = |(template, event): &'a (ChannelScope, String)| {
         // A reload replaces the mutations just before the channels.
