@@ -68,3 +68,24 @@ def test_a_value_is_kept_unless_refresh_can_only_be_meant_for_it(app):
     assert is_kept(f"{sql} and {clock} is not null", milliseconds, refresh="1m")
     assert is_kept(sql.replace("<", "="), milliseconds, refresh="1m")
     assert is_kept(sql, milliseconds - 20_000, refresh="1m")
+
+
+def test_the_start_of_a_period_stays_fixed_unless_the_caller_decides(app):
+    app.sql('create table posts (id integer primary key, at bigint, "trialEndsAt" bigint)')
+    app.configure('[live]\ntables = ["posts"]\n')
+    backend = Backend(app)
+    app.start()
+
+    def is_kept(condition, **options):
+        sql = f"select id from posts where id > 0 and {condition} order by id"
+        value = int(now().timestamp() * 1000)
+        queries = [backend.live(sql, value - age, refresh="1m", **options) for age in (0, 1)]
+        assert ("warnings" in queries[0]) != bool(options)
+        return queries[0]["id"] != queries[1]["id"]
+
+    for condition in ["at > $1", "cast($1 as bigint) <= posts.at", "not (at < $1)"]:
+        assert is_kept(condition), condition
+        assert not is_kept(condition, fixed_time=False), condition
+    for condition in ["at <= $1", '"trialEndsAt" > $1', "at > cast($1 as bigint) - 60000"]:
+        assert not is_kept(condition), condition
+        assert is_kept(condition, fixed_time=True), condition

@@ -30,6 +30,8 @@ class LiveOptions(TypedDict, total=False):
     """How long the handle lasts: an hour by default, and at most a day."""
     refresh: str
     """An interval such as `"1m"`. It allows the database's clock in the query."""
+    fixed_time: bool
+    """Whether a parameter that is the current time keeps its value despite `refresh`."""
     connection: Mapping[str, object]
     """The state of the application's connection. The ORM adapters read it themselves."""
     schema: str | Sequence[str]

@@ -1,16 +1,17 @@
 //! Finds the parameters of a posted statement that are readings of the application's clock.
 //!
 //! Such a value stays fixed for as long as its handle lasts, and so hides newer rows. If the
-//! statement has `refresh` but no clock of its own, the option can only be meant for that value,
-//! and the database's clock takes its place. At 12:00:03:
+//! statement has `refresh` but no clock of its own, the database's clock takes its place. At
+//! 12:00:03:
 //!
 //! ```text
 //! where published <= $1 and blog = $2       ["2026-01-02T12:00:02.9Z", 7]
 //! where published <= now() and blog = $1    [7]
 //! ```
 //!
-//! Any other statement keeps its values, because `created > $1` can mean "since this request".
-//! Each case gives a warning, as does a time such as a week ago that `refresh` leaves fixed.
+//! A lower bound keeps its value, because `created > $1` means "since this request", and would lose
+//! its rows. The exception is a deadline, as in `expires_at > $1`. Each case gives a warning, as
+//! does a time such as a week ago, unless the caller decides with `fixed_time`.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -34,6 +35,10 @@ const CURRENT_AGE_S: RangeInclusive<f64> = -2.0..=10.0;
 /// A number counts as a Unix time if it is within a year of the present.
 const UNIX_TIME_DISTANCE_MAX_S: f64 = 366.0 * 86_400.0;
 
+/// Words in the name of a column whose times lie ahead.
+const DEADLINE_WORDS: &str = "begins closes deadline departs departure due end ends exp expiration \
+    expire expires expiry next scheduled start starts to until";
+
 const USE_DATABASE_CLOCK: &str = "the database's clock, as with `now()` or Django's `Now()`";
 
 /// A posted statement at the moment of its request.
@@ -49,6 +54,8 @@ pub struct ClockCheck<'a> {
     pub plan: &'a QueryPlan,
     /// True if it has `refresh`.
     pub has_refresh: bool,
+    /// Whether the current time stays fixed, if the caller has said so.
+    pub is_fixed: Option<bool>,
     /// The time zone of the database's sessions, if they have one.
     pub time_zone: Option<&'a str>,
     /// The current time.
@@ -76,12 +83,13 @@ impl ClockCheck<'_> {
     pub fn run(&self) -> BoundClock {
         let times = Vec::from_iter((0..self.params.len()).map(|index| self.time(index)));
         let is_relative = |text: &str| clock::is_relative(text, self.plan.inputs.dialect);
-        let can_move = self.has_refresh
-            && !self.plan.audit.reads_clock
-            && !self.params.iter().filter_map(Json::as_str).any(is_relative);
+        let has_own_clock = self.plan.audit.reads_clock
+            || self.params.iter().filter_map(Json::as_str).any(is_relative);
+        let must_move = self.is_fixed == Some(false);
+        let can_move = self.has_refresh && (must_move || !has_own_clock);
         let matters = |time: &Time| can_move || matches!(time, Time::Current(_));
         let mut outcome = BoundClock::default();
-        if !times.iter().flatten().any(matters) {
+        if self.is_fixed == Some(true) || !times.iter().flatten().any(matters) {
             return outcome;
         }
         let Ok(text) = Text::unlimited(self.sql, self.plan.inputs.dialect) else {
@@ -91,13 +99,29 @@ impl ClockCheck<'_> {
         let mut clocks = vec![None; times.len()];
         for (index, time) in times.iter().enumerate() {
             let mut uses = placeholders.iter().filter(|(_, used)| **used == index);
-            if time.is_none() || uses.all(|(position, _)| is_in_equality(&text, *position)) {
+            if time.is_none()
+                || uses
+                    .clone()
+                    .all(|(position, _)| is_in_equality(&text, *position))
+            {
                 continue;
             }
+            let is_start = uses.all(|(position, _)| {
+                is_in_equality(&text, *position) || is_start_of_period(&text, *position)
+            });
             let finding = match time {
+                Some(Time::Current(Some(clock))) if can_move && must_move => {
+                    clocks[index] = Some(clock.as_str());
+                    continue;
+                }
+                Some(Time::Current(Some(_))) if can_move && is_start => {
+                    "is the current time, but stays fixed as the start of a period; confirm that \
+                     with `fixed_time` or, to let it advance, use"
+                }
                 Some(Time::Current(Some(clock))) if can_move => {
                     clocks[index] = Some(clock.as_str());
-                    "is the current time, so it advances with `refresh`; to make that explicit, use"
+                    "is the current time, so it advances with `refresh`; to keep it, pass \
+                     `fixed_time` or, to make that explicit, use"
                 }
                 Some(Time::Current(_)) => {
                     "is the current time, but stays fixed until the page renews the query; to let \
@@ -161,7 +185,7 @@ impl ClockCheck<'_> {
         match value.as_str() {
             Some(text) if text.get(4..5) == Some("-") => self.text_time(index, text),
             Some(digits) => self.unix_time(digits.parse().ok()?),
-            None => self.unix_time(value.as_f64()?),
+            None => self.unix_time(auth::json::as_f64(value)?),
         }
     }
 
@@ -241,6 +265,47 @@ impl ClockCheck<'_> {
     fn age_s(&self, unix_s: f64) -> f64 {
         self.now.as_duration().as_secs_f64() - unix_s
     }
+}
+
+/// True if the placeholder is a lower bound of a column that is not a deadline. In a sliding
+/// window, as in `created > $1 - interval '1 hour'`, it is not itself the bound.
+fn is_start_of_period(text: &Text, position: usize) -> bool {
+    const BOUNDARIES: &str =
+        "and|else|from|group|having|limit|not|on|or|order|select|then|when|where";
+    const COMPARISONS: &str = "<|<=|>|>=|between";
+    let is_boundary = |index: &usize| text.is_keyword(*index, BOUNDARIES);
+    let start = (0..position).rfind(is_boundary).unwrap_or(0);
+    let end = (position..text.len())
+        .find(is_boundary)
+        .unwrap_or_else(|| text.len());
+    let Some(operator) = (start..end).find(|index| text.is(*index, COMPARISONS)) else {
+        return false;
+    };
+    let is_on_right = operator < position;
+    let is_window = (start..end)
+        .any(|index| text.is(index, "+|-") || text.lexemes[index].spelling.starts_with("'-"));
+    if is_window || !is_on_right && text.is(operator, "between") {
+        return false;
+    }
+    let negations = (0..position).filter(|index| {
+        text.is(*index, "not (") && text.level_end(index + 2) > position
+            || *index == start && text.is(start, "not")
+    });
+    let is_negated = negations.count() % 2 == 1;
+    let is_lower_bound = (text.is(operator, "<|<=") != is_on_right) != is_negated;
+    let mut columns = (start..end).filter(|index| !text.is(index + 1, ".|("));
+    is_lower_bound && !columns.any(|index| is_deadline(&text.lexemes[index].spelling))
+}
+
+/// True for a name such as `expires_at` or `"trialEndsAt"`, but not `ended_at`.
+fn is_deadline(column: &str) -> bool {
+    let boundary = |letter: char| letter.is_uppercase() && column.contains(char::is_lowercase);
+    let separated = column
+        .chars()
+        .flat_map(|letter| boundary(letter).then_some('_').into_iter().chain([letter]));
+    let name = String::from_iter(separated).to_lowercase();
+    let mut words = name.split(|letter: char| !letter.is_alphabetic());
+    words.any(|word| DEADLINE_WORDS.split(' ').any(|known| known == word))
 }
 
 /// True if the placeholder identifies a row, as in `created = $1` or `created in ($1, $2)`.

@@ -17,6 +17,7 @@ pub(super) async fn planned(
     shared: &Arc<Shared>,
     statement: &mut Statement,
     params: &mut Vec<Json>,
+    is_fixed: Option<bool>,
     now: Timestamp,
 ) -> Result<(Filled, Vec<String>), Fault> {
     let filled = form::planned(shared, statement, params).await?;
@@ -26,6 +27,7 @@ pub(super) async fn planned(
         numbers: &filled.numbers,
         plan: &filled.planned.query.plan,
         has_refresh: statement.refresh_ms.is_some(),
+        is_fixed,
         time_zone: shared.database.time_zone(),
         now,
     };

@@ -50,6 +50,8 @@ pub struct LiveRequest {
     #[serde(default, deserialize_with = "interval")]
     #[schemars(with = "Option<String>")]
     refresh: Option<Duration>,
+    /// Whether a parameter that is the current time keeps its value despite `refresh`.
+    fixed_time: Option<bool>,
     /// The state of the application's connection.
     connection: Option<Connection>,
     /// Postgres: the schemas in which to find tables. One schema can be a string.
@@ -200,6 +202,7 @@ impl Rows {
         now: Timestamp,
     ) -> Result<(Statement, Grant, Filled, Vec<String>), Fault> {
         let has_own_claims = request.claims.is_some();
+        let is_fixed = request.fixed_time;
         let connection = request.connection.take();
         let mut state = None;
         if let Some(connection) = &connection {
@@ -211,7 +214,7 @@ impl Rows {
         let (mut statement, mut grant) = request.split(expires, issuer);
         statement.connection = state;
         let (filled, mut warnings) =
-            clock::planned(&self.0, &mut statement, &mut grant.params, now).await?;
+            clock::planned(&self.0, &mut statement, &mut grant.params, is_fixed, now).await?;
         let planned = &filled.planned;
         warnings.extend(secret_columns::warning(
             &planned.query,
