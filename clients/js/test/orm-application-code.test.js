@@ -47,11 +47,17 @@ const WITHHOLDERS = {
       return result;
     }
   },
+  cloned: (result) => structuredClone(result),
   serialised: (result) => JSON.parse(JSON.stringify(result)),
 };
 
 function extend(db, callback) {
   return db.$extends({ query: { $allOperations: callback } });
+}
+
+function assertStale(query, expected, message) {
+  assert.match(query.handle, /^unavailable-/, message);
+  assert.deepEqual([query.stale, rowsOf(query)], [true, [expected ?? []].flat()], message);
 }
 
 async function checkWithholders(database) {
@@ -60,16 +66,17 @@ async function checkWithholders(database) {
   for (const [name, withhold] of Object.entries(WITHHOLDERS)) {
     const extended = extend(db, async ({ args, query }) => withhold(await query(args)));
     const redirected = extend(db, async ({ args }) => withhold(await db.user.findMany(args)));
-    for (const [query, client] of [
-      [extended.user.findMany(NOBODY), extended],
-      [extended.user.findFirst(NOBODY), extended],
-      [extended.user.findMany(), db],
-      [redirected.user.findMany(NOBODY), redirected],
-      [extended.$queryRaw(statement), db],
-      [statement, extended],
-      [makeTypedQueryFactory(statement.sql)(), extended],
+    const typed = makeTypedQueryFactory(statement.sql)();
+    for (const [call, client, query = call()] of [
+      [() => extended.user.findMany(NOBODY), extended],
+      [() => extended.user.findFirst(NOBODY), extended],
+      [() => extended.user.findMany(), db],
+      [() => redirected.user.findMany(NOBODY), redirected],
+      [() => extended.$queryRaw(statement), db],
+      [() => extended.$queryRaw(statement), extended, statement],
+      [() => extended.$queryRawTyped(typed), extended, typed],
     ]) {
-      await assert.rejects(live(query, { db: client, user }), /changes its rows/, name);
+      assertStale(await live(query, { db: client, user }), await call(), name);
     }
   }
   const masked = db.$extends({ result: { user: { name: { compute: () => null } } } });
@@ -83,13 +90,13 @@ async function checkWithholders(database) {
     ["aggregate", { ...NOBODY, _count: true }, (row) => (hideSmall(row._count) === 0 ? row : {})],
   ]) {
     const hiding = extend(db, async ({ args, query }) => hide(await query(args)));
-    await assert.rejects(live(hiding.user[method](args), { user }), /reads or changes its rows/);
+    assertStale(await live(hiding.user[method](args), { user }), await hiding.user[method](args));
   }
   const distinct = extend(db, ({ args, query }) => query({ ...args, distinct: "name" }));
   await assert.rejects(live(distinct.user.findMany(NOBODY), { user }), /`distinct`/);
 }
 
-async function checkHarmlessExtensions(database) {
+async function checkHarmlessExtensions(t, database) {
   const { db, live } = prismaSuite(database);
   const kept = [];
   const logged = extend(db, async ({ args, query }) => {
@@ -103,7 +110,8 @@ async function checkHarmlessExtensions(database) {
     for (const method of ["findMany", "findFirst"]) {
       for (const args of [NOBODY, { orderBy: { id: "asc" } }]) {
         const expected = [(await client.user[method](args)) ?? []].flat();
-        assert.deepEqual(rowsOf(await live(client.user[method](args), { user })), expected);
+        const query = await live(client.user[method](args), { user });
+        assert.deepEqual([query.stale, rowsOf(query)], [undefined, expected]);
       }
     }
   }
@@ -125,9 +133,18 @@ async function checkHarmlessExtensions(database) {
     kept.push(rows.map(({ id }) => id));
     return rows;
   });
-  await assert.rejects(live(audited.user.findMany(), { user }), /readOnlyExtensions/);
+  const warn = t.mock.method(console, "warn", () => {});
+  const options = { user, name: `audited ${database.isPostgres}` };
+  assertStale(await live(audited.user.findMany(), options), users);
+  assertStale(await live(audited.user.findMany(), options), users);
+  assert.equal(warn.mock.callCount(), 1);
+  assert.match(warn.mock.calls[0].arguments[0], /readOnlyExtensions/);
+  if (database.isPostgres) {
+    const inSchema = live(audited.user.findMany(), { user, schema: "public" });
+    await assert.rejects(inSchema, /readOnlyExtensions/);
+  }
   const vouched = await live(audited.user.findMany(), { user, readOnlyExtensions: true });
-  assert.deepEqual(rowsOf(vouched), users);
+  assert.deepEqual([vouched.stale, rowsOf(vouched)], [undefined, users]);
 }
 
 /** Prisma merges the `findUnique` calls of one tick into a single statement. */
@@ -210,6 +227,8 @@ async function checkClock(t, database) {
     warn.mock.resetCalls();
     await live(id, { user });
     await live(id, { user });
+    await live(id, { user, refresh: "1s", fixed_time: true });
+    assert.equal(warn.mock.callCount(), 1);
     const query = await live(id, { user, refresh: "1s" });
     const warnings = warn.mock.calls.map((call) => /stays fixed|advances/.exec(call.arguments[0]));
     assert.deepEqual([index, ...warnings.flat()], [index, "stays fixed", "advances"]);
@@ -250,10 +269,10 @@ for (const [engine, skip] of Object.entries({
     });
     after(() => database?.stop());
 
-    test("a Prisma extension that could withhold a field is refused on any data", () =>
+    test("a Prisma extension that could withhold a field gives its own rows as stale", () =>
       checkWithholders(database));
-    test("a Prisma extension that changes the arguments or logs is accepted", () =>
-      checkHarmlessExtensions(database));
+    test("a Prisma extension that changes the arguments or logs is accepted", (t) =>
+      checkHarmlessExtensions(t, database));
     test("concurrent calls of findUnique keep their own rows, and a raw write is not run", () =>
       checkUniqueRows(database));
     test("the current time advances with refresh, and is reported once", (t) =>

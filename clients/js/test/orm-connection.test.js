@@ -31,6 +31,14 @@ async function assertSameRows(query, expected, options) {
   assert.deepEqual(rowsOf(await live(query, { user, ...options })), expected);
 }
 
+async function assertStale(t, query, warning) {
+  const warn = t.mock.method(console, "warn", () => {});
+  const result = await live(query, { user });
+  assert.deepEqual([result.stale, rowsOf(result)], [true, structuredClone(await query.execute())]);
+  assert.match(warn.mock.calls[0].arguments[0], warning);
+  warn.mock.restore();
+}
+
 describe("SQLite", { skip: noBinary }, () => {
   const database = useDatabase("SQLite");
 
@@ -42,24 +50,40 @@ describe("SQLite", { skip: noBinary }, () => {
     return { file, users };
   }
 
-  test("a replaced function is refused only where it is called", async (t) => {
+  test("a replaced function stops updates only where it is called", async (t) => {
     const { file, users } = connect(t);
     const matching = users.where("name", "like", "tea%");
     file.function("upper", (text) => text.toUpperCase());
-    await assert.rejects(live(users.where(sql`upper(name)`, "=", "É"), { user }), /upper\(\)/);
-    await live(matching, { user });
+    await assertStale(t, users.where(sql`upper(name)`, "=", "É"), /upper\(\)/);
+    assert.ok(!(await live(matching, { user })).stale);
     file.exec("pragma case_sensitive_like = on");
-    await assert.rejects(live(matching, { user }), /like\(\)/);
+    await assertStale(t, matching, /like\(\)/);
     file.exec("pragma case_sensitive_like = off");
-    await live(matching, { user });
+    assert.ok(!(await live(matching, { user })).stale);
   });
 
-  test("a copy with the same name is refused", async (t) => {
+  test("a plugin that reads rows gives its own as stale", async (t) => {
+    const reverse = (rows) => rows.toReversed();
+    const hide = (rows) => {
+      for (const index in rows) rows[index] = {};
+      return rows;
+    };
+    for (const change of [reverse, hide]) {
+      const plugin = {
+        transformQuery: ({ node }) => node,
+        transformResult: ({ result }) => ({ ...result, rows: change(result.rows) }),
+      };
+      const query = connect(t).users.select(`id as ${change.name}`).withPlugin(plugin);
+      await assertStale(t, query, /changes rows/);
+    }
+  });
+
+  test("a copy with the same name gives its own rows as stale", async (t) => {
     const folder = mkdtempSync(join(tmpdir(), "tidings-copy-"));
     t.after(() => rmSync(folder, { recursive: true }));
     database().execute(`vacuum into '${folder}/app.db'`);
     const { users } = connect(t, `${folder}/app.db`);
-    await assert.rejects(live(users, { user }), /both are named "app.db".*accept_other/s);
+    await assertStale(t, users, /both are named "app.db".*accept_other/s);
   });
 });
 

@@ -1,7 +1,7 @@
 /** Reads the state of the application's connection that a statement's meaning depends on. */
 
 import type { Row } from "../store/rows.js";
-import { type ConnectionState, refusal } from "./post.js";
+import { type ConnectionState, ofUpdates, refusal } from "./post.js";
 
 type Run = (sql: string) => Promise<Row[]>;
 
@@ -57,9 +57,11 @@ export async function inspectSqlite(run: Run, sql: string): Promise<Inspection> 
   if (row.matching === "changed") replaced.push("like");
   const called = replaced.find((name) => calls.includes(name));
   if (called) {
-    throw refusal(
-      `the application's connection has changed SQLite's ${called}(), which Tidings cannot repeat`,
-      called === "like" ? "use glob or instr()" : "store the value in a column",
+    throw ofUpdates(
+      refusal(
+        `the application's connection has changed SQLite's ${called}(), which Tidings cannot repeat`,
+        called === "like" ? "use glob or instr()" : "store the value in a column",
+      ),
     );
   }
   const path = String(row.file);

@@ -15,7 +15,7 @@ import {
 } from "./connection-state.js";
 import { mapOrigins } from "./origins.js";
 import { encodeParam, encodeSqliteValue } from "./params.js";
-import { type Column, type LiveOptions, type Posted, post, refusal } from "./post.js";
+import { type Column, type LiveOptions, ofUpdates, type Posted, post, refusal } from "./post.js";
 
 export interface Connection {
   readonly dialect: "postgres" | "sqlite";
@@ -41,19 +41,8 @@ export async function postFrom(
       posted = await post(sql, encoded, { ...options, connection: inspection.state });
     } catch (error) {
       if (learnSettings(error, inspection.state)) continue;
-      const otherDatabase = /(the connection is not to .*?); (.*)/.exec(String(error));
-      if (otherDatabase) {
-        const [, cause, fix = ""] = otherDatabase;
-        const name = inspection.database;
-        throw refusal(
-          cause?.includes(`\`${name}\``)
-            ? `it is for another database than Tidings reads, although both are named "${name}"`
-            : `it is for the database "${name}", but ${cause}`,
-          fix,
-        );
-      }
       // An older server takes only the search path.
-      if (!String(error).includes("unknown field `connection`")) throw error;
+      if (!String(error).includes("unknown field `connection`")) throw explain(error, inspection);
       const schema = options.schema ?? inspection.state.search_path;
       posted = await post(sql, encoded, { ...options, ...(schema && { schema }) });
     }
@@ -61,6 +50,20 @@ export async function postFrom(
     checkTimeZone(posted, inspection);
     return posted;
   }
+}
+
+/** The server's refusals of a connection whose state it cannot reproduce. */
+const UNREPRODUCIBLE = /the statement uses the local time|of the search path has operators/;
+
+function explain(error: unknown, { database }: Inspection): unknown {
+  if (error instanceof Error && UNREPRODUCIBLE.test(error.message)) return ofUpdates(error);
+  const [, cause, fix = ""] = /(the connection is not to .*?); (.*)/.exec(String(error)) ?? [];
+  if (!cause) return error;
+  if (!cause.includes(`\`${database}\``)) {
+    return refusal(`it is for the database "${database}", but ${cause}`, fix);
+  }
+  const copy = `it is for another database than Tidings reads, although both are named "${database}"`;
+  return ofUpdates(refusal(copy, fix));
 }
 
 function checkDatabaseName(posted: Posted, { database }: Inspection): void {

@@ -1,5 +1,5 @@
 /**
- * Serves a page while Tidings is down, with rows that the ORM reads itself.
+ * Serves a page with rows that the ORM reads itself, while Tidings is down or cannot update them.
  *
  * The result is a live query whose handle no server accepts. The page shows its rows as `stale`
  * and subscribes as usual. Once Tidings is back, it reports the handle as expired, and the page
@@ -15,12 +15,12 @@ import { type Decoder, MAPPING_VERSION } from "../live/mapping.js";
 import type { LiveQuery } from "../live/query.js";
 import { isPlain } from "../store/rows.js";
 import { chain } from "./connection.js";
-import { type LiveOptions, readerOf } from "./post.js";
+import { type LiveOptions, readerOf, refusesOnlyUpdates, warnOnce } from "./post.js";
 
 /** The server's default. */
 const TTL_S = 3_600;
 
-/** Rethrows `error` unless it is temporary, and `read` gives the rows that Tidings would. */
+/** Rethrows `error` unless {@link canFallBack} accepts it, and a page can decode the rows. */
 export async function fallBack(
   error: unknown,
   statement: readonly [sql: string, params: readonly unknown[]],
@@ -31,7 +31,11 @@ export async function fallBack(
   const rows = [(await read()) ?? []].flat();
   const codec = codecOf(rows);
   if (!codec) throw error;
-  console.warn(`Tidings: the rows are served, but are not live yet: ${error.message}`);
+  if (error.retry) {
+    console.warn(`Tidings: the rows are served, but are not live yet: ${error.message}`);
+  } else {
+    warnOnce(`the rows are served as stale: ${error.message}`, options.name || statement[0]);
+  }
   return {
     stale: true,
     handle: `unavailable-${randomId()}`,
@@ -50,7 +54,7 @@ export async function fallBack(
 
 /** The ORM's connection would ignore a role, claims or a schema, and so could return other rows. */
 export function canFallBack(error: unknown, options: LiveOptions): error is TidingsError {
-  if (!(error instanceof TidingsError && error.retry)) return false;
+  if (!(error instanceof TidingsError && (error.retry || refusesOnlyUpdates(error)))) return false;
   return [options.role, options.claims, options.schema].every((option) => option === undefined);
 }
 
@@ -77,7 +81,7 @@ function codecOf(samples: readonly unknown[]): Codec | undefined {
     const item = codecOf(values.flat());
     return item && codec({ each: item.decoder }, (items: unknown[]) => items.map(item.encode));
   }
-  if (!values.every(isPlain)) return undefined;
+  if (!values.every(isRecord)) return undefined;
   const members: [name: string, codec: Codec][] = [];
   for (const name of new Set(values.flatMap(Object.keys))) {
     const member = codecOf(values.map((value) => value[name]));
@@ -88,6 +92,11 @@ function codecOf(samples: readonly unknown[]): Codec | undefined {
   return codec({ object: Object.fromEntries(decoders) }, (value: Record<string, unknown>) =>
     members.map(([name, member]) => member.encode(value[name])),
   );
+}
+
+/** The rows of `node:sqlite` have no prototype. */
+function isRecord(value: unknown): value is Record<string, unknown> {
+  return isPlain(value) || (Object(value) === value && Object.getPrototypeOf(value) === null);
 }
 
 function isJson(value: unknown): boolean {

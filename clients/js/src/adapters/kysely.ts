@@ -16,7 +16,7 @@ import type { Row } from "../store/rows.js";
 import { type Connection, chain, driverNames, postFrom, withMapping } from "./connection.js";
 import { driverDecoder, isSame } from "./driver.js";
 import { fallBack } from "./fallback.js";
-import { type LiveOptions, type Posted, refusal, unsupported } from "./post.js";
+import { type LiveOptions, ofUpdates, type Posted, refusal, unsupported } from "./post.js";
 
 export type { LiveOptions, LiveQuery };
 
@@ -32,14 +32,22 @@ export async function live<R>(query: Compilable<R>, options: LiveOptions): Promi
       return (await executor.withoutPlugins().executeQuery<Row>(raw)).rows;
     },
   };
-  let posted: Posted;
   try {
-    posted = await postFrom(connection, sql, parameters, options);
+    const posted = await postFrom(connection, sql, parameters, options);
+    return withMapping(posted, await rowDecoder(connection, executor, compiled, posted));
   } catch (error) {
     const read = async () => (await executor.executeQuery(compiled)).rows;
     return fallBack(error, [sql, parameters], options, read);
   }
-  const names = await driverNames(connection, sql, parameters, posted.columns);
+}
+
+async function rowDecoder(
+  connection: Connection,
+  executor: QueryExecutor,
+  compiled: CompiledQuery,
+  posted: Posted,
+): Promise<Decoder> {
+  const names = await driverNames(connection, compiled.sql, compiled.parameters, posted.columns);
   const parsesJson = executor.plugins.some((plugin) => plugin instanceof ParseJSONResultsPlugin);
   let object: Record<string, Decoder> = {};
   for (const [position, column] of posted.columns.entries()) {
@@ -55,7 +63,7 @@ export async function live<R>(query: Compilable<R>, options: LiveOptions): Promi
       steps.push(await pluginDecoder(plugin, compiled, names));
     }
   }
-  return withMapping(posted, chain({ object }, ...steps));
+  return chain({ object }, ...steps);
 }
 
 /**
@@ -98,9 +106,11 @@ async function pluginDecoder(
   } else if (await ignoresRows(plugin, compiled)) {
     return [];
   }
-  throw unsupported(
-    `the plugin ${plugin.constructor.name} changes rows with code that cannot run in the page`,
-    "build this query on db.withoutPlugins(), and convert the values in the page",
+  throw ofUpdates(
+    unsupported(
+      `the plugin ${plugin.constructor.name} changes rows with code that cannot run in the page`,
+      "build this query on db.withoutPlugins(), and convert the values in the page",
+    ),
   );
 }
 

@@ -23,6 +23,8 @@ interface Settings extends ServerOptions {
   ttl_s?: number;
   /** Allows the clock in the SQL. It advances in these steps, such as `"1m"`. */
   refresh?: string;
+  /** Whether a parameter that is the current time keeps its value despite `refresh`. */
+  fixed_time?: boolean;
   /** The Postgres `search_path`. The default is that of the ORM's connection. */
   schema?: string | readonly string[];
   /** The role and claims for Postgres row-level security. */
@@ -73,7 +75,8 @@ export async function post(sql: string, params: string[], options: LiveOptions):
   };
   const session = { connection: options.connection, schema, role, claims };
   const name = options.name ?? undefined;
-  const members = JSON.stringify({ sql, name, ...audience, key, ttl_s, refresh, ...session });
+  const clock = { refresh, fixed_time: options.fixed_time };
+  const members = JSON.stringify({ sql, name, ...audience, key, ttl_s, ...clock, ...session });
   const init = {
     method: "POST",
     headers: { "Content-Type": "application/json" },
@@ -98,7 +101,7 @@ export function readerOf({ user, tenant }: LiveOptions): Reader {
 }
 
 /** `query` is a name, or else a statement. */
-function warnOnce(warning: string, query: string): void {
+export function warnOnce(warning: string, query: string): void {
   const key = `${warning}\n${query}`;
   if (warned.has(key)) return;
   if (warned.size >= WARNED_MAX) warned.clear();
@@ -120,4 +123,16 @@ export function refusal(cause: string, fix: string): TidingsError {
 /** A refusal of a valid query, which a live endpoint would follow as it is. */
 export function unsupported(cause: string, fix: string): TidingsError {
   return refusal(cause, `${fix}. Or keep the query, and use a live endpoint: docs/guide/node.md`);
+}
+
+const refusedUpdates = new WeakSet<object>();
+
+/** Marks a refusal that costs a page only its updates, because the ORM's own rows are right. */
+export function ofUpdates<E extends object>(error: E): E {
+  refusedUpdates.add(error);
+  return error;
+}
+
+export function refusesOnlyUpdates(error: object): boolean {
+  return refusedUpdates.has(error);
 }

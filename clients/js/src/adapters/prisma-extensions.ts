@@ -1,5 +1,5 @@
 /**
- * Runs a Prisma query, and refuses it if a query extension could change its rows.
+ * Runs a Prisma query, and refuses its updates if a query extension could change its rows.
  *
  * The page's later rows pass through no extension, and the first rows do not show what one does:
  * `if (user.role === "admin") delete user.email` leaves most of them alone. The extensions
@@ -9,10 +9,12 @@
  *     return query({ ...args, where })                                 accepted
  *     const rows = await query(args); log(rows.length); return rows    accepted
  *     return (await query(args)).map(withoutPassword)                  refused
+ *
+ * A refused query runs again without the seal, and the page gets those rows as stale.
  */
 
 import type { Row } from "../store/rows.js";
-import { unsupported } from "./post.js";
+import { ofUpdates, unsupported } from "./post.js";
 import { asyncStorage, type Loader, separateIntercepted } from "./prisma-capture.js";
 
 /** A query as Prisma passes it between its layers. */
@@ -70,6 +72,20 @@ export function queryCallbacks({ _extensions }: Client, request: Request): Callb
   return _extensions.getAllQueryCallbacks(model ?? "$none", model ? action : clientMethod);
 }
 
+/** A query whose extensions have broken the seal. */
+export class BrokenSeal extends Error {
+  readonly refusal = ofUpdates(extensionRefusal());
+  readonly request: Request;
+  /** Runs the query as the application would. Call it outside of any interception. */
+  readonly rerun: () => Promise<unknown>;
+
+  constructor(request: Request, rerun: () => Promise<unknown>) {
+    super("a query extension has read a sealed result");
+    this.request = request;
+    this.rerun = rerun;
+  }
+}
+
 export async function runSealed(
   db: Client,
   query: PromiseLike<unknown>,
@@ -103,7 +119,10 @@ export async function runSealed(
         return isWrapped ? close(result) : result;
       },
     });
-    const result = await send.call(watched, request);
+    const result = await send.call(watched, request).catch((error) => {
+      if (!isFirst || !seal.abandon(error)) throw error;
+      throw new BrokenSeal(request, () => send.call(client, request));
+    });
     return isFirst ? result : close(result);
   };
   return hooks().run(hook, async () => await query);
@@ -177,8 +196,17 @@ class Seal {
     // No statement ran, which the caller reports.
     if (!sealed) return returned;
     sealed.isOpen = true;
-    if (this.#isBroken || returned !== sealed.proxy) throw extensionRefusal();
+    this.#isBroken ||= returned !== sealed.proxy;
+    if (this.#isBroken) throw extensionRefusal();
     return sealed.result;
+  }
+
+  /** Takes what the extensions threw, and returns true if the seal has caused it. */
+  abandon(error: unknown): boolean {
+    if (!this.#sealed) return false;
+    this.#sealed.isOpen = true;
+    // `structuredClone` and `v8.serialize` reject a proxy without calling any of its traps.
+    return this.#isBroken || String(error).includes("could not be cloned");
   }
 }
 

@@ -17,6 +17,7 @@ import { fallBack } from "./fallback.js";
 import { type Column, type LiveOptions, type Posted, refusal, unsupported } from "./post.js";
 import { DECIMAL, isDecimal, type WithoutDecimals, withoutDecimals } from "./prisma-decimal.js";
 import {
+  BrokenSeal,
   type Client,
   type ExtensionOptions,
   queryCallbacks,
@@ -69,6 +70,21 @@ export async function live(
   if (!client._activeProvider) {
     throw unsupported("`db` is not a PrismaClient of Prisma 6 or 7", "pass { db: prisma }");
   }
+  try {
+    return await liveQuery(client, query, options);
+  } catch (error) {
+    if (!(error instanceof BrokenSeal)) throw error;
+    const { clientMethod, args } = error.request;
+    const read = async () => withoutDecimals(await error.rerun(), dialectOf(client));
+    return fallBack(error.refusal, [clientMethod, [args]], options, read);
+  }
+}
+
+async function liveQuery(
+  client: Client,
+  query: unknown,
+  options: PrismaLiveOptions,
+): Promise<LiveQuery<unknown>> {
   const given: Partial<ModelQuery & Sql> = Object(query);
   if (given.spec?.model) return liveModel(client, dialectOf(client), query as ModelQuery, options);
   if (typeof given.sql === "string" && given.values) {

@@ -89,20 +89,7 @@ export function kyselySuite({ isPostgres, pool, execute }) {
     isPostgres ? ["votes", "=", sql`any(${[0, 3, 7]})`] : ["score", "<", 0.75],
   ];
   const users = db.selectFrom("users").selectAll();
-  const reverse = {
-    transformQuery: ({ node }) => node,
-    transformResult: async ({ result }) => ({ rows: result.rows.reverse() }),
-  };
-  const hide = {
-    transformQuery: ({ node }) => node,
-    async transformResult({ result }) {
-      for (const row of Object.values(result.rows)) delete row.name;
-      return result;
-    },
-  };
   const refused = [
-    [users.withPlugin(reverse), /changes rows/],
-    [users.withPlugin(hide), /changes rows/],
     [
       users.select((isPostgres ? sql`interval '1 day'` : sql`json_array(id)`).as("odd")),
       /"odd".*cast/,

@@ -13,7 +13,7 @@ from uuid import uuid4
 
 from ..client import AsyncClient, Client
 from ..errors import ApiError, TidingsError, UnsupportedConnection, UnsupportedQuery
-from ..live import LiveOptions, reader_of
+from ..live import LiveOptions, reader_of, warn_once
 from ..runtime import run
 from ..transport import Json
 from .connection import ConnectionState, zone_name
@@ -23,6 +23,11 @@ from .origins import map_origins
 
 # Tracing libraries append a comment that differs by request, which would prevent sharing a plan.
 _TRAILING_COMMENT = re.compile(r" ?/\*[^*]*\*/;?$")
+
+# The refusals of a connection that Tidings cannot reproduce. The ORM's own rows are still right.
+_UNREPRODUCIBLE = re.compile(
+    "although both are named|the statement uses the local time|of the search path has operators"
+)
 
 # No adapter refuses this column, so decoding it raises only the refusals that need no server.
 _PLAIN_COLUMN = {"type": "int", "db_type": "int4"}
@@ -62,7 +67,7 @@ class Statement:
     async def post_async(
         self, client: AsyncClient, allow_uncommitted: bool, options: LiveOptions
     ) -> Json | None:
-        """Returns the live query, or `None` if Tidings is down and the ORM can read the same rows.
+        """Returns the live query, or `None` if the ORM must read the rows, as in an outage.
 
         It does not use the application's connection. After `IncompleteStateError`, the caller
         compiles the statement again.
@@ -87,10 +92,16 @@ class Statement:
         try:
             query = await self._send(client, options)
         except TidingsError as error:
-            if overrides_connection or not error.is_transient:
+            if overrides_connection or not (
+                error.is_transient or _UNREPRODUCIBLE.search(str(error))
+            ):
                 raise
             self._row_decoder([_PLAIN_COLUMN] * len(self.outputs))
-            _logger.warning("the rows are served, but are not live yet: %s", error)
+            if error.is_transient:
+                _logger.warning("the rows are served, but are not live yet: %s", error)
+            else:
+                name = options.get("name") or self._plain_sql
+                warn_once(f"the rows are served as stale: {error}", name)
             return None
         self._check_server(query.pop("database"), query.pop("time_zone", None))
         row = self._row_decoder(query["columns"])
