@@ -158,7 +158,7 @@ def test_a_table_outside_the_search_path_is_suggested_with_a_wildcard(app):
     assert 'write "*.note"' in app.run("check")[1]
 
 
-def test_another_database_is_refused(app):
+def test_another_database_is_refused(app, caplog):
     app.sql(NOTES)
     backend = start(app)
     with connect(app.database) as connection:
@@ -177,14 +177,17 @@ def test_another_database_is_refused(app):
     app.sql("pragma wal_checkpoint")
     shutil.copy(app.folder / "app.db", copy)
     with connect(f"sqlite:{copy}") as connection:
-        with pytest.raises(tidings.UnsupportedQuery, match="both are named 'app.db'; use the"):
-            live(backend, connection, IDS)
+        connection.exec_driver_sql("delete from notes where id = 1")
+        connection.commit()
+        query = live(backend, connection, IDS)
+        assert (query["stale"], rows(query)) == (True, [{"value": {"id": 2}}])
+        assert "both are named 'app.db'; use the" in caplog.text
         backend.reload(LIVE + "accept_other_databases = true")
         assert ids(rows(live(backend, connection, IDS))) == [1, 2]
 
 
 @only("sqlite")
-def test_another_local_time_is_refused_where_it_is_used(app):
+def test_another_local_time_is_refused_where_it_is_used(app, caplog):
     app.sql(
         NOTES + "create view days as select id, date(id, 'unixepoch', 'localtime') d from notes"
     )
@@ -193,8 +196,8 @@ def test_another_local_time_is_refused_where_it_is_used(app):
     backend = start(app)
     with connect(app.database) as connection:
         assert_same_rows(backend, connection, "select id from notes where tenant = 'utc'", [])
-        with pytest.raises(tidings.ApiError, match="same TZ"):
-            live(backend, connection, "select id from days where d > '1970'")
+        assert live(backend, connection, "select id from days where d > '1970'")["stale"]
+        assert "same TZ" in caplog.text
 
 
 @only("postgres")
@@ -274,6 +277,10 @@ def test_an_unset_setting_is_not_taken_for_the_empty_one_that_another_caller_lef
     with connect(app.database) as connection:
         connection.exec_driver_sql(f"set role {role}")
         assert_same_rows(backend, connection, safe, [])
+        if name.startswith("request."):
+            assert_same_rows(backend, connection, IDS, [])
+            assert rows(backend.live(IDS, role=role, claims={"sub": "ann"})) == []
+            return
         with pytest.raises(tidings.ApiError, match="nullif"):
             live(backend, connection, IDS)
     assert name in refusal(backend.post(IDS, role=role, claims={"sub": "ann"}))
@@ -293,7 +300,10 @@ def test_a_setting_of_the_application_has_the_callers_value_or_is_named(app, rol
         create policy own on notes using (tenant() is null or tenant = tenant())""")
     declared = f'[queries.notes]\nsql = "{IDS}"\nrow_security = "{role}"\n'
     app.expected_warnings.append(DISABLED)
-    backend = start(app, declared)
+    # A first start fails only for a function that an earlier release served.
+    backend = start(app, declared if body == "expression" else "")
+    app.stop()
+    app.start(LIVE + declared)
     assert app.get("notes", sub="ann").status_code == 500
     assert "`app.tenant`" in app.log()
     assert "`app.tenant`" in refusal(backend.post(IDS, role=role))
@@ -341,23 +351,6 @@ def test_a_test_that_an_unset_setting_fails_keeps_working_with_a_warning(app, ro
     start(app, declare_with_function(app, role, expression))
     assert ids(app.rows("notes", sub="ann")) == [1]
     assert "`app.admin`" in app.log()
-
-
-@only("postgres")
-def test_the_first_start_after_an_upgrade_fails_if_a_setting_has_no_value(app, role):
-    expression = "current_setting('app.tenant', true) is null"
-    app.expected_warnings.append(DISABLED)
-    start(app, declare_with_function(app, role, expression))
-    app.stop()
-    app.start()
-    app.stop()
-    [marker] = app.folder.rglob("settings-checked")
-    marker.unlink()
-    code, output = app.run(
-        "serve", *(f"--{name}=127.0.0.1:0" for name in ["http", "mark", "admin"])
-    )
-    assert code != 0
-    assert "`app.tenant`" in output
 
 
 @only("postgres")

@@ -22,7 +22,7 @@ pub use engine::{
     ReadTransaction, Receipt, Render, Snapshot, Statement, Write, Written,
 };
 pub use error::{Error, ScriptError, ScriptPlace};
-pub use reads::{Call, Reads, RoleReads, SettingUse, Volatility};
+pub use reads::{Call, Code, CodeKind, Reads, RoleReads, SettingUse, Volatility};
 pub use resume::{ResumeId, ResumeStore, Saved};
 pub use session::{LOCAL_TIME_SETTING, SHARED_SETTINGS, Session};
 pub use stream::{Capture, Change, Commit, Polled, Sink, Visibility};

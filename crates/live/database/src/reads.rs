@@ -21,17 +21,45 @@ pub struct Reads {
     pub settings: BTreeMap<String, SettingUse>,
     /// Those of them that are read in a way that can tell an unset setting from an empty one.
     pub null_sensitive_settings: BTreeSet<String>,
+    /// If there are such settings, the code through which they can affect the statement.
+    pub code: Vec<Code>,
     /// True if row policies would apply to the role of the session.
     pub is_filtered: bool,
+}
+
+/// A definition that a statement reaches.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Code {
+    /// What it defines.
+    pub kind: CodeKind,
+    /// The function, the view or the policy's table, in lower case and without its schema.
+    pub name: String,
+    /// The body, the SELECT or the condition.
+    pub text: String,
+}
+
+/// The kind of a [`Code`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CodeKind {
+    /// A function that is called by name.
+    Function,
+    /// A function that is also behind an operator or a cast.
+    Operator,
+    /// A row policy.
+    Policy,
+    /// A view.
+    View,
 }
 
 /// Where a custom setting is read, from the weakest dependency to the strongest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SettingUse {
     /// In the source text of a function, which can probably do without a caller's value. The
-    /// database defines one, or the setting describes an HTTP request, or it is a test that a
-    /// missing value fails, as in `return current_setting('app.role', true) = 'admin'`.
+    /// database defines one, or the setting describes an HTTP request.
     Optional,
+    /// In what looks like a test that a missing value fails, as in
+    /// `return current_setting('app.role', true) = 'admin'`.
+    Test,
     /// Elsewhere in the source text of a function.
     Source,
     /// In SQL that the database has parsed.

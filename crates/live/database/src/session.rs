@@ -1,6 +1,6 @@
 //! The state of a connection that the meaning of a statement depends on.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The Postgres settings that change what SQL returns, and that a read can adopt. Each has the
 /// value that applies while its extension is not loaded.
@@ -31,6 +31,8 @@ pub struct Session {
     pub settings: BTreeMap<String, String>,
     /// What identifies one caller to policies and functions, such as `request.jwt.claims`.
     pub caller_settings: BTreeMap<String, String>,
+    /// The settings that this caller lacks, and that must be NULL and not `''`.
+    pub unset_settings: BTreeSet<String>,
 }
 
 impl Session {

@@ -38,6 +38,7 @@ mod slot;
 mod snapshot;
 mod text;
 mod transaction;
+mod unset;
 mod views;
 mod write;
 

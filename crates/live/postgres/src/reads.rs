@@ -11,7 +11,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use database::{
-    Call, Description, Error, Reads, Row, Session, SettingUse, Statement, Value, Volatility,
+    Call, Code, CodeKind, Description, Error, Reads, Row, Session, SettingUse, Statement, Value,
+    Volatility,
 };
 
 use crate::client::connection::{Connection, Response, statement};
@@ -136,7 +137,8 @@ const RELATIONS: &str = "
 const FUNCTIONS: &str = "
     select proname, in_view::regclass::text, provolatile = 'v', id < 16384, pronargs,
         body_has_tables is not null or prosqlbody is not null,
-        (body_has_tables or prosqlbody::text ~ ':relid ') is true, prosrc ~* $3,
+        (body_has_tables or prosqlbody::text ~ ':relid ') is true,
+        regexp_replace(prosrc, COMMENTS) ~* $3,
         (select extname from pg_depend join pg_extension e on e.oid = refobjid
          where classid = p.tableoid and objid = id and deptype = 'e'),
         'internal'::regtype::oid = any(proargtypes)
@@ -157,7 +159,8 @@ const CLOCK: &str =
 /// The IMMUTABLE functions whose bodies were not followed, and appear to read data. A body that is
 /// a string can only be searched for names.
 const IMMUTABLE_READERS: &str = r#", routine as not materialized (
-    select oid, proname, provolatile = 'i' as is_immutable, prosqlbody::text as tree, prosrc
+    select oid, proname, provolatile = 'i' as is_immutable, prosqlbody::text as tree,
+        regexp_replace(prosrc, COMMENTS) as prosrc
     from pg_proc p
     where (oid >= 16384 or proname ~ '_to_xml|^ts_stat$') and not exists (
         select from pg_depend where classid = p.tableoid and objid = p.oid and deptype = 'e')
@@ -186,7 +189,8 @@ const CALLEES: &str = r#", callee (oid) as (
         and id <> to_regproc('pg_temp._tidings_probe')::oid
     union
     select called.oid from callee join pg_proc caller using (oid),
-        regexp_matches(coalesce(pg_get_function_sqlbody(oid), caller.prosrc),
+        regexp_matches(
+            coalesce(pg_get_function_sqlbody(oid), regexp_replace(caller.prosrc, COMMENTS)),
             '(\w+)"?\s*\(', 'g') found
     join pg_proc called on called.proname in (found[1]::name, lower(found[1])::name)
     where called.oid >= 16384
@@ -196,24 +200,55 @@ const CALLEES: &str = r#", callee (oid) as (
 const CALLEE_NAMES: &str = " select proname from callee join pg_proc using (oid)";
 
 /// The custom settings that the [`CALLEES`] read. It leaves out what they set themselves, and says
-/// whether a setting is [optional](SettingUse::Optional), and whether NULL can matter.
+/// whether a setting is [optional](SettingUse::Optional), whether NULL can matter, and whether it
+/// is only [tested](SettingUse::Test).
 const SETTINGS_IN_SOURCE: &str = r#", source (code, is_test) as (
     select code, prorettype = 'bool'::regtype and code !~* '\mis\s+(null|distinct)|<>|!='
     from callee join pg_proc p using (oid),
-        concat(coalesce(pg_get_function_sqlbody(oid), prosrc), ' ', proconfig) code
+        concat(coalesce(pg_get_function_sqlbody(oid), regexp_replace(prosrc, COMMENTS)),
+            ' ', proconfig) code
     where not exists (
         select from pg_depend where classid = p.tableoid and objid = p.oid and deptype = 'e')
 )
 select lower(found[2]),
-    bool_and(is_test or found[3] is not null or found[2] ~* '^request\.(?!jwt\.)'
+    bool_and(found[2] ~* '^request\.(?!jwt\.)'
         or coalesce(current_setting(found[2], true), '') <> ''),
-    bool_or(found[1] is null and found[3] is null)
+    bool_or(found[1] is null and found[3] is null), bool_and(is_test or found[3] is not null)
 from source, regexp_matches(code,
     '(nullif\s*\(\s*)?current_setting\s*\(\s*''(\w+\.[\w.]+)''[^)]*\)(?:::\w+)?'
     || '(\s*=\s*''(?:on|true|1)'')?', 'gi') found
 where not exists (select from source
     where code ~* ('(set_config\s*\(\s*''|\mset\s+(local\s+)?|[{,]"?)' || found[2] || '\M'))
 group by 1"#;
+
+/// The arguments of `regexp_replace` that remove comments. It keeps strings and quoted names, which
+/// can contain `--`, and all that follows a dollar quote, whose end it cannot find.
+const COMMENTS: &str = concat!(
+    r#"$pattern$('(?:[^']|'')*'|\m[eE]'(?:[^'\\]|\\.|'')*'|"[^"]*"|\$\w*\$.*)"#,
+    r"|--[^\n\r]*|/\*(?:[^*]|\*+[^*/])*\*+/$pattern$, '\1 ', 'g'"
+);
+
+/// In place of [`OBJECT`], so that the [`CALLEES`] are all functions of the statement and policies.
+const EVERY_OBJECT: &str =
+    ", object as (select class, id, null::bool as body_has_tables from step)";
+
+/// The kind, name and text of each [`Code`].
+const CODE: &str = "
+    select case when exists (select from pg_depend
+            where refclassid = p.tableoid and refobjid = p.oid
+                and classid in ('pg_cast'::regclass, 'pg_operator'::regclass))
+        then 'operator' else 'function' end,
+        proname, coalesce(pg_get_function_sqlbody(oid), prosrc)
+    from callee join pg_proc p using (oid)
+    union
+    select 'view', relname, pg_get_viewdef(oid)
+    from step join pg_class on class = 'pg_class' and oid = id and attribute = 0 and relkind = 'v'
+    union
+    select 'policy', relname, pg_get_expr(polqual, polrelid)
+    from step join pg_class c on class = 'pg_class' and c.oid = id and attribute = 0
+    join pg_policy on polrelid = id and polcmd in ('r', '*') and polqual is not null
+    where relrowsecurity and reader is not null and exists (select from unnest(polroles) subject
+        where subject = 0 or pg_has_role(reader, subject, 'usage'))";
 
 /// The schemas in `$3` that could change what the statement's names mean, but that Postgres skips
 /// because we may not use them.
@@ -266,6 +301,7 @@ impl Objects {
     /// A query on `step`, whose own parameters start at `$2`.
     pub(crate) fn on_steps(&self, query: &str, params: &[Value]) -> Statement {
         let params = [std::slice::from_ref(&self.json), params].concat();
+        let query = query.replace("COMMENTS", COMMENTS);
         statement(&format!("{STEP} {query}"), &params)
     }
 
@@ -313,11 +349,33 @@ pub(crate) async fn probe(
 async fn inspect(connection: &mut Connection, session: &Session) -> Result<Reads, Failure> {
     let objects = Objects::list(connection, WALK, &[]).await?;
     let mut reads = summarize(connection, &objects, false, None).await?;
+    if !reads.settings.is_empty() {
+        reads.code = code(connection, &objects).await?;
+    }
     check_search_path(connection, &objects, session).await?;
     if session.role.is_some() {
         role_reads::check_access(connection, session, &mut reads).await?;
     }
     Ok(reads)
+}
+
+/// See [`Reads::code`].
+pub(crate) async fn code(
+    connection: &mut Connection,
+    objects: &Objects,
+) -> Result<Vec<Code>, Failure> {
+    let query = objects.on_steps(&[EVERY_OBJECT, CALLEES, CODE].concat(), &[]);
+    let code = |row: &Row| Code {
+        kind: match row.text(0) {
+            "function" => CodeKind::Function,
+            "policy" => CodeKind::Policy,
+            "view" => CodeKind::View,
+            _ => CodeKind::Operator,
+        },
+        name: row.text(1).to_lowercase(),
+        text: row.text(2).to_owned(),
+    };
+    Ok(run(connection, query).await?.iter().map(code).collect())
 }
 
 async fn check_search_path(
@@ -405,6 +463,8 @@ fn add_source_findings(reads: &mut Reads, mut response: Response) {
     for row in response.pop() {
         let usage = if row.flag(1) {
             SettingUse::Optional
+        } else if row.flag(3) {
+            SettingUse::Test
         } else {
             SettingUse::Source
         };

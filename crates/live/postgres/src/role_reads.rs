@@ -231,6 +231,9 @@ async fn inspect(
     } else {
         Reads::default()
     };
+    if !statement.settings.is_empty() || !policies.settings.is_empty() {
+        statement.code = reads::code(&mut connection, &objects).await?;
+    }
     let role = &context[..1];
     let exemption = permissions(&mut connection, session, &objects, role, &mut statement).await?;
     let mut conditions = BTreeMap::new();

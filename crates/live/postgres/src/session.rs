@@ -126,7 +126,9 @@ fn queue(
 }
 
 fn is_for_one_caller(session: &Session) -> bool {
-    session.role.is_some() || !session.caller_settings.is_empty()
+    session.role.is_some()
+        || !session.caller_settings.is_empty()
+        || !session.unset_settings.is_empty()
 }
 
 /// The statements before and after those of `session`.

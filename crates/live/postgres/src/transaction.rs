@@ -8,8 +8,8 @@ use database::{Error, ReadTransaction, Row, Session, Statement, Visibility};
 use crate::client::connection::statement;
 use crate::client::pool::{Lease, Pool};
 use crate::delivery::Delivery;
-use crate::session;
 use crate::snapshot::not_running;
+use crate::unset;
 
 pub(crate) struct Transaction<'a> {
     /// `None` after an error or a cancellation.
@@ -56,7 +56,8 @@ impl ReadTransaction for Transaction<'_> {
             return Ok(Vec::new());
         }
         let mut connection = self.connection.take().ok_or_else(ended)?;
-        let results = session::run(&mut connection, &statements, bytes_max).await?;
+        let rewrite_check = self.delivery.baseline.borrow().rewrite_check.clone();
+        let results = unset::run(&mut connection, statements, &rewrite_check, bytes_max).await?;
         self.connection = Some(connection);
         self.has_read = true;
         Ok(results)
@@ -72,10 +73,7 @@ impl ReadTransaction for Transaction<'_> {
             let mut results = connection.run(usize::MAX).await?.results;
             drop(connection);
             let revision = results.pop().unwrap_or_default();
-            if results.iter().any(|rows| !rows.is_empty()) {
-                let message = "a table was truncated or rewritten during the read";
-                return Err(Error::Unavailable(message.into()));
-            }
+            unset::check_not_rewritten(&results)?;
             self.delivery
                 .verify(self.control, &baseline, revision)
                 .await?;

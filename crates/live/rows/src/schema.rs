@@ -60,6 +60,13 @@ pub struct Problem {
     pub is_fatal: bool,
 }
 
+impl Problem {
+    /// True if a function reads a setting whose absence may grant rows.
+    pub fn is_unset_setting(&self) -> bool {
+        self.message.contains(sql::UNSET_SETTING_REFUSAL)
+    }
+}
+
 impl fmt::Display for Problem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(

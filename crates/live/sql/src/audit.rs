@@ -92,7 +92,7 @@ impl Planner<'_> {
         self.compare(prepared, &reads, &mut audit)?;
         self.note_functions(&prepared.text, &reads);
         if self.options.recorded.is_none() {
-            self.add_settings(&reads, &policies.policies)?;
+            self.add_settings(&prepared.text, &reads, &policies.policies)?;
         }
         self.add_policies(policies, &mut audit)?;
         self.add_declared_tables(&mut audit)?;

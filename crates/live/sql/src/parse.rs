@@ -89,6 +89,10 @@ pub(crate) fn statement(text: &Text) -> Result<Statement, ParseError> {
     parse(text, Parser::parse_statement)
 }
 
+pub(crate) fn expression(text: &Text) -> Result<Expr, ParseError> {
+    parse(text, Parser::parse_expr)
+}
+
 /// The SELECT that defines a view.
 pub(crate) fn view_text(view: &Table, dialect: Dialect) -> Result<Text, String> {
     let text = Text::new(view.view.as_deref().unwrap_or_default(), dialect)?;

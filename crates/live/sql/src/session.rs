@@ -12,9 +12,8 @@
 //! ```
 //!
 //! A missing value is an error, because many policies take NULL to mean "every tenant". It is
-//! allowed if the backend's connection lacks the setting too, or for a claim's own setting. But
-//! once any caller has set it, Postgres returns `''` in place of NULL on that connection, so the
-//! statement must then treat the two alike.
+//! allowed for a claim's own setting, if the backend's connection lacks the setting too, and if a
+//! function reads it in a way that [grants nothing](crate::unset).
 
 use std::collections::BTreeMap;
 
@@ -24,9 +23,14 @@ use serde_json::{Map, Value as Json};
 
 use crate::input::{BindError, Inputs, Source};
 use crate::planner::Planner;
+use crate::text::Text;
+use crate::unset::{self, Effect};
 
 const CLAIMS_PREFIX: &str = "request.jwt.";
 const CLAIM_PREFIX: &str = "request.jwt.claim.";
+
+/// Part of each refusal of a function that an earlier release may have served.
+pub const UNSET_SETTING_REFUSAL: &str = "cannot rule out that this grants rows";
 
 /// The settings of an application's connection by name, with `None` for one that is not set.
 pub type Settings = BTreeMap<String, Option<String>>;
@@ -45,6 +49,10 @@ pub(crate) struct Setting {
 enum Fallback {
     /// The claim at this path, which the caller must have.
     Claim(String),
+    /// The claim of this name, or else NULL.
+    OptionalClaim(String),
+    Null,
+    /// NULL, or the `''` that another caller has left on the connection.
     Unset,
     Refuse,
 }
@@ -60,11 +68,13 @@ impl Setting {
             return Ok(value.as_str().into());
         }
         match &self.fallback {
-            Fallback::Claim(path) if let Some(value) = claim(claims.members(), path) => {
+            Fallback::Claim(path) | Fallback::OptionalClaim(path)
+                if let Some(value) = claim(claims.members(), path) =>
+            {
                 Ok(value.into())
             }
             _ if let Some(Some(empty)) = stated => Ok(empty.as_str().into()),
-            Fallback::Unset => Ok(Json::Null),
+            Fallback::OptionalClaim(_) | Fallback::Null | Fallback::Unset => Ok(Json::Null),
             _ if stated.is_some() && self.is_null_sensitive => Err(BindError::Param(format!(
                 "the connection has not set `{name}`, and a policy or a function could take that \
                  for an empty value; set it, or write nullif(current_setting('{name}', true), '')"
@@ -106,6 +116,13 @@ impl Inputs {
                     let settings = &mut session.caller_settings;
                     settings.insert(setting.name.clone(), value.to_string());
                 }
+                (Source::Setting(setting), _)
+                    if setting.is_null_sensitive
+                        && setting.fallback != Fallback::Unset
+                        && !session.caller_settings.contains_key(&setting.name) =>
+                {
+                    session.unset_settings.insert(setting.name.clone());
+                }
                 _ => {}
             }
         }
@@ -133,6 +150,7 @@ impl Planner<'_> {
     /// Adds an input for each setting that the statement or its row policies read.
     pub(crate) fn add_settings(
         &mut self,
+        text: &Text,
         statement: &Reads,
         policies: &Reads,
     ) -> Result<(), String> {
@@ -152,6 +170,7 @@ impl Planner<'_> {
             let is_null_sensitive = [statement, policies]
                 .iter()
                 .any(|reads| reads.null_sensitive_settings.contains(&name));
+            let effect = || unset::effect(&name, text, &statement.code);
             let mut configured = self.options.settings.into_iter().flatten();
             let fallback = match configured.find(|(key, _)| key.eq_ignore_ascii_case(&name)) {
                 Some((_, source)) => match source.strip_prefix("claims.") {
@@ -161,25 +180,17 @@ impl Planner<'_> {
                 None if is_filled_by_claims(&name) && self.options.role.is_some() => {
                     match name.strip_prefix(CLAIM_PREFIX) {
                         Some(claim) if is_null_sensitive && !is_always_set(claim) => {
-                            Fallback::Claim(claim.to_owned())
+                            self.claim_fallback(claim, effect())
                         }
                         _ if is_posted => Fallback::Unset,
                         _ => continue,
                     }
                 }
-                None if usage == SettingUse::Optional => {
-                    self.warnings.insert(unfilled(&name));
-                    Fallback::Unset
-                }
-                None if is_posted => Fallback::Refuse,
-                None if self.options.settings.is_some() => return Err(unfilled(&name)),
-                None => {
-                    return Err(format!(
-                        "a function reads the setting `{name}`, which only a query can fill; use \
-                         a claim in its place"
-                    ));
-                }
+                None => self.fallback(&name, usage, effect())?,
             };
+            // A connection that has not set it passes such a test too.
+            let is_null_sensitive =
+                is_null_sensitive && (usage != SettingUse::Test || fallback != Fallback::Refuse);
             let index = self.inputs.add(Source::Setting(Setting {
                 name,
                 fallback,
@@ -188,6 +199,54 @@ impl Planner<'_> {
             self.inputs.all[index].is_bound = true;
         }
         Ok(())
+    }
+
+    /// Decides about callers who lack `claim`. A refusal gets a warning, because it would otherwise
+    /// show only when such a caller arrives.
+    fn claim_fallback(&mut self, claim: &str, effect: Effect) -> Fallback {
+        if effect < Effect::WaivesCondition {
+            return Fallback::OptionalClaim(claim.to_owned());
+        }
+        self.warnings.insert(format!(
+            "callers without `claims.{claim}` are refused, because a condition admits every row \
+             if it is NULL; to admit them, write \
+             nullif(current_setting('{CLAIM_PREFIX}{claim}', true), '')"
+        ));
+        Fallback::Claim(claim.to_owned())
+    }
+
+    /// Decides about a setting that neither a claim nor the configuration fills.
+    fn fallback(
+        &mut self,
+        name: &str,
+        usage: SettingUse,
+        effect: Effect,
+    ) -> Result<Fallback, String> {
+        // A policy's own text shows that it needs the value, unless it only tries a claim's name.
+        let is_required = usage == SettingUse::Expression && !name.starts_with(CLAIMS_PREFIX);
+        let fallback = match (usage, effect) {
+            (SettingUse::Optional, _)
+            | (SettingUse::Test, Effect::Harmless | Effect::CanGrant | Effect::WaivesCondition) => {
+                Fallback::Unset
+            }
+            (_, Effect::Harmless) if !is_required => Fallback::Null,
+            _ if self.options.posted.is_some() => return Ok(Fallback::Refuse),
+            _ if self.options.settings.is_none() => {
+                return Err(format!(
+                    "a function reads the setting `{name}`, which only a query can fill, and \
+                     Tidings {UNSET_SETTING_REFUSAL}; use a claim in its place"
+                ));
+            }
+            _ if is_required => return Err(unfilled(name)),
+            _ => {
+                return Err(format!(
+                    "{}. Tidings {UNSET_SETTING_REFUSAL}",
+                    unfilled(name)
+                ));
+            }
+        };
+        self.warnings.insert(unfilled(name));
+        Ok(fallback)
     }
 }
 
@@ -220,7 +279,7 @@ fn claim_settings(role: &str, json: &str) -> BTreeMap<String, String> {
     settings.extend(
         ["claims", "claim"].map(|name| (format!("{CLAIMS_PREFIX}{name}"), json.to_owned())),
     );
-    let claims: Map<String, Json> = serde_json::from_str(json).unwrap_or_default();
+    let claims: Map<String, Json> = auth::json::from_slice(json.as_bytes()).unwrap_or_default();
     let mut members = Vec::from_iter(claims.iter().filter(|(name, _)| is_identifier(name)));
     // Settings ignore case, and `Sub` must not replace `sub`.
     members.sort_by_key(|(name, _)| !name.contains(|letter: char| letter.is_ascii_uppercase()));
@@ -261,6 +320,6 @@ fn setting_text(value: &Json) -> Option<String> {
     match value {
         Json::Null => None,
         Json::String(text) => Some(text.clone()),
-        other => Some(other.to_string()),
+        other => Some(auth::json::to_string(other)),
     }
 }

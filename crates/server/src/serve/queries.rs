@@ -22,17 +22,22 @@ const START_WAIT: Duration = Duration::from_secs(5);
 
 const KEY_FILE: &str = "live-secret";
 
-/// An empty marker file, which releases up to `448cdbb` did not write.
+/// Marks a data directory whose server has passed the check of settings. Version 0.3 left it empty.
 const SETTINGS_CHECKED_FILE: &str = "settings-checked";
 
-/// True if the release that last used the data directory may have served the refused declaration.
-/// Its successor must not start without it, or a rollout would take the outage for a success.
+/// The contents of that file. Raise it when the check refuses more.
+const SETTINGS_CHECK_VERSION: &[u8] = b"2";
+
+/// True if the release that this server replaces may have served the refused declaration. It must
+/// not start without it, or a rollout would take the outage for a success. A node with an empty
+/// data directory, as under Kubernetes, can replace any release.
 pub(super) fn is_caused_by_upgrade(settings: &Settings, problem: &Problem) -> bool {
-    let has = |name: &str| settings.private_dir().join(name).exists();
+    let directory = settings.private_dir();
+    let has = |name: &str| directory.join(name).exists();
+    let checked = std::fs::read(directory.join(SETTINGS_CHECKED_FILE)).unwrap_or_default();
     // Version 0.1 wrote no key.
-    let is_new_refusal = !has(KEY_FILE)
-        || !has(SETTINGS_CHECKED_FILE) && problem.message.contains("`database.settings`");
-    has(ResumeFile::NAME) && is_new_refusal
+    has(ResumeFile::NAME) && !has(KEY_FILE)
+        || checked != SETTINGS_CHECK_VERSION && problem.is_unset_setting()
 }
 
 /// Follows the database until the process ends. Fails if the first attempt does.
@@ -76,9 +81,10 @@ pub(super) async fn start(
     );
     rows.set_default_key(default_key(&settings.private_dir())?);
     // Without the file, the next start only repeats a check.
-    drop(File::create(
-        settings.private_dir().join(SETTINGS_CHECKED_FILE),
-    ));
+    let marker = settings.private_dir().join(SETTINGS_CHECKED_FILE);
+    if std::fs::read(&marker).unwrap_or_default() != SETTINGS_CHECK_VERSION {
+        drop(std::fs::write(marker, SETTINGS_CHECK_VERSION));
+    }
     if let Some(bus) = bus {
         super::recordings::share(&rows, bus).await?;
     }

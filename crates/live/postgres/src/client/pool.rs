@@ -81,6 +81,9 @@ pub(crate) struct Pool {
     /// The number of calls of [`clear`](Self::clear).
     generation: AtomicU64,
     preemptor: Option<Arc<Preemptor>>,
+    /// The pools for [callers who lack a setting](crate::unset): at our address, and at the direct
+    /// one, if there is one.
+    pub(crate) spares: Vec<Self>,
     permits: Semaphore,
     idle: Mutex<Vec<(Connection, Instant)>>,
 }
@@ -108,6 +111,7 @@ impl Pool {
             may_emit: true.into(),
             generation: 0.into(),
             preemptor: None,
+            spares: Vec::new(),
             permits: Semaphore::new(options.connections.clamp(1, Semaphore::MAX_PERMITS)),
             idle: Mutex::default(),
         }
@@ -170,10 +174,20 @@ impl Pool {
         self.generation.fetch_add(1, Ordering::Relaxed);
         self.may_emit.store(true, Ordering::Relaxed);
         idle.clear();
+        self.spares.iter().for_each(Self::clear);
     }
 
     /// Takes a connection and queues `begin` on it, and the settings unless its session has them.
     pub(crate) async fn begin(&self, begin: &str) -> Result<Lease<'_>, Failure> {
+        self.begin_with(begin, &[]).await
+    }
+
+    /// Like [`begin`](Self::begin), with `commands` that must precede the first query.
+    pub(crate) async fn begin_with(
+        &self,
+        begin: &str,
+        commands: &[Statement],
+    ) -> Result<Lease<'_>, Failure> {
         let Ok(Ok(permit)) = timeout(self.wait_limit(), self.permits.acquire()).await else {
             let message = format!(
                 "all {} Postgres connections stayed busy for {} ms; raise `database.connections`",
@@ -190,10 +204,14 @@ impl Pool {
             None => self.connect_for_pool().await?,
         };
         connection.queue_prepared(&[statement(begin, &[])])?;
+        connection.queue(commands)?;
         if !connection.has_session {
             connection.queue_prepared(std::slice::from_ref(&self.settings))?;
             connection.backend = None;
-            connection.identifying_statement = self.preemptor.as_ref().map(|_| PREAMBLE - 1);
+            connection.identifying_statement = self
+                .preemptor
+                .as_ref()
+                .map(|_| PREAMBLE - 1 + commands.len());
         }
         connection.preemptible = self.preemptor.as_ref().map(Preemptible::begin);
         Ok(Lease {
@@ -253,6 +271,19 @@ pub(crate) struct Lease<'a> {
     generation: u64,
     connection: Option<Connection>,
     _permit: SemaphorePermit<'a>,
+}
+
+impl<'a> Lease<'a> {
+    /// A pooler would hand out the same backends again, so it is bypassed if possible.
+    pub(crate) fn spare_pool(&self) -> &'a Pool {
+        let spares = &self.pool.spares;
+        let spare = if self.has_session {
+            spares.first()
+        } else {
+            spares.last()
+        };
+        spare.expect("the pool for reads has a spare")
+    }
 }
 
 impl Deref for Lease<'_> {
