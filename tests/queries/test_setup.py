@@ -103,6 +103,8 @@ def doctor(app):
     code, output = app.run("doctor", "--json")
     findings = json.loads(output)["findings"]
     own = [finding for finding in findings if finding["subject"] == "database"]
+    # Only Postgres 18 has this warning, and no script clears it.
+    own = [finding for finding in own if "a virtual generated column" not in finding["text"]]
     return code, [finding["text"] for finding in own if finding["level"] != "ok"]
 
 

@@ -1,6 +1,7 @@
 //! What a stream covers, and the state of the catalogs for which that is valid.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use database::{Capture, Error, Row, Statement};
 
@@ -15,11 +16,12 @@ use crate::views::Views;
 /// The columns of [`schema::relations`] that are part of a cluster's generation, which is a format.
 const GENERATION_COLUMNS: usize = 13;
 
+#[derive(Clone)]
 pub(crate) struct Baseline {
     pub(crate) capture: Capture,
     pub(crate) coverage: Coverage,
     pub(crate) rewrite_check: Statement,
-    pub(crate) revision: Revision,
+    pub(crate) revision: Arc<Revision>,
     pub(crate) publication: Fingerprint,
     /// The OIDs of the views whose definitions are unknown because of a lock.
     pub(crate) locked_views: Vec<u32>,
@@ -39,7 +41,7 @@ impl Baseline {
         }
         Ok(Self {
             rewrite_check: rewrite_check(coverage.targets.keys()),
-            revision: Revision::new(&schema.fingerprint, &definitions),
+            revision: Revision::new(&schema.fingerprint, &definitions).into(),
             publication: Fingerprint::default(),
             locked_views: schema.locked_views,
             relations: schema.fingerprint,
@@ -70,7 +72,7 @@ impl Baseline {
     pub(crate) fn compare(&self, results: [Vec<Row>; 4]) -> Result<(), Error> {
         let [relations, definitions, publication @ ..] = results;
         self.compare_schema(&relations, &definitions)?;
-        if publication != self.publication {
+        if !publication::continues(&publication, &self.publication) {
             return Err(publication::altered());
         }
         Ok(())
@@ -106,10 +108,15 @@ impl Baseline {
             return Err(Error::SchemaChanged);
         }
         let is_earlier = |oid| earlier.coverage.targets.contains_key(&oid);
-        if self.publication_of(is_earlier) != earlier.publication {
+        if !publication::continues(&self.publication_of(is_earlier), &earlier.publication) {
             return Err(publication::altered());
         }
         Ok(())
+    }
+
+    /// False while a lock keeps one of its tables out of the publication.
+    pub(crate) fn is_published(&self) -> bool {
+        self.publication[1].iter().all(publication::is_published)
     }
 
     /// True if each of its tables has been published without a break since `earlier` covered it.
@@ -117,7 +124,9 @@ impl Baseline {
         let [state, members] = &self.publication;
         let [earlier_state, earlier_members] = &earlier.publication;
         let earlier_members = BTreeSet::from_iter(earlier_members);
-        state == earlier_state && members.iter().all(|row| earlier_members.contains(row))
+        state == earlier_state
+            && self.is_published()
+            && members.iter().all(|row| earlier_members.contains(row))
     }
 
     /// The fingerprints of the schema and of the publication, for these names alone.

@@ -64,6 +64,8 @@ pub(crate) struct Delivery {
     history: String,
     capture: CaptureMode,
     pub(crate) baseline: watch::Sender<Arc<Baseline>>,
+    /// Held from reading `baseline` until replacing it.
+    pub(crate) baseline_update: tokio::sync::Mutex<()>,
     /// Wakes the monitor when a reader has found that the schema has changed.
     pub(crate) schema_changed: Notify,
     has_stream: Notify,
@@ -84,7 +86,7 @@ struct State {
     stream: Option<Arc<Progress>>,
     streamed_to: u64,
     backlog: Backlog,
-    /// The tables whose earlier writers the stream still waits for.
+    /// The tables that are not published yet, or whose earlier writers the stream still waits for.
     late_tables: BTreeSet<TableId>,
 }
 
@@ -111,6 +113,7 @@ impl Delivery {
             history,
             capture,
             baseline,
+            baseline_update: tokio::sync::Mutex::default(),
             schema_changed: Notify::new(),
             has_stream: Notify::new(),
             mode: watch::Sender::new(Mode::Starting),

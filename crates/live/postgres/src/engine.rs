@@ -46,6 +46,11 @@ const CONTROL_SETTINGS: &[(&str, &str)] = &[
     ("random_page_cost", "1"),
 ];
 
+fn read_pool(address: &Address, options: Options, control: &Arc<Pool>) -> Pool {
+    let pool = Pool::new(address, options, READ_SETTINGS);
+    pool.with_sessions().with_preemption(control.clone())
+}
+
 /// A Postgres database.
 pub struct Postgres {
     pub(crate) replication: Address,
@@ -98,9 +103,10 @@ impl Postgres {
             ..options
         };
         let control = Arc::new(Pool::new(&address, control, CONTROL_SETTINGS).with_sessions());
-        let reads = Pool::new(&address, options, READ_SETTINGS).with_sessions();
+        let mut reads = read_pool(&address, options, &control);
+        reads.spares.push(read_pool(&address, options, &control));
         Ok(Self {
-            reads: reads.with_preemption(control.clone()),
+            reads,
             writes: Pool::new(&address, options, &[]),
             replicas: Vec::new(),
             control,
@@ -122,13 +128,16 @@ impl Postgres {
         self.replication
             .time_zone
             .clone_from(&self.reads.address.time_zone);
+        let direct = read_pool(&self.replication, self.reads.options, &self.control);
+        self.reads.spares.push(direct);
         Ok(self)
     }
 
     /// Adds a standby that the application reads.
     pub fn add_replica(&mut self, url: &str) -> Result<(), Error> {
         let address = parse("database.replicas", url)?;
-        self.replicas.push(Pool::new(&address, self.control.options, &[]));
+        self.replicas
+            .push(Pool::new(&address, self.control.options, &[]));
         Ok(())
     }
 
@@ -178,9 +187,15 @@ impl Postgres {
     }
 
     async fn install(&self, capture: &Capture) -> Result<Monitor<'_>, Error> {
+        if lock(&self.delivery).is_none() {
+            // An earlier release may have created them.
+            setup::adjust_objects(&self.control).await?;
+        }
         let mut baseline = Baseline::load(&self.control, &self.views, capture.clone()).await?;
         baseline.publication =
-            setup::install(&self.control, &baseline.coverage, capture.needs_receipts).await?;
+            setup::install(&self.control, &baseline.coverage, capture.needs_receipts)
+                .await?
+                .publication;
         Ok(Monitor {
             pool: &self.control,
             health: &self.health,
@@ -542,7 +557,7 @@ impl Database for Postgres {
     }
 
     async fn uninstall_table(&self, table: &str) -> Result<(), Error> {
-        publication::remove(&self.control, table).await
+        publication::entries::remove_named(&self.control, table).await
     }
 
     fn health(&self) -> Health {

@@ -15,7 +15,8 @@
 //! fail.
 //!
 //! If A outlasts a short wait, the table is *late*: its results are polled, and the monitor goes on
-//! waiting for A.
+//! waiting for A. So is a table that a lock keeps out of the publication, until the monitor has
+//! published it and waited likewise.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -29,7 +30,7 @@ use crate::baseline::Baseline;
 use crate::client::pool::Pool;
 use crate::delivery::Delivery;
 use crate::monitor::describe_blocker;
-use crate::publication::{self, Fingerprint};
+use crate::publication::{self, Fingerprint, is_published};
 use crate::setup;
 use crate::snapshot::not_running;
 use crate::text::{self, Fields};
@@ -55,11 +56,14 @@ pub(crate) async fn extend(
     delivery: &Delivery,
     capture: Capture,
 ) -> Result<(), Error> {
+    let _update = delivery.baseline_update.lock().await;
     let earlier = delivery.baseline.borrow().clone();
     let needs_receipts = capture.needs_receipts && !earlier.capture.needs_receipts;
     let mut wider = Baseline::load(pool, views, capture).await?;
     if needs_receipts || wider.capture.tables != earlier.capture.tables {
-        wider.publication = setup::install(pool, &wider.coverage, needs_receipts).await?;
+        wider.publication = setup::install(pool, &wider.coverage, needs_receipts)
+            .await?
+            .publication;
         if let Some(stream) = delivery.stream() {
             let streamed = &stream.streamed;
             streamed.wait_briefly(pool, &earlier, &wider).await?;
@@ -74,6 +78,30 @@ pub(crate) async fn extend(
     delivery.baseline.send_replace(Arc::new(wider));
     delivery.update_late_tables();
     delivery.is_running().then_some(()).ok_or_else(not_running)
+}
+
+/// Publishes the tables that were locked at their first use. Returns why one still is not.
+pub(crate) async fn publish_deferred(
+    pool: &Pool,
+    delivery: &Delivery,
+) -> Result<Option<String>, Error> {
+    if delivery.baseline.borrow().is_published() {
+        return Ok(None);
+    }
+    // An extension can be waiting for the monitor to begin polling.
+    let Ok(_update) = delivery.baseline_update.try_lock() else {
+        return Ok(Some("a table is not published yet".to_owned()));
+    };
+    let earlier = delivery.baseline.borrow().clone();
+    let installed = setup::install(pool, &earlier.coverage, false).await?;
+    if installed.publication != earlier.publication {
+        let mut later = Baseline::clone(&earlier);
+        later.publication = installed.publication;
+        later.compare(pool.read(later.queries()).await?)?;
+        later.check_extends(&earlier)?;
+        delivery.baseline.send_replace(Arc::new(later));
+    }
+    Ok(installed.delay)
 }
 
 /// The members of the publication for which a slot has every commit that is not visible yet.
@@ -98,13 +126,14 @@ impl Streamed {
         let [state, members] = pool.read(publication::whole_fingerprint()).await?;
         Ok(Arc::new(Self {
             state,
-            members: Mutex::new(members.into_iter().collect()),
+            members: Mutex::new(members.into_iter().filter(is_published).collect()),
             waits: tokio::sync::Mutex::default(),
         }))
     }
 
+    /// True if it has each of those members that is published.
     pub(crate) fn covers(&self, [state, needed]: &Fingerprint) -> bool {
-        *state == self.state && self.missing(needed).is_empty()
+        *state == self.state && !self.missing(needed).iter().any(is_published)
     }
 
     fn missing(&self, needed: &[Row]) -> Vec<Row> {
@@ -135,6 +164,7 @@ impl Streamed {
     ) -> Result<Option<String>, Error> {
         let mut waits = self.waits.lock().await;
         let mut members = self.missing(needed);
+        members.retain(is_published);
         members.retain(|member| waits.iter().all(|wait| !wait.members.contains(member)));
         if !members.is_empty() {
             waits.push(Wait {
@@ -166,11 +196,11 @@ impl Streamed {
     ) -> Result<(), Error> {
         let deadline = Instant::now() + WAIT_MAX;
         loop {
-            self.advance(pool, &wider.publication).await?;
+            let writer = self.advance(pool, &wider.publication).await?;
             let is_added = self
                 .late_tables(wider)
                 .is_subset(&self.late_tables(earlier));
-            if is_added || Instant::now() >= deadline {
+            if is_added || writer.is_none() || Instant::now() >= deadline {
                 return Ok(());
             }
             sleep(POLL_INTERVAL).await;
@@ -193,8 +223,18 @@ impl Wait {
                     describe_blocker(writer)
                 )));
             }
-            if self.has_refreshed || !publication::refresh_senders(pool).await? {
+            if self.has_refreshed {
                 return Ok(None);
+            }
+            match publication::refresh_senders(pool).await {
+                Ok(true) => {}
+                Ok(false) => return Ok(None),
+                Err(Error::Locked) => {
+                    return Ok(Some(
+                        "the first use of a table must wait for a lock".to_owned(),
+                    ));
+                }
+                Err(error) => return Err(error),
             }
             self.has_refreshed = true;
             self.xids = Value::Null;

@@ -14,8 +14,9 @@ use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep};
 use crate::baseline::Baseline;
 use crate::client::pool::Pool;
 use crate::delivery::{Delivery, LAG_MAX, LAG_MIN};
+use crate::publication::entries;
 use crate::text::{self, Fields};
-use crate::{publication, views};
+use crate::{extend, views};
 
 const INTERVAL: Duration = Duration::from_millis(500);
 
@@ -49,22 +50,13 @@ impl Monitor<'_> {
     pub(crate) async fn check(&self) -> Result<(), Error> {
         let baseline = self.baseline();
         let [relations, definitions, state, members] = baseline.queries();
-        let queries = [
-            publication::unpublish_statements(),
-            relations,
-            definitions,
-            state,
-            members,
-        ];
+        let queries = [entries::harmful(), relations, definitions, state, members];
         let [keyless, results @ ..] = self.pool.read(queries).await?;
-        let mut failure = None;
-        if !keyless.is_empty() {
-            failure = publication::unpublish(self.pool).await.err();
-        }
+        let removal = entries::remove_harmful(self.pool, keyless).await;
         if !self
             .must_unpublish
-            .swap(failure.is_some(), Ordering::Relaxed)
-            && let Some(error) = failure
+            .swap(removal != Ok(true), Ordering::Relaxed)
+            && let Err(error) = removal
         {
             tracing::error!("{error}");
         }
@@ -126,13 +118,18 @@ impl Monitor<'_> {
         }
     }
 
-    /// Streams the late tables whose writers have ended, and says why others are still polled.
+    /// Streams the late tables whose locks and writers have ended, and says why others are polled.
     async fn report_polling(&self, delivery: &Delivery) -> Result<(), Error> {
         let stream = delivery.stream();
         let mut late_table = None;
         if let Some(stream) = stream.as_ref().filter(|_| delivery.has_late_tables()) {
+            let unpublished = extend::publish_deferred(self.pool, delivery).await?;
             let needed = &self.baseline().publication;
-            late_table = stream.streamed.advance(self.pool, needed).await?;
+            late_table = stream
+                .streamed
+                .advance(self.pool, needed)
+                .await?
+                .or(unpublished);
             delivery.update_late_tables();
         }
         let mut health = lock(self.health);

@@ -253,15 +253,20 @@ impl Target {
             .map(|_| Value::Unchanged)
             .collect();
         for &index in &self.layout {
-            row[index] = match body.u8()? {
+            let column = &self.table.columns[index];
+            let value = match body.u8()? {
                 b'n' => Value::Null,
                 b'u' => Value::Unchanged,
                 b't' => {
                     let length = body.u32()? as usize;
-                    text::decode(self.table.columns[index].kind, body.take(length)?)?
+                    text::decode(column.kind, body.take(length)?)?
                 }
                 _ => return Err(Malformed),
             };
+            // Only some versions and publications send generated columns, so no plan uses them.
+            if column.is_captured {
+                row[index] = value;
+            }
         }
         Ok(row)
     }

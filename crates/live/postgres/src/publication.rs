@@ -1,13 +1,18 @@
 //! Maintains the publication `tidings`, which all Tidings servers of a database share.
 
+pub(crate) mod delegate;
+pub(crate) mod entries;
+pub(crate) mod generated;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use database::{Capture, Error, Row, Statement};
 
 use crate::client::connection::{Connection, statement};
 use crate::client::pool::Pool;
+use crate::failure::Failure;
 use crate::pgoutput::Target;
-use crate::schema::{HAS_IDENTITY, Schema};
+use crate::schema::Schema;
 use crate::text::{self, Fields};
 
 /// For each table in `$1`: what publishes it, and an entry with a row filter or column list.
@@ -32,17 +37,15 @@ pub(crate) const STATE: &str = "
 pub(crate) const RESET: &str = "ALTER PUBLICATION tidings SET \
     (publish = 'insert, update, delete, truncate', publish_via_partition_root = false)";
 
-const PRIVILEGES: &str = "select has_database_privilege(current_database(), 'create'),
-    array(select oid from pg_class where oid = any($1) and pg_has_role(relowner, 'usage'))";
-
-/// A published table, preferably ours, if this version of Postgres needs [`refresh_senders`].
+/// A published table, preferably ours and not locked, if this version of Postgres needs
+/// [`refresh_senders`].
 const TABLE_TO_REFRESH: &str = "
-    select prrelid::regclass::text
+    select prrelid::regclass::text, exists (CONFLICTS) as is_locked
     from pg_publication_rel r join pg_class c on c.oid = prrelid
     where prpubid = (select oid from pg_publication where pubname = 'tidings')
         and current_setting('server_version_num')::int
             <@ '{[150000,150013), [160000,160009), [170000,170005)}'::int4multirange
-    order by pg_has_role(relowner, 'usage') desc, r.oid desc limit 1";
+    order by pg_has_role(relowner, 'usage') desc, is_locked, r.oid desc limit 1";
 
 /// The rows of [`STATE`] and of [`MEMBERSHIP`].
 pub(crate) type Fingerprint = [Vec<Row>; 2];
@@ -51,9 +54,36 @@ pub(crate) type Fingerprint = [Vec<Row>; 2];
 pub(crate) struct Step {
     pub(crate) sql: String,
     pub(crate) is_permitted: bool,
+    /// The OID of the table that it publishes, if it does.
+    pub(crate) entry: Option<u32>,
+}
+
+impl Step {
+    pub(crate) const fn new(sql: String, is_permitted: bool) -> Self {
+        Self {
+            sql,
+            is_permitted,
+            entry: None,
+        }
+    }
+}
+
+/// Takes a row of [`MEMBERSHIP`].
+pub(crate) fn is_published(member: &Row) -> bool {
+    !member.text(1).is_empty()
+}
+
+/// True if the only difference is that tables have been published. Those were polled until now.
+pub(crate) fn continues([state, members]: &Fingerprint, earlier: &Fingerprint) -> bool {
+    let [earlier_state, earlier_members] = earlier;
+    let mut pairs = members.iter().zip(earlier_members);
+    state == earlier_state
+        && members.len() == earlier_members.len()
+        && pairs.all(|(now, before)| now == before || !is_published(before))
 }
 
 /// The relations that store the rows of the captured tables.
+#[derive(Clone)]
 pub(crate) struct Coverage {
     pub(crate) targets: BTreeMap<u32, Vec<Target>>,
     /// For each of them, the OID and name to add to the publication.
@@ -99,15 +129,23 @@ impl Coverage {
     ) -> Result<(Vec<Step>, Fingerprint), Error> {
         let oids = text::array(self.entries.values().map(|it| it.0));
         connection.queue(&self.fingerprint())?;
-        connection.queue(&[statement(PRIVILEGES, &[oids])])?;
+        let privileges = format!(
+            "select has_database_privilege(current_database(), 'create'),
+                array(select oid from pg_class
+                    where oid = any($1) and pg_has_role(relowner, 'usage')),
+                array(select oid from pg_class c where oid = any($1) and {}), {}",
+            delegate::IS_USABLE,
+            generated::CREATE
+        );
+        connection.queue(&[statement(&privileges, &[oids])])?;
         let mut response = connection.run(usize::MAX).await?;
         let (privileges, members, state) = (response.pop_row()?, response.pop(), response.pop());
         let (may_create, owned) = (privileges.flag(0), privileges.numbers(1));
         let may_alter = state.first().map_or(may_create, |it| it.flag(1));
         let mut steps = Vec::new();
-        let mut add = |sql: String, is_permitted| steps.push(Step { sql, is_permitted });
+        let mut add = |sql: String, is_permitted| steps.push(Step::new(sql, is_permitted));
         match state.first() {
-            None => add("CREATE PUBLICATION tidings".into(), may_create),
+            None => add(privileges.text(3).into(), may_create),
             Some(state) if !state.flag(0) => add(RESET.into(), may_alter),
             Some(_) => {}
         }
@@ -126,10 +164,12 @@ impl Coverage {
                     .filter(|_| sources.is_empty()),
             );
         }
-        for (oid, name) in missing {
-            let sql = format!("ALTER PUBLICATION tidings ADD TABLE ONLY {name}");
-            add(sql, may_alter && owned.contains(oid));
-        }
+        let delegated = privileges.numbers(2);
+        steps.extend(missing.into_iter().map(|(oid, name)| Step {
+            sql: entries::alter("ADD", name),
+            is_permitted: may_alter && owned.contains(oid) || delegated.contains(oid),
+            entry: Some(*oid),
+        }));
         Ok((steps, [state, members]))
     }
 }
@@ -144,22 +184,36 @@ pub(crate) fn altered() -> Error {
     Error::Unavailable("the publication `tidings` was altered or dropped".into())
 }
 
-/// Clears the caches of the running WAL senders, and returns false if there is no need.
+/// Clears the caches of the running WAL senders, and returns false if there is no need. Fails with
+/// [`Error::Locked`] if it must be tried again later.
 ///
 /// Before Postgres 15.13, 16.9 and 17.5, a sender that decodes a write from before a table was
 /// published goes on omitting that table. A change to any publication's tables corrects it.
 pub(crate) async fn refresh_senders(pool: &Pool) -> Result<bool, Error> {
-    let Some(table) = pool.query(TABLE_TO_REFRESH, &[]).await?.pop() else {
+    let sql = TABLE_TO_REFRESH.replace("CONFLICTS", entries::CONFLICTS);
+    let Some(table) = pool.query(&sql, &[]).await?.pop() else {
         return Ok(false);
     };
+    if table.flag(1) {
+        return Err(Error::Locked);
+    }
     let create = format!(
         "CREATE PUBLICATION tidings_refresh FOR TABLE ONLY {}",
         table.text(0)
     );
-    let script = [&create, "DROP PUBLICATION tidings_refresh", "commit"];
+    let script = [
+        entries::NO_WAIT,
+        &create,
+        "DROP PUBLICATION tidings_refresh",
+        "commit",
+    ];
     let mut connection = pool.begin_ddl().await?;
     connection.queue(&script.map(|sql| statement(sql, &[])))?;
-    match connection.run(usize::MAX).await.map_err(Error::from) {
+    match connection
+        .run(usize::MAX)
+        .await
+        .map_err(Failure::into_read_error)
+    {
         Err(Error::Setup(_)) => Err(Error::Setup(
             "this version of Postgres can omit the changes of a newly published table; install \
              its latest minor release, or restart every Tidings server"
@@ -169,29 +223,14 @@ pub(crate) async fn refresh_senders(pool: &Pool) -> Result<bool, Error> {
     }
 }
 
-/// Lists a statement for each entry that makes the application's updates fail.
-pub(crate) fn unpublish_statements() -> Statement {
-    let sql = format!(
-        "with recursive published (entry, oid) as (
-            select prrelid, prrelid from pg_publication_rel
-            where prpubid = (select oid from pg_publication where pubname = 'tidings')
-            union all
-            select entry, inhrelid from published join pg_inherits on inhparent = published.oid
-            join pg_class c on c.oid = inhrelid and relispartition)
-        select distinct 'ALTER PUBLICATION tidings DROP TABLE ONLY ' || entry::regclass
-        from published join pg_class c using (oid) where relkind = 'r' and not {HAS_IDENTITY}"
-    );
-    statement(&sql, &[])
-}
-
 /// The start of the warning about a table that the application cannot update.
 pub const LOST_IDENTITY: &str = "a published table has no replica identity, so its updates fail";
 
 /// Warns of each entry that makes the application's updates fail.
 pub(crate) async fn identity_warnings(pool: &Pool) -> Result<Vec<String>, Error> {
-    let [rows] = pool.read([unpublish_statements()]).await?;
+    let [rows] = pool.read([entries::harmful()]).await?;
     let warn = |row: &Row| {
-        let sql = row.text(0);
+        let sql = entries::alter("DROP", row.text(1));
         format!("{LOST_IDENTITY}; run: {sql};")
     };
     Ok(rows.iter().map(warn).collect())
@@ -219,31 +258,4 @@ pub(crate) async fn unused(
         order by 1";
     let rows = pool.query(sql, &[text::array(oids)]).await?;
     Ok(rows.iter().map(|row| row.text(0).to_owned()).collect())
-}
-
-/// Removes the entry with the quoted name `table`.
-pub(crate) async fn remove(pool: &Pool, table: &str) -> Result<(), Error> {
-    let mut connection = pool.begin_ddl().await?;
-    let sql = format!("ALTER PUBLICATION tidings DROP TABLE ONLY {table}");
-    connection.query(&sql, &[]).await?;
-    connection.query("commit", &[]).await?;
-    Ok(())
-}
-
-/// Removes the tables that lost their replica identity.
-pub(crate) async fn unpublish(pool: &Pool) -> Result<(), Error> {
-    let mut connection = pool.begin_ddl().await?;
-    for row in connection.query(&unpublish_statements().sql, &[]).await? {
-        let sql = row.text(0);
-        connection.query(sql, &[]).await.map_err(|failure| {
-            Error::Setup(format!(
-                "a published table lost its replica identity, so its updates fail, and Tidings \
-                 cannot unpublish it ({}); run: {sql};",
-                failure.error
-            ))
-        })?;
-        tracing::warn!(sql, "unpublishing a table that lost its replica identity");
-    }
-    connection.query("commit", &[]).await?;
-    Ok(())
 }

@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use database::{Error, OUTBOX_RETENTION, RECEIPT_RETENTION, Receipt, Row, Statement, Value};
+use database::{Error, OUTBOX_RETENTION, RECEIPT_RETENTION, Receipt, Row, Statement, Value, quote};
 
 use crate::client::connection::{Connection, statement};
 use crate::client::pool::Pool;
@@ -19,10 +19,11 @@ const CREATE: [&str; 3] = [
 ];
 
 const STATE: &str = "
-    select c.oid is not null, has_database_privilege(current_database(), 'create'),
+    select c.oid is not null, has_database_privilege(current_database(), 'create')
+            and has_schema_privilege(n.oid, 'create') is not false,
         has_schema_privilege(n.oid, 'usage') and (select bool_and(has_table_privilege(c.oid, it))
             from unnest('{select, insert, update, delete}'::text[]) it),
-        quote_ident(current_user)
+        current_user::text
     from (select) one left join pg_namespace n on nspname = '_tidings'
     left join pg_class c on relnamespace = n.oid and relname = 'receipts_v1'";
 
@@ -66,13 +67,18 @@ pub(crate) async fn steps(connection: &mut Connection) -> Result<Vec<Step>, Erro
     let (exists, may_create, may_use, role) =
         (state.flag(0), state.flag(1), state.flag(2), state.text(3));
     let is_permitted = if exists { may_use } else { may_create };
-    let grants = [
-        format!("GRANT USAGE ON SCHEMA _tidings TO {role}"),
-        format!("GRANT SELECT, INSERT, UPDATE, DELETE ON _tidings.receipts_v1 TO {role}"),
-    ];
+    let grants = grants(&quote(role));
     let create = CREATE.into_iter().filter(|_| !exists).map(String::from);
     let statements = create.chain(grants.into_iter().filter(|_| !is_permitted));
-    Ok(statements.map(|sql| Step { sql, is_permitted }).collect())
+    Ok(statements.map(|sql| Step::new(sql, is_permitted)).collect())
+}
+
+/// What the quoted `role` needs on the schema, and on the table.
+pub(crate) fn grants(role: &str) -> [String; 2] {
+    [
+        format!("GRANT USAGE ON SCHEMA _tidings TO {role}"),
+        format!("GRANT SELECT, INSERT, UPDATE, DELETE ON _tidings.receipts_v1 TO {role}"),
+    ]
 }
 
 /// True if a table or its schema does not exist.

@@ -30,7 +30,9 @@ pub(crate) const HAS_IDENTITY: &str = "exists (
     where current_setting('server_version_num')::int < 180000 or not exists (
         select from pg_attribute
         where attrelid = c.oid and attgenerated <> '' and not attisdropped
-            and (columns is null or attnum = any(columns))))";
+            and (columns is null or attnum = any(columns))
+            and (attgenerated <> 's' or exists (select from pg_publication own
+                where pubname = 'tidings' and to_jsonb(own) ->> 'pubgencols' = 'n'))))";
 
 /// The relations with the names in `$1`, or all for NULL, and their descendants.
 pub(crate) const SELECTED: &str = "with recursive selected (oid) as (

@@ -1,14 +1,18 @@
 //! Checks the server's settings, and installs and removes our objects.
 
 mod needs;
+mod ownership;
 mod script;
 
 use database::{CaptureMode, Error};
 
+use self::ownership::Ownership;
 pub use self::script::Script;
 use crate::client::connection::{Connection, statement};
-use crate::client::pool::{Pool, READ};
-use crate::publication::{Coverage, Fingerprint, Step};
+use crate::client::pool::{Lease, Pool, READ};
+use crate::engine::Postgres;
+use crate::publication::entries::{self, Attempt, IS_RESTORING, NO_WAIT};
+use crate::publication::{Coverage, Fingerprint, Step, generated};
 use crate::text::Fields;
 use crate::{cluster, receipts};
 
@@ -54,7 +58,9 @@ const INSTALLED: &str = "
     select 1, 'publication tidings' from pg_publication where pubname = 'tidings'
     union select 2, 'table _tidings.receipts_v1'
         where to_regclass('_tidings.receipts_v1') is not null
-    union select 3, 'schema _tidings' from pg_namespace where nspname = '_tidings' order by 1";
+    union select 3, 'function _tidings.set_published_v1'
+        where to_regproc('_tidings.set_published_v1') is not null
+    union select 4, 'schema _tidings' from pg_namespace where nspname = '_tidings' order by 1";
 
 /// A setting of the server that prevents replication.
 struct ServerFault {
@@ -165,39 +171,124 @@ pub(crate) async fn check(
         CaptureMode::Stream => steps(&mut connection, coverage, needs_receipts).await?,
         CaptureMode::Poll => receipts::steps(&mut connection).await?,
     };
+    let outcome = check_privileges(&mut connection, &steps).await;
     connection.rollback().await?;
-    check_privileges(&steps)
+    outcome
 }
 
-/// Installs what is missing, and returns the fingerprint of the complete publication.
+/// What [`install`] has achieved.
+pub(crate) struct Installed {
+    pub(crate) publication: Fingerprint,
+    /// Why one of the tables is not published yet.
+    pub(crate) delay: Option<String>,
+}
+
+/// Installs what is missing, but does not publish a table that another session has locked.
 pub(crate) async fn install(
     pool: &Pool,
     coverage: &Coverage,
     needs_receipts: bool,
-) -> Result<Fingerprint, Error> {
+) -> Result<Installed, Error> {
+    let mut delay = None;
     if pool.options.capture == CaptureMode::Poll {
         if needs_receipts {
             install_receipts(pool).await?;
         }
-        return Ok(pool.read(coverage.fingerprint()).await?);
+        let publication = pool.read(coverage.fingerprint()).await?;
+        return Ok(Installed { publication, delay });
     }
     let mut connection = pool.begin_ddl().await?;
     let steps = steps(&mut connection, coverage, needs_receipts).await?;
-    apply(&mut connection, &steps).await?;
-    let (remaining, fingerprint) = coverage.steps(&mut connection).await?;
-    if !remaining.is_empty() {
+    create_objects(pool, connection, &steps).await?;
+    for Step { sql, entry, .. } in &steps {
+        let Some(oid) = entry else { continue };
+        let attempt = entries::add(pool, *oid).await;
+        if let Attempt::Deferred(obstacle) = attempt.map_err(|error| explain(error, sql))? {
+            delay = Some(format!("`{sql}` must wait for {obstacle}"));
+        }
+    }
+    let mut connection = pool.begin(READ).await?;
+    let (remaining, publication) = coverage.steps(&mut connection).await?;
+    connection.rollback().await?;
+    if remaining
+        .iter()
+        .any(|step| step.entry.is_none() || delay.is_none())
+    {
         return Err(Error::SchemaChanged);
     }
-    connection.query("commit", &[]).await?;
-    Ok(fingerprint)
+    Ok(Installed { publication, delay })
 }
 
 pub(crate) async fn install_receipts(pool: &Pool) -> Result<(), Error> {
     let mut connection = pool.begin_ddl().await?;
     let steps = receipts::steps(&mut connection).await?;
-    apply(&mut connection, &steps).await?;
+    create_objects(pool, connection, &steps).await
+}
+
+/// Runs the steps that lock none of the application's tables, and commits.
+async fn create_objects(
+    pool: &Pool,
+    mut connection: Lease<'_>,
+    steps: &[Step],
+) -> Result<(), Error> {
+    check_privileges(&mut connection, steps).await?;
+    let own = Vec::from_iter(steps.iter().filter(|step| step.entry.is_none()));
+    if own.is_empty() {
+        return Ok(connection.rollback().await?);
+    }
+    let sql = format!("select {IS_RESTORING}");
+    if connection.query(&sql, &[]).await?.concat().flag(0) {
+        let message = "pg_restore is running; Tidings creates its objects when that has ended";
+        return Err(Error::Unavailable(message.into()));
+    }
+    for step in own {
+        apply(&mut connection, &step.sql).await?;
+    }
     connection.query("commit", &[]).await?;
+    drop(connection);
+    adjust_objects(pool).await
+}
+
+/// Makes our objects harmless to dumps and generated columns, as far as the role may. They work
+/// without this, so a refusal is no error: `tidings doctor` reports what remains.
+pub(crate) async fn adjust_objects(pool: &Pool) -> Result<(), Error> {
+    let [omitted] = pool.read([statement(generated::OMITTED, &[])]).await?;
+    let may_publish = omitted.iter().any(|row| row.flag(0));
+    let mut statements = Vec::from_iter(may_publish.then(|| generated::PUBLISH.to_owned()));
+    statements.extend(
+        ownership(pool)
+            .await?
+            .iter()
+            .flat_map(Ownership::own_statements),
+    );
+    for sql in statements {
+        let mut connection = pool.begin_ddl().await?;
+        connection.queue(&[NO_WAIT, &sql, "commit"].map(|sql| statement(sql, &[])))?;
+        if let Err(failure) = connection.run(usize::MAX).await {
+            tracing::info!(sql, error = %failure.error, "skipping an optional statement");
+        }
+    }
     Ok(())
+}
+
+async fn ownership(pool: &Pool) -> Result<Option<Ownership>, Error> {
+    let mut connection = pool.begin(READ).await?;
+    let ownership = Ownership::load(&mut connection).await?;
+    connection.rollback().await?;
+    Ok(ownership)
+}
+
+impl Postgres {
+    /// How our objects would hinder the application's dumps, restores and migrations, each as
+    /// `CAUSE; FIX`.
+    pub async fn maintenance_warnings(&self) -> Result<Vec<String>, Error> {
+        let ownership = ownership(&self.control).await?;
+        let mut warnings = Vec::from_iter(ownership.as_ref().and_then(Ownership::warning));
+        if self.control.options.capture == CaptureMode::Stream {
+            warnings.extend(generated::warning(&self.control).await?);
+        }
+        Ok(warnings)
+    }
 }
 
 async fn steps(
@@ -212,43 +303,45 @@ async fn steps(
     Ok(steps)
 }
 
-fn check_privileges(steps: &[Step]) -> Result<(), Error> {
+async fn check_privileges(connection: &mut Connection, steps: &[Step]) -> Result<(), Error> {
     if steps.iter().all(|it| it.is_permitted) {
         return Ok(());
     }
-    let script: String = steps.iter().map(|it| format!(" {};", it.sql)).collect();
+    let mut statements = Vec::from_iter(steps.iter().map(|step| step.sql.clone()));
+    // A transfer of existing objects needs more than these statements, which the script has.
+    let ownership = Ownership::load(connection).await?;
+    if let Some(ownership) = ownership.filter(|ownership| ownership.foreign().is_empty()) {
+        statements.extend(ownership.transfers(&statements.concat()));
+    }
+    let script: String = statements.iter().map(|sql| format!(" {sql};")).collect();
     Err(Error::Setup(format!(
         "the Postgres role lacks CREATE on the database, or does not own the publication and its \
          tables; as an administrator, run:{script}"
     )))
 }
 
-async fn apply(connection: &mut Connection, steps: &[Step]) -> Result<(), Error> {
-    check_privileges(steps)?;
-    for Step { sql, .. } in steps {
-        connection
-            .query(sql, &[])
-            .await
-            .map_err(|failure| match failure.error {
-                Error::Setup(error) => {
-                    Error::Setup(format!("{error}; as an administrator, run: {sql};"))
-                }
-                error => Error::Unavailable(format!("{sql} failed: {error}")),
-            })?;
+async fn apply(connection: &mut Connection, sql: &str) -> Result<(), Error> {
+    let outcome = connection.query(sql, &[]).await;
+    outcome
+        .map(drop)
+        .map_err(|failure| explain(failure.error, sql))
+}
+
+fn explain(error: Error, sql: &str) -> Error {
+    match error {
+        Error::SchemaChanged => error,
+        Error::Setup(error) => Error::Setup(format!("{error}; as an administrator, run: {sql};")),
+        error => Error::Unavailable(format!("{sql} failed: {error}")),
     }
-    Ok(())
 }
 
 pub(crate) async fn uninstall(pool: &Pool) -> Result<Vec<String>, Error> {
     let mut connection = pool.begin_ddl().await?;
     let objects = connection.query(INSTALLED, &[]).await?;
     let mut removed = Vec::from_iter(objects.iter().map(|it| it.text(1).to_owned()));
-    let step = |object| Step {
-        sql: format!("drop {object}"),
-        is_permitted: true,
-    };
-    let steps = Vec::from_iter(removed.iter().map(step));
-    apply(&mut connection, &steps).await?;
+    for object in &removed {
+        apply(&mut connection, &format!("drop {object}")).await?;
+    }
     let slots = connection.query(DROP_SLOTS, &[]).await?;
     removed.extend(
         slots

@@ -11,6 +11,11 @@ use crate::engine::{self, Checked};
 
 const SUBJECT: &str = "database";
 
+/// Nothing can clear this, so it does not count as a warning.
+const MIGRATION_LIMITS: &str = "before a migration drops a primary key, makes it deferrable or \
+    makes a table unlogged, see docs/operations/migrations.md#postgres: it can fail once that \
+    table is published";
+
 pub(super) fn examine(settings: &Settings, found: &mut Vec<Finding>) {
     let outcome = engine::block_on(async {
         if let Some(checked) = Checked::open(settings).await? {
@@ -96,10 +101,21 @@ async fn examine_checked(
         found.push(Finding::warn(SUBJECT, text, fix));
     }
     if let DatabaseUrl::Postgres(_) = settings.database()? {
-        let slots = engine::open_postgres(settings)?.cluster_slots().await?;
-        found.extend(slots.iter().map(describe_slot));
+        found.extend(examine_postgres(settings).await?);
     }
     Ok(())
+}
+
+async fn examine_postgres(settings: &Settings) -> anyhow::Result<Vec<Finding>> {
+    let postgres = engine::open_postgres(settings)?;
+    let mut found = Vec::from_iter(postgres.cluster_slots().await?.iter().map(describe_slot));
+    for warning in postgres.maintenance_warnings().await? {
+        found.push(Finding::advice(SUBJECT, &warning));
+    }
+    if settings.polling().is_none() {
+        found.push(Finding::ok(SUBJECT, MIGRATION_LIMITS));
+    }
+    Ok(found)
 }
 
 /// What makes the application's writes fail is a failure, although the server can start.

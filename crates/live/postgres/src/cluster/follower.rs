@@ -121,11 +121,16 @@ impl Follower {
         // Reading continues meanwhile, because they may outlast the log's retention.
         let mut writers = Box::pin(async {
             monitor.wait_for_writers().await?;
-            match publication::refresh_senders(monitor.pool).await {
-                Ok(true) => monitor.wait_for_writers().await,
-                // A role that cannot publish tables must still be able to start.
-                Ok(false) | Err(Error::Setup(_)) => Ok(()),
-                Err(error) => Err(error),
+            let mut seconds = seconds();
+            loop {
+                seconds.tick().await;
+                return match publication::refresh_senders(monitor.pool).await {
+                    Err(Error::Locked) => continue,
+                    Ok(true) => monitor.wait_for_writers().await,
+                    // A role that cannot publish tables must still be able to start.
+                    Ok(false) | Err(Error::Setup(_)) => Ok(()),
+                    Err(error) => Err(error),
+                };
             }
         });
         loop {

@@ -1,12 +1,14 @@
 //! Finds everything that the database lacks, and writes it as one script. Changes nothing.
 //!
 //! The script leaves out what Tidings may do by itself, such as publishing a table that its role
-//! owns. For a role `app` that owns nothing, and a table `tags` without a key, it is:
+//! owns. For a role `live` that owns nothing, and a table `tags` of `app` without a key, it is:
 //!
 //! ```sql
-//! ALTER ROLE app REPLICATION;
-//! GRANT SELECT ON tags TO app;
+//! ALTER ROLE live REPLICATION;
+//! GRANT SELECT ON tags TO live;
 //! CREATE PUBLICATION tidings;
+//! CREATE FUNCTION _tidings.set_published_v1 …;
+//! ALTER PUBLICATION tidings OWNER TO app; …
 //! DO $$ BEGIN
 //!   ALTER TABLE tags REPLICA IDENTITY FULL;
 //!   ALTER PUBLICATION tidings ADD TABLE ONLY tags;
@@ -22,11 +24,13 @@ use std::sync::Arc;
 
 use database::{CaptureMode, Error, Row, Table, quote};
 
+use super::ownership::{Ownership, PUBLICATION};
 use super::script::{Script, atomic};
 use crate::client::connection::statement;
 use crate::client::pool::READ;
 use crate::engine::Postgres;
-use crate::publication::{MEMBERSHIP, RESET, STATE};
+use crate::publication::entries::alter;
+use crate::publication::{MEMBERSHIP, RESET, STATE, delegate, generated};
 use crate::replication::Replication;
 use crate::schema::HAS_IDENTITY;
 use crate::text::{self, Fields};
@@ -64,7 +68,15 @@ const FAMILIES: &str = "
 const TABLES_COMMENT: &str = "\
 Stream the changes of these tables. Each statement waits at most 2 s for its lock; if one
 fails, print a new script. REPLICA IDENTITY briefly blocks reads and writes of its table,
-and FULL logs the whole old row with each update and delete. A primary key avoids that.";
+and FULL logs the whole old row with each update and delete. A primary key avoids that.
+On Postgres 18, FULL also makes updates fail if you later add a VIRTUAL generated column.";
+
+const DELEGATE_COMMENT: &str = "\
+Let the role publish and unpublish the tables that it can read, and nothing else. Without
+this, a table's updates keep failing after a migration has dropped its primary key.";
+
+const OWNER_COMMENT: &str = "\
+These objects are in the application's dumps, which it can restore only as their owner.";
 
 const RESTART_COMMENT: &str = "\
 Postgres needs a RESTART after these. A hosted service refuses ALTER SYSTEM: use its own
@@ -76,6 +88,28 @@ struct Role {
     database: String,
     may_create: bool,
     may_use_temp: bool,
+    ownership: Option<Ownership>,
+}
+
+impl Role {
+    /// True if the application could not restore what this role creates.
+    fn must_not_create(&self) -> bool {
+        self.ownership
+            .as_ref()
+            .is_some_and(|ownership| !ownership.is_automatic())
+    }
+
+    /// True if it can alter the publication once the script has run.
+    fn will_own(&self, state: Option<&Row>, entries: &[Entry<'_>]) -> bool {
+        match (state, &self.ownership) {
+            (None, Some(ownership)) => ownership.is_shared(),
+            (None, None) => self.may_create || entries.iter().any(|entry| entry.table.is_owned),
+            (_, Some(ownership)) if ownership.foreign().contains(&PUBLICATION) => {
+                ownership.is_shared()
+            }
+            (Some(state), _) => state.flag(1),
+        }
+    }
 }
 
 struct Relation {
@@ -95,10 +129,13 @@ struct Relation {
     exempt_owner: Option<String>,
 }
 
-/// The rows of [`STATE`] and [`MEMBERSHIP`].
 struct Publication {
+    /// The rows of [`STATE`] and [`MEMBERSHIP`].
     state: Option<Row>,
     members: Vec<Row>,
+    create_sql: String,
+    omits_generated_columns: bool,
+    may_delegate: bool,
 }
 
 /// A table to publish, and what it lacks.
@@ -135,15 +172,26 @@ impl Postgres {
             let mut connection = self.control.begin(READ).await?;
             let steps = receipts::steps(&mut connection).await?;
             connection.rollback().await?;
-            let refused = steps.into_iter().filter(|step| !step.is_permitted);
+            let refused = steps
+                .into_iter()
+                .filter(|step| !step.is_permitted || role.must_not_create());
             let comment = "The idempotency keys of mutations.";
             script.section(comment, refused.map(|step| step.sql));
         }
+        let mut additions = Vec::new();
         if is_streamed {
             let entries = entries(&families, &mut script);
             let publication = self.load_publication(&entries).await?;
-            add_publication(&mut script, &role, &publication, &entries);
+            additions = add_publication(&mut script, &role, &publication, &entries);
         }
+        if let Some(ownership) = &role.ownership {
+            let transfers = ownership.transfers(&script.to_string());
+            script.section(
+                OWNER_COMMENT,
+                (!transfers.is_empty()).then(|| atomic(&transfers)),
+            );
+        }
+        script.section(TABLES_COMMENT, additions);
         let mut settings = Vec::new();
         for problem in super::server_faults(&self.control, Some("tidings_")).await? {
             match problem.statement {
@@ -172,6 +220,7 @@ impl Postgres {
             database: quote(role.text(1)),
             may_create: role.flag(2),
             may_use_temp: role.flag(3),
+            ownership: super::ownership(&self.control).await?,
         };
         let families = relations.chunk_by(|left, right| left.oid(0) == right.oid(0));
         let families = families.map(|family| family.iter().map(Relation::parse).collect());
@@ -181,11 +230,26 @@ impl Postgres {
     async fn load_publication(&self, entries: &[Entry<'_>]) -> Result<Publication, Error> {
         let leaves = entries.iter().flat_map(|entry| &entry.leaves);
         let oids = text::array(leaves.map(|leaf| leaf.oid));
-        let queries = [statement(STATE, &[]), statement(MEMBERSHIP, &[oids])];
-        let [mut state, members] = self.control.read(queries).await?;
+        let details = format!(
+            "select {}, exists ({}), exists ({} and has_function_privilege(oid, 'execute')
+                and has_schema_privilege(pronamespace, 'usage'))",
+            generated::CREATE,
+            generated::OMITTED,
+            delegate::FIND
+        );
+        let queries = [
+            statement(STATE, &[]),
+            statement(MEMBERSHIP, &[oids]),
+            statement(&details, &[]),
+        ];
+        let [mut state, members, details] = self.control.read(queries).await?;
+        let details = details.concat();
         Ok(Publication {
             state: state.pop(),
             members,
+            create_sql: details.text(0).to_owned(),
+            omits_generated_columns: details.flag(1),
+            may_delegate: details.flag(2),
         })
     }
 
@@ -315,27 +379,25 @@ fn entries<'a>(families: &'a [Vec<Relation>], script: &mut Script) -> Vec<Entry<
     entries
 }
 
+/// Returns the statements for the tables, which come later because a lock can make them fail.
 fn add_publication(
     script: &mut Script,
     role: &Role,
-    Publication { state, members }: &Publication,
+    publication: &Publication,
     entries: &[Entry<'_>],
-) {
-    let owns_a_table = entries.iter().any(|entry| entry.table.is_owned);
-    let will_own = match state {
-        Some(state) => state.flag(1),
-        None => role.may_create || owns_a_table,
-    };
+) -> Vec<String> {
+    let Publication { state, members, .. } = publication;
+    let will_own = role.will_own(state.as_ref(), entries);
     let sources = BTreeMap::from_iter(members.iter().map(|row| (row.oid(0), row.text(1))));
     let is_published = |leaf: &&Relation| sources.get(&leaf.oid).is_some_and(|ids| !ids.is_empty());
     let mut tables = Vec::new();
-    let mut needs_publication = !role.may_create;
+    let mut needs_publication = !role.may_create || role.must_not_create();
     for Entry { table, leaves } in entries {
         let identities = leaves.iter().filter_map(|leaf| leaf.identity_statement());
         let mut statements = Vec::from_iter(identities);
         let may_publish = will_own && table.is_owned;
         if !may_publish && !leaves.iter().all(is_published) {
-            statements.push(membership("ADD", &table.name));
+            statements.push(alter("ADD", &table.name));
             needs_publication = true;
         }
         tables.extend((!statements.is_empty()).then(|| atomic(&statements)));
@@ -343,25 +405,35 @@ fn add_publication(
     let mut statements = Vec::new();
     match state {
         None if needs_publication => {
-            statements.push("CREATE PUBLICATION tidings".to_owned());
+            statements.push(publication.create_sql.clone());
             let transfer = format!("ALTER PUBLICATION tidings OWNER TO {}", role.name);
-            statements.extend(will_own.then_some(transfer));
+            statements.extend((will_own && role.ownership.is_none()).then_some(transfer));
         }
         Some(state) if !state.flag(0) && !will_own => statements.push(RESET.to_owned()),
         _ => {}
     }
+    if publication.omits_generated_columns && !will_own {
+        statements.push(generated::PUBLISH.to_owned());
+    }
     let filtered = BTreeSet::from_iter(members.iter().filter_map(|row| row.optional_text(2)));
-    let replace = |name: &String| atomic(&["DROP", "ADD"].map(|verb| membership(verb, name)));
+    let replace = |name: &String| atomic(&["DROP", "ADD"].map(|verb| alter(verb, name)));
     statements.extend(filtered.iter().map(replace));
     let comment = "The publication, with every kind of change and no row filter or column list.";
     script.section(comment, statements);
+    let is_self_sufficient = role.ownership.as_ref().is_some_and(Ownership::is_shared)
+        || will_own && entries.iter().all(|entry| entry.table.is_owned);
+    // The function runs as its owner, so the application must not adopt another role's definition.
+    let mut foreign = role.ownership.iter().flat_map(Ownership::foreign);
+    let is_adopted = foreign.any(|object| object == delegate::FUNCTION);
+    if is_adopted || !is_self_sufficient && !publication.may_delegate {
+        script.section(
+            DELEGATE_COMMENT,
+            [atomic(&delegate::definition(&role.name))],
+        );
+    }
     if !tables.is_empty() {
         tables.insert(0, "SET lock_timeout = '2s'".to_owned());
         tables.push("RESET lock_timeout".to_owned());
     }
-    script.section(TABLES_COMMENT, tables);
-}
-
-fn membership(verb: &str, table: &str) -> String {
-    format!("ALTER PUBLICATION tidings {verb} TABLE ONLY {table}")
+    tables
 }
