@@ -93,3 +93,19 @@ def test_row_policies_and_numeric_columns_receive_every_digit(app, role):
     headers = {"Content-Type": "application/json"}
     app.http.post("/v1/mutations/price", content=f'{{"amount": {amount}}}', headers=headers)
     assert app.select("table prices") == [{"amount": amount}]
+
+
+@only("sqlite")
+def test_the_arguments_of_a_tool_keep_every_digit(app):
+    app.sql("create table notes (id integer primary key, owner text, data json, weight float)")
+    app.start(CONFIG)
+
+    def call(name, **arguments):
+        headers = bearer({"sub": ANN}) | {"Accept": "application/json, text/event-stream"}
+        params = {"name": name, "arguments": arguments}
+        body = {"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": params}
+        return app.http.post("/mcp", json=body, headers=headers).json()["result"]
+
+    call("mutate_give", id=1, owner=ANN, data=None, weight=1)
+    for owner, count in [(ANN, 1), (BOB, 0)]:
+        assert len(call("query_named", owners=[owner])["structuredContent"]["rows"]) == count
