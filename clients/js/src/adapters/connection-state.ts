@@ -57,12 +57,11 @@ export async function inspectSqlite(run: Run, sql: string): Promise<Inspection> 
   if (row.matching === "changed") replaced.push("like");
   const called = replaced.find((name) => calls.includes(name));
   if (called) {
-    throw ofUpdates(
-      refusal(
-        `the application's connection has changed SQLite's ${called}(), which Tidings cannot repeat`,
-        called === "like" ? "use glob or instr()" : "store the value in a column",
-      ),
+    const error = refusal(
+      `the application's connection has changed SQLite's ${called}(), which Tidings cannot repeat`,
+      called === "like" ? "use glob or instr()" : "store the value in a column",
     );
+    throw ofUpdates(error);
   }
   const path = String(row.file);
   const state = { id: fileId(path), settings: { localtime: String(row.localtime) } };

@@ -62,8 +62,8 @@ function explain(error: unknown, { database }: Inspection): unknown {
   if (!cause.includes(`\`${database}\``)) {
     return refusal(`it is for the database "${database}", but ${cause}`, fix);
   }
-  const copy = `it is for another database than Tidings reads, although both are named "${database}"`;
-  return ofUpdates(refusal(copy, fix));
+  const copy = "it is for another database than Tidings reads, although both are named";
+  return ofUpdates(refusal(`${copy} "${database}"`, fix));
 }
 
 function checkDatabaseName(posted: Posted, { database }: Inspection): void {

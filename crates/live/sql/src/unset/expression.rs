@@ -61,20 +61,7 @@ impl Evaluator<'_> {
                 Term::True => Term::False,
                 _ => return None,
             },
-            Expr::BinaryOp { left, op, right } => {
-                let mut is_own_default = |call: &Expr, column: &Expr| {
-                    matches!(call, Expr::Function(function) if name(function) == "coalesce"
-                        && matches!(arguments(function).as_deref(), Some(&[first, default])
-                            if default == column && term(first) == Term::Null))
-                        && !matches!(term(column), Term::Literal(_))
-                };
-                if *op == BinaryOperator::Eq
-                    && (is_own_default(left, right) || is_own_default(right, left))
-                {
-                    return Some(Term::True);
-                }
-                binary(term(left), op, term(right))
-            }
+            Expr::BinaryOp { left, op, right } => self.operation(left, op, right, variables),
             Expr::AnyOp { left, right, .. } if [term(left), term(right)].contains(&Term::Null) => {
                 Term::False
             }
@@ -118,6 +105,29 @@ impl Evaluator<'_> {
             }
             _ => return None,
         })
+    }
+
+    fn operation(
+        &mut self,
+        left: &Expr,
+        operator: &BinaryOperator,
+        right: &Expr,
+        variables: &Variables,
+    ) -> Term {
+        let mut term = |part: &Expr| self.expr(part, variables);
+        for (call, column) in [(left, right), (right, left)] {
+            // As in `org = coalesce(SETTING, org)`.
+            if let (BinaryOperator::Eq, Expr::Function(function)) = (operator, call)
+                && name(function) == "coalesce"
+                && let Some(&[first, default]) = arguments(function).as_deref()
+                && default == column
+                && term(first) == Term::Null
+                && !matches!(term(column), Term::Literal(_))
+            {
+                return Term::True;
+            }
+        }
+        binary(term(left), operator, term(right))
     }
 
     fn function(&mut self, function: &Function, variables: &Variables) -> Option<Term> {

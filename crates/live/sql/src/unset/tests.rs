@@ -1,3 +1,5 @@
+//! Functions and policies, and what an unset setting does to them.
+
 use super::*;
 
 /// `body` is that of `f()`, and `policy` that of `notes`. `S` is the setting, and `SUB` a claim.
