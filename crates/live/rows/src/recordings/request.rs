@@ -7,9 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use schemars::JsonSchema;
-use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
+use serde::de::{DeserializeOwned, Error as _};
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value as Json;
+use serde_json::value::RawValue;
 use source::{Code, Fault};
 
 /// The size of a recording.
@@ -85,6 +86,7 @@ pub(super) struct RecordedStatement {
     /// One statement, with the placeholders `$1` on Postgres and `?` on SQLite.
     pub(super) sql: String,
     /// Their values. Without them, a SELECT with placeholders is followed by its tables.
+    #[serde(default, deserialize_with = "exact_params")]
     pub(super) params: Option<Vec<Json>>,
     /// The call of a batch that it belongs to. Without one, it belongs to all.
     pub(super) part: Option<String>,
@@ -245,6 +247,16 @@ fn check_name(name: Option<&str>) -> Result<(), Fault> {
         )));
     }
     Ok(())
+}
+
+/// A rounded key would have another row followed.
+fn exact_params<'de, D: Deserializer<'de>>(json: D) -> Result<Option<Vec<Json>>, D::Error> {
+    let params = Option::<Vec<&RawValue>>::deserialize(json)?;
+    let parse =
+        |text: &&RawValue| auth::json::from_slice(text.get().as_bytes()).map_err(D::Error::custom);
+    params
+        .map(|params| params.iter().map(parse).collect())
+        .transpose()
 }
 
 fn decode<T: DeserializeOwned>(json: &[u8]) -> Result<T, Fault> {
