@@ -262,6 +262,21 @@ def test_a_table_that_is_newer_than_the_server_is_followed(site):
     assert site.check({"sql": "select id from notes where id = $1"}, loud=loud) != []
 
 
+@only("postgres")
+def test_an_open_page_notices_that_its_missing_table_was_created(site):
+    site.app.expected_warnings.append(NOT_FOLLOWED)
+    page = site.recorder.view("select id from notes")
+    site.app.sql("create table notes (id int primary key)")
+    assert page.reason() == "expired"
+
+
+@only("postgres")
+def test_a_long_number_is_not_rounded(app):
+    site = Site(app, schema="create table accounts (id numeric primary key)")
+    statement = site.statement("select id from accounts where id = ?", 10**20 + 1)
+    site.check(statement, loud=f"insert into accounts values ({10**20 + 1})")
+
+
 def test_a_view_that_changes_ends_the_pages_that_go_by_its_tables(app):
     site = Site(app, schema="create view listed as select id from tasks")
     statement = {"sql": "select id from listed where id = $1"}

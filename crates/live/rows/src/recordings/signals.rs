@@ -1,7 +1,7 @@
 //! Passes the matcher's events to a page, and decides when its recording ends.
 
 use std::pin::pin;
-use std::sync::Weak;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use database::Catalog;
@@ -37,7 +37,12 @@ pub(super) struct Started {
 
 impl Started {
     /// Signals `page` until the recording ends, and returns its last signal.
-    pub(super) async fn run(mut self, shared: &Shared, id: RecordingId, page: &Page) -> Signal {
+    pub(super) async fn run(
+        mut self,
+        shared: &Arc<Shared>,
+        id: RecordingId,
+        page: &Page,
+    ) -> Signal {
         let max_age = self.max_age.mul_f64(1.0 - MAX_AGE_JITTER * id.jitter());
         let mut deadline = Instant::now() + max_age.saturating_sub(id.age());
         let mut at_deadline = expiry(Trigger::MaxAge);

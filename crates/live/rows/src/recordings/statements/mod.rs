@@ -19,7 +19,7 @@ mod writes;
 
 use std::fmt;
 use std::sync::{Arc, Mutex, Weak};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use database::{CaptureMode, Catalog, Row};
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -52,6 +52,9 @@ const WARNING_CHARS_MAX: usize = 500;
 /// How often a page that lacks a table asks whether that is still so.
 const OBSTACLE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
+/// How often the catalog is read for all such pages. The stream reports only on its own tables.
+const CATALOG_CHECK_INTERVAL: Duration = Duration::from_secs(30);
+
 /// What is kept from one recording to the next, besides the plans.
 #[derive(Debug, Default)]
 pub(super) struct StatementCache {
@@ -59,6 +62,8 @@ pub(super) struct StatementCache {
     moving_bounds: Mutex<MovingBounds>,
     scope: Mutex<Option<Arc<Scope>>>,
     database_ids: Mutex<DatabaseIds>,
+    /// When the catalog was last read for the pages that lack a table.
+    catalog_checked_at: Mutex<Option<Instant>>,
 }
 
 /// What the matcher must follow for a recording.
@@ -183,19 +188,33 @@ pub(super) async fn counted_writes(
     Ok(writes::of(shared, &scope, request).counted)
 }
 
-/// Completes once `catalog` has been replaced, as by a `GRANT` or a new table that another request
-/// has found. Cancel-safe.
-pub(super) async fn wait_until_replaced(shared: &Shared, catalog: Option<Weak<Catalog>>) {
+/// Completes once `catalog` has been replaced, as by a `GRANT` or a new table. Cancel-safe.
+pub(super) async fn wait_until_replaced(shared: &Arc<Shared>, catalog: Option<Weak<Catalog>>) {
     let Some(known) = catalog else {
         return std::future::pending().await;
     };
     loop {
         sleep(OBSTACLE_CHECK_INTERVAL).await;
         // Boxed, because each open page has this future.
+        if shared.recordings.statements.claim_catalog_check() {
+            drop(Box::pin(capture::refresh(shared)).await);
+        }
         let current = Box::pin(capture::catalog(shared)).await;
         if current.is_ok_and(|current| Arc::as_ptr(&current) != known.as_ptr()) {
             return;
         }
+    }
+}
+
+impl StatementCache {
+    /// Returns true for one caller in each [`CATALOG_CHECK_INTERVAL`].
+    fn claim_catalog_check(&self) -> bool {
+        let mut checked_at = lock(&self.catalog_checked_at);
+        let is_due = checked_at.is_none_or(|time| time.elapsed() >= CATALOG_CHECK_INTERVAL);
+        if is_due {
+            *checked_at = Some(Instant::now());
+        }
+        is_due
     }
 }
 
