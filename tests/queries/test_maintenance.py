@@ -292,15 +292,23 @@ def dump_and_restore(shop: Shop) -> list[str]:
     return contents
 
 
+@pytest.fixture(scope="module")
+def restored(cluster: Postgres, tmp_path_factory: pytest.TempPathFactory) -> list[str]:
+    """The outcome without Tidings."""
+    control = Shop(App(tmp_path_factory.mktemp("control"), cluster))
+    with closing(control.app.db):
+        return dump_and_restore(control)
+
+
 @pytest.mark.parametrize("role", ["shared", "separate", "creator", "member"])
 def test_the_owner_dumps_and_restores_as_without_tidings(
-    shop: Shop, control: Shop, role: str
+    shop: Shop, restored: list[str], role: str
 ) -> None:
     # A restore without a transaction lacks any table or grant for a while.
     shop.app.expected_warnings += [STREAM_STOPPED, " WARN "]
     shop.start(role)
     shop.open_pages(*KEPT_TABLES)
-    assert dump_and_restore(shop) == dump_and_restore(control)
+    assert dump_and_restore(shop) == restored
     shop.assert_live("notes")
     wait_for(lambda: shop.app.mutate("nothing", {}, key="restored", sub="ann").is_success)
 
