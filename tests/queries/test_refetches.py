@@ -208,6 +208,19 @@ def test_a_refetch_that_a_cache_has_answered_is_repeated(site):
     assert site.open(site.statement(USER, 1), refetch=True, cache_hits=1).reason() == "unsure"
 
 
+def test_an_expired_value_causes_one_refetch(site):
+    def refetch(**members):
+        recording_id = site.recorder.post(refetch=True, **members)
+        site.recorder.put(recording_id, refetch=True, cache_expires_s=0, duration_ms=0)
+        return recording_id
+
+    first = refetch()
+    assert Page(site.app, first).reason() == "expired"
+    page = Page(site.app, refetch(replaces=first))
+    site.settle()
+    assert page.reasons() == []
+
+
 def test_a_warning_of_the_recorder_reaches_the_console(site):
     site.app.expected_warnings.append(NOT_FOLLOWED)
     site.open(warnings=["a \x1bhook is missing; upgrade the driver"])

@@ -26,7 +26,7 @@ const CAUSES = {
   "own-write": "A write to a table that the route itself writes",
   echo: "A refetch wrote what the page shows, some minutes earlier",
   replica: "A replica may have lacked a recent write",
-  cache: "A refetch was answered from a cache",
+  cache: "A cache answered a refetch, or a cached value expired",
   "write-during-request": "A write while the page loaded",
   "no-old-values": "A write while the page loaded, without old values",
   "rewritten-row": "Several writes to one row while the page loaded",

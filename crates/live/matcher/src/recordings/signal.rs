@@ -47,7 +47,7 @@ pub enum Trigger {
     Echo,
     /// The request has read a replica, which may have lacked a commit.
     Replica,
-    /// A cache has answered a refetch.
+    /// A cache has answered a refetch, or a cached value has expired.
     Cache,
     /// A write has touched a result between the request's start and its subscription.
     WriteDuringRequest,

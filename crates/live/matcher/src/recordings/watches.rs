@@ -193,7 +193,10 @@ impl Watches {
         for mut undecided in self.undecided.remove(&result).unwrap_or_default() {
             let change = &undecided.change;
             let common_verdict = LazyCell::new(|| judge(change, None));
-            let is_concurrent = |writes: &&RequestWrites| matches!(change.span, Span::Commits { after, .. } if after.seq < writes.end);
+            let is_concurrent = |writes: &&RequestWrites| match change.span {
+                Span::Commits { after, .. } => after.seq < writes.end,
+                Span::SincePoll(_) => false,
+            };
             undecided.watches.retain(|id| {
                 let Some(watch) = self.all.get(id) else {
                     return false;

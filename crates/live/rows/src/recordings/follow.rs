@@ -20,7 +20,7 @@ use super::id::RecordingId;
 use super::page::{Page, Subscriber};
 use super::replicas::ASSUMED_LAG;
 use super::request::RecordingRequest;
-use super::signals::{Started, expiry, with_replica_doubt};
+use super::signals::{Started, cache_wait, expiry, with_replica_doubt};
 use super::statements::{self, Resolved};
 use super::subscribe::{PREFIX, parse};
 use crate::fault;
@@ -214,6 +214,7 @@ async fn start(
     Ok(Started {
         events,
         max_age: max_age.min(config.max_age),
+        cache_wait: cache_wait(&request, id.idle_repeats),
         stats: page_stats,
         reads_replica: resolved.reads_replica,
         obstructing_catalog: resolved.obstructing_catalog,

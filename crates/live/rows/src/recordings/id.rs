@@ -10,7 +10,7 @@
 //! | 2 | the usual duration of that route, in milliseconds |
 //! | 16 | random |
 //! | 8 | format 2: the position that the replicas had replayed, or 0 |
-//! | 1 | format 2: how many refetches in a row were for an echo |
+//! | 1 | format 2: how many refetches in a row were for an echo or a cached value |
 //! | 4 | a checksum, so that a damaged ID does not wait for its statements |
 
 use std::fmt;
@@ -36,7 +36,7 @@ pub(super) struct RecordingId {
     cost_ms: u16,
     random: u128,
     pub(super) replayed: Option<u64>,
-    pub(super) echo_repeats: u8,
+    pub(super) idle_repeats: u8,
 }
 
 impl RecordingId {
@@ -54,7 +54,7 @@ impl RecordingId {
                 .unwrap_or(u16::MAX),
             random: u128::from_be_bytes(random),
             replayed: None,
-            echo_repeats: 0,
+            idle_repeats: 0,
         }
     }
 
@@ -76,14 +76,14 @@ impl RecordingId {
             cost_ms: fields.get_u16(),
             random: fields.get_u128(),
             replayed: fields.try_get_u64().ok().filter(|seq| *seq > 0),
-            echo_repeats: fields.try_get_u8().unwrap_or(0),
+            idle_repeats: fields.try_get_u8().unwrap_or(0),
         };
         (id.format() == format).then_some(id)
     }
 
     /// Format 1 is preferred, because the older nodes of a cluster accept no other.
     const fn format(&self) -> u8 {
-        if self.replayed.is_none() && self.echo_repeats == 0 {
+        if self.replayed.is_none() && self.idle_repeats == 0 {
             1
         } else {
             2
@@ -129,7 +129,7 @@ impl fmt::Display for RecordingId {
         bytes.put_u128(self.random);
         if self.format() == 2 {
             bytes.put_u64(self.replayed.unwrap_or(0));
-            bytes.put_u8(self.echo_repeats);
+            bytes.put_u8(self.idle_repeats);
         }
         bytes.extend(checksum(&bytes));
         f.write_str(&URL_SAFE_NO_PAD.encode(bytes))
@@ -155,13 +155,13 @@ mod tests {
             seq: u64,
             route: u8,
             replayed in proptest::option::of(1_u64..),
-            echo_repeats in 0..3_u8,
+            idle_repeats in 0..3_u8,
             position in 0..64_usize,
             replacement: char,
         ) {
             let start = StartPosition { history, seq };
             let id = RecordingId::new(start, Timestamp::UNIX_EPOCH, route, Duration::MAX);
-            let id = RecordingId { replayed, echo_repeats, ..id };
+            let id = RecordingId { replayed, idle_repeats, ..id };
             let text = id.to_string();
             prop_assert_eq!(RecordingId::parse(&text), Some(id));
 

@@ -24,9 +24,9 @@ pub(super) struct Page {
     /// True once subscriptions can be acknowledged. Each subscriber holds a receiver.
     pub(super) is_ready: watch::Sender<bool>,
     pub(super) has_new_subscriber: Notify,
-    /// The [key](RecordingId::key) and the `echo_repeats` of its ID.
+    /// The [key](RecordingId::key) and the `idle_repeats` of its ID.
     key: u64,
-    echo_repeats: u8,
+    idle_repeats: u8,
     state: Mutex<PageState>,
 }
 
@@ -78,7 +78,7 @@ impl Page {
             is_ready: watch::Sender::new(false),
             has_new_subscriber: Notify::new(),
             key: id.map_or(0, RecordingId::key),
-            echo_repeats: id.map_or(0, |id| id.echo_repeats),
+            idle_repeats: id.map_or(0, |id| id.idle_repeats),
             state: Mutex::new(state),
         })
     }
@@ -177,12 +177,14 @@ impl Delivery {
         let Some(signal) = &page.signal else { return };
         // Anyone can make up an ID, so only one with statements gets a permit.
         if page.stats.is_some() {
-            let echo_repeats = match signal.trigger {
-                Trigger::Echo => subscriber.page.echo_repeats.saturating_add(1),
+            let idle_repeats = match (signal.reason, signal.trigger) {
+                (Reason::Expired, Trigger::Echo | Trigger::Cache) => {
+                    subscriber.page.idle_repeats.saturating_add(1)
+                }
                 _ => 0,
             };
             let key = subscriber.page.key;
-            refetches::announce(shared, Step::Signalled { key, echo_repeats });
+            refetches::announce(shared, Step::Signalled { key, idle_repeats });
         }
         shared
             .recordings

@@ -27,29 +27,29 @@ pub(super) struct Permits {
 struct Permit {
     /// A cached page has many subscribers.
     count: u32,
-    echo_repeats: u8,
+    idle_repeats: u8,
     granted_at: Instant,
 }
 
 impl Permits {
-    /// Notes a signal. `echo_repeats` is for the recording of its refetch.
-    pub(super) fn grant(&mut self, key: u64, echo_repeats: u8, now: Instant) {
+    /// Notes a signal. `idle_repeats` is for the recording of its refetch.
+    pub(super) fn grant(&mut self, key: u64, idle_repeats: u8, now: Instant) {
         if self.unused.len() < PERMITS_MAX {
             let earlier = self.unused.get(&key).map_or(0, |permit| permit.count);
             let permit = Permit {
                 count: earlier.saturating_add(1),
-                echo_repeats,
+                idle_repeats,
                 granted_at: now,
             };
             self.unused.insert(key, permit);
         }
     }
 
-    /// Uses one permit of a recording, and returns its `echo_repeats`.
+    /// Uses one permit of a recording, and returns its `idle_repeats`.
     pub(super) fn redeem(&mut self, key: u64) -> Option<u8> {
         let permit = self.unused.get_mut(&key)?;
         permit.count = permit.count.checked_sub(1)?;
-        Some(permit.echo_repeats)
+        Some(permit.idle_repeats)
     }
 
     /// Counts a refetch without a permit. Returns false if its route has had too many.

@@ -22,7 +22,7 @@ pub struct Notice(pub(super) Step);
 #[serde(rename_all = "snake_case")]
 pub(super) enum Step {
     /// A subscriber has been asked to refetch.
-    Signalled { key: u64, echo_repeats: u8 },
+    Signalled { key: u64, idle_repeats: u8 },
     /// A refetch of a route that writes has started.
     Started { key: u64, start: StartPosition },
     Finished {
@@ -44,8 +44,8 @@ pub(super) fn apply(shared: &Shared, step: Step) {
     let recordings = &shared.recordings;
     let now = Instant::now();
     match step {
-        Step::Signalled { key, echo_repeats } => {
-            lock(&recordings.permits).grant(key, echo_repeats, now)
+        Step::Signalled { key, idle_repeats } => {
+            lock(&recordings.permits).grant(key, idle_repeats, now)
         }
         Step::Started { key, start } => {
             shared.matcher(|matcher| matcher.start_refetch(key, start, now))
@@ -65,7 +65,7 @@ pub(super) fn start(shared: &Shared, id: &mut RecordingId, replaces: Option<&str
     let is_same_route = |old: &RecordingId| old.route == id.route || old.route.min(id.route) == 0;
     let replaced = replaces.and_then(RecordingId::parse).filter(is_same_route);
     let permit = replaced.and_then(|old| lock(&recordings.permits).redeem(old.key()));
-    id.echo_repeats = permit.unwrap_or(0);
+    id.idle_repeats = permit.unwrap_or(0);
     if lock(&recordings.writing_routes).contains(&id.route) {
         announce(
             shared,

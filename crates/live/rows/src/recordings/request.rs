@@ -67,6 +67,8 @@ pub struct RecordingRequest {
     pub(super) tables: Vec<String>,
     /// The page refetches after this many seconds, if that is less than `recordings.max_age`.
     max_age_s: Option<f64>,
+    /// In how many seconds a cached value expires that the request has used.
+    cache_expires_s: Option<f64>,
     /// How long the request took.
     duration_ms: Option<f64>,
     /// How often a page or fragment cache has answered.
@@ -205,6 +207,10 @@ impl RecordingRequest {
             .into_iter()
             .chain(if_cached)
             .min()
+    }
+
+    pub(super) fn cache_expiry(&self) -> Option<Duration> {
+        Duration::try_from_secs_f64(self.cache_expires_s?.max(0.0)).ok()
     }
 
     /// True if the recorder has counted a written row.

@@ -12,6 +12,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::id::RecordingId;
 use super::page::Page;
+use super::request::RecordingRequest;
 use super::statements;
 use super::stats::PageStats;
 use crate::shared::Shared;
@@ -19,8 +20,9 @@ use crate::shared::Shared;
 /// `max_age` is shortened by up to this part, so that pages which were opened together separate.
 const MAX_AGE_JITTER: f64 = 0.1;
 
-/// How long a page that writes goes without showing an echo. It doubles while that repeats.
-const ECHO_DELAY: Duration = Duration::from_mins(5);
+/// How long an idle page goes without showing an echo, or what a cached value may hide. It doubles
+/// while that repeats.
+const IDLE_DELAY: Duration = Duration::from_mins(5);
 
 /// How long a signal waits for the replicas before the page is told that it is `unsure`.
 const REPLICA_WAIT: Duration = Duration::from_secs(5);
@@ -29,6 +31,8 @@ const REPLICA_WAIT: Duration = Duration::from_secs(5);
 pub(super) struct Started {
     pub(super) events: BoxStream<'static, WatchEvent>,
     pub(super) max_age: Duration,
+    /// See [`cache_wait`].
+    pub(super) cache_wait: Option<Duration>,
     pub(super) stats: PageStats,
     pub(super) reads_replica: bool,
     /// See [`statements::Resolved::obstructing_catalog`].
@@ -46,6 +50,10 @@ impl Started {
         let max_age = self.max_age.mul_f64(1.0 - MAX_AGE_JITTER * id.jitter());
         let mut deadline = Instant::now() + max_age.saturating_sub(id.age());
         let mut at_deadline = expiry(Trigger::MaxAge);
+        if let Some(wait) = self.cache_wait.filter(|wait| *wait < max_age) {
+            deadline = deadline.min(Instant::now() + wait);
+            at_deadline = expiry(Trigger::Cache);
+        }
         let mut replaced = pin!(statements::wait_until_replaced(
             shared,
             self.obstructing_catalog
@@ -59,7 +67,7 @@ impl Started {
             match event {
                 Ok(Some(WatchEvent::Followed)) => _ = page.is_ready.send_replace(true),
                 Ok(Some(WatchEvent::Echo(signal))) => {
-                    deadline = deadline.min(Instant::now() + echo_delay(id.echo_repeats));
+                    deadline = deadline.min(Instant::now() + idle_delay(id.idle_repeats));
                     at_deadline = Signal {
                         reason: Reason::Expired,
                         trigger: Trigger::Echo,
@@ -121,10 +129,45 @@ async fn wait_for_replicas(shared: &Shared, page: &Page) {
     }
 }
 
-fn echo_delay(repeats: u8) -> Duration {
-    ECHO_DELAY * u32::from(2_u16.saturating_pow(repeats.into()))
+/// When a page that has used a cached value refetches. Most such values are settings that every
+/// request reads, so their expiry counts only if a write may have outdated them.
+pub(super) fn cache_wait(request: &RecordingRequest, idle_repeats: u8) -> Option<Duration> {
+    let expiry = request.cache_expiry()?;
+    let may_lack_write = idle_repeats == 0 && (request.refetch || !request.tables.is_empty());
+    Some(if may_lack_write {
+        expiry
+    } else {
+        expiry.max(idle_delay(idle_repeats))
+    })
+}
+
+fn idle_delay(repeats: u8) -> Duration {
+    IDLE_DELAY * u32::from(2_u16.saturating_pow(repeats.into()))
 }
 
 pub(super) const fn expiry(trigger: Trigger) -> Signal {
     Signal::new(Reason::Expired, trigger)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cached_value_is_renewed_promptly_only_after_a_write() {
+        for (member, idle_repeats, seconds) in [
+            (r#""refetch": false"#, 0, 300),
+            (r#""tables": ["posts"]"#, 0, 8),
+            (r#""refetch": true"#, 0, 8),
+            (r#""refetch": true"#, 1, 600),
+            (r#""refetch": true"#, 2, 1200),
+        ] {
+            let json = format!(r#"{{"statements": [], "cache_expires_s": 8, {member}}}"#);
+            let request = RecordingRequest::parse(json.as_bytes()).unwrap();
+            assert_eq!(
+                cache_wait(&request, idle_repeats),
+                Some(Duration::from_secs(seconds))
+            );
+        }
+    }
 }

@@ -84,7 +84,6 @@ const fn can_repeat(trigger: Trigger) -> bool {
         Trigger::OwnWrite
         | Trigger::WriteDuringRequest
         | Trigger::RewrittenRow
-        | Trigger::Cache
         | Trigger::LongWindow
         | Trigger::Failure
         | Trigger::Limit => true,
@@ -93,6 +92,7 @@ const fn can_repeat(trigger: Trigger) -> bool {
         Trigger::Write
         | Trigger::CoarseWrite
         | Trigger::Echo
+        | Trigger::Cache
         | Trigger::Replica
         | Trigger::Clock
         | Trigger::Poll
