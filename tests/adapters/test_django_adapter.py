@@ -215,6 +215,31 @@ def test_the_last_page_of_a_paginator_grows_to_its_size(app, live, rows_of):
     assert_stays_equal(app, {"two": shortened}, lambda _: response(ids[10:12]), rows_of, rounds=0)
 
 
+def test_orphans_move_between_the_pages_of_a_paginator(app, live, rows_of, monkeypatch):
+    later = ids.filter(id__gt=10)
+    querysets = {
+        "plain": later,
+        "grouped": later.annotate(count=Count("project")).order_by("id"),
+        "sliced": ids[10:19],
+        "union": later.order_by().union(later.order_by()).order_by("id"),
+    }
+
+    def page(key):
+        paginator = Paginator(querysets[key[:-1]].all(), 3, orphans=2)
+        number = int(key[-1])
+        return paginator.page(number).object_list if number <= paginator.num_pages else ids.none()
+
+    def write():
+        last = next(last_ids)
+        app.sql(f"delete from {Issue._meta.db_table} where id >= {last}")
+        app.writer.write_issue(last)
+
+    last_ids = iter([17, 18, 19, 20, 18, 15, 16])
+    monkeypatch.setattr(app.writer, "write", write)
+    queries = {name + number: live(page(name + number)) for name in querysets for number in "12"}
+    assert_stays_equal(app, queries, lambda key: response(page(key)), rows_of, rounds=7)
+
+
 def test_the_current_time_advances_with_refresh_and_is_otherwise_reported(app, live, caplog):
     def warning(queryset, **options):
         caplog.clear()

@@ -17,7 +17,7 @@ from ..orm.parameters import from_psycopg, from_sqlite
 from ..orm.statement import Output, Statement
 from .columns import decoder
 from .middleware import LiveMiddleware
-from .pagination import with_full_page
+from .pagination import with_full_page, with_orphans
 from .rows import check_queryset, describe, read
 from .script import script_tag
 from .visit import exempt, follow, is_refetch
@@ -41,9 +41,8 @@ def live(
     """
     check_options(options)
     check_queryset(queryset)
-    queryset = with_full_page(queryset)
     while True:
-        statement = _compile(queryset)
+        statement = _compile(with_full_page(queryset))
         with suppress(IncompleteStateError):
             query = statement.post(client, allow_uncommitted, options)
             break
@@ -61,7 +60,7 @@ def _compile(queryset: Any) -> Statement:
     compiler = queryset.query.clone().get_compiler(using=queryset.db)
     connection = compiler.connection
     try:
-        sql, params = compiler.as_sql()
+        sql, params = with_orphans(queryset.query, *compiler.as_sql())
     except EmptyResultSet:
         # Django runs no SQL for `none()` or `id__in=[]`, but the page needs a handle.
         columns, layout = describe(queryset, compiler)
