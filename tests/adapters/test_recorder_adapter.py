@@ -397,6 +397,10 @@ def test_a_refetch_renews_the_page_cache(site):
     assert page_id(refetched) != page_id(first)
     assert refetched.headers["Cache-Control"] == "no-store"
     assert page_id(site.get("/cached/a")) == page_id(refetched)
+    # The entry is for all users, but these responses could be personal.
+    for credentials in [{"Cookie": "user=ann"}, {"Authorization": "Bearer ann"}]:
+        assert page_id(site.get("/cached/a", REFETCH | credentials)) != page_id(refetched)
+        assert page_id(site.get("/cached/a")) == page_id(refetched)
 
     site.get("/cached-api/a")
     assert site.get("/cached-api/a", RECORD).headers["Tidings-Recording"] == "unavailable"

@@ -44,6 +44,6 @@ def test_a_refetch_saves_changes_but_neither_ends_nor_revives_a_login(tmp_path, 
 
 def test_the_tests_of_an_application_do_not_call_the_default_server(tmp_path):
     with running_site(tmp_path, None, *VARIANTS["sqlite-wsgi"], is_under_test=True) as site:
-        assert site.get("/page").text == "tea"
+        assert page_id(site.get("/page")) == "unavailable"
         assert site.mock.starts == []
         assert markers(site.record("/page", RECORD)) == ["page"]

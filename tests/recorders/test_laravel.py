@@ -286,6 +286,32 @@ def test_a_failed_write_is_sent_without_its_values(site):
     assert "hunter2" not in json.dumps(body)
 
 
+def test_a_persistent_connection_counts_only_a_row_that_is_certain(site):
+    writes = [
+        "insert into visits values (2, '')",
+        "insert into visits values (2, '') on conflict do nothing",
+        "delete from visits where id = 2",
+    ]
+    _, body = run_sql(site, *(["statement", sql] for sql in writes), connection="persistent")
+    assert [entry.get("rows") for entry in body["statements"]] == [1, None, None]
+
+
+def test_a_refetch_that_a_cache_serves_has_its_own_user(site):
+    for user_id in [7, 8]:
+        site.http.get(f"/account/login?user={user_id}")
+        pages = [site.http.get(f"/account/{name}", headers=REFETCH) for name in ["plain", "cached"]]
+        site.http.cookies.clear()
+        [own], [cached] = (re.findall(r'data-tidings-user="(\w+)"', page.text) for page in pages)
+        assert cached == own
+
+
+def test_a_later_time_object_is_a_renewal(site):
+    site.http.get("/account/stamp")
+    stamps = [site.http.get("/account/stamp", headers=REFETCH).json()[0] for _refetch in range(2)]
+    site.http.cookies.clear()
+    assert stamps[0] == stamps[1] is not None
+
+
 def test_the_shared_sql_vectors():
     def normalize(vector):
         outline = "".join(vector["outline"].lower().split()) if vector["kind"] == "write" else None
@@ -304,9 +330,11 @@ def test_the_tests_of_an_application_record_only_with_a_url(backend, tmp_path, h
     variables = ["APP_ENV=testing", *([] if has_url else ["TIDINGS_URL="])]
     application = replace(SERVER, command=["env", *variables, *SERVER.command])
     with running(application, backend, tmp_path) as site:
-        assert site.http.get("/_tidings/loader").is_success == has_url
+        assert site.http.get("/_tidings/loader").is_success
         response = site.http.get(f"/page/{TEAM}").raise_for_status()
-        assert ("tidings" in response.text) == (HEADER in response.headers) == has_url
+        assert "tidings-recording" in response.text
+        assert (response.headers[HEADER] != "unavailable") == has_url
+        assert not (tmp_path / "laravel.log").exists()
 
 
 def test_the_schema_dump_omits_the_objects_of_tidings(backend, tmp_path):

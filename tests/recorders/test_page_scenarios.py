@@ -1,15 +1,18 @@
 """What every recorder that renders the page's tag must do. README.md describes the routes."""
 
+import json
 import re
+import time
 
 import pytest
-from applications import APPLICATIONS
+from applications import APPLICATIONS, PYTHON
 from harness import RECORD, TEAMS, replacing, running
 from waiting import wait_for
 
 TEAM = TEAMS[0]
 REFETCH = {"Tidings-Refetch": "1"}
 WITH_PAGES = [application for application in APPLICATIONS if application.has_page]
+IN_PYTHON = [application for application in WITH_PAGES if application.directory == PYTHON]
 
 
 @pytest.fixture(scope="module", params=WITH_PAGES, ids=str)
@@ -122,6 +125,45 @@ def test_a_refetch_does_not_renew_the_session(site):
     assert user(site)
 
 
+def test_a_refetch_that_only_advances_times_is_a_renewal(site):
+    def store(value, headers=None):
+        return site.http.get("/account/store", params={"json": json.dumps(value)}, headers=headers)
+
+    now = int(time.time())
+    for before, after, is_renewal in [
+        (now - 60, now + 0.5, True),
+        (now * 1000, (now + 1800) * 1000, True),
+        (str(now - 60), str(now), True),
+        ("2020-01-02T03:04:05Z", "2020-01-02T03:04:06Z", True),
+        ({"token": "a", "at": now - 60}, {"token": "a", "at": now}, True),
+        ({"token": "a", "at": now - 60}, {"token": "b", "at": now}, False),
+        ({"once": True, "at": now - 60}, {"at": now}, False),
+        (now, now - 60, False),
+        (None, now, False),
+        (0, now, False),
+        (now * 10, now * 10 + 1, False),
+    ]:
+        store(before)
+        refetch = store(after, REFETCH)
+        assert not (is_renewal and refetch.cookies), after
+        assert store(0).json() == [before if is_renewal else after]
+
+
+def test_a_login_page_without_the_tag_leaves_a_newer_login_alone(site):
+    # The recorder learns that this route lacks the tag.
+    site.http.get("/account/document").raise_for_status()
+    sign_in(site, 8)
+    cookie = "; ".join(f"{name}={'0123456789abcdef' * 2}" for name in site.http.cookies)
+    site.http.get("/account/document", headers=REFETCH | {"Cookie": cookie}).raise_for_status()
+    assert user(site)
+
+
+def test_a_document_with_a_hand_written_tag_is_recorded_on_request(site):
+    for headers in [RECORD, REFETCH]:
+        path = "/account/document?head=<meta content=unavailable name=tidings-recording>"
+        assert not site.proxy.body(site.record(path, headers)[1]).get("warnings")
+
+
 def test_a_refetch_with_a_dead_cookie_leaves_a_newer_login_alone(site):
     sign_in(site, 7)
     signed_out = dict(site.http.cookies)
@@ -136,6 +178,24 @@ def test_a_refetch_with_a_dead_cookie_leaves_a_newer_login_alone(site):
         response = site.http.get(f"/account/{action}", headers=REFETCH | {"Cookie": cookie})
         assert response.status_code == 200
         assert user(site) == newer, (cookie, action)
+
+
+@pytest.mark.parametrize("shared_site", IN_PYTHON, indirect=True, ids=str)
+def test_the_form_of_a_refetch_with_a_dead_cookie_is_accepted(site):
+    sign_in(site, 7)
+    # The second time, whatever has replaced the session is dead too.
+    for _death in range(2):
+        for cookie in site.http.cookies.jar:
+            digest = cookie.value[:17] if cookie.name.endswith("-tidings") else ""
+            cookie.value = digest + ("1" if digest else "0") * 32
+        forms = [site.http.get("/account/form", headers=REFETCH) for _refetch in range(2)]
+        assert not forms[1].cookies
+    headers = {"X-CSRF-Token": forms[0].text.split("|")[1]}
+    assert site.http.post("/account/form", headers=headers).status_code == 200
+    site.http.get("/account/login?user=8")
+    assert user(site)
+    site.http.get("/account/logout")
+    assert user(site) is None
 
 
 def test_a_document_without_the_tag_is_not_recorded_and_stays_cached(site):

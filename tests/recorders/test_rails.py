@@ -229,6 +229,17 @@ def test_a_refetch_sends_only_cookies_that_have_changed(site):
     assert [dict(refetch.cookies) for refetch in refetches] == [{"theme": "dark"}, {}]
 
 
+def test_a_refetch_compares_signed_and_encrypted_cookies_by_their_content(site):
+    refetches = [site.http.get(f"/account/seal?text={text}", headers=REFETCH) for text in "aab"]
+    assert [len(refetch.cookies) for refetch in refetches] == [2, 0, 2]
+
+
+def test_a_later_time_object_is_a_renewal_in_json_and_in_marshal(site, stored_site):
+    for http in [site.http, stored_site.http]:
+        http.get("/account/stamp")
+        assert not http.get("/account/stamp", headers=REFETCH).raise_for_status().cookies
+
+
 def test_a_refetch_of_a_document_without_the_tag_is_a_visit(site):
     path = f"/document/{TEAM}"
     site.http.get(path)

@@ -191,10 +191,12 @@ def test_raw_sql_batches_and_failures(site, caplog):
         connection.exec_driver_sql("select '%%' from teams", execution_options=verbatim)
         connection.execute(sa.insert(Note), [{"id": at, "title": "hunter2"} for at in (1, 2)])
         connection.execute(sa.insert(Note).returning(Note.id), [{"id": 3}, {"id": 4}])
+        connection.commit()
         with pytest.raises(sa.exc.DBAPIError):
             connection.execute(sa.text("select absent from visits where id = :id"), {"id": 1})
 
     recording = site.record(work)
+    site.backend.app.sql("delete from notes where id <= 4")
     texts = [re.sub(r"\$\d+(::\w+)?", "?", entry["sql"]) for entry in recording["statements"]]
     assert texts[:2] == [
         "select id from notes where title like '%s' || ?",

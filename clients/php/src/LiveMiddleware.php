@@ -96,6 +96,9 @@ final class LiveMiddleware
             return;
         }
         Script::removeSharedUser($response, isFromCache: !$visit->hasTag);
+        if (!$visit->hasTag && Tidings::isRefetch($visit->request)) {
+            Script::addUser($response, User::digest($visit->request));
+        }
         $visit->noteResponse($response);
         if (!$visit->isLive()) {
             return;

@@ -16,6 +16,8 @@ final class Routes
     public const IS_IGNORED = 'tidings.is_ignored';
 
     private const DOCUMENT_START = '~^(?:\xEF\xBB\xBF|\s|<!--.*?-->)*+<(?:!doctype\s+)?html\b~is';
+    // An application can write the tag by hand, and a minifier can rewrite it.
+    private const META = '~<meta\s[^<>]*tidings-recording~i';
 
     public function __construct(private readonly Store $store)
     {
@@ -31,8 +33,8 @@ final class Routes
     /** True for a whole HTML document without the tag. */
     public static function isDocument(Response $response): bool
     {
-        return preg_match(self::DOCUMENT_START, (string) $response->getContent())
-            && !Script::containsTag($response);
+        $html = (string) $response->getContent();
+        return preg_match(self::DOCUMENT_START, $html) && !preg_match(self::META, $html);
     }
 
     public function kind(?string $route): ?RouteKind

@@ -43,7 +43,7 @@ final class Script
     /** Keeps an error page from subscribing. Its status was not known when it was rendered. */
     public static function removeTag(Response $response): void
     {
-        self::remove(self::TAG, $response);
+        self::replace(self::TAG, '', $response);
     }
 
     /** Another user's digest would look like a sign-out, whereas a first view can lack one. */
@@ -52,18 +52,26 @@ final class Script
         $cacheControl = (string) $response->headers->get('Cache-Control');
         $isHtml = str_contains($response->headers->get('Content-Type', 'html'), 'html');
         if ($isHtml && ($isFromCache || !preg_match('/private|no-store/', $cacheControl))) {
-            self::remove(self::USER, $response);
+            self::replace(self::USER, '', $response);
         }
     }
 
-    private static function remove(string $pattern, Response $response): void
+    /** For a refetch that a cache has served. The loss of its user would look like a sign-out. */
+    public static function addUser(Response $response, ?string $user): void
+    {
+        if ($user !== null && self::containsTag($response)) {
+            self::replace('~" data-tidings-recorder\K~', " data-tidings-user=\"$user\"", $response);
+        }
+    }
+
+    private static function replace(string $pattern, string $text, Response $response): void
     {
         if (!preg_match($pattern, (string) $response->getContent())) {
             return;
         }
         // `setContent` also replaces the view, which the application's tests inspect.
         $view = $response->original ?? null;
-        $response->setContent(preg_replace($pattern, '', $response->getContent()));
+        $response->setContent(preg_replace($pattern, $text, $response->getContent()));
         $response->headers->remove('Content-Length');
         if ($response instanceof LaravelResponse) {
             $response->original = $view;

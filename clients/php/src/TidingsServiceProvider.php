@@ -26,10 +26,9 @@ final class TidingsServiceProvider extends ServiceProvider
     public function register(): void
     {
         $this->mergeConfigFrom(__DIR__ . '/../config/tidings.php', 'tidings');
-        if (!Settings::isEnabled()) {
-            return;
+        if (Settings::isEnabled()) {
+            $this->wrapDrivers();
         }
-        $this->wrapDrivers();
         $store = new Store($this->app->storagePath() . '/framework/cache');
         $this->app->instance(Store::class, $store);
         $this->app->singleton(Recorder::class, static fn (): Recorder => new Recorder(
@@ -58,11 +57,9 @@ final class TidingsServiceProvider extends ServiceProvider
 
     public function boot(): void
     {
-        if ($this->app->bound(Recorder::class)) {
-            $this->callAfterResolving(Kernel::class, static function (Kernel $kernel): void {
-                $kernel->prependMiddleware(LiveMiddleware::class);
-            });
-        }
+        $this->callAfterResolving(Kernel::class, static function (Kernel $kernel): void {
+            $kernel->prependMiddleware(LiveMiddleware::class);
+        });
         $this->callAfterResolving('blade.compiler', static function (BladeCompiler $blade): void {
             $blade->directive('tidingsScript', static function (string $nonce): string {
                 return '<?php echo \\' . Tidings::class . "::script($nonce); ?>";

@@ -104,7 +104,7 @@ def test_only_the_form_that_exceeds_a_limit_loses_its_parameters(executions):
 def test_a_write_keeps_its_rows_when_reads_lose_their_parameters():
     statements = Statements()
     for number in range(1200):
-        statements.add(partial(tuple, (f"update t set a = {number}", None)), "sqlite", {}, rows=2)
+        statements.add_write(f"update t set a = {number}", "sqlite", {}, rows=2)
         statements.add(
             partial(tuple, (f"select 1 from t{number % 600} where a = ?", [number])), "sqlite", {}
         )

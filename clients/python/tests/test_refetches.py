@@ -1,6 +1,7 @@
 """Refetches in Flask and FastAPI with real extensions: sessions, caches and other workers."""
 
 from concurrent.futures import ProcessPoolExecutor
+from contextlib import suppress
 from multiprocessing import get_context
 from types import ModuleType
 
@@ -113,7 +114,7 @@ def test_a_refetch_does_not_recreate_a_session_that_was_deleted_meanwhile(mock):
 def test_a_cached_endpoint_is_renewed_only_for_a_recorded_refetch_with_a_permit(mock, cache_none):
     app = create_flask()
     cache = Cache(app, config={"CACHE_TYPE": "SimpleCache"})
-    versions = iter("ab")
+    versions = iter("abc")
 
     class View(MethodView):
         @cache.cached(query_string=True, cache_none=cache_none)
@@ -128,6 +129,8 @@ def test_a_cached_endpoint_is_renewed_only_for_a_recorded_refetch_with_a_permit(
     assert recording(mock, client.get("/", headers=RECORD | REFETCH))["cache_hits"] == 1
     mock.overrides = {"bypass_cache": True}
     assert markers(mock, client.get("/", headers=RECORD | REFETCH)) == ["b"]
+    assert client.get("/").json() == "b"
+    assert client.get("/", headers=RECORD | REFETCH | {"Cookie": "user=ann"}).json() == "c"
     assert client.get("/").json() == "b"
 
 
@@ -218,6 +221,29 @@ def test_writes_after_the_response_are_recorded(mock, monkeypatch):
     engine.dispose()
 
 
+def test_a_count_that_could_be_too_high_is_omitted(mock):
+    def view():
+        with engine.connect() as connection:
+            run = connection.exec_driver_sql
+            run("pragma foreign_keys = on")
+            run("create table t (id primary key, up references t deferrable initially deferred)")
+            run("insert into t values (1, 1) returning id").all()
+            run("update t set id = 2 where id = 0 returning id").all()
+            run("with none as (select 0) delete from t where id in none")
+            if flask.request.args:
+                run("update t set up = 2")
+            with suppress(sa.exc.IntegrityError):
+                connection.commit()
+        engine.dispose()
+        return []
+
+    engine = sa.create_engine("sqlite://")
+    client = serve(create_flask(), view)
+    for path, counts in [("/", [1]), ("/?fail=1", [])]:
+        writes = recording(mock, client.get(path, headers=RECORD))["statements"]
+        assert [write["rows"] for write in writes if write.get("rows")] == counts
+
+
 def test_flask_records_only_the_listed_routes(mock):
     app = create_flask()
     app.wsgi_app = wsgi.LiveMiddleware(app.wsgi_app.app, routes=["/pages/[a]*"])
@@ -240,6 +266,6 @@ def test_the_tests_of_an_application_do_not_call_the_default_server(mock, monkey
         app.testing = True
         app.wsgi_app = wsgi.LiveMiddleware(flask.Flask.wsgi_app.__get__(app))
     clients = [flask_client(app), TestClient(create_fastapi())]
-    assert [client.get("/pages/a").text for client in clients] == ["a", "a"]
+    assert all('content="unavailable"' in client.get("/pages/a").text for client in clients)
     assert mock.starts == []
     assert all(client.get("/count", headers=REFETCH).json()[1] for client in clients)

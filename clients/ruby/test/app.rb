@@ -64,6 +64,7 @@ class Visit < ActiveRecord::Base; end
 
 # The routes of the shared scenarios.
 class TeamsController < ActionController::Base
+  ROLLBACK = ActiveRecord::Rollback
   TEMPLATES = {
     "layouts/page.html.erb" => "<head><%= tidings_script %></head><body><%= yield %></body>",
     "page.html.erb" => "<main data-live><%= Team.find(params[:id]).name %> <%= notice %></main>",
@@ -117,6 +118,15 @@ class TeamsController < ActionController::Base
                               "where id <= #{id}")
     end
     Team.connection.execute("delete from counters where id = 0")
+    show
+  end
+
+  def undone
+    run = Team.connection.method(:execute)
+    undo = ->(sql) { Team.transaction(requires_new: true) { run[sql] && raise(ROLLBACK) } }
+    Team.transaction { run["update counters set views = views where id <= 70002"] }
+    undo["update counters set label = ''"]
+    Team.transaction { Team.count && undo["delete from counters"] }
     show
   end
 
@@ -189,6 +199,21 @@ class AccountController < ActionController::Base
     Net::HTTP.get(URI(params[:during]), "Cookie" => request.headers["Cookie"]) if params[:during]
     render html: helpers.tidings_script + "|#{session[:number]}"
   end
+
+  def store
+    render json: [session[:stored]]
+    session[:stored] = JSON.parse(params[:json])
+  end
+
+  def stamp = (session[:at] = Time.current) && plain
+
+  def seal
+    cookies.permanent.encrypted[:encrypted] = params[:text]
+    cookies.permanent.signed[:signed] = params[:text]
+    plain
+  end
+
+  def document = render(html: "<!doctype html>#{params[:head]}#{form_authenticity_token}".html_safe)
 
   def grant = (session[:once] = true) && head(:ok)
 

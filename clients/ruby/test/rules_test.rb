@@ -8,6 +8,7 @@ require_relative "../lib/tidings/body"
 require_relative "../lib/tidings/context"
 require_relative "../lib/tidings/database/lexer"
 require_relative "../lib/tidings/database/text"
+require_relative "../lib/tidings/recording/row_counts"
 require_relative "../lib/tidings/recording/statements"
 require_relative "../lib/tidings/user"
 

@@ -1,5 +1,6 @@
 """The routes below `/account`, for FastAPI and Flask."""
 
+import json
 from functools import cache
 from uuid import uuid4
 
@@ -10,6 +11,7 @@ cached_tag = cache(script_tag)
 
 def respond(action, request, session, user):
     """Returns the body, the status and the headers."""
+    query = request.args if hasattr(request, "args") else request.query_params
     match action:
         case "login":
             session["user_id"] = user
@@ -21,6 +23,13 @@ def respond(action, request, session, user):
         case "rotate":
             session["token"] = session.get("token", 0) + 1
             return f"{script_tag()}|{session['token']}", 200, {}
+        case "store":
+            earlier = session.get("stored")
+            session["stored"] = json.loads(query["json"])
+            return json.dumps([earlier]), 200, {}
+        case "document":
+            token = session.setdefault("csrf_token", uuid4().hex)
+            return f"<!doctype html>{query.get('head', '')}{token}", 200, {}
         case "grant":
             session["once"] = True
         case "download":

@@ -20,7 +20,7 @@ from django.views.decorators.cache import cache_page
 from django.views.decorators.csrf import csrf_protect
 from gunicorn_server import Server
 from psycopg.conninfo import conninfo_to_dict
-from texts import LITERAL_WRITES, REPORT
+from texts import COMMITTED_WRITE, LITERAL_WRITES, REPORT, UNDONE_WRITES
 from tidings.django import script_tag
 
 OPTIONS = conninfo_to_dict(os.environ["DATABASE_URL"])
@@ -164,6 +164,19 @@ def literal(request, team_id):
 
 
 @route
+def undone(request, team_id):
+    @transaction.atomic
+    def run(sql):
+        connection.cursor().execute(sql)
+        transaction.set_rollback(sql in UNDONE_WRITES)
+
+    run(COMMITTED_WRITE)
+    run(UNDONE_WRITES[0])
+    transaction.atomic(run)(UNDONE_WRITES[1])
+    return teams(request, team_id)
+
+
+@route
 def counted(request, team_id):
     counter = Counter.objects.filter(pk=team_id)
     counter.update(views=models.F("views") + 1)
@@ -195,7 +208,8 @@ def report(request, team_id):
 
 @route
 def cached(request, team_id):
-    body = "{% cache 600 team team_id %}{{ team.name }}{% endcache %}"
+    # The block changes a variable of its own key.
+    body = "{% cache 600 team team_id %}{{ team.name }}{% now 'Y' as team_id %}{% endcache %}"
     return render(body, team_id=team_id, team=lambda: read_team(team_id))
 
 
@@ -222,6 +236,12 @@ def account(request, action):
         case "rotate":
             session["token"] = session.get("token", 0) + 1
             return render(f"|{session['token']}")
+        case "store":
+            earlier = session.get("stored")
+            session["stored"] = json.loads(request.GET["json"])
+            return JsonResponse([earlier], safe=False)
+        case "document":
+            return HttpResponse(f"<!doctype html>{request.GET.get('head', '')}{get_token(request)}")
         case "grant":
             session["once"] = True
         case "download":

@@ -22,6 +22,7 @@ from models import (
     count_view,
     database_url,
     titles_of,
+    undo_writes,
     write_literals,
 )
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
@@ -108,6 +109,12 @@ async def write(team_id: int, session: Database):
 @app.get("/literal/{team_id}")
 async def literal(team_id: int, session: Database):
     await session.run_sync(write_literals)
+    return await read_team(session, team_id)
+
+
+@app.get("/undone/{team_id}")
+async def undone(team_id: int, session: Database):
+    await session.run_sync(undo_writes)
     return await read_team(session, team_id)
 
 

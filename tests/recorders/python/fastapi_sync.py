@@ -22,6 +22,7 @@ from models import (
     count_view,
     database_url,
     titles_of,
+    undo_writes,
     write_literals,
 )
 from sqlalchemy import create_engine
@@ -102,6 +103,12 @@ def write(team_id: int, session: Database):
 @app.get("/literal/{team_id}")
 def literal(team_id: int, session: Database):
     write_literals(session)
+    return read_team(session, team_id)
+
+
+@app.get("/undone/{team_id}")
+def undone(team_id: int, session: Database):
+    undo_writes(session)
     return read_team(session, team_id)
 
 

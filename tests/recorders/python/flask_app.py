@@ -20,6 +20,7 @@ from models import (
     count_view,
     database_url,
     titles_of,
+    undo_writes,
     write_literals,
 )
 from texts import REPORT
@@ -89,6 +90,12 @@ def write(team_id):
 @app.get("/literal/<int:team_id>")
 def literal(team_id):
     write_literals(db.session)
+    return read_team(team_id)
+
+
+@app.get("/undone/<int:team_id>")
+def undone(team_id):
+    undo_writes(db.session)
     return read_team(team_id)
 
 

@@ -5,7 +5,7 @@ from datetime import datetime
 
 from sqlalchemy import make_url, or_, select, text, update
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
-from texts import LITERAL_WRITES
+from texts import COMMITTED_WRITE, LITERAL_WRITES, UNDONE_WRITES
 
 POOL = {"pool_size": 2, "max_overflow": 0}
 PAGE = """
@@ -68,6 +68,17 @@ def titles_of(team_id, *conditions):
 def write_literals(session):
     for sql in LITERAL_WRITES:
         session.execute(text(sql))
+    session.commit()
+
+
+def undo_writes(session):
+    session.execute(text(COMMITTED_WRITE))
+    session.commit()
+    session.execute(text(UNDONE_WRITES[0]))
+    session.rollback()
+    with session.begin_nested() as savepoint:
+        session.execute(text(UNDONE_WRITES[1]))
+        savepoint.rollback()
     session.commit()
 
 

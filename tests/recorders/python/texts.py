@@ -5,4 +5,6 @@ LITERAL_WRITES = [
     "update counters set label = 'hunter2' /* hunter2 */ where id <= 70003",
     "delete from counters where id = 0",
 ]
+COMMITTED_WRITE = "update counters set views = views where id <= 70002"
+UNDONE_WRITES = ["update counters set label = ''", "delete from counters"]
 REPORT = "<!doctype html><html><body>{name}</body></html>"

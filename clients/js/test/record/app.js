@@ -92,6 +92,15 @@ async function accountRoutes(express) {
       session.number = (session.number ?? 0) + 1;
       response.send(`${scriptTag()}|${session.number}`);
     })
+    .get("/store", ({ session, query }, response) => {
+      const earlier = session.stored;
+      session.stored = JSON.parse(query.json);
+      response.json([earlier]);
+    })
+    .get("/document", ({ session, query }, response) => {
+      session.csrfToken ??= crypto.randomUUID();
+      response.send(`<!doctype html>${query.head ?? ""}${session.csrfToken}`);
+    })
     .get("/grant", ({ session }, response) => {
       session.once = true;
       response.end();

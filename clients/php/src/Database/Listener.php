@@ -10,6 +10,7 @@ use Illuminate\Database\Connection;
 use Illuminate\Database\Events\QueryExecuted;
 use Illuminate\Database\Events\StatementPrepared;
 use Illuminate\Database\Events\TransactionBeginning;
+use Illuminate\Database\Events\TransactionCommitted;
 use Illuminate\Database\Events\TransactionRolledBack;
 use PDO;
 use Throwable;
@@ -37,6 +38,7 @@ final class Listener
     {
         $events->listen(StatementPrepared::class, $this->guarded($this->onPrepared(...)));
         $events->listen(QueryExecuted::class, $this->guarded($this->onExecuted(...)));
+        $events->listen(TransactionCommitted::class, $this->guarded($this->onCommitted(...)));
         $events->listen(
             [TransactionBeginning::class, TransactionRolledBack::class],
             $this->guarded($this->onTransaction(...)),
@@ -88,6 +90,9 @@ final class Listener
                     $this->session($connection, $pdo)->note($sql, $event->bindings);
                 }
             }
+            if ($sql->endsTransaction()) {
+                self::endTransaction($connection, in_array($sql->verb, ['commit', 'end'], true));
+            }
             if ($visit?->start() && !$sql->isControl()) {
                 $sql->isRead()
                     ? $this->recordRead($visit, $event, $sql)
@@ -100,9 +105,26 @@ final class Listener
     private function onTransaction(TransactionBeginning|TransactionRolledBack $event): void
     {
         Visit::current()?->start();
+        // A commit that fails has no event, so the next transaction ends it.
+        if ($event instanceof TransactionRolledBack || $event->connection->transactionLevel() < 2) {
+            self::endTransaction($event->connection, isCommitted: false);
+        }
         foreach (self::candidates($event->connection, 'write') as $pdo) {
             $this->session($event->connection, $pdo)->noteTransaction();
         }
+    }
+
+    private function onCommitted(TransactionCommitted $event): void
+    {
+        if ($event->connection->transactionLevel() === 0) {
+            self::endTransaction($event->connection, isCommitted: true);
+        }
+    }
+
+    private static function endTransaction(Connection $connection, bool $isCommitted): void
+    {
+        $counts = Visit::current()?->statements->rows;
+        $counts?->endTransaction(spl_object_id($connection), $isCommitted);
     }
 
     private function recordRead(Visit $visit, QueryExecuted $event, Sql $sql): void
@@ -126,8 +148,11 @@ final class Listener
         }
         if (self::isSupported($connection)) {
             $rows = $sql->countsRows() ? CountingStatement::takeRows($event->sql) : null;
+            $rows ??= $sql->isPlainInsert() ? 1 : null;
             [$description] = $this->describe($connection, self::candidates($connection, 'write'));
-            $visit->statements->addWrite($sql, $rows ?? 1, $description);
+            $isOpen = $connection->transactionLevel() > 0 || $connection->getPdo()->inTransaction();
+            $transaction = $isOpen ? spl_object_id($connection) : null;
+            $visit->statements->addWrite($sql, $rows, $description, $transaction);
         }
     }
 

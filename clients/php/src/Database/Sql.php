@@ -78,6 +78,12 @@ final class Sql
         return in_array($this->verb, ['delete', 'insert', 'merge', 'replace', 'update'], true);
     }
 
+    /** True if it affects at least one row, or else fails. */
+    public function isPlainInsert(): bool
+    {
+        return preg_match('~^\s*insert\s+into\b(?!.*\b(?:conflict|select)\b)~is', $this->code) > 0;
+    }
+
     /** A statement that is not recognised counts as a write, which is sent without its values. */
     public function isRead(): bool
     {

@@ -22,18 +22,22 @@ final class Statements
 
     /** False if a statement is missing. */
     public bool $isComplete = true;
+    public readonly RowCounts $rows;
 
     /** @var array<string, int> The index of each connection, by its JSON. */
     private array $connections = [];
     /** @var array<string, array{Sql, int}> Each statement and its connection, by their JSON. */
     private array $entries = [];
-    /** @var array<string, int> The rows that each entry of a write has affected. */
-    private array $rows = [];
     private int $bytes = 0;
     /** @var array<string, true> The outlines that stand for all statements of their form. */
     private array $coarse = [];
     /** @var list<array{Sql, list<array>}> Statements that were prepared, but have not finished. */
     private array $attempts = [];
+
+    public function __construct()
+    {
+        $this->rows = new RowCounts();
+    }
 
     /**
      * @param list<mixed>|null $params Without them, a read is followed by its tables.
@@ -54,13 +58,13 @@ final class Statements
         }
     }
 
-    /** Adds a write as its outline. */
-    public function addWrite(Sql $sql, int $rows, array $connection): void
+    /** Adds a write as its outline. `$transaction` is that of `RowCounts::add`. */
+    public function addWrite(Sql $sql, ?int $rows, array $connection, ?int $transaction): void
     {
         $index = $this->connectionIndex($connection);
         $outline = $sql->writeOutline();
         $entry = self::entry($outline, $index);
-        $this->rows[$entry] = ($this->rows[$entry] ?? 0) + $rows;
+        $this->rows->add($entry, $rows, $transaction);
         $this->insert($entry, $outline, $index);
         if ($this->load() > 1) {
             $this->shrink();
@@ -94,7 +98,7 @@ final class Statements
             foreach ($connections as $connection) {
                 $sql->isRead()
                     ? $this->add($sql, null, $connection)
-                    : $this->addWrite($sql, 0, $connection);
+                    : $this->addWrite($sql, 0, $connection, null);
             }
         }
     }
@@ -102,8 +106,9 @@ final class Statements
     /** Returns the body of the PUT, with these further members, of which there is at least one. */
     public function encode(array $members): string
     {
-        $withRows = fn (string $entry): string => isset($this->rows[$entry])
-            ? substr($entry, 0, -1) . ",\"rows\":{$this->rows[$entry]}}"
+        $rows = $this->rows->known();
+        $withRows = static fn (string $entry): string => isset($rows[$entry])
+            ? substr($entry, 0, -1) . ",\"rows\":{$rows[$entry]}}"
             : $entry;
         return sprintf(
             '{"statements":[%s],"connections":[%s],%s',
@@ -133,7 +138,7 @@ final class Statements
 
     private function remove(string $entry): void
     {
-        unset($this->entries[$entry], $this->rows[$entry]);
+        unset($this->entries[$entry], $this->rows->sums[$entry]);
         $this->bytes -= strlen($entry) + 1;
     }
 
@@ -142,7 +147,7 @@ final class Statements
     {
         $forms = [];
         foreach ($this->entries as $entry => [$sql, $connection]) {
-            if (!isset($this->coarse[$entry]) && !isset($this->rows[$entry])) {
+            if (!isset($this->coarse[$entry]) && !isset($this->rows->sums[$entry])) {
                 $forms[self::entry($sql->outline(), $connection)][] = $entry;
             }
         }

@@ -13,6 +13,7 @@ use Throwable;
 use Tidings\Laravel\Reload;
 use Tidings\Laravel\RouteKind;
 use Tidings\Laravel\Routes;
+use Tidings\Laravel\Settings;
 use Tidings\Laravel\Tidings;
 
 /**
@@ -98,6 +99,12 @@ final class Visit
     public function noteResponse(Response $response): void
     {
         $this->isDocument = !$this->hasTag && !$this->isFragment() && Routes::isDocument($response);
+        if ($this->isDocument && $this->isRequested && !$this->isRefetch) {
+            $this->store->warnOnce(
+                'a request with Tidings-Record was not recorded, because its HTML document lacks '
+                . 'the tag; if it should be live, add the tag or <meta name="tidings-recording">',
+            );
+        }
     }
 
     public function isHtmx(): bool
@@ -128,7 +135,7 @@ final class Visit
             $this->isDecided = true;
             $this->routeAtStart = $this->route;
             $kind = $this->routes->kind($this->route) ?? RouteKind::Page;
-            if ($this->isLive() || $kind === RouteKind::Page) {
+            if (Settings::isEnabled() && ($this->isLive() || $kind === RouteKind::Page)) {
                 $this->guarded($this->post(...));
             }
         }

@@ -13,6 +13,7 @@ use Illuminate\Session\Store;
 use SessionHandlerInterface;
 use Symfony\Component\HttpFoundation\Cookie;
 use Symfony\Component\HttpFoundation\Response;
+use Tidings\Laravel\Routes;
 use Tidings\Laravel\Tidings;
 
 /**
@@ -103,9 +104,10 @@ final class RefetchSession
         }
     }
 
+    /** A refetch can be redirected to a login page that is not live. */
     private static function appliesTo(Request $request): bool
     {
-        return Tidings::isRefetch($request)
+        return (Tidings::isRefetch($request) || $request->attributes->has(Routes::IS_IGNORED))
             && $request->hasSession()
             && $request->session() instanceof Store;
     }

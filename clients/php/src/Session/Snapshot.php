@@ -8,11 +8,12 @@ use Illuminate\Http\Request;
 use Illuminate\Session\Store;
 use Illuminate\Support\Arr;
 use Tidings\Laravel\Reload;
+use Tidings\Laravel\Tidings;
 
 /**
  * A session as a refetch has loaded it. It saves the changes, but nothing for the mere visit.
  *
- *     the refetch only reads                           nothing is saved
+ *     the refetch only reads, or advances a time       nothing is saved
  *     it pulls `once`, while another tab sets `cart`   both changes are kept
  *     its session has ended, before or during it       nothing is saved
  *     it signs in a remembered user                    a new session is saved
@@ -22,6 +23,7 @@ final class Snapshot
     private readonly Store $loaded;
     /** @var array<string, string> */
     private readonly array $values;
+    private readonly mixed $copy;
 
     /** Hides pending flash data, which is for the next page that the user opens. */
     public function __construct(private readonly Store $session)
@@ -29,6 +31,7 @@ final class Snapshot
         $this->loaded = clone $session;
         $session->ageFlashData();
         $this->values = self::values($session);
+        $this->copy = Times::comparable(self::data($session));
     }
 
     /**
@@ -44,6 +47,10 @@ final class Snapshot
         $changed = $this->keysThatDifferFrom($this->values);
         $wasStored = self::isStored($this->loaded);
         if ($wasStored && $session->getId() === $this->loaded->getId()) {
+            $copy = Times::comparable(self::data($session));
+            if (Tidings::isRefetch($request) && Times::isSameOrLater($this->copy, $copy)) {
+                return $cookies;
+            }
             $hasNewToken = $this->merge($changed) && in_array('_token', $changed, true);
             return $hasNewToken ? [$session->getName()] : $cookies;
         }
@@ -115,7 +122,13 @@ final class Snapshot
     /** @return array<string, string> */
     private static function values(Store $session): array
     {
-        return array_map(serialize(...), Arr::except($session->all(), ['_flash', '_previous']));
+        return array_map(serialize(...), self::data($session));
+    }
+
+    /** @return array<string, mixed> */
+    private static function data(Store $session): array
+    {
+        return Arr::except($session->all(), ['_flash', '_previous']);
     }
 
     /** Every save adds this key. */

@@ -80,6 +80,16 @@ Route::get('literal/{id}', static function (int $id) use ($readTeam): array {
     return $readTeam($id);
 });
 
+Route::get('undone/{id}', static function (int $id) use ($readTeam): array {
+    $undo = static fn (string $sql): array
+        => [DB::beginTransaction(), DB::statement($sql), DB::rollBack()];
+    DB::transaction(static fn (): int
+        => DB::update('update counters set views = views where id <= 70002'));
+    $undo("update counters set label = ''");
+    DB::transaction(static fn (): array => $undo('delete from counters'));
+    return $readTeam($id);
+});
+
 Route::get('counted/{id}', static function (int $id): array {
     DB::table('counters')->where('id', $id)->increment('views');
     return (array) DB::table('counters')->find($id, ['views', 'label']);
@@ -114,6 +124,14 @@ Route::prefix('account')->middleware(StartSession::class)->group(static function
     Route::get('logout', static fn (): array => [session()->invalidate()]);
     Route::get('renew', $tag);
     Route::get('rotate', static fn (): string => $tag() . '|' . session()->increment('number'));
+    Route::get('store', static function (): array {
+        $earlier = session('stored');
+        session()->put('stored', json_decode(request('json'), true));
+        return [$earlier];
+    });
+    Route::get('stamp', static fn (): array => [session('at'), session()->put('at', now())]);
+    Route::get('document', static fn (): string
+        => '<!doctype html>' . request('head') . csrf_token());
     Route::get('grant', static fn (): mixed => session()->put('once', true));
     Route::get('download', static fn (): mixed
         => response('file', session()->pull('once') ? 200 : 403, ['Content-Type' => 'text/plain']));

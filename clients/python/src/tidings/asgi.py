@@ -15,9 +15,10 @@ from .gateway.starlette import find_user, is_outermost, observe_sessions, reques
 from .gateway.visit import Headers, allow_our_headers, without_our_headers
 from .recording.configuration import configured_recorder, is_off_for_tests, public_url, route_filter
 from .recording.context import propagate_to_threads, working_for
-from .recording.recorder import PLACEHOLDER, warn_once
+from .recording.recorder import OFFLINE, PLACEHOLDER, warn_once
 from .recording.reload import is_reload
 from .recording.script import serve_loader
+from .recording.spare_cookie import with_spare_cookies
 from .recording.visit import has_our_headers
 from .recording.workers import observe_workers
 
@@ -53,11 +54,16 @@ class LiveMiddleware:
         """
         self.app = app
         self._is_listed = route_filter(routes)
-        self._create_visit = partial(_Visit, configured_recorder(), Routes(), engine_filter(engine))
+        self._recorder = configured_recorder()
+        self._routes = Routes()
+        self._is_followed = engine_filter(engine)
         propagate_to_threads()
 
     async def __call__(self, scope: _Scope, receive: _Receive, send: _Send) -> None:
         method = scope["method"] if scope["type"] == "http" else None
+        if method and (cookies := with_spare_cookies(request_header(scope, "cookie"))):
+            others = [pair for pair in scope["headers"] if pair[0] != b"cookie"]
+            scope["headers"] = [*others, (b"cookie", cookies.encode("latin-1"))]
         if method == "OPTIONS":
             await self._preflight(scope, receive, send)
         elif method != "GET":
@@ -75,7 +81,7 @@ class LiveMiddleware:
         header = partial(request_header, scope)
         # Starlette's `TestClient` offers this extension.
         is_off = is_off_for_tests("http.response.debug" in (scope.get("extensions") or ()))
-        if is_off and not has_our_headers(header) or not self._is_listed(path):
+        if not self._is_listed(path):
             await self.app(scope, receive, send)
             return
         observe_sessions()
@@ -83,7 +89,8 @@ class LiveMiddleware:
         is_reloading = is_reload(*map(header, ("cookie", "sec-fetch-mode", "accept")))
         if is_reloading and not header("tidings-refetch"):
             scope["headers"] = [*scope["headers"], (b"tidings-refetch", b"1")]
-        visit = self._create_visit(path, header, is_reloading)
+        recorder = OFFLINE if is_off and not has_our_headers(header) else self._recorder
+        visit = _Visit(recorder, self._routes, self._is_followed, path, header, is_reloading)
         visit.attach(self, scope, send)
         if visit.needs_start:
             await visit.start_async()

@@ -14,8 +14,10 @@ from .gateway.routes import Routes
 from .gateway.visit import Headers, allow_our_headers, without_our_headers
 from .recording.configuration import configured_recorder, is_off_for_tests, public_url, route_filter
 from .recording.context import propagate_to_threads, working_for
+from .recording.recorder import OFFLINE
 from .recording.reload import mark_reload
 from .recording.script import serve_loader
+from .recording.spare_cookie import use_spare_cookies
 from .recording.visit import has_our_headers, wsgi_header
 from .recording.workers import observe_workers
 
@@ -37,11 +39,14 @@ class LiveMiddleware:
         """
         self.app = app
         self._is_listed = route_filter(routes)
-        self._create_visit = partial(_Visit, configured_recorder(), Routes(), engine_filter(engine))
+        self._recorder = configured_recorder()
+        self._routes = Routes()
+        self._is_followed = engine_filter(engine)
         observe_flask()
         propagate_to_threads()
 
     def __call__(self, environ: WSGIEnvironment, start_response: StartResponse) -> Iterable[bytes]:
+        use_spare_cookies(environ)
         method = environ["REQUEST_METHOD"]
         if method == "OPTIONS":
             return self._preflight(environ, start_response)
@@ -59,10 +64,13 @@ class LiveMiddleware:
         path = _text(environ.get("PATH_INFO", ""))
         header = partial(wsgi_header, environ)
         is_off = is_off_for_tests(is_testing(self.app)) and not has_our_headers(header)
-        if is_off or not self._is_listed(path):
+        if not self._is_listed(path):
             return self.app(environ, start_response)
         observe_workers()
-        visit = self._create_visit(path, header, is_reload=mark_reload(environ))
+        recorder = OFFLINE if is_off else self._recorder
+        visit = _Visit(
+            recorder, self._routes, self._is_followed, path, header, mark_reload(environ)
+        )
         visit.attach(self, environ, start_response)
         if visit.needs_start:
             visit.start()

@@ -43,22 +43,43 @@ module Tidings
     def self.remove_unchanged_cookies(request, headers)
       return unless (header = headers.delete("Set-Cookie"))
 
-      received = request.get_header("HTTP_COOKIE").to_s.b.split(/;\s*/)
-      kept = Array(header).join("\n").lines(chomp: true).reject { |line| repeats?(line, received) }
+      kept = Array(header).join("\n").lines(chomp: true).reject { |line| repeats?(line, request) }
       headers["Set-Cookie"] = header.is_a?(Array) ? kept : kept.join("\n") if kept.any?
     end
 
     # @param line [String] a value of `Set-Cookie`
-    # @param received [Array<String>] the request's cookies, each as `name=value`
+    # @param request [ActionDispatch::Request]
     # @return [Boolean] true if it neither changes nor deletes its cookie
-    def self.repeats?(line, received)
-      return false if !received.include?(line.b[/[^;]*/]) || line.b.match?(/;\s*max-age=[0-]/i)
+    def self.repeats?(line, request)
+      return false if line.b.match?(/;\s*max-age=[0-]/i) || !received?(line.b[/[^;]*/], request)
 
       expires = line.b[/;\s*expires=([^;]+)/i, 1]
       expires.nil? || Time.parse(expires) > Time.now
     rescue ArgumentError
       false
     end
-    private_class_method :repeats?
+
+    # The text of an encrypted cookie always differs, and that of a signed one includes its expiry.
+    #
+    # @param pair [String] `name=value`
+    # @param request [ActionDispatch::Request]
+    # @return [Boolean] true if the request has this cookie with the same content
+    def self.received?(pair, request)
+      return true if request.get_header("HTTP_COOKIE").to_s.b.split(/;\s*/).include?(pair)
+
+      name, value = pair.split("=", 2).map { |text| Rack::Utils.unescape(text) }
+      before, after = [request.cookies[name], value].map { |text| unseal(request, name, text) }
+      !before.nil? && before == after
+    end
+
+    # @return [Object, nil] the content of a valid encrypted or signed cookie
+    def self.unseal(request, name, text)
+      jar = ActionDispatch::Cookies::CookieJar.build(request, name => text)
+      jar.encrypted[name] || jar.signed[name]
+    rescue StandardError
+      # The application's serializer can raise any error.
+      nil
+    end
+    private_class_method :repeats?, :received?, :unseal
   end
 end

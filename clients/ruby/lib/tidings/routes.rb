@@ -8,6 +8,8 @@ module Tidings
     # anything else, such as JSON. An action with several kinds keeps the last in this list.
     KINDS = %i[document data page].freeze
     DOCUMENT_START = /\A(?:\xEF\xBB\xBF|\s|<!--.*?-->)*+<(?:!doctype\s+)?html\b/imn
+    # An application can write the tag by hand, and a minifier can rewrite it.
+    META = /<meta\s[^<>]*tidings-recording/i
 
     # @param request [ActionDispatch::Request] whose action has run
     # @return [Boolean] true if it has rendered a whole HTML document without the tag
@@ -16,7 +18,7 @@ module Tidings
       return false unless chunks.is_a?(Array)
 
       html = chunks.first.to_s.b
-      DOCUMENT_START.match?(html) && !Script::TAG.match?(html)
+      DOCUMENT_START.match?(html) && !META.match?(html) && !html.include?(Script::NO_TAG)
     end
 
     # @param paths [Array<String>, String, nil] in which `*` matches any text; nil lists all

@@ -8,6 +8,8 @@ module Tidings
   # have so far lacked the tag. If that guess is wrong, the page gets the placeholder and refetches.
   class Visit
     REPLACED_ID = /\A[A-Za-z0-9_-]{2,128}\z/
+    REFUSED = "a request with `Tidings-Record` was not recorded, because its HTML document lacks " \
+              'the tag; if it should be live, add the tag or `<meta name="tidings-recording">`'
 
     # @return [Recording::Gaps]
     attr_reader :gaps
@@ -145,6 +147,7 @@ module Tidings
     def learn
       return unless @id
 
+      Log.warn_once(REFUSED) if @is_document && requested? && !refetch?
       kind = @is_document ? :document : :data
       [@name_at_start, @name].each { |name| @routes.learn(name, page? ? :page : kind) }
     end

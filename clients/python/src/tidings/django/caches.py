@@ -18,6 +18,7 @@ from django.core.cache.utils import make_template_fragment_key
 from django.db.models import QuerySet
 from django.middleware.cache import FetchFromCacheMiddleware
 from django.templatetags.cache import CacheNode
+from django.utils.cache import has_vary_header
 
 from ..recording.hooks import hook, hook_if_imported, imported, report_missing
 from .database import note_cached_read
@@ -59,7 +60,11 @@ def _fetch_page(fetch: _Original, middleware: Any, request: Any) -> Any:
     response = fetch(middleware, request)
     visit = current_visit()
     if visit and response is not None and visit.rejects_cached_page(response_content(response)):
-        request._cache_update_cache = True
+        visit.has_bypassed_page_cache = True
+        # A response that can be personal must not replace an entry that other users get.
+        request._cache_update_cache = all(
+            has_vary_header(response, name) for name in visit.credentials
+        )
         return None
     return response
 
@@ -72,20 +77,21 @@ def _render_fragment(render: _Original, node: Any, context: Any) -> Any:
     if body.has_run:
         return fragment
     if (visit := current_visit()) and visit.rejects_cached_fragment(fragment):
-        fragment = body(context)
-        _store_fragment(node, context, fragment)
-        return fragment
+        return _renew_fragment(node, context)
     return renew_tag(fragment)
 
 
-def _store_fragment(node: Any, context: Any, fragment: str) -> None:
+def _renew_fragment(node: Any, context: Any) -> Any:
     """Deleting the entry instead would make every visitor render it meanwhile."""
     default_alias = "template_fragments" if "template_fragments" in settings.CACHES else "default"
     cache = caches[node.cache_name.resolve(context) if node.cache_name else default_alias]
     variants = [variable.resolve(context) for variable in node.vary_on]
     key = make_template_fragment_key(node.fragment_name, variants)
     timeout = node.expire_time_var.resolve(context)
+    # The block can assign to the variables of its key, so those are resolved first.
+    fragment = node.nodelist.render(context)
     cache.set(key, fragment, None if timeout is None else int(timeout))
+    return fragment
 
 
 def _get_or_set(get: _Original, cache: Any, key: Any, default: Any, *rest: Any, **more: Any) -> Any:

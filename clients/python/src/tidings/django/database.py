@@ -15,7 +15,7 @@ from django.db.backends.utils import CursorWrapper
 
 from ..orm.connection import commits_each_statement, describe_connection
 from ..orm.parameters import from_psycopg, from_sqlite
-from ..recording.calls import Bind, affected_rows, classify, converter
+from ..recording.calls import Bind, affected_rows, classify, converter, is_in_transaction
 from ..recording.hooks import hook
 from ..recording.sessions import Session, forget_descriptions
 from ..recording.text import Kind
@@ -33,6 +33,9 @@ def observe_statements() -> None:
     hook(CursorWrapper, "_execute", _execute)
     hook(CursorWrapper, "_executemany", _execute_many)
     hook(CursorWrapper, "callproc", _call_procedure)
+    hook(BaseDatabaseWrapper, "commit", partial(_end_transaction, is_commit=True))
+    for name in ("close", "rollback"):
+        hook(BaseDatabaseWrapper, name, partial(_end_transaction, is_commit=False))
 
 
 def note_cached_read(visit: Visit, compiler: Any) -> None:
@@ -41,6 +44,12 @@ def note_cached_read(visit: Visit, compiler: Any) -> None:
     # This connects, and lets a multi-tenant backend set its search path.
     with compiler.connection.cursor() as cursor:
         _note(visit, compiler.connection, cursor, sql, params, has_values=True)
+
+
+def _end_transaction(end: Any, db: Any, *, is_commit: bool) -> None:
+    end(db)
+    if visit := current_visit():
+        visit.statements.rows.end_transaction(db, is_commit)
 
 
 def _execute(execute: Any, cursor: Any, sql: Any, params: Any, *rest: Any) -> Any:
@@ -96,12 +105,19 @@ def _note(
             _session(db).note_change(part.sql, params, is_committed=is_exact and is_final)
         elif part.ends_transaction:
             _session(db).note_end_of_transaction()
-        if visit and part.kind is not Kind.CONTROL:
-            if part.kind is Kind.WRITE and not is_routine(part.sql):
-                visit.has_written = True
-            bind = _binder(db) if is_exact and part.kind is Kind.READ else None
-            rows = affected_rows(cursor, parts, db.vendor) if part.kind is Kind.WRITE else None
-            visit.statements.add(converter(part.sql, params, bind), db.vendor, _describe(db), rows)
+        if visit is None:
+            continue
+        if part.ends_transaction or cursor is None:
+            visit.statements.rows.end_transaction(db, part.is_commit and cursor is not None)
+        if part.kind is Kind.READ:
+            bind = _binder(db) if is_exact else None
+            visit.statements.add(converter(part.sql, params, bind), db.vendor, _describe(db))
+        elif part.kind is Kind.WRITE:
+            visit.has_written |= not is_routine(part.sql)
+            text, _values = converter(part.sql, params, None)()
+            rows = affected_rows(cursor, parts, db.vendor)
+            transaction = db if is_in_transaction(db.connection, db.vendor) else None
+            visit.statements.add_write(text, db.vendor, _describe(db), rows, transaction)
 
 
 def _binder(db: Any) -> Bind | None:

@@ -12,8 +12,9 @@ from ..recording.configuration import configured_recorder, is_off_for_tests, rou
 from ..recording.content import Content
 from ..recording.context import propagate_to_threads, working_for
 from ..recording.hooks import imported
-from ..recording.recorder import warn_once
+from ..recording.recorder import OFFLINE, warn_once
 from ..recording.reload import mark_reload
+from ..recording.spare_cookie import use_spare_cookies
 from ..recording.user import is_shareable
 from ..recording.visit import (
     RECORDER_HEADER,
@@ -72,6 +73,8 @@ class LiveMiddleware:
         return _complete(request, response, visit)
 
     def _begin(self, request: Any) -> Visit | None:
+        if use_spare_cookies(request.META):
+            vars(request).pop("COOKIES", None)
         if request.method != "GET":
             return None
         if not self._is_listed(request.path_info):
@@ -79,11 +82,10 @@ class LiveMiddleware:
             return None
         # Django's test runner creates the outbox.
         is_off = is_off_for_tests(hasattr(imported("django.core.mail"), "outbox"), setting)
-        if is_off and not has_our_headers(partial(wsgi_header, request.META)):
-            return None
+        is_offline = is_off and not has_our_headers(partial(wsgi_header, request.META))
         observe_workers()
         is_reload = mark_reload(request.META)
-        visit = Visit(request, self._recorder, self._pages)
+        visit = Visit(request, OFFLINE if is_offline else self._recorder, self._pages)
         if visit.is_refetch:
             refetch.prepare(request, is_reload)
         return visit

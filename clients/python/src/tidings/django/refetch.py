@@ -11,6 +11,7 @@ from django.conf import settings
 from django.contrib.sessions.backends import signed_cookies
 
 from ..recording.renewal import InitialSession, is_resent
+from ..recording.spare_cookie import spare_cookie
 
 
 def prepare(request: Any, is_reload: bool) -> None:
@@ -29,11 +30,17 @@ def prepare(request: Any, is_reload: bool) -> None:
 def complete(request: Any, response: Any) -> None:
     """Runs after the other middleware."""
     guard = request._tidings_session_guard
+    received = request.META.get("HTTP_COOKIE", "")
     for name, cookie in list(response.cookies.items()):
         if guard and name == settings.SESSION_COOKIE_NAME:
             is_kept = guard.has_saved and cookie.value
+            if is_kept and guard.needs_spare_cookie:
+                spare_name, value = spare_cookie(name, cookie.value, received)
+                response.cookies[spare_name] = value
+                response.cookies[spare_name].update(cookie)
+                is_kept = False
         else:
-            is_kept = not is_resent(cookie.OutputString(), request.META.get("HTTP_COOKIE", ""))
+            is_kept = not is_resent(cookie.OutputString(), received)
         if not is_kept:
             del response.cookies[name]
     response["Cache-Control"] = "no-store"
@@ -74,6 +81,10 @@ class _SessionGuard:
         session.aload = partial(self._load_async, session.aload)
         session.save = partial(self._save, session.save)
         session.asave = partial(self._save_async, session.asave)
+
+    @property
+    def needs_spare_cookie(self) -> bool:
+        return bool(self._initial and self._initial.needs_spare_cookie)
 
     def _load(self, load: Any) -> dict[str, Any]:
         return self._note(load())

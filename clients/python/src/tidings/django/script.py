@@ -25,7 +25,8 @@ def script_tag() -> Any:
     # Middleware can render a page without a view or a statement.
     visit.start()
     is_for_page_cache = getattr(visit.request, "_cache_update_cache", False)
-    user = "" if is_for_page_cache else visit.settle_user()
+    # The next refetch can get the cached page, and the loss of a user looks like a sign-out.
+    user = "" if is_for_page_cache or visit.has_bypassed_page_cache else visit.settle_user()
     return mark_safe(
         render_tag(visit, loader_path(), public_url(setting), _nonce(visit.request), user)
     )

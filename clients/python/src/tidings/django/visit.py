@@ -71,6 +71,7 @@ class Visit(recording.Visit):
         super().__init__(recorder, partial(recording.wsgi_header, request.META))
         self.request = request
         self.is_refetch = self.is_refetch and not self.is_exempt
+        self.has_bypassed_page_cache = False
         self._pages = pages
         self._lock = threading.Lock()
         self._is_decided = False
@@ -120,6 +121,7 @@ class Visit(recording.Visit):
 
     def finish(self) -> None:
         self.is_over = True
+        self._warn_if_refused()
         if self.content is Content.PAGE:
             self._pages[self._decided_route] = self._pages[self._route()] = Content.PAGE
         elif self._is_decided and not self.is_from_page_cache:

@@ -13,7 +13,7 @@ from weakref import ref
 from sqlalchemy import Engine, event
 
 from ..orm.connection import describe_connection
-from ..recording.calls import affected_rows, classify, converter
+from ..recording.calls import affected_rows, classify, converter, is_in_transaction
 from ..recording.context import current
 from ..recording.sessions import Session, forget_descriptions
 from ..recording.text import Kind
@@ -66,7 +66,15 @@ def _after_execute(
             visit.note_lost_statement(error)
 
 
+def _end_transaction(connection: Any, *, is_commit: bool) -> None:
+    if visit := _visit_of(connection):
+        visit.statements.rows.end_transaction(ref(connection), is_commit)
+
+
 def _after_error(failure: Any) -> None:
+    # The event of a commit precedes it, and its failure has no statement.
+    if failure.connection and not failure.statement and (visit := _visit_of(failure.connection)):
+        visit.statements.rows.forget()
     if failure.is_disconnect:
         forget_descriptions()
         return
@@ -109,13 +117,25 @@ def _note(
             _session(connection).note_change(part.sql, params, is_committed)
         elif part.ends_transaction:
             _session(connection).note_end_of_transaction()
+        if part.ends_transaction or cursor is None:
+            _end_transaction(connection, is_commit=part.is_commit and cursor is not None)
         if visit and (is_write or part.kind is Kind.READ and not visit.is_over):
             is_exact = has_values and len(parts) == 1 and part.kind is Kind.READ
             bind = partial(positional, dialect) if is_exact else None
             convert = converter(part.sql, params, bind, dialect.paramstyle.endswith("format"))
-            rows = affected_rows(cursor, parts, dialect.name, executions) if is_write else None
-            visit.statements.add(convert, dialect.name, _describe(connection), rows)
+            if is_write:
+                rows = affected_rows(cursor, parts, dialect.name, executions)
+                _add_write(visit, connection, convert()[0], rows)
+            else:
+                visit.statements.add(convert, dialect.name, _describe(connection))
             follow_objects_behind(visit, connection)
+
+
+def _add_write(visit: Visit, connection: Any, sql: str, rows: int | None) -> None:
+    vendor = connection.dialect.name
+    is_open = is_in_transaction(connection.connection.dbapi_connection, vendor)
+    transaction = ref(connection) if is_open else None
+    visit.statements.add_write(sql, vendor, _describe(connection), rows, transaction)
 
 
 def _session(connection: Any) -> Session:
@@ -149,3 +169,5 @@ def _has_listeners(connection: Any) -> bool:
 
 event.listen(Engine, "after_cursor_execute", _after_execute)
 event.listen(Engine, "handle_error", _after_error)
+event.listen(Engine, "commit", partial(_end_transaction, is_commit=True))
+event.listen(Engine, "rollback", partial(_end_transaction, is_commit=False))

@@ -79,6 +79,7 @@ def _save_session(save: Any, interface: Any, app: Any, session: Any, response: A
         if not guard.undo_renewal():
             return None
         visit.saved_cookie_name = guard.cookie_name
+        visit.needs_spare_cookie = guard.initial.needs_spare_cookie
     # Changed data counts as a write, but not the statements that store the session.
     has_written = visit.has_written
     result = save(interface, app, session, response)
@@ -101,18 +102,18 @@ class _SessionGuard:
         is_dead = bool(cookie) and not (has_data or self._is_stored)
         # Pending messages are for the next page that the user opens.
         self._flashes = session.pop("_flashes") if "_flashes" in session else None
-        self._initial = InitialSession(session, is_dead=is_dead, is_reload=is_reload)
+        self.initial = InitialSession(session, is_dead=is_dead, is_reload=is_reload)
 
     def undo_renewal(self) -> bool:
         """True if the session must still be saved."""
         session = self.session
         if "_flashes" in session:
             del session["_flashes"]
-        is_changed = self._initial.undo_renewal(session)
+        is_changed = self.initial.undo_renewal(session)
         if self._flashes:
             session["_flashes"] = self._flashes
         if getattr(session, "sid", None) != self._sid:
-            return is_changed or not self._initial.is_dead
+            return is_changed or not self.initial.is_dead
         return is_changed and not self._was_deleted()
 
     def _was_deleted(self) -> bool:

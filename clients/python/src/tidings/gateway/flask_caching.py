@@ -30,6 +30,8 @@ def observe_caches(app: Any) -> None:
     if isinstance(backends := app.extensions.get("cache"), dict):
         for backend in backends.values():
             hook(type(backend), "get", _get)
+            hook(type(backend), "has", _has)
+            hook(type(backend), "set", _set)
 
 
 def _enter_decorator(is_bypassed: _Original, /, *args: Any, **kwargs: Any) -> bool:
@@ -61,10 +63,21 @@ def _get(get: _Original, backend: Any, key: Any, *args: Any, **kwargs: Any) -> A
     is_its_entry = key == variables.get("cache_key", variables.get("key"))
     if not (is_its_entry and _is_rejected(visit, variables, backend, value)):
         return value
-    # The decorator would otherwise find the key, and return None.
-    if variables.get("cache_none"):
-        backend.delete(key)
+    # A response that can be personal must not replace an entry that other users get.
+    visit.bypassed_keys[key] = "fragment_name" in variables or not visit.credentials
     return None
+
+
+def _has(has: _Original, backend: Any, key: Any, *args: Any, **kwargs: Any) -> Any:
+    """With `cache_none`, the decorator would otherwise find the key, and return None."""
+    visit = current_visit()
+    return not (visit and key in visit.bypassed_keys) and has(backend, key, *args, **kwargs)
+
+
+def _set(store: _Original, backend: Any, key: Any, *args: Any, **kwargs: Any) -> Any:
+    visit = current_visit()
+    is_skipped = visit and not visit.bypassed_keys.get(key, True)
+    return is_skipped or store(backend, key, *args, **kwargs)
 
 
 def _is_rejected(visit: Visit, variables: dict[str, Any], backend: Any, value: Any) -> bool:

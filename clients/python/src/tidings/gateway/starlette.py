@@ -59,6 +59,9 @@ async def _guard_session(call: Any, middleware: Any, scope: Any, receive: Any, s
         async def send_guarded(message: Any) -> None:
             is_start = message["type"] == "http.response.start"
             is_renewal = is_start and not initial.undo_renewal(scope["session"])
+            if is_start and initial.needs_spare_cookie:
+                visit.saved_cookie_name = middleware.session_cookie
+                visit.needs_spare_cookie = True
             await (send if is_renewal else send_with_cookie)(message)
 
         await middleware.app(scope, receive, send_guarded)

@@ -10,6 +10,7 @@ from ..recording.content import TAG_BYTES, Content, decompress
 from ..recording.context import current
 from ..recording.recorder import PLACEHOLDER, Recorder
 from ..recording.renewal import is_resent
+from ..recording.spare_cookie import spare_cookie
 from ..recording.user import blank_user, is_shareable
 from ..recording.visit import NAME_CHARS_MAX, RECORDER_HEADER, REQUEST_HEADERS, RESPONSE_HEADER
 from .routes import Routes
@@ -41,6 +42,9 @@ class Visit(recording.Visit):
         self.session_guard: Any = None
         self.saved_cookie_name: str | None = None
         """The cookie of a session that a refetch has saved."""
+        self.needs_spare_cookie = False
+        self.bypassed_keys: dict[object, bool] = {}
+        """The cache entries that this request bypasses, and whether it may renew each."""
         self.awaits_writes = False
         """True while code that runs after the response can still add writes."""
         self.may_fill_cache = False
@@ -113,6 +117,7 @@ class Visit(recording.Visit):
         if self.is_refetch:
             headers = _without(headers, "cache-control", "expires", RECORDER_HEADER.lower())
             headers = [pair for pair in headers if not self._renews_cookie(*pair)]
+            headers = [(name, self._as_spare(name, value)) for name, value in headers]
             headers += [("Cache-Control", "no-store"), (RECORDER_HEADER, "1")]
         self.is_html = "html" in header(headers, "content-type")
         self._is_shareable = is_shareable(header(headers, "cache-control"))
@@ -142,6 +147,7 @@ class Visit(recording.Visit):
         if self.is_over:
             return
         self.is_over = True
+        self._warn_if_refused()
         self._learn()
         if self._id and self.is_live:
             self._send(self._sender(_name(self.route)))
@@ -153,6 +159,13 @@ class Visit(recording.Visit):
         if name.lower() != "set-cookie" or value.partition("=")[0] == self.saved_cookie_name:
             return False
         return is_resent(value, self._cookies)
+
+    def _as_spare(self, name: str, value: str) -> str:
+        cookie_name, _equals, rest = value.partition("=")
+        is_session = name.lower() == "set-cookie" and cookie_name == self.saved_cookie_name
+        if is_session and self.needs_spare_cookie:
+            return "=".join(spare_cookie(cookie_name, rest, self._cookies))
+        return value
 
     def _learn(self) -> None:
         if self.route:

@@ -1,6 +1,8 @@
 """Turns the arguments of a driver's `execute` into the statements of a recording."""
 
+import re
 from collections.abc import Callable
+from contextlib import suppress
 from datetime import date
 from decimal import Decimal
 from functools import lru_cache, partial
@@ -8,6 +10,7 @@ from typing import Any, NamedTuple
 from uuid import UUID
 
 from ..errors import UnsupportedQuery
+from ..orm.connection import commits_each_statement
 from ..orm.parameters import replace_placeholders
 from .sessions import changes_session, ends_transaction
 from .statements import Converted
@@ -19,6 +22,7 @@ Bind = Callable[[str, Any], Converted]
 _IMMUTABLE = (int, str, date, float, Decimal, UUID, bytes, type(None))
 # With 1,024 entries, the cache of classified statements stays within about 8 MiB.
 _CACHED_SQL_CHARS_MAX = 8192
+_PLAIN_INSERT = re.compile(r"(?is)\s*insert\s+into\b(?!.*\b(?:conflict|select)\b)")
 
 
 class Part(NamedTuple):
@@ -29,21 +33,36 @@ class Part(NamedTuple):
     changes_session: bool
     ends_transaction: bool
 
+    @property
+    def is_commit(self) -> bool:
+        return first_word(self.sql) in ("commit", "end")
+
 
 def classify(sql: str, vendor: str) -> list[Part]:
     """Returns the statements of a call."""
     return (_classify_cached if len(sql) <= _CACHED_SQL_CHARS_MAX else _classify)(sql, vendor)
 
 
-def affected_rows(cursor: Any, parts: list[Part], vendor: str, executions: int = 1) -> int:
-    """Takes the cursor of a write, or None if it failed. Returns `executions` if it cannot tell."""
+def affected_rows(cursor: Any, parts: list[Part], vendor: str, executions: int = 1) -> int | None:
+    """Takes the cursor of a write, or None if it failed. The count is never too high."""
     if cursor is None:
         return 0
-    if len(parts) > 1 or cursor.rowcount < 0:
-        return executions
+    if len(parts) > 1:
+        return None
     # SQLite counts the rows of RETURNING once they are fetched, and WITH can end in a SELECT.
-    is_doubtful = vendor == "sqlite" or first_word(parts[0].sql) == "with"
-    return executions if is_doubtful and cursor.description else int(cursor.rowcount)
+    is_doubtful = vendor == "sqlite" or first_word(parts[0].sql) in ("with", "")
+    if cursor.rowcount < 0 or is_doubtful and cursor.description:
+        return executions if _PLAIN_INSERT.match(parts[0].sql) else None
+    return int(cursor.rowcount)
+
+
+def is_in_transaction(connection: Any, vendor: str) -> bool:
+    """Takes a DB-API connection that has just written. Errs towards true."""
+    with suppress(AttributeError):
+        if vendor == "postgresql":
+            return not commits_each_statement(connection)
+        return bool(getattr(connection, "driver_connection", connection).in_transaction)
+    return True
 
 
 def converter(

@@ -9,6 +9,8 @@ from enum import IntEnum
 TAG = re.compile(r'<meta name="tidings-recording" content="[\w-]+"><script [^>]*></script>')
 TAG_BYTES = re.compile(TAG.pattern.encode())
 
+# An application can write the tag by hand, and a minifier can rewrite it.
+_META = re.compile(rb"(?i)<meta\s[^<>]*tidings-recording")
 _DOCUMENT = re.compile(rb"(?is)(?:\xef\xbb\xbf|\s|<!--.*?-->|<\?xml.*?>)*+<(?:!doctype|html)\b")
 
 
@@ -27,7 +29,7 @@ def content_of(html: bytes | str) -> Content:
     html = html.encode(errors="replace") if isinstance(html, str) else html
     if TAG_BYTES.search(html):
         return Content.PAGE
-    return Content.DOCUMENT if _DOCUMENT.match(html) else Content.DATA
+    return Content.DOCUMENT if _DOCUMENT.match(html) and not _META.search(html) else Content.DATA
 
 
 def decompress(content: bytes, encoding: str | None) -> bytes:

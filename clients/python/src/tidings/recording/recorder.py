@@ -112,6 +112,24 @@ class Recorder:
             self._link.get().finish(recording_id, name, body)
 
 
+class _OfflineRecorder(Recorder):
+    def __init__(self) -> None:
+        """It has no server."""
+
+    def start(self, name: str | None, **members: object) -> Started:
+        return Started()
+
+    async def start_async(self, name: str | None, **members: object) -> Started:
+        return Started()
+
+    def finish(self, recording_id: str | None, name: str | None, body: _Body) -> None:
+        """Discards the recording."""
+
+
+OFFLINE = _OfflineRecorder()
+"""For an application's own tests. Their pages have the tag, with the placeholder."""
+
+
 class _Link:
     """The connections, threads and breaker of one process."""
 

@@ -3,6 +3,8 @@
     before                           after                            the refetch saves
     {user: 7, last_activity: 10}     {user: 7, last_activity: 20}     nothing
     {once: 1, last_activity: 10}     {last_activity: 20}              {last_activity: 10}
+    {token: 1, until: 12:00}         {token: 1, until: 12:05}         nothing
+    {token: 1, until: 12:00}         {token: 2, until: 12:05}         both
     a dead session's cookie          {cart: []}                       nothing
     a dead session's cookie          {user: 7}                        {user: 7}
 
@@ -12,7 +14,10 @@ can arrive after a newer one.
 
 import re
 from collections.abc import Mapping, MutableMapping
+from contextlib import suppress
+from datetime import UTC, datetime
 from email.utils import mktime_tz, parsedate_tz
+from math import nan
 from time import time
 from typing import Any
 
@@ -21,8 +26,11 @@ _ACTIVITY_KEY = re.compile(
     "_session_init_timestamp_|_session_security|django_auto_logout_last_request"
     "|_?last_?(active|activity|seen)(_at|_time)?"
 )
-_USER_KEY = re.compile("(?i)user(_?id|_?name)?$")
+_USER_KEY = re.compile("(?i)(user|account)(_?id|_?name)?$|^uid$")
 _CSRF_KEY = re.compile("(?i)[cx]srf")
+_ISO_TIME = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d")
+# A number that is further from the present is taken for a counter or an ID.
+_TIME_DISTANCE_MAX_S = 400 * 24 * 3600
 
 
 class InitialSession:
@@ -31,20 +39,22 @@ class InitialSession:
     def __init__(self, data: Mapping[str, Any], *, is_dead: bool, is_reload: bool) -> None:
         """`is_dead` is true if the request has a cookie, but its session is gone or invalid."""
         self.is_dead = is_dead
+        self.needs_spare_cookie = False
         self._is_reload = is_reload
         self._values = dict(data)
-        self._texts = _texts(data)
+        self._copy = _comparable(data)
 
     def undo_renewal(self, data: MutableMapping[str, Any]) -> bool:
         """Resets the stamps in `data`. True if what remains must be saved."""
         if self.is_dead:
-            # The forms of a reloaded page would be refused if their CSRF token were discarded.
-            needs_token = self._is_reload and any(_CSRF_KEY.search(str(key)) for key in data)
-            return needs_token or any(_USER_KEY.search(str(key)) and data[key] for key in data)
+            has_user = any(_USER_KEY.search(str(key)) and data[key] for key in data)
+            self.needs_spare_cookie = not (has_user or self._is_reload)
+            # The page's forms would be refused if their CSRF token were discarded.
+            return has_user or any(_CSRF_KEY.search(str(key)) for key in data)
         for key, initial in self._values.items():
             if key in data and _is_renewed(str(key), initial, data[key]):
                 data[key] = initial
-        return _texts(data) != self._texts
+        return not _is_same_or_later(self._copy, _comparable(data))
 
 
 def is_resent(set_cookie: str, request_cookies: str) -> bool:
@@ -66,6 +76,29 @@ def _is_renewed(key: str, initial: object, value: object) -> bool:
     return bool(_ACTIVITY_KEY.fullmatch(key)) and value != initial
 
 
-def _texts(data: Mapping[str, Any]) -> dict[str, str]:
+def _comparable(value: object) -> object:
     """A view can change a list in place, and not every value can be copied."""
-    return {key: repr(value) for key, value in data.items()}
+    if isinstance(value, Mapping):
+        return {key: _comparable(item) for key, item in value.items()}
+    return value if isinstance(value, str | int | float | datetime) else [repr(value)]
+
+
+def _is_same_or_later(before: object, after: object) -> bool:
+    if isinstance(before, dict) and isinstance(after, dict):
+        has_same_keys = before.keys() == after.keys()
+        return has_same_keys and all(_is_same_or_later(before[key], after[key]) for key in before)
+    return before == after or _seconds(before) <= _seconds(after)
+
+
+def _seconds(value: Any) -> float:
+    """Returns NaN unless the value is a time, its ISO text, or a Unix time in s or ms."""
+    with suppress(OverflowError, TypeError, ValueError):
+        if isinstance(value, str) and _ISO_TIME.match(value):
+            value = datetime.fromisoformat(value)
+        if isinstance(value, datetime):
+            # Flask stores a naive time as UTC.
+            return value.replace(tzinfo=value.tzinfo or UTC).timestamp()
+        for seconds in (float(value), float(value) / 1000):
+            if abs(seconds - time()) < _TIME_DISTANCE_MAX_S:
+                return seconds
+    return nan

@@ -13,6 +13,7 @@ from typing import NamedTuple
 
 from ..live import encode_parameter
 from ..transport import Json
+from .row_counts import RowCounts
 from .text import outline, write_outline
 
 STATEMENTS_MAX = 1000
@@ -39,68 +40,72 @@ class Statements:
         self.is_complete = True
         """False if a statement is missing."""
         self._lock = threading.Lock()
-        self._deferred: deque[tuple[Callable[[], Converted], str, Json, int | None]] = deque()
+        self._deferred: deque[tuple[Callable[[], Converted], str, Json]] = deque()
         self._connections: list[Json] = []
         self._entries: dict[bytes, _Text] = {}
-        self._rows: dict[bytes, int] = {}
+        self.rows = RowCounts()
         self._bytes = 0
         self._outlines: dict[_Text, _Text] = {}
         self._coarse: set[_Text] = set()
 
-    def add(
-        self,
-        convert: Callable[[], Converted],
-        vendor: str,
-        connection: Json,
-        rows: int | None = None,
-    ) -> None:
+    def add(self, convert: Callable[[], Converted], vendor: str, connection: Json) -> None:
         """Notes a statement. The work is left to `flush`, which need not delay the response.
 
         `convert` returns its SQL with the server's placeholders, and its values. Without values,
-        its outline is sent. A write has the number of `rows` that it affected.
+        its outline is sent.
         """
-        self._deferred.append((convert, vendor, connection, rows))
+        self._deferred.append((convert, vendor, connection))
         if len(self._deferred) >= _DEFERRED_LEN_MAX:
             self.flush()
+
+    def add_write(
+        self, sql: str, vendor: str, connection: Json, rows: int | None, transaction: object = None
+    ) -> None:
+        """Notes a write as its outline. The last two arguments are those of `RowCounts.add`."""
+        self.flush()
+        if not self.is_complete and len(self._entries) >= STATEMENTS_MAX:
+            return
+        sql = write_outline(sql, vendor)
+        with self._lock:
+            entry = self._insert_outline(_Text(sql, vendor, self._index(connection)))
+            self.rows.add(entry, rows, transaction)
+            if self._load() > 1:
+                self._shrink()
 
     def flush(self) -> None:
         """Converts the statements so far, after which `is_complete` covers them."""
         with self._lock:
             while self._deferred:
-                convert, vendor, connection, rows = self._deferred.popleft()
-                self._add(*convert(), vendor, connection, rows)
+                convert, vendor, connection = self._deferred.popleft()
+                self._add(*convert(), vendor, connection)
 
     def encode(self, members: Json) -> bytes:
         """Returns the body of the `PUT`, with these further members."""
         self.flush()
         with self._lock:
             rest = _to_json(members | {"connections": self._connections}).encode()
+            rows = self.rows.known()
             entries = (
-                b'{"rows":%d,%b' % (self._rows[entry], entry[1:]) if entry in self._rows else entry
+                b'{"rows":%d,%b' % (rows[entry], entry[1:]) if entry in rows else entry
                 for entry in self._entries
             )
             return b'{"statements":[%b],%b' % (b",".join(entries), rest[1:])
 
-    def _add(
-        self,
-        sql: str,
-        params: Sequence[object] | None,
-        vendor: str,
-        connection: Json,
-        rows: int | None,
-    ) -> None:
-        if not self.is_complete and len(self._entries) >= STATEMENTS_MAX:
-            return
+    def _index(self, connection: Json) -> int:
         if connection not in self._connections:
             self._connections.append(connection)
             self._bytes += len(_to_json(connection).encode())
-        text = _Text(sql, vendor, self._connections.index(connection))
-        if rows is not None:
-            write = self._insert_outline(text._replace(sql=write_outline(sql, vendor)))
-            self._rows[write] = self._rows.get(write, 0) + rows
-        elif self._coarse and self._outline(text) in self._coarse:
+        return self._connections.index(connection)
+
+    def _add(
+        self, sql: str, params: Sequence[object] | None, vendor: str, connection: Json
+    ) -> None:
+        if not self.is_complete and len(self._entries) >= STATEMENTS_MAX:
             return
-        elif params is not None and (entry := _exact_entry(text, params)):
+        text = _Text(sql, vendor, self._index(connection))
+        if self._coarse and self._outline(text) in self._coarse:
+            return
+        if params is not None and (entry := _exact_entry(text, params)):
             self._insert(entry, text)
         else:
             self._insert_outline(self._outline(text))
@@ -129,14 +134,14 @@ class Statements:
 
     def _remove(self, entry: bytes) -> None:
         del self._entries[entry]
-        self._rows.pop(entry, None)
+        self.rows.sums.pop(entry, None)
         self._bytes -= len(entry) + 1
 
     def _shrink(self) -> None:
         """Replaces the largest forms by their outlines, until half of the room is free."""
         forms: dict[_Text, list[bytes]] = defaultdict(list)
         for entry, text in self._entries.items():
-            if text not in self._coarse and entry not in self._rows:
+            if text not in self._coarse and entry not in self.rows.sums:
                 forms[self._outline(text)].append(entry)
         loads = {form: _load(len(group), sum(map(len, group))) for form, group in forms.items()}
         for form in sorted(forms, key=loads.__getitem__, reverse=True):

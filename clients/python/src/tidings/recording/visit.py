@@ -38,6 +38,8 @@ class Visit:
         self.is_htmx = bool(header("hx-request"))
         # These libraries can select their fragment from a whole document.
         self._wants_fragment = self.is_htmx or bool(header("turbo-frame"))
+        self.credentials = [name for name in ("authorization", "cookie") if header(name)]
+        """The request's headers that can make its response personal."""
         self.has_tag = False
         """True if this request has rendered the tag."""
         self.is_html = False
@@ -158,6 +160,13 @@ class Visit:
             self.finish()
         finally:
             self.is_over = True
+
+    def _warn_if_refused(self) -> None:
+        if self.is_requested and not (self.is_refetch or self._accepts(self.content)):
+            warn_once(
+                "a request with `Tidings-Record` was not recorded, because its HTML document lacks "
+                'the tag; if it should be live, add the tag or `<meta name="tidings-recording">`'
+            )
 
     def _accepts(self, content: Content | None) -> bool:
         return self._wants_fragment or content is not Content.DOCUMENT

@@ -39,6 +39,9 @@ module Tidings
       # @return [Boolean] true if Tidings can follow this kind of database
       def supported? = sqlite? || postgres?
 
+      # @return [Boolean]
+      def in_transaction? = sqlite? ? driver.transaction_active? : transaction_status != :idle
+
       # @return [Lexer]
       def lexer = sqlite? ? Lexer::SQLITE : Lexer::POSTGRES
 

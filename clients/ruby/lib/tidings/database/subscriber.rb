@@ -60,6 +60,7 @@ module Tidings
 
         # Inspecting the connection after BEGIN could make a later `SET TRANSACTION` fail.
         def record(visit, session, text, payload, is_exact)
+          note_transaction(visit, session, text, payload.key?(:exception))
           kind = text.kind
           return record_write(visit, session, text, payload, is_exact) if kind == :write
           return unless kind == :read && visit.recording?
@@ -69,20 +70,27 @@ module Tidings
           visit.statements.add(text.sql, params, session.sqlite?, session.describe)
         end
 
+        # After an error, Postgres takes COMMIT for ROLLBACK.
+        def note_transaction(visit, session, text, has_failed)
+          return unless has_failed || text.effect == :transaction_end
+
+          visit.statements.end_transaction(session, text.commit? && !has_failed)
+        end
+
         def record_write(visit, session, text, payload, is_exact)
           visit.has_written = true unless ROUTINE_NAME.match?(payload[:name].to_s)
           # Another kind of database quotes differently, so an outline could keep a value.
           return unless visit.recording? && session.supported?
 
           rows = affected_rows(session, payload, is_exact && text.counts_rows?)
-          visit.statements.add_write(text.outline, rows, session.describe)
+          uncommitted = session if session.in_transaction?
+          visit.statements.add_write(text.outline, rows, session.describe, uncommitted)
         end
 
         def affected_rows(session, payload, is_counted)
           return 0 if payload.key?(:exception)
-          return 1 unless is_counted
 
-          payload[:affected_rows] || session.affected_rows || 1
+          payload[:affected_rows] || session.affected_rows if is_counted
         end
 
         def encode_parameters(payload, session)

@@ -54,6 +54,9 @@ module Tidings
       # @return [Boolean] true if the driver's row count is that of the changed rows
       def counts_rows? = code.match?(/\A\s*(?:INSERT|UPDATE|DELETE|MERGE|REPLACE)\b/i)
 
+      # @return [Boolean]
+      def commit? = code.match?(/\A\s*(?:COMMIT|END)\b/i)
+
       # @return [String] the statement without its values and comments
       def outline = @lexer.outline(sql)
 

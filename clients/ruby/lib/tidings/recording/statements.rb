@@ -29,8 +29,7 @@ module Tidings
         @connections = {}
         # The JSON of each statement, and its `Text`.
         @entries = {}
-        # The rows that each entry of a write has affected.
-        @rows = {}
+        @rows = RowCounts.new
         @bytes = 0
         @outlines = Set.new
         @is_complete = true
@@ -57,24 +56,29 @@ module Tidings
       end
 
       # @param outline [String]
-      # @param rows [Integer]
+      # @param rows [Integer, nil]
       # @param description [Hash] of its connection
+      # @param session [Database::Session, nil] if its transaction is still open
       # @return [void]
-      def add_write(outline, rows, description)
+      def add_write(outline, rows, description, session = nil)
         @lock.synchronize do
           entry = insert(Text.new(outline, nil, connection_index(description)), nil)
-          @rows[entry] = @rows.fetch(entry, 0) + rows
+          @rows.add(entry, rows, session)
           shrink if load > 1
         end
       end
+
+      # @see RowCounts#end_transaction
+      def end_transaction(...) = @lock.synchronize { @rows.end_transaction(...) }
 
       # @param members [Hash] the further members
       # @return [String] the body of the PUT
       def encode(members)
         @lock.synchronize do
           rest = JSON.generate(members.merge(connections: @connections.keys))
+          rows = @rows.known
           entries = @entries.keys.map do |entry|
-            @rows.key?(entry) ? %(#{entry.chop},"rows":#{@rows[entry]}}) : entry
+            rows.key?(entry) ? %(#{entry.chop},"rows":#{rows[entry]}}) : entry
           end
           %({"statements":[#{entries.join(",")}],#{rest.delete_prefix("{")})
         end

@@ -36,6 +36,13 @@ module Tidings
       # @return [Boolean] true if more has changed than any request changes
       def data_changed?(session) = (changed_keys(session) - %w[flash _csrf_token]).any?
 
+      # @param session [#to_hash]
+      # @return [Boolean] true if nothing has changed but times, which have advanced
+      def renewal?(session)
+        values = comparable(session.to_hash)
+        changed_keys(session).all? { |key| Times.same_or_later?(@values[key], values[key]) }
+      end
+
       # Puts back the pending messages, beside any new ones.
       #
       # @return [void]
@@ -72,7 +79,8 @@ module Tidings
         when Hash then value.to_h { |key, item| [key.to_s, copy(item)] }
         when Array then value.map { |item| copy(item) }
         when String, Symbol then value.to_s.dup
-        when nil then nil
+        when Time, DateTime then value.iso8601(9)
+        when nil, Integer, Float then value
         else [value.class, value.inspect]
         end
       end

@@ -3,13 +3,14 @@
 module Tidings
   # Saves what a refetch changes in its session, but nothing for the mere visit.
   #
-  #   it only reads, or Devise stamps `last_request_at`    nothing is saved, and no cookie is sent
+  #   it only reads, or replaces a time with a later one   nothing is saved, and no cookie is sent
   #   it deletes `:once`, while another tab sets `:cart`   both changes are kept
   #   its session has ended, before or during it           nothing is saved
   #   it signs in a remembered user                        the session is saved as usual
   #
   # Signing in makes the user's other tabs refetch with the old cookie. A new session in their
-  # responses would replace the login.
+  # responses would replace the login. That includes a login page to which they are redirected,
+  # even if it is not live.
   module Sessions
     class << self
       # @return [void]
@@ -33,15 +34,19 @@ module Tidings
         is_replaced = session.options.values_at(:renew, :drop).any?
         return is_replaced unless snapshot
 
-        snapshot.restore_flash(session)
+        snapshot.restore_flash(session) if Tidings.refetch?(request)
         return replace_dead?(snapshot, request) if snapshot.state == :dead
         return true if is_replaced || !snapshot.id?(session.id)
 
         snapshot.restore_stamps(session)
-        merge(snapshot, session, &)
+        !renewal?(snapshot, request) && merge(snapshot, session, &)
       end
 
       private
+
+      def renewal?(snapshot, request)
+        Tidings.refetch?(request) && snapshot.renewal?(request.session)
+      end
 
       # The forms of a reloaded page would be refused if their CSRF token were discarded.
       def replace_dead?(snapshot, request)
@@ -85,7 +90,7 @@ module Tidings
 
         snapshot = Sessions.snapshots(request)[self]
         visit.has_written ||= snapshot&.data_changed?(request.session)
-        return super unless Tidings.refetch?(request)
+        return super unless visit.refetch?
 
         super if Sessions.reconcile(snapshot, request) { load_session(request) }
       end

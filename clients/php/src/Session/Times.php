@@ -1,0 +1,53 @@
+<?php
+
+declare(strict_types=1);
+
+namespace Tidings\Laravel\Session;
+
+use DateTimeInterface;
+
+/** Recognises the stamps by which an application keeps its own idle timeout. */
+final class Times
+{
+    // A number that is further from the present is taken for a counter or an ID.
+    private const DISTANCE_MAX_S = 400 * 24 * 3600;
+
+    /** Returns a copy without objects, which a request can change in place. */
+    public static function comparable(mixed $value): mixed
+    {
+        return match (true) {
+            $value instanceof DateTimeInterface => $value->format(DATE_ATOM),
+            is_array($value) && !array_is_list($value) => array_map(self::comparable(...), $value),
+            is_scalar($value) => $value,
+            default => serialize($value),
+        };
+    }
+
+    /** True if two such copies differ at most in times that have advanced. */
+    public static function isSameOrLater(mixed $before, mixed $after): bool
+    {
+        if (!is_array($before) || !is_array($after)) {
+            return $before === $after || self::seconds($before) <= self::seconds($after);
+        }
+        foreach (array_keys($before + $after) as $key) {
+            if (!self::isSameOrLater($before[$key] ?? null, $after[$key] ?? null)) {
+                return false;
+            }
+        }
+        return true;
+    }
+
+    /** Returns NAN unless the value is the ISO text of a time, or a Unix time in s or ms. */
+    private static function seconds(mixed $value): float
+    {
+        if (is_string($value) && preg_match('/^\d{4}-\d\d-\d\d[T ]\d\d:\d\d/', $value)) {
+            return strtotime($value) ?: NAN;
+        }
+        foreach (is_numeric($value) ? [(float) $value, $value / 1000] : [] as $seconds) {
+            if (abs($seconds - time()) < self::DISTANCE_MAX_S) {
+                return $seconds;
+            }
+        }
+        return NAN;
+    }
+}
