@@ -61,7 +61,7 @@ def plain_statements(inputs):
 
 
 def requests(app, inputs, backend):
-    """Like the next two functions, yields a subject, its circumstances and the outcome."""
+    """Like `changes`, yields a subject, its circumstances and the outcome."""
     for claims in inputs.callers:
         for number, sql in enumerate(inputs.mutations):
             response = app.mutate(f"m{number}", {}, **claims)
@@ -86,21 +86,22 @@ def changes(app, inputs, recorder):
             sql: Page(app, recorder.record({"sql": sql}, name=f"{step} {number}"), socket)
             for number, sql in enumerate(plain_statements(inputs) if recorder else [])
         }
+        rows_before = {sql: canonical(app.select(sql)) for sql in pages}
         app.sql(f"begin {'' if app.is_postgres else 'immediate'}; {write}; commit")
         for case, rows in zip(inputs.cases, subscriber.results(), strict=True):
             yield title(case), f"after write {step}", rows_outcome(case.sql, rows)
-        if pages:
-            yield from signals(recorder, pages, step)
+        for sql, page in pages.items():
+            has_changed = canonical(app.select(sql)) != rows_before[sql]
+            outcome = Outcome(signal(page) if has_changed else "unchanged")
+            yield sql, f"recorded before write {step}", outcome
 
 
-def signals(recorder, pages, step):
-    reason = "unsure"
-    while reason == "unsure":
-        marker = recorder.view("select number from marker")
-        recorder.app.sql("update marker set number = number + 1")
-        reason = marker.reason()
-    for sql, page in pages.items():
-        yield sql, f"recorded before write {step}", Outcome(page.reasons())
+def signal(page):
+    try:
+        page.reason()
+    except TimeoutError:
+        return "missed"
+    return "signalled"
 
 
 def start(app):
@@ -113,7 +114,7 @@ def start(app):
             raise
     path = app.folder / "tidings.toml"
     config = path.read_text()
-    app.start(declare([Case("select * from marker")]))
+    app.start(declare([Case("select 1 as one")]))
     app.stop(is_crash=False)
     path.write_text(config)
     app.start()
@@ -134,8 +135,6 @@ def observe(create, database, folder, has_recordings):
         stack.callback(app.stop)
         # The corpus has declarations that are refused, or served with a warning.
         app.expected_warnings.append("")
-        app.sql("create table marker (id int primary key, number int)")
-        app.sql("insert into marker values (1, 0)")
         inputs = create(app, random.Random(os.environ.get("TIDINGS_TEST_SEED", "1")))
         config = f'[live]\ntables = ["*"]\n{declare(inputs.cases)}'
         for number, sql in enumerate(inputs.mutations):

@@ -7,6 +7,7 @@ import subprocess
 import threading
 from contextlib import ExitStack, closing, suppress
 from dataclasses import replace
+from itertools import combinations
 from socketserver import BaseRequestHandler, ThreadingTCPServer
 
 import pytest
@@ -15,7 +16,8 @@ from chromium import Tab, browser
 from harness import TEAMS, Backend, running
 from waiting import wait_for
 
-VERSIONS = ["released", "current"]
+PARTS = ["script", "recorder", "server"]
+MIXES = [*combinations(PARTS, 1), *combinations(PARTS, 2)]
 SCRIPT_PATH = "/v1/recordings/script.js"
 # The last application with pages of each recorder.
 RECORDERS = {
@@ -32,11 +34,11 @@ class ScriptProxy(ThreadingTCPServer):
 
     daemon_threads = True
 
-    def __init__(self, backend):
+    def __init__(self, backend, script):
         super().__init__(("127.0.0.1", 0), _Handler)
         self.url = f"http://127.0.0.1:{self.server_address[1]}"
         self.upstream = ("127.0.0.1", backend.app.http.base_url.port)
-        self.script = b""
+        self.script = script
         threading.Thread(target=self.serve_forever, args=(0.01,), daemon=True).start()
 
     def close(self):
@@ -112,19 +114,15 @@ def assert_follows(devtools, site, route, team):
         tab.call("Page.close")
 
 
-@pytest.mark.parametrize("server", VERSIONS, ids="{}_server".format)
-@pytest.mark.parametrize("recorder", VERSIONS, ids="{}_recorder".format)
+@pytest.mark.parametrize("released", MIXES, ids=lambda parts: f"released_{'_and_'.join(parts)}")
 @pytest.mark.parametrize("name", RECORDERS)
-def test_pages_follow_changes(name, recorder, server, sources, backends, devtools, tmp_path):
+def test_pages_follow_changes(name, released, sources, backends, devtools, tmp_path):
+    script, recorder, server = ("released" if part in released else "current" for part in PARTS)
     backend = backends[server]
-    with closing(ScriptProxy(backend)) as proxy:
+    script_text = backends[script].app.http.get(SCRIPT_PATH).raise_for_status().content
+    with closing(ScriptProxy(backend, script_text)) as proxy:
         application = with_recorder(RECORDERS[name], sources[recorder], backend, proxy.url)
-        routes = ["page", "cached"] if application.has_page_cache else ["page"]
         with running(application, backend, tmp_path) as site:
-            for script in VERSIONS:
-                if script == recorder == server:
-                    continue
-                proxy.script = backends[script].app.http.get(SCRIPT_PATH).content
-                for route in routes:
-                    print(f"/{route} with the {script} script")
-                    assert_follows(devtools, site, route, TEAMS[0])
+            assert_follows(devtools, site, "page", TEAMS[0])
+            if application.has_page_cache:
+                assert_follows(devtools, site, "cached", TEAMS[1])
