@@ -76,7 +76,7 @@ class App:
     def connect(self):
         if self.is_postgres:
             return psycopg.connect(self.database, autocommit=True, prepare_threshold=None)
-        return sqlite3.connect(self.folder / "app.db", PATIENCE_S, isolation_level=None)
+        return sqlite3.connect(self.folder / "app.db", timeout=PATIENCE_S, isolation_level=None)
 
     def sql(self, script):
         (self.db.execute if self.is_postgres else self.db.executescript)(script)
