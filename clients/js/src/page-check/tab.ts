@@ -13,6 +13,15 @@ const LOAD_TIMEOUT_MS = 30_000;
 const ANIMATION_TIMEOUT_MS = 3000;
 const POLL_INTERVAL_MS = 25;
 
+/** Playwright waits for an evaluation without a limit. */
+function withDeadline<Result>(call: Promise<Result>): Promise<Result> {
+  return new Promise((resolve, reject) => {
+    const fail = () => reject(new Error(`a tab has not responded for ${LOAD_TIMEOUT_MS / 1000} s`));
+    const timer = setTimeout(fail, LOAD_TIMEOUT_MS);
+    call.then(resolve, reject).finally(() => clearTimeout(timer));
+  });
+}
+
 export class Tab {
   readonly page: Page;
   #isFrozen = false;
@@ -35,7 +44,7 @@ export class Tab {
   }
 
   call<Method extends keyof Probe>(method: Method, ...values: Parameters<Probe[Method]>) {
-    const result = this.page.evaluate(callSource(method, values));
+    const result = withDeadline(this.page.evaluate(callSource(method, values)));
     return result as Promise<Awaited<ReturnType<Probe[Method]>>>;
   }
 
