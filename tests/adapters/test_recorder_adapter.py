@@ -270,8 +270,8 @@ def test_a_view_can_name_tables_and_an_age(site):
 
 
 @variants("sqlite-asgi")
-def test_only_a_computed_value_that_expires_bounds_the_age(site):
-    ages = [site.record("/remembered", RECORD).get("max_age_s") for _view in range(2)]
+def test_only_a_computed_value_reports_its_expiry(site):
+    ages = [site.record("/remembered", RECORD).get("cache_expires_s") for _view in range(2)]
     assert ages == [None, 900]
 
 

@@ -247,17 +247,17 @@ def test_an_own_cache_is_bypassed_only_with_a_permit(site, monkeypatch):
 
 
 @pytest.mark.parametrize("kind", ["date", "interval", "flexible", "never"])
-def test_only_a_hit_on_a_value_that_expires_bounds_the_age(site, kind):
+def test_only_a_hit_on_a_value_reports_its_expiry(site, kind):
     miss, hit = [site.proxy.body(site.record(f"/ttl/{kind}")[1]) for _request in range(2)]
-    assert "max_age_s" not in miss
-    assert hit.get("max_age_s") == (None if kind == "never" else pytest.approx(3600, abs=600))
+    assert "cache_expires_s" not in miss
+    assert hit.get("cache_expires_s") == (None if kind == "never" else pytest.approx(3600, abs=600))
 
 
 def test_a_rate_limiter_neither_wakes_a_page_nor_bounds_its_age(site):
     path = f"/throttled/{TEAM}"
     site.record(path)
     _, recording_id = site.record(path)
-    assert "max_age_s" not in site.proxy.body(recording_id)
+    assert not site.proxy.body(recording_id).keys() & {"cache_expires_s", "max_age_s"}
     page = site.backend.subscribe(recording_id)
     site.http.get(path)
     site.backend.settle()
@@ -296,13 +296,20 @@ def test_a_persistent_connection_counts_only_a_row_that_is_certain(site):
     assert [entry.get("rows") for entry in body["statements"]] == [1, None, None]
 
 
-def test_a_refetch_that_a_cache_serves_has_its_own_user(site):
-    for user_id in [7, 8]:
-        site.http.get(f"/account/login?user={user_id}")
-        pages = [site.http.get(f"/account/{name}", headers=REFETCH) for name in ["plain", "cached"]]
-        site.http.cookies.clear()
-        [own], [cached] = (re.findall(r'data-tidings-user="(\w+)"', page.text) for page in pages)
-        assert cached == own
+def test_a_private_page_from_a_cache_has_its_own_user(backend, tmp_path):
+    # Saving a session in the database would load its user, who does not exist.
+    with running(SERVER, backend, tmp_path) as site:
+        for user_id, headers in [(7, {}), (8, {}), (8, REFETCH)]:
+            site.http.get(f"/account/login?user={user_id}")
+            pages = [
+                site.http.get(f"/account/{name}", headers=headers) for name in ["plain", "cached"]
+            ]
+            assert "tidings-user" not in site.http.get("/account/public", headers=headers).text
+            site.http.cookies.clear()
+            [own], [cached] = (
+                re.findall(r'data-tidings-user="(\w+)"', page.text) for page in pages
+            )
+            assert cached == own
 
 
 def test_a_later_time_object_is_a_renewal(site):

@@ -229,7 +229,7 @@ def test_only_a_permit_bypasses_a_cache_and_renews_its_entry(site, permit):
     assert name in site.http.get(path).text
 
 
-def test_a_cached_value_is_never_bypassed_but_bounds_the_age(site):
+def test_a_cached_value_is_never_bypassed_but_reports_its_expiry(site):
     path = f"/remembered/{TEAM}"
     if not site.application.has_value_cache:
         assert site.http.get(path).status_code == 404
@@ -241,12 +241,16 @@ def test_a_cached_value_is_never_bypassed_but_bounds_the_age(site):
         response, recording_id = site.record(path, headers)
         assert name not in response.text
         body = site.proxy.body(recording_id)
-        assert 60 < body["max_age_s"] <= 601
+        assert 60 < body["cache_expires_s"] <= 601
+        assert not body.get("max_age_s")
         assert body["warnings"]
         assert "hunter2" not in str(body)
     assert not body.get("cache_hits")
     sign_in(site, 7)
-    assert not site.proxy.body(site.record("/account/renew", {})[1]).get("max_age_s")
+    assert not site.proxy.body(site.record("/account/renew", {})[1]).keys() & {
+        "cache_expires_s",
+        "max_age_s",
+    }
 
 
 def test_the_digest_depends_only_on_the_user(site):
@@ -266,7 +270,7 @@ def test_a_cache_does_not_pass_the_digest_to_another_user(site):
     assert user(site, "public") is None
     assert user(site, "cached")
     sign_in(site, 8)
-    assert user(site, "cached") is None
+    assert user(site, "cached") in (None, user(site))
 
 
 @pytest.mark.parametrize("request_header", [RECORD, REFETCH], ids=["record", "refetch"])

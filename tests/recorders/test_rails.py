@@ -142,13 +142,13 @@ def test_a_refetch_bypasses_caches_and_a_cached_tag_is_renewed(site):
 
 
 @pytest.mark.parametrize("method", ["single", "multi"])
-def test_only_a_hit_on_a_value_that_expires_bounds_the_age(site, method):
-    def max_age_s(query):
+def test_only_a_hit_on_a_value_reports_its_expiry(site, method):
+    def expiry_s(query):
         _, recording_id = site.record(f"/fetched/{TEAM}?{method}=1&{query}", REFETCH)
-        return site.proxy.body(recording_id).get("max_age_s")
+        return site.proxy.body(recording_id).get("cache_expires_s")
 
-    assert [max_age_s(query) for query in ["", "", "ttl=900"]] == [None] * 3
-    assert 60 < max_age_s("ttl=900") <= 900
+    assert [expiry_s(query) for query in ["", "", "ttl=900"]] == [None] * 3
+    assert 60 < expiry_s("ttl=900") <= 900
 
 
 def test_an_own_cache_is_bypassed_only_with_a_permit(stored_site, monkeypatch):

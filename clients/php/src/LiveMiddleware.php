@@ -45,6 +45,11 @@ final class LiveMiddleware
             if ($visit !== null) {
                 self::annotate($response, $visit);
             }
+            if (Tidings::isRefetch($request)) {
+                RefetchSession::removeUnchangedCookies($request, $response);
+                $response->headers->set('Cache-Control', 'no-store');
+                $response->headers->remove('Expires');
+            }
         }
         return $response;
     }
@@ -72,13 +77,7 @@ final class LiveMiddleware
     {
         $request->headers->remove('If-None-Match');
         $request->headers->remove('If-Modified-Since');
-        $response = RefetchSession::during(static fn (): mixed => $next($request));
-        if ($response instanceof Response && Tidings::isRefetch($request)) {
-            RefetchSession::removeUnchangedCookies($request, $response);
-            $response->headers->set('Cache-Control', 'no-store');
-            $response->headers->remove('Expires');
-        }
-        return $response;
+        return RefetchSession::during(static fn (): mixed => $next($request));
     }
 
     private static function allowHeaders(Request $request, Response $response): void
@@ -95,10 +94,7 @@ final class LiveMiddleware
             Script::removeTag($response);
             return;
         }
-        Script::removeSharedUser($response, isFromCache: !$visit->hasTag);
-        if (!$visit->hasTag && Tidings::isRefetch($visit->request)) {
-            Script::addUser($response, User::digest($visit->request));
-        }
+        Script::settleUser($visit->request, $response, isFromCache: !$visit->hasTag);
         $visit->noteResponse($response);
         if (!$visit->isLive()) {
             return;

@@ -46,20 +46,19 @@ final class Script
         self::replace(self::TAG, '', $response);
     }
 
-    /** Another user's digest would look like a sign-out, whereas a first view can lack one. */
-    public static function removeSharedUser(Response $response, bool $isFromCache): void
+    /**
+     * Keeps the user out of a public response, and gives a private one from a cache its own user.
+     * Another digest than that of the first view would look like a sign-out.
+     */
+    public static function settleUser(Request $request, Response $response, bool $isFromCache): void
     {
-        $cacheControl = (string) $response->headers->get('Cache-Control');
+        $isPrivate = preg_match('/private|no-store/', $response->headers->get('Cache-Control', ''));
         $isHtml = str_contains($response->headers->get('Content-Type', 'html'), 'html');
-        if ($isHtml && ($isFromCache || !preg_match('/private|no-store/', $cacheControl))) {
-            self::replace(self::USER, '', $response);
+        if (!$isHtml || ($isPrivate && !$isFromCache)) {
+            return;
         }
-    }
-
-    /** For a refetch that a cache has served. The loss of its user would look like a sign-out. */
-    public static function addUser(Response $response, ?string $user): void
-    {
-        if ($user !== null && self::containsTag($response)) {
+        self::replace(self::USER, '', $response);
+        if ($isPrivate && self::containsTag($response) && ($user = User::digest($request))) {
             self::replace('~" data-tidings-recorder\K~', " data-tidings-user=\"$user\"", $response);
         }
     }

@@ -134,8 +134,8 @@ def test_a_cached_endpoint_is_renewed_only_for_a_recorded_refetch_with_a_permit(
     assert client.get("/").json() == "b"
 
 
-@pytest.mark.parametrize("timeout, ages", [(8, [60, 8]), (None, [300, 300]), (0, [None, None])])
-def test_a_cached_function_bounds_the_age_only_if_it_expires(mock, monkeypatch, timeout, ages):
+@pytest.mark.parametrize("timeout, ages", [(8, [8, 8]), (None, [300, 300]), (0, [None, None])])
+def test_a_cached_function_reports_its_expiry(mock, monkeypatch, timeout, ages):
     monkeypatch.setattr("cachelib.simple.time", lambda: 1000)
     app = create_flask()
     cache = Cache(app, config={"CACHE_TYPE": "SimpleCache"})
@@ -143,8 +143,27 @@ def test_a_cached_function_bounds_the_age_only_if_it_expires(mock, monkeypatch, 
     client = serve(app, lambda: token() + wsgi.script_tag())
     assert "warnings" not in recording(mock, client.get("/"))
     hits = [recording(mock, client.get("/", headers=headers)) for headers in [{}, REFETCH]]
-    assert [hit.get("max_age_s") for hit in hits] == ages
+    assert [hit.get("cache_expires_s") for hit in hits] == ages
     assert all(hit["warnings"] and not hit["statements"] for hit in hits)
+
+
+@pytest.mark.parametrize("cached", ["helper", "tag", "public"])
+def test_a_first_view_and_its_refetch_agree_on_the_user(mock, cached):
+    app = create_flask()
+    cache = Cache(app, config={"CACHE_TYPE": "SimpleCache"})
+    helper = cache.memoize()(lambda: str(wsgi.script_tag()) if cached == "tag" else "")
+
+    def view():
+        flask.session["user_id"] = 7
+        return helper() or wsgi.script_tag(), {
+            "Cache-Control": "public" if cached == "public" else "private"
+        }
+
+    client = serve(app, view)
+    for headers in [{}, {}, REFETCH]:
+        assert ("data-tidings-user" in client.get("/", headers=headers).text) == (
+            cached == "helper"
+        )
 
 
 def test_a_page_from_an_unknown_cache_is_reported(mock):

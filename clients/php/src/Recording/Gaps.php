@@ -20,12 +20,9 @@ final class Gaps
     /** @var list<string> */
     private array $tables = [];
     private ?int $maxAgeS = null;
+    private ?int $cacheExpiresS = null;
     /** @var array<string, bool> Each warning, and whether the application's log gets it too. */
     private array $warnings = [];
-
-    public function __construct(private readonly bool $isRefetch)
-    {
-    }
 
     /** @param list<string> $tables */
     public function follow(array $tables, ?int $maxAgeS): void
@@ -46,7 +43,7 @@ final class Gaps
 
     public function noteCachedValue(int $ttlS): void
     {
-        $this->follow([], max($ttlS, $this->isRefetch ? 1 : self::MAX_AGE_S));
+        $this->cacheExpiresS = max(1, min($ttlS, $this->cacheExpiresS ?? $ttlS));
         $warning = 'a value came from the cache, so the page shows its changes only after the '
             . 'entry expires; read it without the cache to have them at once';
         $this->warnings[$warning] = false;
@@ -61,6 +58,7 @@ final class Gaps
         return [
             'tables' => $this->tables,
             'max_age_s' => $this->maxAgeS,
+            'cache_expires_s' => $this->cacheExpiresS,
             'cache_hits' => $this->cacheHits,
             'warnings' => array_map(
                 static fn (string $text): string => mb_strcut($text, 0, self::WARNING_BYTES_MAX),

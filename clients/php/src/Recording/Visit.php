@@ -48,7 +48,7 @@ final class Visit
         $this->statements = new Statements();
         $this->routes = new Routes($store);
         $this->isRefetch = Tidings::isRefetch($request);
-        $this->gaps = new Gaps($this->isRefetch);
+        $this->gaps = new Gaps();
         $this->isRequested = $this->isRefetch || $request->headers->get('Tidings-Record') === '1';
     }
 

@@ -9,6 +9,7 @@ from wsgiref.types import StartResponse, WSGIApplication, WSGIEnvironment
 from .gateway import visit as gateway
 from .gateway.engines import engine_filter
 from .gateway.flask import find_user, is_outermost, is_testing, observe_flask
+from .gateway.flask_caching import is_in_cached_function
 from .gateway.helpers import follow, is_loader_path, is_refetch, script_tag
 from .gateway.routes import Routes
 from .gateway.visit import Headers, allow_our_headers, without_our_headers
@@ -124,7 +125,7 @@ class _Visit(gateway.Visit):
 
     @property
     def user(self) -> str:
-        return "" if self.may_fill_cache else find_user()
+        return "" if self.may_fill_cache or is_in_cached_function() else find_user()
 
     def start_response(
         self, status: str, headers: Headers, *error: Any

@@ -31,7 +31,7 @@ module Tidings
       @is_outermost = Middleware.outermost?(request.env)
       @started_at_ms = now_ms
       @statements = Recording::Statements.new
-      @gaps = Recording::Gaps.new(@is_refetch)
+      @gaps = Recording::Gaps.new
       @lock = Mutex.new
     end
 

@@ -121,6 +121,8 @@ def _annotate(request: Any, response: Any, visit: Visit | None) -> Any:
         return response
     if request.META.get("HTTP_TIDINGS_REFETCH") == "1":
         response[RECORDER_HEADER] = "1"
+    # A refetch must lack the user if its first view does.
+    is_public = is_shareable(response.get("Cache-Control", ""))
     if visit.is_refetch:
         refetch.complete(request, response)
     if not 200 <= response.status_code < 300:
@@ -128,7 +130,7 @@ def _annotate(request: Any, response: Any, visit: Visit | None) -> Any:
         if visit.has_tag:
             remove_tag(response)
         return response
-    if not visit.has_tag or is_shareable(response.get("Cache-Control", "")):
+    if not visit.has_tag or is_public:
         remove_user(response)
     if not (visit.has_tag or response.streaming):
         visit.body_content = response_content(response)

@@ -20,6 +20,8 @@ from .visit import Visit, current_visit
 _Original = Callable[..., Any]
 # Four are ours and the library's. The rest are for subclasses and tracing wrappers.
 _FRAMES_MAX = 12
+# A warning has at most 300 bytes.
+_NAME_CHARS_MAX = 80
 
 
 def observe_caches(app: Any) -> None:
@@ -34,6 +36,14 @@ def observe_caches(app: Any) -> None:
             hook(type(backend), "set", _set)
 
 
+def is_in_cached_function() -> bool:
+    """True while a decorated function computes its entry, which other users can get."""
+    return "flask_caching" in sys.modules and any(
+        frame.f_globals.get("__name__") == "flask_caching" and "cache_key" in frame.f_locals
+        for frame, _line in walk_stack(sys._getframe())
+    )
+
+
 def _enter_decorator(is_bypassed: _Original, /, *args: Any, **kwargs: Any) -> bool:
     if is_bypassed(*args, **kwargs):
         return True
@@ -41,8 +51,8 @@ def _enter_decorator(is_bypassed: _Original, /, *args: Any, **kwargs: Any) -> bo
         decorated = _decorated(_caller_variables())
         if decorated is None:
             report_missing("flask_caching.Cache.cached")
-        # A refetch that lacks the user of its first view would look like a sign-out.
-        elif not visit.is_refetch or _is_view(decorated):
+        # An async view runs in another thread, whose stack lacks the decorator.
+        elif _is_view(decorated):
             visit.may_fill_cache = True
     return False
 
@@ -90,7 +100,8 @@ def _is_rejected(visit: Visit, variables: dict[str, Any], backend: Any, value: A
     timeout = decorated.cache_timeout
     timeout = getattr(backend, "default_timeout", None) if timeout is None else timeout
     timeout_s = timeout.total_seconds() if isinstance(timeout, timedelta) else timeout
-    visit.note_cached_value("a decorator of Flask-Caching", timeout_s)
+    name = getattr(decorated, "__qualname__", "")[-_NAME_CHARS_MAX:]
+    visit.note_cached_value(f"the cached function `{name}`", timeout_s)
     return False
 
 

@@ -114,13 +114,14 @@ class Visit(recording.Visit):
 
     def respond(self, status: int, headers: Headers) -> Headers:
         """Returns the headers to send. Afterwards, `is_over` is true if the body is irrelevant."""
+        # A refetch must lack the user if its first view does.
+        self._is_shareable = is_shareable(header(headers, "cache-control"))
         if self.is_refetch:
             headers = _without(headers, "cache-control", "expires", RECORDER_HEADER.lower())
             headers = [pair for pair in headers if not self._renews_cookie(*pair)]
             headers = [(name, self._as_spare(name, value)) for name, value in headers]
             headers += [("Cache-Control", "no-store"), (RECORDER_HEADER, "1")]
         self.is_html = "html" in header(headers, "content-type")
-        self._is_shareable = is_shareable(header(headers, "cache-control"))
         if not 200 <= status < 300:
             self.is_over = True
             if status == _NOT_MODIFIED and (self.has_tag or self.route_content is None):

@@ -53,6 +53,7 @@ class Visit:
         self.cache_hits = 0
         self._started_at = monotonic()
         self._max_age_s: int | None = None
+        self._cache_expiries_s: set[int] = set()
         self._recorder = recorder
         self._id: str | None = None
         self._has_permit = False
@@ -130,7 +131,7 @@ class Visit:
             "once, delete the entry when its rows change, and name their tables with `follow`"
         )
         if isinstance(timeout_s, int | float) and 0 < timeout_s < inf:
-            self.limit_age(max(ceil(timeout_s), 1 if self.is_refetch else _INCOMPLETE_MAX_AGE_S))
+            self._cache_expiries_s.add(ceil(timeout_s))
 
     def note_lost_statement(self, error: Exception) -> None:
         """Takes an error of the recorder itself, whose message could quote a parameter."""
@@ -212,6 +213,7 @@ class Visit:
             "duration_ms": duration_ms,
             "tables": sorted(self.tables),
             "max_age_s": self._max_age_s,
+            "cache_expires_s": min(self._cache_expiries_s, default=None),
             "cache_hits": may_use_permit and self.cache_hits,
             "refetch": self.is_refetch,
             "warnings": sorted(self._warnings)[:_WARNINGS_MAX],

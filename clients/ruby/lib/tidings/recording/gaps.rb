@@ -9,16 +9,16 @@ module Tidings
       # The server's limits.
       WARNINGS_MAX = 20
       WARNING_BYTES_MAX = 300
-      CACHED_VALUE = "a value came from `Rails.cache`, so the page shows its changes only when " \
+      CACHED_VALUE = "a value came from `Rails.cache`, so the page shows its changes only after " \
                      "the entry expires; read it without the cache to have them at once"
 
       # @return [Integer] those of page, fragment and collection caches
       attr_accessor :cache_hits
 
-      def initialize(is_refetch)
-        @is_refetch = is_refetch
+      def initialize
         @tables = Concurrent::Set.new
         @max_ages_s = Concurrent::Set.new
+        @cache_expiries_s = Concurrent::Set.new
         @faults = Concurrent::Set.new
         @cache_hits = 0
       end
@@ -43,10 +43,7 @@ module Tidings
       # @param life_s [Numeric, nil] until the entry expires, if ever
       # @return [void]
       def note_cached_value(life_s)
-        return unless life_s&.finite?
-
-        @has_cached_value = true
-        @max_ages_s.add([life_s.ceil, @is_refetch ? 1 : MAX_AGE_S].max)
+        @cache_expiries_s.add([life_s.ceil, 1].max) if life_s&.finite?
       end
 
       # Logs what is missing.
@@ -56,13 +53,14 @@ module Tidings
       def report(name)
         Hooks.missing.each { |hook| note_missing("`#{hook}` does not exist", "update the gem") }
         @faults.each { |fault| Log.warn_once("in #{name || "a request"}, #{fault}") }
-        { tables: @tables.sort, max_age_s: @max_ages_s.min, cache_hits:, warnings: }
+        { tables: @tables.sort, max_age_s: @max_ages_s.min, cache_expires_s: @cache_expiries_s.min,
+          cache_hits:, warnings: }
       end
 
       private
 
       def warnings
-        texts = [*@faults, *(CACHED_VALUE if @has_cached_value)].first(WARNINGS_MAX)
+        texts = [*@faults, *(CACHED_VALUE if @cache_expiries_s.any?)].first(WARNINGS_MAX)
         texts.map { |text| text.truncate_bytes(WARNING_BYTES_MAX) }
       end
     end
