@@ -219,15 +219,15 @@ describe("the Node recorder", { skip: noBinary }, () => {
       t.mock.method(console, "warn", () => {});
       const pooled = new Worker("", { eval: true });
       const post = () => pooled.postMessage("job");
-      for (const [work, maxAgeS] of [
-        [post, 60],
-        [() => once(new Worker("", { eval: true }), "exit"), 60],
-        [() => once(execFile("true"), "exit"), 60],
-        [() => [post(), follow([])], undefined],
+      for (const [work, warns] of [
+        [post, true],
+        [() => once(new Worker("", { eval: true }), "exit"), true],
+        [() => once(execFile("true"), "exit"), true],
+        [() => [post(), follow([])], false],
       ]) {
         const response = await liveHandler(async () => Response.json([await work()]))(recorded());
         const { max_age_s, warnings } = await proxy.recordingOf(response);
-        assert.deepEqual([max_age_s, /worker thread/.test(warnings)], [maxAgeS, maxAgeS === 60]);
+        assert.deepEqual([max_age_s, /worker thread/.test(warnings)], [undefined, warns]);
       }
     });
 

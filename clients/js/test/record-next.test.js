@@ -119,17 +119,17 @@ describe("Next.js", { skip }, () => {
     assert.equal((await proxy.recordingOf(response)).cache_hits, 1);
   });
 
-  test("a cached value is named, and bounds the age if it expires", async () => {
+  test("a cached value is named, with its expiry", async () => {
     const headers = { "Tidings-Refetch": "1" };
     for (const kind of ["directive", "expiring", "lasting"]) {
       let hit;
       await until(async () => {
         hit = await proxy.recordingOf(await fetch(`${url}/api/cached/${kind}`, { headers }));
-        return hit.keys.length === 0 && hit.max_age_s !== 60;
+        return hit.keys.length === 0 && hit.cache_expires_s !== 60;
       });
       assert.match(hit.warnings.join(), kind === "directive" ? /use cache/ : /unstable_cache/);
-      assert.equal(hit.max_age_s > 60 && hit.max_age_s <= 901, kind !== "lasting");
-      assert.doesNotMatch(JSON.stringify(hit), /hunter2|cache_hits/);
+      assert.equal(hit.cache_expires_s > 60 && hit.cache_expires_s <= 901, kind !== "lasting");
+      assert.doesNotMatch(JSON.stringify(hit), /hunter2|cache_hits|max_age_s/);
     }
   });
 

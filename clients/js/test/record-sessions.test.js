@@ -8,11 +8,12 @@ import { promisify } from "node:util";
 
 import { Auth } from "@auth/core";
 import { encode } from "@auth/core/jwt";
+import Database from "better-sqlite3";
 import cookieSession from "cookie-session";
 import express from "express";
 import session from "express-session";
 
-import { liveHandler, liveMiddleware } from "../dist/record.js";
+import { instrument, liveHandler, liveMiddleware } from "../dist/record.js";
 import { captureWarnings } from "./record/support.js";
 import { listen } from "./support/recorder-proxy.js";
 
@@ -101,6 +102,37 @@ test("any other cookie is sent only if it is new, changed or removed", async () 
   assert.deepEqual(response.headers.getSetCookie(), kept);
 });
 
+test("a JWT whose times alone advance is dropped, unless the old one may be spent", async (t) => {
+  const database = instrument(new Database(":memory:")).exec("create table tokens (hash)");
+  t.after(() => database.close());
+  const jwt = (lifeS, claims) => {
+    const exp = Math.round(Date.now() / 1000) + lifeS;
+    const parts = [
+      { alg: "HS256" },
+      { user: 7, exp, expires: new Date(1000 * exp), ...claims },
+      exp,
+    ];
+    return parts.map((part) => Buffer.from(JSON.stringify(part)).toString("base64url")).join(".");
+  };
+  const countSent = async ({ name = "session", lifeS = 3600, claims, others = [], sql = "" }) => {
+    const lines = [`${name}=${jwt(7200, claims)}`, ...others];
+    const handler = liveHandler(() => {
+      database.exec(sql);
+      return new Response("", { headers: lines.map((line) => ["Set-Cookie", line]) });
+    });
+    const headers = { ...REFETCH, Cookie: `${name}=${jwt(lifeS)}` };
+    return (await handler(new Request("http://app.test", { headers }))).headers.getSetCookie()
+      .length;
+  };
+  assert.equal(await countSent({}), 0);
+  assert.equal(await countSent({ claims: { user: 8 } }), 1);
+  assert.equal(await countSent({ claims: { jti: "next" } }), 1);
+  assert.equal(await countSent({ lifeS: -1 }), 1);
+  assert.equal(await countSent({ name: "refresh_token" }), 1);
+  assert.equal(await countSent({ sql: "insert into tokens values ('next')" }), 1);
+  assert.equal(await countSent({ others: ["rotated=2"] }), 2);
+});
+
 describe("express-session", () => {
   async function signIn(t) {
     const store = new session.MemoryStore();
@@ -165,6 +197,7 @@ describe("Auth.js", () => {
     const provider = { valid: 0, isDue: false };
     const jwt = ({ token }) => {
       if (token.refresh !== provider.valid) return null;
+      token.seenAt = (token.seenAt ?? Date.now()) + 1;
       return provider.isDue ? { ...token, padding, refresh: ++provider.valid } : token;
     };
     const config = { secret, providers: [], trustHost: true, basePath: "/auth" };

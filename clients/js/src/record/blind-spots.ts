@@ -1,6 +1,6 @@
 /**
  * Notices results whose statements no driver can see: those from a cache of Next.js, or from
- * another thread or process. The recording gets a warning, and a bound on its age.
+ * another thread or process. The recording gets a warning, and a cached value's expiry.
  */
 
 import { environment } from "../adapters/http.js";
@@ -37,8 +37,8 @@ export function noteCached(recording: Recording, cache: string, lifeS = FOREVER_
     `${cache} hides its statements, so the page is as old as that cache; read live data outside ` +
       "it, or invalidate it when you write and call `follow`",
   );
-  const minS = recording.isRefetch ? REVALIDATION_S : INCOMPLETE_MAX_AGE_S;
-  if (lifeS < FOREVER_S) recording.follow([], Math.max(minS, Math.ceil(lifeS)));
+  const expiresS = Math.max(REVALIDATION_S, Math.ceil(lifeS));
+  if (expiresS < (recording.cacheExpiresS ?? FOREVER_S)) recording.cacheExpiresS = expiresS;
 }
 
 function watchNextCaches(): void {

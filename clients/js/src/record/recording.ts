@@ -1,6 +1,7 @@
 /** What one request has read. It makes no calls. */
 
 import { Statements } from "./statements.js";
+import { warnOnce } from "./warnings.js";
 
 /** An ID that the server reports as expired, so that the page refetches when Tidings is back. */
 export const PLACEHOLDER = "unavailable";
@@ -32,6 +33,8 @@ export class Recording {
   hasCalledFollow = false;
   /** How often a cache has hidden statements. */
   cacheHits = 0;
+  /** The shortest remaining life of the cached values that the request has used. */
+  cacheExpiresS: number | undefined;
   readonly #tables = new Set<string>();
   #maxAgeS: number | undefined;
 
@@ -47,14 +50,21 @@ export class Recording {
     if (maxAgeS !== undefined) this.#maxAgeS = Math.min(maxAgeS, this.#maxAgeS ?? maxAgeS);
   }
 
+  /** Shows a warning in the application's log and in the console. */
+  warn(warning: string): void {
+    this.statements.addWarning(warning);
+    warnOnce(warning);
+  }
+
   /** Returns the body of the `PUT`. */
   async encode(name: string | undefined, durationMs: number): Promise<string> {
     // An empty recording never changes, whereas a missing one would cause a refetch at once.
     if (this.isWithdrawn) return JSON.stringify({ name, statements: [] });
     if (this.hasDelegated && !this.hasCalledFollow) {
-      this.statements.markIncomplete(
-        "a request used a worker thread or child process, where no statement is recorded",
-        "pass the tables that it reads to `follow`, or `[]` if there are none",
+      // Most such work reads no table, so it must not make an idle page poll.
+      this.warn(
+        "a request used a worker thread or child process, where no statement is recorded; " +
+          "pass the tables that it reads to `follow`, or `[]` if there are none",
       );
     }
     return this.statements.encode({
@@ -64,6 +74,7 @@ export class Recording {
       tables: this.#tables.size > 0 ? [...this.#tables].sort() : undefined,
       max_age_s: this.#maxAgeS,
       cache_hits: this.cacheHits || undefined,
+      cache_expires_s: this.cacheExpiresS,
     });
   }
 }

@@ -6,8 +6,9 @@
 
 import { environment } from "../../adapters/http.js";
 import { builtin } from "../context.js";
-import { warnOnce } from "../warnings.js";
+import type { Recording } from "../recording.js";
 import type { Cookies } from "./cookies.js";
+import { isSameOrLater } from "./times.js";
 
 /** A large cookie is divided into `NAME.0`, `NAME.1` and so on. */
 const COOKIE = /^((?:__Secure-)?(?:authjs|next-auth)\.session-token)(?:\.\d+)?$/;
@@ -20,7 +21,11 @@ const SECRETS = [
 ];
 
 /** The cookies of a session that is only renewed, or removed, perhaps after a newer sign-in. */
-export function needlessAuthJsCookies(received: Cookies, sent: Cookies): string[] {
+export function needlessAuthJsCookies(
+  received: Cookies,
+  sent: Cookies,
+  recording: Recording,
+): string[] {
   return [...sent.keys()].filter((chunk) => {
     const name = COOKIE.exec(chunk)?.[1];
     if (!name) return false;
@@ -29,8 +34,8 @@ export function needlessAuthJsCookies(received: Cookies, sent: Cookies): string[
     if (!next || next === previous) return true;
     if (!previous) return false;
     const claims = claimsOf(next, name);
-    if (claims) return claims === claimsOf(previous, name);
-    warnOnce(
+    if (claims) return isSameOrLater(claimsOf(previous, name), claims);
+    recording.warn(
       "the cookie of Auth.js cannot be decrypted, so refetches renew its session; set " +
         "AUTH_SECRET to its secret, and use its default encoding and the Node.js runtime",
     );
@@ -44,12 +49,11 @@ function tokenOf(cookies: Cookies, name: string): string {
   return token;
 }
 
-/** The JSON text of the claims, without those that each renewal changes. */
-function claimsOf(token: string, name: string): string | undefined {
+/** The claims, without those that each renewal changes. */
+function claimsOf(token: string, name: string): object | undefined {
   for (const secret of SECRETS.flatMap((variable) => environment(variable) ?? [])) {
     try {
-      const claims = { ...JSON.parse(decrypt(token, secret, name)), iat: 0, exp: 0, jti: 0 };
-      return JSON.stringify(Object.entries(claims).sort());
+      return { ...JSON.parse(decrypt(token, secret, name)), iat: 0, exp: 0, jti: 0 };
     } catch {
       // The next secret may be the right one.
     }

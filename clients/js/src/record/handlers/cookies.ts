@@ -1,13 +1,15 @@
 /** Removes the cookies that only renew a session from the response to a refetch. */
 
+import type { Recording } from "../recording.js";
 import { needlessAuthJsCookies } from "./auth-js.js";
 import { header, type RequestHead, type ResponseHeaders } from "./headers.js";
+import { renewedJwtCookies } from "./jwt.js";
 
 /** Values by name. That of a cookie which the response removes is empty. */
 export type Cookies = ReadonlyMap<string, string>;
 
 /** Returns the names of further cookies to remove. */
-export type CookieRule = (received: Cookies, sent: Cookies) => string[];
+export type CookieRule = (received: Cookies, sent: Cookies, recording: Recording) => string[];
 
 export function cookiesOf(request: RequestHead): Cookies {
   // Of two cookies with one name, libraries take the first.
@@ -15,10 +17,17 @@ export function cookiesOf(request: RequestHead): Cookies {
 }
 
 /** Any other cookie stays, since it could hold a token that has just replaced the previous one. */
-export function removeRenewals(received: Cookies, headers: ResponseHeaders, rules: CookieRule[]) {
+export function removeRenewals(
+  received: Cookies,
+  headers: ResponseHeaders,
+  rules: CookieRule[],
+  recording: Recording,
+): void {
   const lines = headers.getSetCookie();
   const sent = new Map(lines.map(parseSetCookie));
-  const removed = [needlessAuthJsCookies, ...rules].flatMap((rule) => rule(received, sent));
+  const removed = [needlessAuthJsCookies, renewedJwtCookies, ...rules].flatMap((rule) =>
+    rule(received, sent, recording),
+  );
   headers.delete("Set-Cookie");
   for (const line of lines) {
     const [name] = toPair(line);

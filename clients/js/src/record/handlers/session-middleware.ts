@@ -11,6 +11,7 @@ import { type CookieRule, cookiesOf } from "./cookies.js";
 import { header } from "./headers.js";
 import { type NodeRequest, type NodeResponse, observe, wrap } from "./node-types.js";
 import { isReload } from "./reload.js";
+import { isSameOrLater } from "./times.js";
 
 /** The manual of cookie-session renews a session with `nowInMinutes`. */
 const SUPPRESSED_KEY = /^(?:cookie|flash|nowInMinutes|last_?(?:seen|active|activity)(?:_?at)?)$/i;
@@ -107,8 +108,8 @@ function saveOnlyChanges(session: StoredSession, store: Store): () => boolean {
     });
   const save = (done?: Done) => {
     const changes = changedKeys(saved, session).map((key) => [key, session[key]]);
-    saved = snapshot(session);
     if (changes.length > 0) {
+      saved = snapshot(session);
       const next = () => new Promise((resolve) => apply(Object.fromEntries(changes), resolve));
       saving = saving.then(next).catch((error) => error);
     }
@@ -180,11 +181,14 @@ function snapshot(data: Data): Data {
   return JSON.parse(JSON.stringify(data));
 }
 
+/** Returns none if only times have advanced, as for an application's own idle timeout. */
 function changedKeys(before: Data, after: Data): string[] {
-  return Object.keys({ ...before, ...after }).filter(
+  const keys = Object.keys({ ...before, ...after }).filter(
     (key) =>
       !SUPPRESSED_KEY.test(key) && JSON.stringify(before[key]) !== JSON.stringify(after[key]),
   );
+  const copy = snapshot(Object.fromEntries(keys.map((key) => [key, after[key]])));
+  return keys.every((key) => isSameOrLater(before[key], copy[key])) ? [] : keys;
 }
 
 function copyKeys(keys: string[], source: Data, target: Data): void {

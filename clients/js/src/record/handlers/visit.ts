@@ -105,7 +105,7 @@ export class Visit {
     if (recording.isRefetch) {
       headers.set("Tidings-Recorder", "1");
       // This includes the login page to which a refetch is redirected.
-      removeRenewals(this.#cookies, headers, cookieRules);
+      removeRenewals(this.#cookies, headers, cookieRules, recording);
     }
     // If a later chunk has the tag, the page takes the ID from there.
     if (isSuccess(status) && this.#lacksTag) return;
