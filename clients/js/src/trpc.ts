@@ -2,11 +2,8 @@
 
 import { activity, type Exchange, endExchange, replyOf, startExchange } from "./refetch/calls.js";
 import { headersFor } from "./refetch/headers.js";
-import { partNamer } from "./refetch/parts.js";
+import { BATCH_LEN_MAX, partNamer } from "./refetch/parts.js";
 import { UNAVAILABLE } from "./refetch/refetcher.js";
-
-/** The server follows at most 256 parts of a recording. */
-const BATCH_LEN_MAX = 255;
 
 interface Operation {
   type: string;

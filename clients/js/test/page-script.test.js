@@ -201,6 +201,27 @@ describe("the page's script", { skip }, () => {
     assert.deepEqual(seen, ["old", "old", "old", "old"]);
   });
 
+  test("a chunked response that is cut off is not shown", async (t) => {
+    const { page, site, change, shows } = await open(t, () => live("old"));
+    await page.evaluate(() => {
+      // Other browsers imitate WebKitGTK, and get a response that ends normally.
+      Object.defineProperty(navigator, "vendor", { value: "Apple Computer, Inc." });
+      Object.defineProperty(navigator, "platform", { value: "Linux x86_64" });
+    });
+    const half = { body: "<main data-live>ne", isChunked: true, isCutOff: BROWSER === "webkit" };
+    const whole = (text, end = "") => ({ body: live(text) + end, isChunked: true });
+    for (const [text, ...responses] of [
+      ["second", half, whole("second")],
+      ["closed", whole("closed", "</html>")],
+      ["first", whole("first"), { ...half, isLive: false }],
+    ]) {
+      site.render = () => responses.shift();
+      await change();
+      await shows(text);
+    }
+    assert.equal(site.refetches.length, 5);
+  });
+
   test("a response without a recording is shown, and the page keeps asking for one", async (t) => {
     const { site, tidings, latest, shows, warnings } = await open(t, () => live("a"));
     const responses = [{ body: live("b"), isLive: false }];

@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 
 import { BROWSER, launch, skip } from "./support/browser.js";
+import { bundlePage } from "./support/bundle.js";
 import { until } from "./support/clock.js";
 import { librarySource, ScriptedTidings, Site } from "./support/page-site.js";
 
@@ -11,37 +12,59 @@ const CONTROLS = `<form method=post action=/out><button id=form>out</button></fo
   <button id=submit onclick="document.forms[0].submit()">out</button>
   <a id=link href=/out>out</a>
   <button id=fetch onclick="window.fetch('/out', { method: 'DELETE' })">out</button>
+  <p id=key tabindex=0 onkeydown="document.all.fetch.click()">out</p>
+  <button id=slow onclick="time += 3000; document.all.fetch.click()">out</button>
   <button id=xhr onclick="x = new XMLHttpRequest(); x.open('POST', '/out'); x.send()">out</button>`;
 
 /** As in earlier releases of Turbo 8. */
 const CAPTURING_TURBO = `const captured = fetch;
   ${librarySource("turbo").replace("window.fetch(", "captured(")}`;
 
+/** As in applications that add a token to every request. */
+const XHR_WRAPPERS = `<script>for (const name of ["open", "send"]) {
+  const original = XMLHttpRequest.prototype[name];
+  XMLHttpRequest.prototype[name] = function (...args) {
+    if (name === "send") this.setRequestHeader("X-Send", "once");
+    original.apply(this, args);
+    if (name === "open") this.setRequestHeader("X-Open", "once");
+  };
+}</script>`;
+
 // The pages of the WebKit harness share no cookies.
 describe("a refetch and a write", { skip: skip || BROWSER === "webkit" }, () => {
   let browser;
+  let queryApp;
   before(async () => {
     browser = await launch();
+    queryApp = await bundlePage("query-session.js");
   });
   after(() => browser.close());
 
   /**
    * Opens two tabs of a site that renews its cookie in each response. Refetches, `/out` and `/poll`
-   * wait for `respond()`. The clock of both tabs stands still until `elapse` moves it.
+   * wait for `respond()`. The clock of both tabs stands still until `elapse` moves it. With
+   * `library`, they have that query library in place of the script.
    */
-  async function open(t, head) {
+  async function open(t, head, library) {
     const tidings = await new ScriptedTidings().start();
     const site = Object.assign(await new Site().start(), { tidings, head });
-    site.scripts = { "/turbo.js": CAPTURING_TURBO, "/new.js": ";" };
+    site.scripts = { "/turbo.js": CAPTURING_TURBO, "/new.js": ";", "/query.js": queryApp };
     site.render = async (request) => {
       const { path, headers } = request;
-      request.isReload = /tidings-reload/.test(headers.cookie);
-      if (headers["tidings-refetch"] || request.isReload || ["/out", "/poll"].includes(path)) {
+      // The requests of the other tab can have this cookie too.
+      request.isReload = path === "/" && /tidings-reload/.test(headers.cookie);
+      const isHeld = headers["tidings-refetch"] && !site.respondsAtOnce;
+      if (isHeld || request.isReload || ["/out", "/poll"].includes(path)) {
         await new Promise((respond) => Object.assign(request, { respond }));
       }
       const cookie = { "/in": "user=ann", "/out": "user=nobody" }[path] ?? headers.cookie;
       const body = `<p>${cookie}</p>${CONTROLS}`;
-      return { head: site.head, body, isLive: path !== "/out", headers: { "Set-Cookie": cookie } };
+      const page = { head: site.head, body, headers: { "Set-Cookie": cookie } };
+      if (!library) return { ...page, isLive: path !== "/out" };
+      if (path === "/session") return { ...page, fragment: cookie };
+      const start = `<script src=/query.js></script>
+        <script>app.start("${library}", "${tidings.url}")</script>`;
+      return { ...page, body: `<main></main>${CONTROLS}${start}`, isLive: false };
     };
     const context = await browser.newContext();
     t.after(async () => {
@@ -54,7 +77,7 @@ describe("a refetch and a write", { skip: skip || BROWSER === "webkit" }, () => 
     for (const path of ["/in", "/"]) {
       const tab = await context.newPage();
       await tab.goto(site.url + path);
-      await tidings.follows(site.requests.at(-1).id);
+      await until(() => tidings.subscribed.has(site.requests.at(-1).id));
       tabs.push(tab);
     }
     const [writer, reader] = tabs;
@@ -80,9 +103,11 @@ describe("a refetch and a write", { skip: skip || BROWSER === "webkit" }, () => 
   const post = (tab, path) =>
     tab.evaluate((url) => window.fetch(url, { method: "POST" }).then(() => {}), path);
 
-  for (const control of ["form", "submit", "link", "fetch", "xhr"]) {
-    test(`a sign-out in another tab is not undone: ${control}`, async (t) => {
-      const { writer, reader, id, signal, refetch, write, elapse } = await open(t);
+  const cases = ["form", "submit", "link", "fetch", "xhr"].map((control) => [control]);
+  for (const [control, library] of [...cases, ["form", "tanstack"], ["fetch", "swr"]]) {
+    test(`a sign-out in another tab is not undone: ${library ?? "page"}, ${control}`, async (t) => {
+      const tabs = await open(t, "", library);
+      const { site, writer, reader, id, signal, refetch, write, elapse } = tabs;
       await signal();
       const early = await refetch(0);
       const clicked =
@@ -90,6 +115,8 @@ describe("a refetch and a write", { skip: skip || BROWSER === "webkit" }, () => 
           ? writer.click("#link")
           : writer.evaluate((name) => document.getElementById(name).click(), control);
       await until(() => early.isClosed);
+      // A message that arrives after the clock has moved aborts the next refetch too.
+      site.respondsAtOnce = true;
       (await write("/out")).respond();
       await clicked;
       if (!["fetch", "xhr"].includes(control)) {
@@ -97,13 +124,39 @@ describe("a refetch and a write", { skip: skip || BROWSER === "webkit" }, () => 
         await writer.waitForURL("**/out");
         await elapse(5000);
       }
-      const { headers, respond } = await refetch(1);
+      const { headers } = await refetch(1);
       assert.deepEqual([headers.cookie, headers["tidings-record"]], ["user=nobody", id]);
       early.respond();
-      respond();
       await reader.getByText("user=nobody").waitFor();
     });
   }
+
+  test("a repeated path counts after Enter, and after a handler that blocks", async (t) => {
+    const { site, writer, signal, refetch, write } = await open(t);
+    await signal();
+    // The first write has no gesture, and makes the others repetitions.
+    const actions = [
+      () => writer.evaluate(() => document.all.fetch.click()),
+      () => writer.focus("#key").then(() => writer.keyboard.press("Enter")),
+      () => writer.click("#slow"),
+    ];
+    for (const [index, act] of actions.entries()) {
+      const early = await refetch(index);
+      await act();
+      await until(() => early.isClosed);
+      const request = await write("/out");
+      site.requests = site.requests.filter((other) => other !== request);
+      request.respond();
+    }
+  });
+
+  test("`fetch` keeps headers that can be read only once", async (t) => {
+    const { reader, write } = await open(t);
+    await reader.evaluate(async () => {
+      await window.fetch("/save", { method: "POST", headers: [["X-Token", "1"]].values() });
+    });
+    assert.equal((await write("/save")).headers["x-token"], "1");
+  });
 
   test("a form counts even if Turbo has captured `fetch`", async (t) => {
     const { writer, signal, refetch, write } = await open(t, "<script src=/turbo.js></script>");
@@ -127,7 +180,7 @@ describe("a refetch and a write", { skip: skip || BROWSER === "webkit" }, () => 
   });
 
   test("an XMLHttpRequest is repeated without an event, unless its owner aborts it", async (t) => {
-    const { reader, refetch, write } = await open(t);
+    const { reader, refetch, write } = await open(t, XHR_WRAPPERS);
     await reader.evaluate(() => {
       globalThis.events = [];
       globalThis.requests = ["/kept", "/dropped"].map((path) => {
@@ -146,6 +199,7 @@ describe("a refetch and a write", { skip: skip || BROWSER === "webkit" }, () => 
     (await write("/out")).respond();
     const { path, headers, respond } = await refetch(2);
     assert.deepEqual([path, headers.cookie], ["/kept", "user=nobody"]);
+    assert.deepEqual([headers["x-open"], headers["x-send"]], ["once", "once"]);
     respond();
     await reader.waitForFunction(() => events.length === 2);
     assert.deepEqual(await reader.evaluate(() => events), ["/dropped 0", "/kept 200"]);

@@ -1,12 +1,11 @@
 /** Fetches a page or a fragment again, and reads what the recorder has put into a response. */
 
 import { headersFor } from "../refetch/headers.js";
+import { REFETCH_TIMEOUT_MS, RETRY_AFTER_MAX_MS } from "../refetch/limits.js";
 import type { Outcome } from "../refetch/scheduler.js";
 import { selectAll } from "./dom.js";
 import { trustedPolicy } from "./trusted-types.js";
 
-const REFETCH_TIMEOUT_MS = 60_000;
-const RETRY_AFTER_MAX_MS = 600_000;
 const META = 'meta[name="tidings-recording"]';
 const USER = "data-tidings-user";
 export const REFETCH_HEADERS = { "Tidings-Refetch": "1" };
@@ -35,9 +34,8 @@ export async function fetchAgain(
   const own = replaces ? headersFor(true, replaces) : REFETCH_HEADERS;
   const headers = { Accept: "text/html", ...extraHeaders, ...own };
   const options = { cache: "no-store", headers, signal: request.signal } as const;
-  const response = await fetch(url, { ...options, redirect: "manual" });
+  const { response, text } = await fetchWhole(url, { ...options, redirect: "manual" });
   const { ok, status } = response;
-  const text = await htmlOf(response);
   const isHtml = ok && /html/i.test(response.headers.get("Content-Type") ?? "");
   const isTransient =
     status >= 500 || [408, 425, 429].includes(status) || (await isFromProxy(response, options));
@@ -47,6 +45,28 @@ export async function fetchAgain(
     isHtml,
     failure: isTransient ? { outcome: "failed", retryAfterMs: retryAfterOf(response) } : undefined,
   };
+}
+
+/**
+ * WebKitGTK reports a chunked response as complete although its connection was lost. So it gets the
+ * longer of two responses, unless the first is evidently whole. If that one is outdated, its own
+ * recording is signalled.
+ */
+async function fetchWhole(url: string, options: RequestInit) {
+  const load = async () => {
+    const response = await fetch(url, options);
+    const text = await htmlOf(response);
+    const hasEnd = response.headers.has("Content-Length") || /<\/html>/i.test(text);
+    return { response, text, mayBeCutOff: response.ok && !hasEnd };
+  };
+  const first = await load();
+  if (!first.mayBeCutOff || !isWebKitGtk()) return first;
+  const second = await load();
+  return second.mayBeCutOff && second.text.length < first.text.length ? first : second;
+}
+
+function isWebKitGtk(): boolean {
+  return /Apple/.test(navigator.vendor) && /Linux|BSD/.test(navigator.platform);
 }
 
 /** True if the page's recorder sends `Tidings-Recorder` and `Tidings-Wrote`. */

@@ -2,11 +2,9 @@
 
 import { activity, endExchange, type Reply, replyOf, startExchange } from "./calls.js";
 import { headersFor } from "./headers.js";
+import { AFTER_WRITE_MS } from "./limits.js";
 import { UNAVAILABLE } from "./refetcher.js";
 import { guardWrites, headOf, openedXhrs, WRITE_WAIT_MS } from "./write-guard.js";
-
-/** The time for the application to read the response to a write, and to refetch by itself. */
-const AFTER_WRITE_MS = 100;
 
 interface Observation {
   /** Set if the request is to be recorded. */

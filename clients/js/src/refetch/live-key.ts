@@ -2,12 +2,9 @@
 
 import { activity, Call } from "./calls.js";
 import { intercept, isWriting } from "./intercept.js";
+import { RETRY_AFTER_MAX_MS, TURN_MAX_MS } from "./limits.js";
 import { Refetcher } from "./refetcher.js";
 import { isAnyTabWriting, WRITE_WAIT_MS } from "./write-guard.js";
-
-/** How long one refetch can make others wait for their turn. */
-const TURN_MAX_MS = 2000;
-const RETRY_AFTER_MAX_MS = 600_000;
 
 export interface LiveOptions {
   /** Where the browser reaches Tidings. */

@@ -10,15 +10,11 @@
  */
 
 import { Follower } from "./follower.js";
+import { BUSY_INTERVAL_MS, REFETCH_TIMEOUT_MS } from "./limits.js";
 import { type Reason, Scheduler } from "./scheduler.js";
 
 /** The ID of a response that Tidings could not record. The server reports it as `expired`. */
 export const UNAVAILABLE = "unavailable";
-
-/** A refetch that has not ended after this time has failed. */
-const REFETCH_TIMEOUT_MS = 60_000;
-/** How often a refetch that is due asks again whether it can start. */
-const BUSY_INTERVAL_MS = 100;
 
 export class Refetcher {
   readonly #scheduler = new Scheduler(Math.random);

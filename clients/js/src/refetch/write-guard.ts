@@ -118,14 +118,18 @@ function followsClick(): boolean {
 function watchNavigation(): void {
   const noteForm = (form: Element) =>
     /post/i.test(`${form.getAttribute("method")}`) && startWrite();
-  const noteClick = (event: Event) => {
-    if (event.isTrusted) clickedAt = performance.now();
+  const noteClick = (event: Event & { key?: string }) => {
+    if (!event.isTrusted || (event.key && event.key !== "Enter")) return;
+    // The time counts from the end of the handlers, which can wait in `confirm`.
+    clickedAt = Infinity;
+    setTimeout(() => {
+      clickedAt = performance.now();
+    });
   };
-  const noteSubmit = (event: Event) => {
-    noteClick(event);
+  const noteSubmit = (event: Event) =>
     setTimeout(() => event.defaultPrevented || noteForm(event.target as Element));
-  };
   addEventListener("click", noteClick, true);
+  addEventListener("keydown", noteClick, true);
   addEventListener("submit", noteSubmit, true);
   // Many applications sign out with a link.
   addEventListener("beforeunload", () => followsClick() && startWrite());
@@ -144,9 +148,9 @@ function noteRequest(
 ): (() => void) | undefined {
   if (/GET|HEAD/.test(method) || headers.has("Tidings-Record")) return undefined;
   const { origin, pathname } = new URL(url, document.baseURI);
-  const hasCookies =
-    origin === location.origin ? credentials !== "omit" : credentials === "include";
-  if (!hasCookies) return undefined;
+  const lacksCookies =
+    origin === location.origin ? credentials === "omit" : credentials !== "include";
+  if (lacksCookies) return undefined;
   const isRepetition = removeExpired(paths).has(pathname) && !followsClick();
   const end = isRepetition ? undefined : startWrite();
   const remember = () => paths.set(pathname, performance.now() + REPEAT_MS);
@@ -175,15 +179,16 @@ function yieldToWrites(send: () => void, abort: () => void): () => void {
     canAbort = isYielding;
   };
   attempt();
-  const stopListening = onWrite(() => {
+  const restart = () => {
     if (!canAbort) return;
     canAbort = false;
     abort();
     attempt();
-  });
+  };
+  guard.listeners.add(restart);
   return () => {
     clearTimeout(timer);
-    stopListening();
+    guard.listeners.delete(restart);
   };
 }
 
@@ -199,7 +204,10 @@ function optionOf<Name extends keyof (Request | RequestInit)>(
 export function headOf(input: RequestInfo | URL, init: RequestInit | undefined): RequestHead {
   const method = (optionOf("method", input, init) ?? "GET").toUpperCase();
   const url = (input as Partial<Request>).url ?? `${input}`;
-  return [method, url, new Headers(optionOf("headers", input, init))];
+  const headers = new Headers(optionOf("headers", input, init));
+  // An iterator is exhausted now.
+  if (init && typeof Object(init.headers).next === "function") init.headers = headers;
+  return [method, url, headers];
 }
 
 function wrapFetch(): void {
@@ -255,8 +263,9 @@ function wrapXhr(prototype: XMLHttpRequest): void {
   const { open, setRequestHeader, send, abort } = prototype;
   prototype.open = function (...args: OpenedXhr["args"]) {
     openedXhrs.get(this)?.end?.();
-    openedXhrs.set(this, { args, head: headOf(args[1], { method: args[0] }) });
+    openedXhrs.delete(this);
     Reflect.apply(open, this, args);
+    openedXhrs.set(this, { args, head: headOf(args[1], { method: args[0] }) });
   };
   prototype.setRequestHeader = function (name, value) {
     setRequestHeader.call(this, name, value);
@@ -275,7 +284,8 @@ function wrapXhr(prototype: XMLHttpRequest): void {
     const request = openedXhrs.get(this);
     if (!request) return send.call(this, body);
     const { args, head } = request;
-    const [, , isAsync = true] = args;
+    // Earlier wrappers of `open` and `send` add their own headers again at each attempt.
+    const headers = [...head[2]];
     const start = () => {
       request.isWaiting = false;
       send.call(this, body);
@@ -284,16 +294,16 @@ function wrapXhr(prototype: XMLHttpRequest): void {
     const reopen = () => {
       request.isWaiting = true;
       Reflect.apply(open, this, args);
-      for (const [name, value] of head[2]) setRequestHeader.call(this, name, value);
+      for (const [name, value] of headers) setRequestHeader.call(this, name, value);
     };
     this.addEventListener("readystatechange", () => request.end?.(), { once: true });
+    const isAsync = args[2] ?? true;
     if (isAsync && head[2].has("Tidings-Refetch")) {
       request.isWaiting = true;
       request.end = yieldToWrites(start, reopen);
       return;
     }
-    const credentials = this.withCredentials ? "include" : undefined;
-    request.end = noteRequest(head, credentials);
+    request.end = noteRequest(head, this.withCredentials ? "include" : undefined);
     start();
   };
 }

@@ -98,14 +98,17 @@ export class Site {
     const meta = `<meta name="tidings-recording" content="${id}">`;
     const tag = isLive ? `${meta}<script ${nonce} ${source}></script>` : "";
     if (isLive) request.id = id;
+    const whole = `<!doctype html><head>${this.hasLoader ? tag + head : head + tag}</head><body>${page.body ?? ""}`;
+    const html = page.fragment ?? whole;
     response.writeHead(status, {
+      ...(!page.isChunked && { "Content-Length": Buffer.byteLength(html) }),
       "Content-Type": "text/html; charset=utf-8",
       ...(isLive && { "Tidings-Recording": id }),
       ...(this.hasLoader && !page.isFromProxy && { "Tidings-Recorder": "1" }),
       ...page.headers,
     });
-    const whole = `<!doctype html><head>${this.hasLoader ? tag + head : head + tag}</head><body>${page.body ?? ""}`;
-    response.end(page.fragment ?? whole);
+    if (page.isCutOff) response.write(html, () => response.destroy());
+    else response.end(html);
   }
 }
 
