@@ -8,7 +8,7 @@ import { live as liveKysely } from "@tidings/client/kysely";
 import { rowsOf } from "@tidings/client/live";
 import { live } from "@tidings/client/server";
 import { createStore } from "@tidings/client/store";
-import { Kysely, PostgresDialect } from "kysely";
+import { Kysely, PostgresDialect, sql } from "kysely";
 import pg from "pg";
 import WebSocket from "ws";
 import { noPostgres, startDatabase } from "./orm/databases.js";
@@ -106,6 +106,10 @@ async function checkSuite(t, database, suite) {
   }
   await checkPrediction(database, suite, store, lists);
   assert.deepEqual(errors, []);
+  for (const build of suite.stale ?? []) {
+    const result = await suite.live(build(), { user });
+    assert.deepEqual([result.stale, rowsOf(result)], [true, await suite.run(build())]);
+  }
   for (const [query, reason] of suite.refused)
     await assert.rejects(suite.live(query, { user }), reason);
 }
@@ -266,6 +270,19 @@ describe("Postgres", { skip: noBinary || noPostgres }, () => {
     const connect = t.mock.method(database().pool, "connect");
     assert.deepEqual(rowsOf(await liveKysely(query, { user })), expected);
     assert.ok(connect.mock.callCount() <= 3, `${connect.mock.callCount()} statements`);
+  });
+
+  test("infinite times are those of the driver", async () => {
+    const { db } = kyselySuite(database());
+    const times = ["infinity", "-infinity", "2026-03-15 12:00:01.5"];
+    const columns = times.flatMap((time) =>
+      ["date", "timestamp", "timestamptz"].map((type) => `'${time}'::${type}`),
+    );
+    columns.push(`'{${times}}'::timestamptz[]`);
+    const selection = columns.map((column, index) => sql.raw(column).as(`c${index}`));
+    const query = db.selectNoFrom(selection);
+    const result = JSON.parse(JSON.stringify(await liveKysely(query, { user })));
+    assert.deepEqual(rowsOf(result), await query.execute());
   });
 
   test("each call uses the connection's type parsers, schema, zone and database", async (t) => {

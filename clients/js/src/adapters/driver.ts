@@ -45,6 +45,13 @@ export const COORDINATES: Decoder = [{ replace: ["^.(.*).$", "[$1]"] }, "parse"]
 export const LINE: Decoder = [COORDINATES, { object: { a: 0, b: 1, c: 2 } }];
 export const POINT: Decoder = [COORDINATES, { object: { x: 0, y: 1 } }];
 
+/** `Infinity` or its negative, as node-postgres returns, and null for a finite time. */
+const INFINITE_TIME: Decoder = [
+  { replace: ["^\\d.*", "null"] },
+  { replace: ["infinity", "1e999"] },
+  "parse",
+];
+
 /** True if the driver is asked how it decodes this Postgres type. */
 export function hasSamples({ db_type: type = "" }: Column): boolean {
   return Object.hasOwn(SAMPLES, type);
@@ -91,20 +98,36 @@ async function postgresDecoder(
   const isArray = column.type === "array";
   const samples = hasSamples(column) && SAMPLES[type];
   if (!samples) return isArray ? undefined : [];
-  const literals = samples.map(
-    (sample) => `'${isPlain(sample) ? JSON.stringify(sample) : sample}'::${type}`,
-  );
-  const array = `array[${literals}]`;
-  const rows = await connection.run(`select ${isArray ? array : `unnest(${array})`} as value`);
-  const decoded = isArray ? rows[0]?.value : rows.map(({ value }) => value);
-  const decoder = candidates(type).find((candidate) => {
+  const decoded = await readSamples(connection, column, samples);
+  let decoder = candidates(type).find((candidate) => {
     try {
       return isSame(decode({ each: candidate }, samples), decoded);
     } catch {
       return false;
     }
   });
-  return decoder !== undefined && isArray ? { leaves: decoder } : decoder;
+  if (decoder === undefined) return undefined;
+  if ([decoder].flat()[0] === "date") {
+    // Some drivers fail on this value.
+    const infinite = await readSamples(connection, column, ["infinity"]).catch(() => []);
+    if (isSame(infinite, [Infinity])) decoder = { first: [INFINITE_TIME, decoder] };
+  }
+  return isArray ? { leaves: decoder } : decoder;
+}
+
+/** What the driver returns for `samples` in the type of `column`. */
+async function readSamples(
+  connection: Connection,
+  column: Column,
+  samples: unknown[],
+): Promise<unknown> {
+  const isArray = column.type === "array";
+  const literals = samples.map(
+    (sample) => `'${isPlain(sample) ? JSON.stringify(sample) : sample}'::${column.db_type}`,
+  );
+  const array = `array[${literals}]`;
+  const rows = await connection.run(`select ${isArray ? array : `unnest(${array})`} as value`);
+  return isArray ? rows[0]?.value : rows.map(({ value }) => value);
 }
 
 function candidates(type: string): Decoder[] {
