@@ -167,6 +167,7 @@ export function prismaSuite(database) {
       ];
       return queries;
     },
+    stale: [() => db.$extends({ query: { user: { findMany } } }).user.findMany()],
     refused: [
       [db.issue.findMany({ include: { author: true } }), /the relation `author`.*live endpoint/],
       [db.issue.findMany({ distinct: "title" }), /`distinct`/],
@@ -186,7 +187,6 @@ export function prismaSuite(database) {
       ],
       [db.issue.findMany({ where: { id: -1 }, take: -2 }), /negative `take`/],
       [db.$executeRaw`delete from users`, /\$executeRaw is not supported/],
-      [db.$extends({ query: { user: { findMany } } }).user.findMany(), /changes its rows/],
       [db.user.deleteMany(), /deleteMany is not supported/],
       [[], /not a Prisma query/],
       [Promise.resolve([]), /returned from an async function/],
