@@ -125,23 +125,27 @@ def test_a_refetch_does_not_renew_the_session(site):
     assert user(site)
 
 
-def test_a_refetch_that_only_advances_times_is_a_renewal(site):
+def test_a_refetch_that_only_advances_activity_stamps_is_a_renewal(site):
     def store(value, headers=None):
         return site.http.get("/account/store", params={"json": json.dumps(value)}, headers=headers)
 
     now = int(time.time())
-    for before, after, is_renewal in [
+    stamps = [
         (now - 60, now + 0.5, True),
         (now * 1000, (now + 1800) * 1000, True),
         (str(now - 60), str(now), True),
         ("2020-01-02T03:04:05Z", "2020-01-02T03:04:06Z", True),
-        ({"token": "a", "at": now - 60}, {"token": "a", "at": now}, True),
-        ({"token": "a", "at": now - 60}, {"token": "b", "at": now}, False),
-        ({"once": True, "at": now - 60}, {"at": now}, False),
         (now, now - 60, False),
         (None, now, False),
         (0, now, False),
         (now * 10, now * 10 + 1, False),
+    ]
+    for before, after, is_renewal in [
+        *(({"seenAt": old}, {"seenAt": new}, verdict) for old, new, verdict in stamps),
+        ({"token": "a", "expires": now - 60}, {"token": "a", "expires": now}, True),
+        ({"token": "a", "expires": now - 60}, {"token": "b", "expires": now}, False),
+        ({"once": True, "expires": now - 60}, {"expires": now}, False),
+        ({"last_download": now - 60}, {"last_download": now}, False),
     ]:
         store(before)
         refetch = store(after, REFETCH)

@@ -205,7 +205,7 @@ class AccountController < ActionController::Base
     session[:stored] = JSON.parse(params[:json])
   end
 
-  def stamp = (session[:at] = Time.current) && plain
+  def stamp = (session[:seen_at] = Time.current) && plain
 
   def seal
     cookies.permanent.encrypted[:encrypted] = params[:text]

@@ -129,7 +129,7 @@ Route::prefix('account')->middleware(StartSession::class)->group(static function
         session()->put('stored', json_decode(request('json'), true));
         return [$earlier];
     });
-    Route::get('stamp', static fn (): array => [session('at'), session()->put('at', now())]);
+    Route::get('stamp', static fn (): array => [session('seen'), session()->put('seen', now())]);
     Route::get('document', static fn (): string
         => '<!doctype html>' . request('head') . csrf_token());
     Route::get('grant', static fn (): mixed => session()->put('once', true));

@@ -188,7 +188,7 @@ function changedKeys(before: Data, after: Data): string[] {
       !SUPPRESSED_KEY.test(key) && JSON.stringify(before[key]) !== JSON.stringify(after[key]),
   );
   const copy = snapshot(Object.fromEntries(keys.map((key) => [key, after[key]])));
-  return keys.every((key) => isSameOrLater(before[key], copy[key])) ? [] : keys;
+  return keys.every((key) => isSameOrLater(before[key], copy[key], key)) ? [] : keys;
 }
 
 function copyKeys(keys: string[], source: Data, target: Data): void {

@@ -3,8 +3,8 @@
     before                           after                            the refetch saves
     {user: 7, last_activity: 10}     {user: 7, last_activity: 20}     nothing
     {once: 1, last_activity: 10}     {last_activity: 20}              {last_activity: 10}
-    {token: 1, until: 12:00}         {token: 1, until: 12:05}         nothing
-    {token: 1, until: 12:00}         {token: 2, until: 12:05}         both
+    {token: 1, expires: 12:00}       {token: 1, expires: 12:05}       nothing
+    {token: 1, expires: 12:00}       {token: 2, expires: 12:05}       both
     a dead session's cookie          {cart: []}                       nothing
     a dead session's cookie          {user: 7}                        {user: 7}
 
@@ -25,6 +25,10 @@ from typing import Any
 _ACTIVITY_KEY = re.compile(
     "_session_init_timestamp_|_session_security|django_auto_logout_last_request"
     "|_?last_?(active|activity|seen)(_at|_time)?"
+)
+# A time under any other key can be a cooldown, which a header must not lift.
+_STAMP_KEY = re.compile(
+    "(?i)activ|seen|idle|touch|access|visit|last_?request|expir|timeout|^(atime|exp|iat|nbf)$"
 )
 _USER_KEY = re.compile("(?i)(user|account)(_?id|_?name)?$|^uid$")
 _CSRF_KEY = re.compile("(?i)[cx]srf")
@@ -83,11 +87,15 @@ def _comparable(value: object) -> object:
     return value if isinstance(value, str | int | float | datetime) else [repr(value)]
 
 
-def _is_same_or_later(before: object, after: object) -> bool:
+def _is_same_or_later(before: object, after: object, name: str = "") -> bool:
     if isinstance(before, dict) and isinstance(after, dict):
         has_same_keys = before.keys() == after.keys()
-        return has_same_keys and all(_is_same_or_later(before[key], after[key]) for key in before)
-    return before == after or _seconds(before) <= _seconds(after)
+        return has_same_keys and all(
+            _is_same_or_later(before[key], after[key], str(key)) for key in before
+        )
+    return before == after or (
+        bool(_STAMP_KEY.search(name)) and _seconds(before) <= _seconds(after)
+    )
 
 
 def _seconds(value: Any) -> float:

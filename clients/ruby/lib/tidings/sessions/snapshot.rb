@@ -40,7 +40,7 @@ module Tidings
       # @return [Boolean] true if nothing has changed but times, which have advanced
       def renewal?(session)
         values = comparable(session.to_hash)
-        changed_keys(session).all? { |key| Times.same_or_later?(@values[key], values[key]) }
+        changed_keys(session).all? { |key| Times.same_or_later?(@values[key], values[key], key) }
       end
 
       # Puts back the pending messages, beside any new ones.

@@ -4,18 +4,22 @@ module Tidings
   module Sessions
     # Recognises the stamps by which an application keeps its own idle timeout.
     module Times
+      # A time under any other key can be a cooldown, which a header must not lift.
+      STAMP_KEY =
+        /activ|seen|idle|touch|access|visit|last_?request|expir|timeout|^(atime|exp|iat|nbf)$/i
       ISO_TIME = /\A\d{4}-\d\d-\d\d[T ]\d\d:\d\d/
       # A number that is further from the present is taken for a counter or an ID.
       DISTANCE_MAX_S = 400 * 24 * 3600
 
       class << self
-        # @return [Boolean] true if the values differ at most in times that have advanced
-        def same_or_later?(before, after)
+        # @return [Boolean] true if the values differ at most in stamps that have advanced
+        def same_or_later?(before, after, name)
           if [before, after].all?(Hash)
-            return (before.keys | after.keys).all? { |key| same_or_later?(before[key], after[key]) }
+            keys = before.keys | after.keys
+            return keys.all? { |key| same_or_later?(before[key], after[key], key) }
           end
 
-          before == after || seconds(before) <= seconds(after)
+          before == after || (STAMP_KEY.match?(name) && seconds(before) <= seconds(after))
         end
 
         private
