@@ -124,7 +124,15 @@ pub(crate) fn order(left: &Value, right: &Value) -> Option<Ordering> {
 fn is_long(text: &str) -> bool {
     text.len() > f64::DIGITS as usize
         && text.parse().is_ok_and(|number: Number| number.is_f64())
-        && (!text.contains(['.', 'E', 'e']) || is_rounded(text))
+        && (!text.contains(['.', 'E', 'e']) || is_rounded(text) && !is_printed_float(text))
+}
+
+/// True for a fraction as C's `%.17g` prints it, such as `0.10000000000000001` for 0.1.
+fn is_printed_float(text: &str) -> bool {
+    text.parse().is_ok_and(|float: f64| {
+        !is_beyond_exact_integers(float)
+            && significant_digits(text) == significant_digits(&format!("{float:.16e}"))
+    })
 }
 
 fn significant_digits(number: &str) -> String {
@@ -158,6 +166,7 @@ mod tests {
         }
         for text in [
             "18446744073709551615",
+            "0.10000000000000001",
             "0.30000000000000004",
             "1.50000000000000000",
             "1e30",
