@@ -4,11 +4,13 @@ import json
 from decimal import Decimal
 
 import pytest
+import test_login
 from live import bearer, only
 from test_connection import IDS, ids, role, start
 from test_handles import page, rows
+from test_login import cookie, site
 
-__all__ = ["role"]
+__all__ = ["role", "site"]
 
 ANN = 10**20 + 1
 BOB = 10**20 + 2
@@ -60,7 +62,7 @@ def test_claims_parameters_and_idempotency_keys_keep_every_digit(app):
 
 
 @only("sqlite")
-@pytest.mark.parametrize("kind", ["", "numeric", "real"])
+@pytest.mark.parametrize("kind", ["", "numeric", "real", "string"])
 def test_a_column_that_would_round_an_id_refuses_it(app, kind):
     app.sql(f"create table notes (id integer primary key, owner {kind}, data, weight)")
     app.start(CONFIG)
@@ -68,6 +70,41 @@ def test_a_column_that_would_round_an_id_refuses_it(app, kind):
     for user in [ANN, 2**63 + 1]:
         assert "text column" in app.mutate("add", {"id": 2}, sub=user).text
         assert app.get("own", sub=user).status_code == 403
+    app.sql(f"insert into notes (id, owner) values (3, '{ANN}')")
+    assert app.rows("shared", friends=[str(BOB)]) == []
+    if kind:
+        assert "text column" in app.mutate("add", {"id": 2}, sub=str(BOB)).text
+        assert app.get("own", sub=str(BOB)).status_code == 403
+    else:
+        assert [ids(app.rows("own", sub=str(user))) for user in [ANN, BOB]] == [[3], []]
+
+
+def test_logins_shapes_and_actions_keep_every_digit(site, app, monkeypatch):
+    def echo(handler):
+        handler.respond(200, handler.rfile.read(int(handler.headers["Content-Length"])).decode())
+
+    def shape(name, **subset):
+        url = "/v1/shape?table=tasks&offset=-1"
+        if subset:
+            messages = app.http.post(url, json=subset, headers=cookie(name)).json()["data"]
+        else:
+            messages = app.http.get(url, headers=cookie(name)).json()
+        return [message["value"]["id"] for message in messages if "value" in message]
+
+    monkeypatch.setattr(test_login.Handler, "do_POST", echo)
+    monkeypatch.setattr(test_login, "SCHEMA", "create table tasks (id int primary key, owner text)")
+    site.sessions = {"ann": test_login.user(ANN), "bob": test_login.user(BOB)}
+    test_login.start(app, site.url)
+    for number, name in enumerate(site.sessions):
+        assert test_login.post(app, "add", cookie(name), id=number).is_success
+    assert [shape("ann"), shape("bob")] == [["0"], ["1"]]
+    for owner, expected in [(ANN, ["0"]), (BOB, [])]:
+        assert shape("ann", where="owner = $1", params={"1": owner}) == expected
+    params = {"ids": [ANN], "weight": 0.1 + 0.2}
+    headers = cookie("ann") | {"Idempotency-Key": "same"}
+    for _ in range(2):
+        assert test_login.post(app, "act", headers, **params).json()["result"] == params
+    assert not test_login.post(app, "act", headers, **params | {"ids": [BOB]}).is_success
 
 
 @only("postgres")

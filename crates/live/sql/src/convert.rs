@@ -5,6 +5,9 @@ use database::{Dialect, Type, Value};
 use jiff::fmt::temporal::Pieces;
 use serde_json::Value as Json;
 
+/// What is expected of a claim that SQLite would round.
+pub(crate) const SHORT_ID: &str = "an integer of at most 64 bits; keep longer IDs in a text column";
+
 /// Reads a parameter from a URL, where everything is text.
 pub(crate) fn from_url(text: &str, kind: Type, is_list: bool) -> Json {
     match (auth::json::from_slice(text.as_bytes()), kind) {
@@ -95,6 +98,16 @@ pub(crate) fn is_rounded_id(json: &Json) -> bool {
     !text.contains(['.', 'E', 'e']) && is_rounded(&text)
 }
 
+/// True for an integer beyond 64 bits, as a number or as a string.
+pub(crate) fn is_long_integer(json: &Json) -> bool {
+    as_text(json).as_str().is_some_and(|text| {
+        let digits = text.strip_prefix('-').unwrap_or(text);
+        !digits.is_empty()
+            && digits.bytes().all(|byte| byte.is_ascii_digit())
+            && text.parse::<i64>().is_err()
+    })
+}
+
 /// Like [`to_value`], but only `"7"` is the integer 7. `"07"` and `"true"` are other identities.
 pub(crate) fn claim_to_value(
     json: &Json,
@@ -108,10 +121,8 @@ pub(crate) fn claim_to_value(
         (_, Value::Float(_)) if is_rounded_claim(json) => {
             Err("a number that a float holds exactly; keep long IDs in a text column")
         }
-        // A column with numeric affinity would turn the text into a float.
-        _ if kind == Type::Any && is_rounded_id(json) => {
-            Err("an integer of at most 64 bits; keep longer IDs in a text column")
-        }
+        // SQLite reads such a number in JSON as a float, and the text would equal none.
+        _ if kind == Type::Any && is_rounded_id(json) => Err(SHORT_ID),
         (_, value) => Ok(value),
     }
 }

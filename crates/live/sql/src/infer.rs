@@ -64,6 +64,26 @@ pub(crate) fn infer(tree: &Tree, inputs: &mut Inputs) {
     }
 }
 
+/// Marks the claims that are stored in or compared with a column that has numeric affinity.
+pub(crate) fn mark_numeric_claims(tree: &Tree, catalog: &Catalog, inputs: &mut Inputs) {
+    for expr in &tree.exprs {
+        let mut columns = expr
+            .args
+            .iter()
+            .filter_map(|arg| arg.ty.stored_column(catalog));
+        if matches!(
+            expr.op,
+            Op::Assign | Op::Compare(..) | Op::In(_) | Op::Is(_)
+        ) && columns.any(has_numeric_affinity)
+        {
+            for index in expr.args.iter().filter_map(|arg| arg.input()) {
+                let input = &mut inputs.all[index];
+                input.is_numeric_claim = matches!(input.source, Source::Claim(_));
+            }
+        }
+    }
+}
+
 /// In a SQLite query, neither the URL nor the database says whether `10115` is a number or text.
 /// Returns edits that repeat each such test for equality with the text:
 /// `meta ->> 'zip' = :zip` becomes `(meta ->> 'zip' = ?1 OR meta ->> 'zip' = ?2)`.

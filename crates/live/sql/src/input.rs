@@ -55,6 +55,8 @@ pub(crate) struct Input {
     pub(crate) collation: Option<String>,
     /// True if it becomes a time in a result without `refresh`, and so cannot be `now`.
     pub(crate) is_fixed_time: bool,
+    /// True for a claim whose digits SQLite reads as a number, even in a string.
+    pub(crate) is_numeric_claim: bool,
     /// Set for a parameter of a posted statement.
     pub(crate) class: Option<ParamClass>,
     /// What the author of a posted statement wrote in its place. A list that is written out has a
@@ -347,6 +349,7 @@ impl Inputs {
                 is_compared: false,
                 collation: None,
                 is_fixed_time: false,
+                is_numeric_claim: false,
                 class: None,
                 substitution: Substitution::default(),
             });
@@ -443,6 +446,9 @@ impl Input {
     fn convert(&self, json: &Json, dialect: Dialect) -> Result<Row, BindError> {
         let one = |json: &Json| {
             let value = match self.source {
+                _ if self.is_numeric_claim && convert::is_long_integer(json) => {
+                    Err(convert::SHORT_ID)
+                }
                 Source::Claim(_) => convert::claim_to_value(json, self.kind, dialect),
                 _ if self.class.is_some() => posted::to_value(json, self, dialect),
                 _ => convert::to_value(json, self.kind, dialect),

@@ -9,7 +9,7 @@ use crate::bind::{Expr, Field, Select, Tree, bind};
 use crate::convert::is_parsed_by_postgres;
 use crate::error::PlanError;
 use crate::form::Literal;
-use crate::infer::infer;
+use crate::infer::{infer, mark_numeric_claims};
 use crate::input::{Input, Inputs, Source, Template};
 use crate::output::Values;
 use crate::policy::{self, CallerPolicy};
@@ -282,6 +282,7 @@ impl<'a> Planner<'a> {
             return Err(problem.into());
         };
         infer(&tree, &mut self.inputs);
+        mark_numeric_claims(&tree, self.catalog, &mut self.inputs);
         self.adopt_types(&template, &description);
         Ok(Prepared {
             text,
