@@ -80,7 +80,7 @@ def test_the_start_of_a_period_stays_fixed_unless_the_caller_decides(app):
         sql = f"select id from posts where id > 0 and {condition} order by id"
         value = int(now().timestamp() * 1000)
         queries = [backend.live(sql, value - age, refresh="1m", **options) for age in (0, 1)]
-        assert ("warnings" in queries[0]) != bool(options)
+        assert ("`fixed_time`" in str(queries[0].get("warnings"))) != bool(options)
         return queries[0]["id"] != queries[1]["id"]
 
     for condition in ["at > $1", "cast($1 as bigint) <= posts.at", "not (at < $1)"]:

@@ -115,13 +115,13 @@ impl ClockCheck<'_> {
                     continue;
                 }
                 Some(Time::Current(Some(_))) if can_move && is_start => {
-                    "is the current time, but stays fixed as the start of a period; confirm that \
-                     with `fixed_time` or, to let it advance, use"
+                    "is the current time, but stays fixed as the start of a period; set \
+                     `fixed_time` to true to confirm that, or to false to let it advance, or use"
                 }
                 Some(Time::Current(Some(clock))) if can_move => {
                     clocks[index] = Some(clock.as_str());
-                    "is the current time, so it advances with `refresh`; to keep it, pass \
-                     `fixed_time` or, to make that explicit, use"
+                    "is the current time, so it advances with `refresh`; to keep it, set \
+                     `fixed_time` to true or, to make that explicit, use"
                 }
                 Some(Time::Current(_)) => {
                     "is the current time, but stays fixed until the page renews the query; to let \
