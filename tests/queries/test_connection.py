@@ -367,6 +367,20 @@ def test_a_handle_does_not_move_to_another_function(app):
 
 
 @only("postgres")
+def test_a_new_overload_of_a_built_in_function_ends_a_handle(app):
+    app.sql(NOTES)
+    app.expected_warnings.append("search path")
+    backend = start(app)
+    sql = "select id from notes where sqrt(id) = 1"
+    client = page(app, backend.live(sql), sub="ann")
+    assert client.settle() == [[{"id": 1}]]
+    app.migrate("create function sqrt(integer) returns float immutable return $1 - 1")
+    frame = client.next("error", "patch", "snapshot")
+    assert frame.get("code") == "query-failed", frame
+    assert ids(rows(backend.live(sql))) == [2]
+
+
+@only("postgres")
 def test_a_statement_cannot_select_a_setting(app, role):
     backend = start(app)
     response = backend.post("select current_setting('app.jwt_secret', true) as id", role=role)
@@ -436,12 +450,16 @@ def test_bypassing_row_security_is_reported_unless_it_is_intended(app, role):
 
 @only("postgres")
 @pytest.mark.parametrize("separator", ["", "commit;"])
-def test_no_row_is_delivered_after_row_security_is_enabled(app, separator):
+@pytest.mark.parametrize("table", ["notes", "parent"])
+def test_no_row_is_delivered_after_row_security_is_enabled(app, separator, table):
     app.sql(NOTES)
+    if table == "parent":
+        app.sql("""create table parent (like notes including all) partition by range (id);
+            alter table parent attach partition notes default""")
     app.expected_warnings.append("a posted statement no longer fits")
     client = page(app, start(app).live(IDS), sub="ann")
     app.sql("insert into notes values (3, 'a')")
     assert ids(client.settle()[0]) == [1, 2, 3]
-    app.sql(f"""begin; alter table notes enable row level security; {separator}
+    app.sql(f"""begin; alter table {table} enable row level security; {separator}
         insert into notes values (4, 'b'); commit""")
     assert client.next("error", "patch").get("code") == "query-failed"

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use database::{Capture, Error, Row, Statement};
+use database::{Capture, Commit, Error, Row, Statement, TableId};
 
 use crate::client::pool::Pool;
 use crate::publication::{self, Coverage, Fingerprint};
@@ -25,6 +25,8 @@ pub(crate) struct Baseline {
     pub(crate) publication: Fingerprint,
     /// The OIDs of the views whose definitions are unknown because of a lock.
     pub(crate) locked_views: Vec<u32>,
+    /// The partitions and child tables that are captured under their own names.
+    partitions: BTreeSet<TableId>,
     /// The rows of [`schema::relations`].
     relations: Vec<Row>,
     definitions: BTreeMap<String, String>,
@@ -44,11 +46,19 @@ impl Baseline {
             revision: Revision::new(&schema.fingerprint, &definitions).into(),
             publication: Fingerprint::default(),
             locked_views: schema.locked_views,
+            partitions: partitions(&capture, &schema.fingerprint),
             relations: schema.fingerprint,
             capture,
             coverage,
             definitions,
         })
+    }
+
+    /// True if `commit` has rows of a table whose parent can gain row-level security, which the
+    /// stream does not announce.
+    pub(crate) fn has_partition_rows(&self, commit: &Commit) -> bool {
+        let mut tables = commit.changes.iter().map(|change| change.table);
+        !self.partitions.is_empty() && tables.any(|table| self.partitions.contains(&table))
     }
 
     /// The number of names and tables.
@@ -159,6 +169,18 @@ impl Baseline {
             .iter()
             .filter(move |row| selected.contains(&row.oid(0)))
     }
+}
+
+fn partitions(capture: &Capture, relations: &[Row]) -> BTreeSet<TableId> {
+    let children = relations
+        .iter()
+        .filter(|row| !row.numbers(schema::ANCESTORS_COLUMN).is_empty());
+    let names = BTreeSet::from_iter(children.map(|row| (row.text(1), row.text(2))));
+    let is_child = |id: &TableId| {
+        let table = &capture.catalog.tables[*id];
+        names.contains(&(&*table.schema, &*table.name))
+    };
+    capture.tables.iter().copied().filter(is_child).collect()
 }
 
 fn agree(

@@ -317,7 +317,18 @@ impl Stream<'_> {
                     .await
             }
             Ok(None | Some(Event::Described)) => Ok(()),
-            Ok(Some(Event::Commit(commit))) => Ok(self.deliver(commit)?),
+            Ok(Some(Event::Commit(commit))) => {
+                let baseline = monitor.baseline();
+                if self.delivery.is_some()
+                    && baseline.has_partition_rows(&commit)
+                    && !self.progress.is_verified_after(commit.xid)
+                {
+                    self.progress
+                        .verify_after(monitor.pool, &baseline, Some(commit.xid))
+                        .await?;
+                }
+                Ok(self.deliver(commit)?)
+            }
             Ok(Some(Event::UnknownRelation)) => monitor.check().await,
             // The check also unpublishes a table that has lost its key.
             Err(Error::SchemaChanged) => monitor.check().await.and(Err(Error::SchemaChanged)),

@@ -13,13 +13,14 @@
 //! revision 7 2958   the schema differs: the read is discarded, and the stream restarts
 //! ```
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use database::{Row, Statement};
 use tokio::sync::Mutex;
 
 use crate::client::connection::statement;
 use crate::client::pool::literal;
+use crate::schema::ANCESTORS_COLUMN;
 use crate::text::Fields;
 
 pub(crate) struct Revision {
@@ -32,10 +33,16 @@ pub(crate) struct Revision {
 }
 
 impl Revision {
-    /// Covers these relations with their row policies, and the functions among `definitions`.
+    /// Covers these relations with their ancestors and row policies, and the functions among
+    /// `definitions`.
     pub(crate) fn new(relations: &[Row], definitions: &BTreeMap<String, String>) -> Self {
-        let all = oid_array(relations.iter());
-        let views = oid_array(relations.iter().filter(|relation| relation.text(4) == "v"));
+        let oid = |relation: &Row| relation.oid(0);
+        let ancestors = relations
+            .iter()
+            .flat_map(|relation| relation.numbers(ANCESTORS_COLUMN));
+        let all = oid_array(relations.iter().map(oid).chain(ancestors));
+        let views = relations.iter().filter(|relation| relation.text(4) == "v");
+        let views = oid_array(views.map(oid));
         // The subqueries make Postgres use its indexes, where it would scan a small catalog.
         let mut versions = format!(
             "select (select xmin from pg_class where oid = id) from unnest({all}) id
@@ -60,7 +67,7 @@ impl Revision {
 }
 
 /// A literal, because Postgres might plan each execution of a statement with a parameter.
-fn oid_array<'a>(relations: impl Iterator<Item = &'a Row>) -> String {
-    let oids = Vec::from_iter(relations.map(|relation| relation.oid(0).to_string()));
+fn oid_array(oids: impl Iterator<Item = u32>) -> String {
+    let oids = Vec::from_iter(BTreeSet::from_iter(oids).iter().map(u32::to_string));
     format!("'{{{}}}'::oid[]", oids.join(","))
 }

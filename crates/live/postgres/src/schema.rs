@@ -43,6 +43,14 @@ pub(crate) const SELECTED: &str = "with recursive selected (oid) as (
     union
     select inhrelid from pg_inherits join selected on inhparent = selected.oid)";
 
+/// The tables that `c` is a partition of or inherits from, at any depth.
+const ANCESTORS: &str = "with recursive ancestor (id) as (
+    select inhparent from pg_inherits where inhrelid = c.oid
+    union select inhparent from ancestor join pg_inherits on inhrelid = id)";
+
+/// The column of [`relations`] that lists the [`ANCESTORS`].
+pub(crate) const ANCESTORS_COLUMN: usize = 15;
+
 /// Changes with the definition of `c`. The `xmin` of a column reveals even a rewrite to the same
 /// type, which is not replicated. That of `pg_class` would also change on TRUNCATE.
 const DEFINITION: &str = "encode(sha256(textsend(concat(c.oid,
@@ -192,11 +200,9 @@ pub(crate) fn relations(names: Value) -> Statement {
                 where inhparent = c.oid and not inhdetachpending order by 1),
             has_schema_privilege(n.oid, 'usage') and has_any_column_privilege(c.oid, 'select'),
             row_security_active(c.oid), quote_ident(current_user), relrowsecurity or exists (
-                with recursive ancestor (id) as (
-                    select inhparent from pg_inherits where inhrelid = c.oid
-                    union select inhparent from ancestor join pg_inherits on inhrelid = id)
+                {ANCESTORS}
                 select from ancestor where (select relrowsecurity from pg_class where oid = id)),
-            n.oid
+            n.oid, array({ANCESTORS} select id from ancestor order by id)
         from selected join pg_class c using (oid) join pg_namespace n on n.oid = relnamespace
         order by nspname, relname"
     );

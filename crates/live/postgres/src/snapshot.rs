@@ -48,6 +48,8 @@ pub(crate) struct Progress {
     /// Streamed transactions that no snapshot has included yet.
     unseen: Arc<Mutex<Vec<u32>>>,
     pub(crate) delivered: Mutex<Delivered>,
+    /// The snapshot that preceded the last successful [`verify_after`](Self::verify_after).
+    verified: Mutex<Option<Visibility>>,
     /// A position that is known to be flushed. The lock coalesces flushes.
     flushed: tokio::sync::Mutex<u64>,
 }
@@ -108,6 +110,7 @@ impl Progress {
             slot,
             streamed,
             delivered: Mutex::default(),
+            verified: Mutex::default(),
             position,
             unseen,
             flushed: 0.into(),
@@ -146,10 +149,19 @@ impl Progress {
             let [snapshot, revision] = control.read(queries).await?;
             let visibility = self.sample(&snapshot)?.visibility;
             if xid.is_none_or(|xid| visibility.includes(0, xid)) || Instant::now() >= deadline {
-                return baseline.verify(control, revision).await;
+                baseline.verify(control, revision).await?;
+                *lock(&self.verified) = Some(visibility);
+                return Ok(());
             }
             sleep(FLUSH_DELAY).await;
         }
+    }
+
+    /// True if the schema was found unchanged after `xid`. One check thus serves a whole backlog.
+    pub(crate) fn is_verified_after(&self, xid: u32) -> bool {
+        lock(&self.verified)
+            .as_ref()
+            .is_some_and(|visibility| visibility.includes(0, xid))
     }
 
     /// Fixes the snapshot of a new transaction.
