@@ -4,7 +4,7 @@ import re
 
 import pytest
 from live import DISABLED, Client, only
-from test_connection import IDS, ids, role, start
+from test_connection import IDS, connect, ids, live, role, start
 from test_handles import rows
 from test_notify_delivery import pgbouncer_url
 
@@ -14,6 +14,7 @@ pytestmark = only("postgres")
 
 SUB = "current_setting('request.jwt.claim.sub', true)"
 WHO = "current_setting('app.who', true)"
+ORG = "current_setting('request.jwt.claim.org', true)"
 SERVE = ["serve", *(f"--{name}=127.0.0.1:0" for name in ["http", "mark", "admin"])]
 
 # The result type and the body of `f()`, and a condition that calls it.
@@ -36,6 +37,8 @@ GRANTING = [
     ("text", f"return {WHO}", "f() is null or tenant = f()"),
     ("text", f"return coalesce({WHO}, 'b')", "tenant = f()"),
     ("bool", f"return coalesce({WHO}, '') = ''", "f() or id = 1"),
+    ("bool", f"-- True if it is null\nreturn coalesce({WHO} = 'b', true)", "f()"),
+    ("text", f"return coalesce({WHO}, {ORG})", "coalesce(tenant = f(), true)"),
     ("bool", f"-- Callers set app.who\nreturn {WHO} is null", "f()"),
     ("bool", f"return '--' <> E'\\'--' and $q$--$q$ <> '' and {WHO} is null", "f()"),
 ]
@@ -126,12 +129,51 @@ def test_a_missing_claim_is_null_whoever_has_read_before(app, role, pool_mode, r
             assert ids(rows(backend.live(IDS, role=role, claims=claims))) == public + own
 
 
-def test_a_missing_claim_that_would_waive_a_condition_is_refused_with_a_warning(app, role):
-    org = "current_setting('request.jwt.claim.org', true)"
-    app.sql(f"create policy own on notes using (id > 0 and ({org} is null or tenant = {org}))")
+@pytest.mark.parametrize(
+    "condition", [f"{ORG} is null or tenant = {ORG}", f"tenant like coalesce({ORG}, '%')"]
+)
+def test_a_missing_claim_that_can_grant_rows_is_refused_with_a_warning(app, role, condition):
+    app.sql(f"create policy own on notes using (id > 0 and ({condition}))")
     warning = "callers without `claims.org` are refused"
     app.expected_warnings.append(warning)
     start(app, f'[queries.notes]\nsql = "{IDS}"\nrow_security = "{role}"\n')
     assert warning in app.run("check")[1]
     assert ids(app.rows("notes", sub="ann", org="b")) == [2]
     assert app.get("notes", sub="ann").status_code == 403
+
+
+def test_a_subject_in_place_of_a_setting_is_required_if_its_absence_can_grant(app, role):
+    case = ("text", f"return coalesce({WHO}, {SUB})", "tenant like concat(f(), '%')")
+    config, names = declare(app, role, [case])
+    app.expected_warnings.append("`app.who`")
+    app.start(config)
+    for name in names:
+        assert ids(app.rows(name, sub="a")) == [1]
+        assert app.get(name, plan="free").status_code == 403
+
+
+@pytest.mark.parametrize("name", ["app.org", "request.jwt.claim.org"])
+@pytest.mark.parametrize(
+    "condition", ["tenant = S", "not (tenant = S)", "S = tenant or nullif(S, '') is not null"]
+)
+def test_a_missing_setting_is_not_compared_as_an_empty_one(app, role, name, condition):
+    condition = condition.replace("S", f"current_setting('{name}', true)")
+    app.sql(f"insert into notes values (3, ''); create policy own on notes using ({condition})")
+    is_claim = name.startswith("request.")
+    config = f'[queries.notes]\nsql = "{IDS}"\nrow_security = "{role}"\n'
+    backend = start(app, config if is_claim else "", "connections = 1")
+    for value in ["a", None]:
+        with connect(app.database) as connection:
+            connection.exec_driver_sql(f"set role {role}")
+            if value:
+                connection.exec_driver_sql(f"set {name} = {value}")
+            assert bool(rows(live(backend, connection, IDS))) == bool(value)
+        assert not is_claim or bool(app.rows("notes", sub="ann", org=value)) == bool(value)
+
+
+def test_a_computed_name_of_a_setting_gets_a_warning(app, role):
+    names = ["'app.' || 'who'", "concat('app.who')", "'request.jwt.claim.' || 'sub'", "'app.who'"]
+    cases = [("text", f"return current_setting({name}, true)", "tenant = f()") for name in names]
+    app.configure(declare(app, role, cases)[0])
+    code, output = app.run("check")
+    assert (code, set(re.findall(r"`(\w+)\(\)` computes", output))) == (0, {"f0", "f1"}), output

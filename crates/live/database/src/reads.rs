@@ -23,6 +23,8 @@ pub struct Reads {
     pub null_sensitive_settings: BTreeSet<String>,
     /// If there are such settings, the code through which they can affect the statement.
     pub code: Vec<Code>,
+    /// The functions that compute the name of a setting, which `settings` therefore lacks.
+    pub computed_setting_readers: BTreeSet<String>,
     /// True if row policies would apply to the role of the session.
     pub is_filtered: bool,
 }

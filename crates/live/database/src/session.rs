@@ -33,6 +33,8 @@ pub struct Session {
     pub caller_settings: BTreeMap<String, String>,
     /// The settings that this caller lacks, and that must be NULL and not `''`.
     pub unset_settings: BTreeSet<String>,
+    /// Those that it lacks, and for which any value that equals no row's is as good as NULL.
+    pub unmatched_settings: BTreeSet<String>,
 }
 
 impl Session {

@@ -201,9 +201,11 @@ const CALLEE_NAMES: &str = " select proname from callee join pg_proc using (oid)
 
 /// The custom settings that the [`CALLEES`] read. It leaves out what they set themselves, and says
 /// whether a setting is [optional](SettingUse::Optional), whether NULL can matter, and whether it
-/// is only [tested](SettingUse::Test).
+/// is only [tested](SettingUse::Test). A test is checked less strictly, so even a comment on NULL
+/// rules one out.
 const SETTINGS_IN_SOURCE: &str = r#", source (code, is_test) as (
-    select code, prorettype = 'bool'::regtype and code !~* '\mis\s+(null|distinct)|<>|!='
+    select code, prorettype = 'bool'::regtype
+        and concat(code, ' ', prosrc) !~* '\mis\s+(null|distinct)|<>|!='
     from callee join pg_proc p using (oid),
         concat(coalesce(pg_get_function_sqlbody(oid), regexp_replace(prosrc, COMMENTS)),
             ' ', proconfig) code
@@ -220,6 +222,14 @@ from source, regexp_matches(code,
 where not exists (select from source
     where code ~* ('(set_config\s*\(\s*''|\mset\s+(local\s+)?|[{,]"?)' || found[2] || '\M'))
 group by 1"#;
+
+/// The [`CALLEES`] that pass `current_setting` neither a literal nor the name of a claim's setting.
+const COMPUTED_SETTING_READERS: &str = r"
+    select proname from callee join pg_proc p using (oid)
+    where coalesce(pg_get_function_sqlbody(oid), regexp_replace(prosrc, COMMENTS))
+            ~* '\mcurrent_setting\s*\((?![\s(]*''(request\.jwt\.claim\.|[^'']*''(::\w+)?\s*[,)]))'
+        and not exists (
+            select from pg_depend where classid = p.tableoid and objid = p.oid and deptype = 'e')";
 
 /// The arguments of `regexp_replace` that remove comments. It keeps strings and quoted names, which
 /// can contain `--`, and all that follows a dollar quote, whose end it cannot find.
@@ -415,6 +425,7 @@ pub(crate) async fn summarize(
             query(&[CALLEES, SETTINGS_IN_SOURCE].concat()),
             query(IMMUTABLE_READERS),
             query(&[CALLEES, CALLEE_NAMES].concat()),
+            query(&[CALLEES, COMPUTED_SETTING_READERS].concat()),
         ])?;
     }
     connection.queue_prepared(&[
@@ -454,6 +465,11 @@ pub(crate) async fn summarize(
 
 /// Takes the results of the queries that search the source of functions, from last to first.
 fn add_source_findings(reads: &mut Reads, mut response: Response) {
+    for row in response.pop() {
+        reads
+            .computed_setting_readers
+            .insert(row.text(0).to_owned());
+    }
     for row in response.pop() {
         reads.definitions.insert(row.text(0).to_ascii_lowercase());
     }

@@ -26,6 +26,10 @@ const OWN_SETTINGS: &str = "select name, coalesce(current_setting(name, true), f
 const SET: &str = "select count(set_config(name, value, true))
     from unnest($1::text[], $2::text[]) setting (name, value)";
 
+/// Replaces the `''` that another caller has left, which would equal an empty column.
+const SET_UNMATCHED: &str = "select count(set_config(name, gen_random_uuid()::text, true))
+    from unnest($1::text[]) name where current_setting(name, true) = ''";
+
 /// It also discards the plans inside functions, which outlast an unnamed statement.
 const DISCARD: &str = "discard plans";
 
@@ -129,6 +133,7 @@ fn is_for_one_caller(session: &Session) -> bool {
     session.role.is_some()
         || !session.caller_settings.is_empty()
         || !session.unset_settings.is_empty()
+        || !session.unmatched_settings.is_empty()
 }
 
 /// The statements before and after those of `session`.
@@ -144,6 +149,10 @@ fn boundaries(session: &Session) -> Result<(Vec<Statement>, Vec<Statement>), Err
     let caller_settings = session.caller_settings.iter();
     settings.extend(caller_settings.map(|(name, value)| (name.as_str(), value.clone())));
     let mut enter = vec![statement("savepoint caller", &[]), set(&settings)];
+    if !session.unmatched_settings.is_empty() {
+        let names = text::array(&session.unmatched_settings);
+        enter.push(statement(SET_UNMATCHED, &[names]));
+    }
     let mut leave =
         Vec::from(["rollback to caller", "release caller"].map(|sql| statement(sql, &[])));
     if is_for_one_caller(session) {

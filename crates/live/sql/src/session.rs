@@ -18,13 +18,13 @@
 use std::collections::BTreeMap;
 
 use auth::Claims;
-use database::{Description, Error, Reads, Row, Session, SettingUse, Value};
+use database::{Code, Description, Error, Reads, Row, Session, SettingUse, Value};
 use serde_json::{Map, Value as Json};
 
 use crate::input::{BindError, Inputs, Source};
 use crate::planner::Planner;
 use crate::text::Text;
-use crate::unset::{self, Effect};
+use crate::unset::{self, Effect, StandIn};
 
 const CLAIMS_PREFIX: &str = "request.jwt.";
 const CLAIM_PREFIX: &str = "request.jwt.claim.";
@@ -42,6 +42,8 @@ pub(crate) struct Setting {
     fallback: Fallback,
     /// True if the statement can tell an unset setting from an empty one.
     is_null_sensitive: bool,
+    /// What a caller who lacks it reads with.
+    stand_in: StandIn,
 }
 
 /// What applies if the application's connection has no value.
@@ -52,6 +54,8 @@ enum Fallback {
     /// The claim of this name, or else NULL.
     OptionalClaim(String),
     Null,
+    /// NULL, for a caller who has the claim `sub`.
+    NullForUsers,
     /// NULL, or the `''` that another caller has left on the connection.
     Unset,
     Refuse,
@@ -75,6 +79,7 @@ impl Setting {
             }
             _ if let Some(Some(empty)) = stated => Ok(empty.as_str().into()),
             Fallback::OptionalClaim(_) | Fallback::Null | Fallback::Unset => Ok(Json::Null),
+            Fallback::NullForUsers if claim(claims.members(), "sub").is_some() => Ok(Json::Null),
             _ if stated.is_some() && self.is_null_sensitive => Err(BindError::Param(format!(
                 "the connection has not set `{name}`, and a policy or a function could take that \
                  for an empty value; set it, or write nullif(current_setting('{name}', true), '')"
@@ -82,6 +87,9 @@ impl Setting {
             _ if stated.is_some() => Ok(Json::Null),
             Fallback::Claim(path) => Err(BindError::Claim(format!(
                 "`claims.{path}` is required, because it fills the setting `{name}`"
+            ))),
+            Fallback::NullForUsers => Err(BindError::Claim(format!(
+                "`claims.sub` is required, because it takes the place of the setting `{name}`"
             ))),
             Fallback::Refuse => Err(BindError::Param(unfilled(name))),
         }
@@ -117,11 +125,14 @@ impl Inputs {
                     settings.insert(setting.name.clone(), value.to_string());
                 }
                 (Source::Setting(setting), _)
-                    if setting.is_null_sensitive
-                        && setting.fallback != Fallback::Unset
-                        && !session.caller_settings.contains_key(&setting.name) =>
+                    if !session.caller_settings.contains_key(&setting.name) =>
                 {
-                    session.unset_settings.insert(setting.name.clone());
+                    let names = match setting.stand_in {
+                        StandIn::Empty => continue,
+                        StandIn::Unmatched => &mut session.unmatched_settings,
+                        StandIn::Null => &mut session.unset_settings,
+                    };
+                    names.insert(setting.name.clone());
                 }
                 _ => {}
             }
@@ -165,51 +176,80 @@ impl Planner<'_> {
             let strongest = settings.entry(name.clone()).or_insert(usage);
             *strongest = usage.max(*strongest);
         }
-        let is_posted = self.options.posted.is_some();
+        for function in &statement.computed_setting_readers | &policies.computed_setting_readers {
+            self.warnings.insert(format!(
+                "`{function}()` computes the name of a setting, which Tidings then cannot fill, so \
+                 a condition that admits NULL admits every row; write the name as one literal"
+            ));
+        }
         for (name, usage) in settings {
             let is_null_sensitive = [statement, policies]
                 .iter()
                 .any(|reads| reads.null_sensitive_settings.contains(&name));
-            let effect = || unset::effect(&name, text, &statement.code);
-            let mut configured = self.options.settings.into_iter().flatten();
-            let fallback = match configured.find(|(key, _)| key.eq_ignore_ascii_case(&name)) {
-                Some((_, source)) => match source.strip_prefix("claims.") {
-                    Some(path) => Fallback::Claim(path.to_owned()),
-                    None => Fallback::Unset,
-                },
-                None if is_filled_by_claims(&name) && self.options.role.is_some() => {
-                    match name.strip_prefix(CLAIM_PREFIX) {
-                        Some(claim) if is_null_sensitive && !is_always_set(claim) => {
-                            self.claim_fallback(claim, effect())
-                        }
-                        _ if is_posted => Fallback::Unset,
-                        _ => continue,
-                    }
-                }
-                None => self.fallback(&name, usage, effect())?,
-            };
-            // A connection that has not set it passes such a test too.
-            let is_null_sensitive =
-                is_null_sensitive && (usage != SettingUse::Test || fallback != Fallback::Refuse);
-            let index = self.inputs.add(Source::Setting(Setting {
-                name,
-                fallback,
-                is_null_sensitive,
-            }));
-            self.inputs.all[index].is_bound = true;
+            self.add_setting(name, usage, is_null_sensitive, text, &statement.code)?;
         }
+        Ok(())
+    }
+
+    fn add_setting(
+        &mut self,
+        name: String,
+        usage: SettingUse,
+        is_null_sensitive: bool,
+        text: &Text,
+        code: &[Code],
+    ) -> Result<(), String> {
+        let effect = || unset::effect(&name, text, code);
+        let stand_in = unset::stand_in(&name, text, code);
+        let mut configured = self.options.settings.into_iter().flatten();
+        let fallback = match configured.find(|(key, _)| key.eq_ignore_ascii_case(&name)) {
+            Some((_, source)) => match source.strip_prefix("claims.") {
+                Some(path) => Fallback::Claim(path.to_owned()),
+                None => Fallback::Unset,
+            },
+            None if is_filled_by_claims(&name) && self.options.role.is_some() => {
+                match name.strip_prefix(CLAIM_PREFIX) {
+                    Some(claim) if is_null_sensitive && !is_always_set(claim) => {
+                        self.claim_fallback(claim, effect())
+                    }
+                    Some(claim) if stand_in != StandIn::Empty && !is_always_set(claim) => {
+                        Fallback::Null
+                    }
+                    _ if self.options.posted.is_some() => Fallback::Unset,
+                    _ => return Ok(()),
+                }
+            }
+            None => self.fallback(&name, usage, effect())?,
+        };
+        // A connection that has not set it passes such a test too.
+        let is_null_sensitive =
+            is_null_sensitive && (usage != SettingUse::Test || fallback != Fallback::Refuse);
+        let stand_in = match stand_in {
+            StandIn::Unmatched => stand_in,
+            // The database's own value can be empty, and no connection then has NULL.
+            _ if fallback == Fallback::Unset => StandIn::Empty,
+            _ if is_null_sensitive => StandIn::Null,
+            _ => stand_in,
+        };
+        let index = self.inputs.add(Source::Setting(Setting {
+            name,
+            fallback,
+            is_null_sensitive,
+            stand_in,
+        }));
+        self.inputs.all[index].is_bound = true;
         Ok(())
     }
 
     /// Decides about callers who lack `claim`. A refusal gets a warning, because it would otherwise
     /// show only when such a caller arrives.
     fn claim_fallback(&mut self, claim: &str, effect: Effect) -> Fallback {
-        if effect < Effect::WaivesCondition {
+        if effect == Effect::Harmless {
             return Fallback::OptionalClaim(claim.to_owned());
         }
         self.warnings.insert(format!(
-            "callers without `claims.{claim}` are refused, because a condition admits every row \
-             if it is NULL; to admit them, write \
+            "callers without `claims.{claim}` are refused, because Tidings cannot rule out that \
+             NULL grants them rows; to admit them, write \
              nullif(current_setting('{CLAIM_PREFIX}{claim}', true), '')"
         ));
         Fallback::Claim(claim.to_owned())
@@ -225,11 +265,12 @@ impl Planner<'_> {
         // A policy's own text shows that it needs the value, unless it only tries a claim's name.
         let is_required = usage == SettingUse::Expression && !name.starts_with(CLAIMS_PREFIX);
         let fallback = match (usage, effect) {
-            (SettingUse::Optional, _)
-            | (SettingUse::Test, Effect::Harmless | Effect::CanGrant | Effect::WaivesCondition) => {
-                Fallback::Unset
-            }
+            (SettingUse::Optional, _) => Fallback::Unset,
+            (SettingUse::Test, _) if effect != Effect::GrantsEveryRow => Fallback::Unset,
             (_, Effect::Harmless) if !is_required => Fallback::Null,
+            (_, Effect::NeedsSubject) if !is_required && self.options.role.is_some() => {
+                Fallback::NullForUsers
+            }
             _ if self.options.posted.is_some() => return Ok(Fallback::Refuse),
             _ if self.options.settings.is_none() => {
                 return Err(format!(

@@ -26,7 +26,7 @@ impl Evaluator<'_> {
         };
         let mut result = self.run(&steps, Variables::new());
         if self.opaque(source, &Variables::new()).is_independent() {
-            return if result == Term::Claim {
+            return if result.is_claim() {
                 result
             } else {
                 Term::Unrelated
@@ -41,7 +41,7 @@ impl Evaluator<'_> {
             if matches!(step, Step::Handler) {
                 let handled = self.run(&steps[index + 1..], variables.clone());
                 result = match (result, self.fallback(handled)) {
-                    (Term::Claim, Term::Null) | (Term::Null, Term::Claim) => Term::Claim,
+                    (claim, Term::Null) | (Term::Null, claim) if claim.is_claim() => claim,
                     (result, handled) => result.either(handled),
                 };
             }
@@ -103,6 +103,8 @@ fn steps(text: &Text) -> Option<Vec<Step>> {
         return None;
     }
     let sql = |start: usize, end: usize| (start < end).then(|| text.slice(start..end).to_string());
+    let has_placeholder = (0..text.len()).any(|index| text.input(index).is_some());
+    let mut declared = Vec::new();
     let mut steps = Vec::new();
     let mut is_declaring = text.is(0, "declare");
     let mut start = usize::from(is_declaring);
@@ -149,6 +151,14 @@ fn steps(text: &Text) -> Option<Vec<Step>> {
             "raise" => (Step::Return("NULL".to_owned()), end),
             _ => return None,
         };
+        if let Step::Assign(name, _) = &step {
+            if is_declaring {
+                declared.push(name.clone());
+            } else if has_placeholder && !declared.contains(name) {
+                // It changes an argument, which `$1` can name too.
+                return None;
+            }
+        }
         is_declaring &= !matches!(step, Step::Begin);
         steps.push(step);
         start = last + 1;

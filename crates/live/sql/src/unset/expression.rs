@@ -50,8 +50,8 @@ impl Evaluator<'_> {
             Expr::Cast {
                 expr, data_type, ..
             } => cast(term(expr), data_type),
-            Expr::IsNull(inner) if term(inner) == Term::Null => Term::True,
-            Expr::IsNotNull(inner) if term(inner) == Term::Null => Term::False,
+            Expr::IsNull(inner) => null_test(&[term(inner)], Term::True),
+            Expr::IsNotNull(inner) => null_test(&[term(inner)], Term::False),
             Expr::IsTrue(inner) => binary(term(inner), &BinaryOperator::And, Term::Unrelated),
             Expr::UnaryOp {
                 op: UnaryOperator::Not,
@@ -62,21 +62,22 @@ impl Evaluator<'_> {
                 _ => return None,
             },
             Expr::BinaryOp { left, op, right } => self.operation(left, op, right, variables),
-            Expr::AnyOp { left, right, .. } if [term(left), term(right)].contains(&Term::Null) => {
-                Term::False
-            }
+            Expr::AnyOp {
+                left,
+                compare_op,
+                right,
+                ..
+            } => match &**right {
+                // Postgres prints `IN (…)` in this form.
+                Expr::Array(array) => self.any(left, compare_op, &array.elem, variables)?,
+                _ => null_test(&[term(left), term(right)], Term::False),
+            },
             Expr::In {
                 expr,
                 target: InTarget::List(items),
                 negated: false,
                 ..
-            } => {
-                let tested = term(expr);
-                let tests = items
-                    .iter()
-                    .map(|item| binary(tested.clone(), &BinaryOperator::Eq, term(item)));
-                tests.reduce(|left, right| binary(left, &BinaryOperator::Or, right))?
-            }
+            } => self.any(expr, &BinaryOperator::Eq, items, variables)?,
             Expr::In {
                 expr,
                 target: InTarget::Subquery(query),
@@ -107,6 +108,19 @@ impl Evaluator<'_> {
         })
     }
 
+    fn any(
+        &mut self,
+        left: &Expr,
+        operator: &BinaryOperator,
+        items: &[Expr],
+        variables: &Variables,
+    ) -> Option<Term> {
+        let tests = items
+            .iter()
+            .map(|item| self.operation(left, operator, item, variables));
+        tests.reduce(|left, right| binary(left, &BinaryOperator::Or, right))
+    }
+
     fn operation(
         &mut self,
         left: &Expr,
@@ -127,23 +141,42 @@ impl Evaluator<'_> {
                 return Term::True;
             }
         }
-        binary(term(left), operator, term(right))
+        match (term(left), term(right)) {
+            // Another expression can have the same default, and then equals it in every row.
+            (Term::Default(_), Term::Unrelated) if !is_column(right, variables) => Term::Computed,
+            (Term::Unrelated, Term::Default(_)) if !is_column(left, variables) => Term::Computed,
+            (left, right) => binary(left, operator, right),
+        }
     }
 
     fn function(&mut self, function: &Function, variables: &Variables) -> Option<Term> {
         let name = name(function);
-        let arguments = arguments(function)?.into_iter();
-        let terms = Vec::from_iter(arguments.map(|argument| self.expr(argument, variables)));
+        let arguments = arguments(function)?;
+        let terms = Vec::from_iter(
+            arguments
+                .iter()
+                .map(|argument| self.expr(argument, variables)),
+        );
         if let Some(result) = self.call(&name) {
             return terms.iter().all(Term::is_independent).then_some(result);
         }
         Some(match (&*name, &terms[..]) {
             ("current_setting", [Term::Literal(literal), ..]) => {
                 match literal.to_lowercase().trim_matches('\'') {
-                    setting if setting == self.setting => Term::Null,
-                    setting if setting.starts_with("request.jwt.claim") => self.claim.clone(),
+                    setting if setting == self.setting => self.scenario.setting.clone(),
+                    "request.jwt.claim.sub" => Term::Subject,
+                    setting if setting.starts_with("request.jwt.claim") => Term::Claim,
                     _ => return None,
                 }
+            }
+            ("current_setting", _) => return None,
+            // As in `coalesce(org = SETTING, true)`.
+            ("coalesce", [Term::Null, default])
+                if default.is_literal("true")
+                    && let Expr::BinaryOp { left, right, .. } = arguments[0]
+                    && (is_column(left, variables) || is_column(right, variables)) =>
+            {
+                Term::True
             }
             ("coalesce", _) => terms
                 .iter()
@@ -153,12 +186,13 @@ impl Evaluator<'_> {
                     Term::Null => self.fallback(rest),
                     Term::Default(_) => first,
                     Term::False | Term::Narrowed if rest.is_literal("false") => first,
-                    Term::Claim if rest == Term::Null || rest.is_literal("''") => first,
+                    Term::Claim | Term::Subject if rest.is_literal("''") => first,
+                    Term::Claim | Term::Subject if rest == Term::Null => self.fallback(first),
                     _ if first.is_independent() => first.either(rest),
                     _ => Term::Unknown,
                 })?,
             (_, [Term::Null, ..]) if STRICT_FUNCTIONS.contains(&&*name) => Term::Null,
-            ("nullif", [Term::Claim, Term::Literal(_)]) => Term::Claim,
+            ("nullif", [claim, Term::Literal(_)]) if claim.is_claim() => claim.clone(),
             _ => computed(&terms),
         })
     }
@@ -261,8 +295,11 @@ fn has_word(query: &Query, words: &str) -> bool {
 }
 
 fn binary(left: Term, operator: &BinaryOperator, right: Term) -> Term {
-    use BinaryOperator::{And, Arrow, Eq, Gt, GtEq, LongArrow, Lt, LtEq, NotEq, Or};
-    use Term::{Claim, Default, False, Literal, Null, True, Unrelated};
+    use BinaryOperator::{
+        And, Arrow, AtArrow, Eq, Gt, GtEq, LongArrow, Lt, LtEq, NotEq, Or, PGLikeMatch, PGOverlap,
+        Question,
+    };
+    use Term::{Claim, Default, False, Literal, Null, Subject, True, Unrelated};
 
     match (left, operator, right) {
         (Null | False, And, _) | (_, And, Null | False) | (Null | False, Or, Null | False) => False,
@@ -271,6 +308,10 @@ fn binary(left: Term, operator: &BinaryOperator, right: Term) -> Term {
         (left, And | Or, right) => left.either(right),
         (Null, Arrow | Eq | Gt | GtEq | LongArrow | Lt | LtEq | NotEq, _)
         | (_, Eq | Gt | GtEq | Lt | LtEq | NotEq, Null) => Null,
+        (Null, AtArrow | PGLikeMatch | PGOverlap | Question, _)
+        | (_, AtArrow | PGLikeMatch | PGOverlap | Question, Null) => Null,
+        (Claim, LongArrow, Literal(name)) if name == "'sub'" => Subject,
+        (Subject, Eq, Unrelated) | (Unrelated, Eq, Subject) => Subject,
         (Claim, Arrow | LongArrow, Literal(_))
         | (Claim, Eq, Unrelated)
         | (Unrelated, Eq, Claim) => Claim,
@@ -289,7 +330,36 @@ fn binary(left: Term, operator: &BinaryOperator, right: Term) -> Term {
         {
             Term::Narrowed
         }
+        // The lowest level of access.
+        (Default(default), Gt | GtEq, Literal(_) | Unrelated)
+        | (Literal(_) | Unrelated, Lt | LtEq, Default(default))
+            if default.trim_matches('\'') == "0" =>
+        {
+            Term::Narrowed
+        }
         (left, _, right) => computed(&[left, right]),
+    }
+}
+
+/// True for a column or a function's argument.
+fn is_column(expr: &Expr, variables: &Variables) -> bool {
+    match expr {
+        Expr::Cast { expr, .. } | Expr::Nested(expr) => is_column(expr, variables),
+        Expr::CompoundIdentifier(_) => true,
+        Expr::Value(literal) => matches!(literal.value, Value::Placeholder(_)),
+        Expr::Identifier(name) => !variables.contains_key(&name.value.to_lowercase()),
+        _ => false,
+    }
+}
+
+/// An operation whose result is `if_null` if one of `terms` is NULL.
+fn null_test(terms: &[Term], if_null: Term) -> Term {
+    if terms.contains(&Term::Null) {
+        if_null
+    } else if terms.iter().all(Term::is_independent) {
+        Term::Unrelated
+    } else {
+        Term::Unknown
     }
 }
 

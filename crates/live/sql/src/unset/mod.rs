@@ -37,19 +37,33 @@ const STEPS_MAX: usize = 20_000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Effect {
     Harmless,
+    /// It can grant only to a caller without the claim `sub`.
+    NeedsSubject,
     CanGrant,
     /// One of several conditions no longer applies.
     WaivesCondition,
     GrantsEveryRow,
 }
 
-/// What is known of a value. All but the first three depend on the setting.
+/// The cheapest value that gives the same rows as a setting that was never set.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum StandIn {
+    Empty,
+    /// Text that equals no row's.
+    Unmatched,
+    /// Only NULL itself, which can take another connection.
+    Null,
+}
+
+/// What is known of a value. All but the first four depend on the setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Term {
     /// A constant in its SQL spelling.
     Literal(String),
     /// One of the caller's claims, or a comparison of a column with one.
     Claim,
+    /// The same for `sub`, which every user has.
+    Subject,
     Unrelated,
     Null,
     /// A constant in place of the setting.
@@ -68,8 +82,19 @@ enum Term {
 }
 
 impl Term {
+    fn empty() -> Self {
+        Self::Default("''".to_owned())
+    }
+
+    const fn is_claim(&self) -> bool {
+        matches!(self, Self::Claim | Self::Subject)
+    }
+
     const fn is_independent(&self) -> bool {
-        matches!(self, Self::Literal(_) | Self::Claim | Self::Unrelated)
+        matches!(
+            self,
+            Self::Literal(_) | Self::Claim | Self::Subject | Self::Unrelated
+        )
     }
 
     fn is_literal(&self, spelling: &str) -> bool {
@@ -81,6 +106,7 @@ impl Term {
         match self {
             Self::Literal(_)
             | Self::Claim
+            | Self::Subject
             | Self::Unrelated
             | Self::Null
             | Self::False
@@ -96,7 +122,8 @@ impl Term {
         let is_condition = |term: &Self| term.effect() == Effect::Harmless;
         match (self, other) {
             (left, right) if left == right => left,
-            (Self::Claim, null) | (null, Self::Claim) if null.is_literal("NULL") => Self::Claim,
+            (left, right) if left.is_claim() && right.is_claim() => Self::Claim,
+            (claim, null) | (null, claim) if claim.is_claim() && null.is_literal("NULL") => claim,
             (Self::Null, null) | (null, Self::Null) if null.is_literal("NULL") => Self::Null,
             (left, right) if left.is_independent() && right.is_independent() => Self::Unrelated,
             (left, right) if is_condition(&left) && is_condition(&right) => Self::Narrowed,
@@ -110,8 +137,7 @@ type Variables = BTreeMap<String, Term>;
 
 struct Evaluator<'a> {
     setting: &'a str,
-    /// The value of each claim.
-    claim: Term,
+    scenario: Scenario,
     code: &'a [Code],
     /// The result of each function that has been called, by name.
     results: BTreeMap<String, Term>,
@@ -121,20 +147,89 @@ struct Evaluator<'a> {
     steps: usize,
 }
 
+/// The values that one evaluation assumes.
+struct Scenario {
+    setting: Term,
+    /// The claim `sub`, where it takes the setting's place.
+    subject: Term,
+    /// Any other claim, likewise.
+    claim: Term,
+}
+
 /// `code` has the functions, views and row policies that `statement` reaches.
 pub(crate) fn effect(setting: &str, statement: &Text, code: &[Code]) -> Effect {
-    let effect = effect_for(Term::Claim, setting, statement, code);
-    // The claim that takes the setting's place can be missing too.
-    match effect_for(Term::Null, setting, statement, code) {
-        Effect::WaivesCondition | Effect::GrantsEveryRow => effect.max(Effect::CanGrant),
-        Effect::Harmless | Effect::CanGrant => effect,
+    let evaluate = |subject, claim| {
+        let scenario = Scenario {
+            setting: Term::Null,
+            subject,
+            claim,
+        };
+        effect_for(scenario, setting, statement, code)
+    };
+    let effect = evaluate(Term::Subject, Term::Claim);
+    // The claim that takes the setting's place can be missing too, and is then NULL or empty.
+    if effect != Effect::Harmless {
+        effect
+    } else if evaluate(Term::Subject, Term::Null) != Effect::Harmless
+        || evaluate(Term::Subject, Term::empty()) >= Effect::WaivesCondition
+    {
+        Effect::CanGrant
+    } else if evaluate(Term::Null, Term::Null) != Effect::Harmless
+        || evaluate(Term::empty(), Term::empty()) >= Effect::WaivesCondition
+    {
+        Effect::NeedsSubject
+    } else {
+        Effect::Harmless
     }
 }
 
-fn effect_for(claim: Term, setting: &str, statement: &Text, code: &[Code]) -> Effect {
+/// What it takes to keep the `''` that another caller has left from matching an empty column.
+pub(crate) fn stand_in(setting: &str, statement: &Text, code: &[Code]) -> StandIn {
+    let texts = code
+        .iter()
+        .filter_map(|code| Text::unlimited(&code.text, Dialect::Postgres).ok());
+    let call = format!("current_setting ( '{setting}'");
+    let mut is_only_compared = true;
+    let mut meets_column = false;
+    for text in texts.chain([statement.clone()]) {
+        for start in (0..text.len()).filter(|index| text.is(*index, &call)) {
+            let end = text.level_end(start + 2) + 1;
+            let is_last = end == text.len() || text.is(end, ")|,|;|and|or|order|then");
+            let other = if text.is(end, "=") {
+                Some(end + 1)
+            } else {
+                (text.follows(start, "* =") && is_last).then(|| start - 2)
+            };
+            is_only_compared &= other.is_some();
+            meets_column |= other.is_some_and(|index| !is_string(&text, index));
+        }
+    }
+    let scenario = Scenario {
+        setting: Term::empty(),
+        subject: Term::Subject,
+        claim: Term::Claim,
+    };
+    if !meets_column {
+        StandIn::Empty
+    } else if effect(setting, statement, code) >= Effect::CanGrant {
+        // NULL could show more rows than `''` does.
+        if is_only_compared {
+            StandIn::Unmatched
+        } else {
+            StandIn::Empty
+        }
+    } else if is_only_compared && effect_for(scenario, setting, statement, code) == Effect::Harmless
+    {
+        StandIn::Unmatched
+    } else {
+        StandIn::Null
+    }
+}
+
+fn effect_for(scenario: Scenario, setting: &str, statement: &Text, code: &[Code]) -> Effect {
     let mut evaluator = Evaluator {
         setting,
-        claim,
+        scenario,
         code,
         results: BTreeMap::new(),
         narrowed: BTreeSet::new(),
@@ -155,7 +250,10 @@ fn effect_for(claim: Term, setting: &str, statement: &Text, code: &[Code]) -> Ef
                 .call(&code.name)
                 .is_some_and(|term| !term.is_independent())
     };
-    if code.iter().any(is_unexplained) {
+    // Nor about a use outside these texts, as in the default of an argument.
+    let has_name = |sql: &str| sql.to_lowercase().contains(setting);
+    let is_seen = has_name(&statement.to_string()) || code.iter().any(|code| has_name(&code.text));
+    if !is_seen || code.iter().any(is_unexplained) {
         return effect.max(Effect::CanGrant);
     }
     effect
@@ -190,9 +288,15 @@ impl Evaluator<'_> {
 
     fn statement(&mut self, text: &Text) -> Effect {
         // A table with fewer rows, such as one of bans, can grant through a negation or a policy.
-        if !text.has_keyword("not exists|in|(") && !text.has_keyword("except") {
-            let in_policy = (0..text.len()).filter(|index| text.lexemes[*index].is_policy);
-            let names = BTreeSet::from_iter(in_policy.filter_map(|index| name_at(text, index)));
+        let is_anti_join =
+            text.has_keyword("full|left|right") && text.has_keyword("having|isnull|null");
+        if !is_anti_join && !text.has_keyword("not exists|in|(") && !text.has_keyword("except") {
+            let filter = text.level(0).find(|index| text.is_keyword(*index, "where"));
+            let in_condition = (0..text.len()).filter(|index| {
+                text.lexemes[*index].is_policy
+                    || filter.is_some_and(|start| start < *index) && !text.is(index + 1, ".")
+            });
+            let names = BTreeSet::from_iter(in_condition.filter_map(|index| name_at(text, index)));
             self.narrowed.retain(|name| names.contains(name));
         }
         match parse::statement(text) {
@@ -230,6 +334,7 @@ impl Evaluator<'_> {
                 .to_lowercase()
                 .contains(self.setting),
             Some(name) if name == "execute" => true,
+            Some(name) if name == "current_setting" => has_computed_name(&text, index),
             Some(name) if text.is(index + 1, "(") => {
                 self.call(&name).is_some_and(|term| !term.is_independent())
             }
@@ -274,7 +379,10 @@ impl Evaluator<'_> {
             "time_zone",
             "timezone",
         ];
-        let is_preference = PREFERENCES.iter().any(|name| self.setting.ends_with(name));
+        let is_preference = PREFERENCES
+            .iter()
+            .filter_map(|name| self.setting.strip_suffix(name))
+            .any(|rest| rest.ends_with(['.', '_']));
         match term {
             Term::Literal(literal) => match &*literal {
                 "NULL" => Term::Null,
@@ -283,6 +391,8 @@ impl Evaluator<'_> {
                 _ if is_preference && literal != "''" => Term::Unrelated,
                 _ => Term::Default(literal),
             },
+            Term::Claim => self.scenario.claim.clone(),
+            Term::Subject => self.scenario.subject.clone(),
             Term::Unrelated | Term::Narrowed => Term::Unknown,
             term => term,
         }
@@ -305,4 +415,14 @@ fn name_at(text: &Text, index: usize) -> Option<String> {
         Token::Word(word) => Some(word.value.to_lowercase()),
         _ => None,
     }
+}
+
+fn is_string(text: &Text, index: usize) -> bool {
+    matches!(text.token(index), Token::SingleQuotedString(_))
+}
+
+/// True for a call of `current_setting` that could read any of the application's settings.
+fn has_computed_name(text: &Text, call: usize) -> bool {
+    let is_whole = text.is(call + 3, ",|)") || text.is(call + 3, ":: text ,|)");
+    !(is_string(text, call + 2) && is_whole || text.is(call + 2, "'request.jwt.claim.'"))
 }

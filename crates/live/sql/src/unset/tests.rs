@@ -58,6 +58,10 @@ fn a_setting_that_matches_nothing_or_yields_to_a_claim_is_harmless() {
         declare v int; begin select org into v from users where id = S; return v; end | org = f()
         return S::int; exception when others then return null | org = f()
         return case when S <> '' then S else SUB end | owner = f()
+        return coalesce(S, 'free') | f() = any(array['pro', 'team'])
+        return coalesce(S::int, 0) | f() >= level
+        return S::jsonb | f() @> teams
+        return org = any(string_to_array(coalesce(S, SUB), ',')) | f(org)
         return coalesce(S, 'user') | f() = 'admin'
         return coalesce(S, 'off')::bool | f()",
     );
@@ -70,12 +74,14 @@ fn a_default_a_negation_or_unknown_code_can_grant() {
         "return coalesce(S, 'acme') | org = f()
         return coalesce(S, 'admin') | f() = 'admin'
         return coalesce(S, '0')::int | f() = 0 or org = f()
-        return coalesce(S, SUB) | f() is null or owner = f()
+        return coalesce(S, current_setting('request.jwt.claim.org')) | coalesce(org = f(), true)
+        return coalesce(S, '') | f() = coalesce(current_setting('app.other', true), '')
+        return S = org or current_setting('app.' || 'who', true) is null | f(org)
+        org := S; return $1 is null | f(org)
         return coalesce(S, $1) | org = f(org)
         return concat(S, '%') | org like f()
         return coalesce(S, '') | org <> f()
         return S | f() is distinct from 'guest'
-        return S | coalesce(org = f(), true)
         return S | (org = f()) is not false
         return S | not exists (select 1 from bans where owner = f())
         return S | 0 in (select count(*) from bans where owner = f())
@@ -92,6 +98,16 @@ fn a_default_a_negation_or_unknown_code_can_grant() {
 }
 
 #[test]
+fn the_subject_that_replaces_a_setting_can_be_missing_too() {
+    assert_policies(
+        Effect::NeedsSubject,
+        "return coalesce(S, SUB) | f() is null or owner = f()
+        return coalesce(S, SUB) | f() in ('', owner)
+        return coalesce(SUB, S) | owner like concat(f(), '%')",
+    );
+}
+
+#[test]
 fn a_test_for_the_missing_value_grants_rows() {
     assert_policies(
         Effect::WaivesCondition,
@@ -100,6 +116,7 @@ fn a_test_for_the_missing_value_grants_rows() {
     assert_policies(
         Effect::GrantsEveryRow,
         "return nullif(S, '') | f() is null or org = f()
+        return S | coalesce(org = f(), true)
         return org = coalesce(S, org) | f(org)
         return coalesce(S, '') in ('', org) | f(org)
         if coalesce(S, '') = '' then return true; end if; return S = org | f(org)",
@@ -126,4 +143,20 @@ fn a_statement_can_show_a_default_but_not_select_by_it() {
         evaluate("return S", "owner = f()", negated),
         Effect::CanGrant
     );
+}
+
+#[test]
+fn null_stands_in_only_where_nothing_else_will_do_and_it_grants_nothing() {
+    for (condition, expected) in [
+        ("org = nullif(S, '') or S = 'on'", StandIn::Empty),
+        ("nullif(S, '') is null or org = S", StandIn::Empty),
+        ("org = S", StandIn::Unmatched),
+        ("coalesce(S = org, true)", StandIn::Unmatched),
+        ("not (org = S)", StandIn::Null),
+    ] {
+        let condition = condition.replace('S', "current_setting('app.who', true)");
+        let sql = format!("select id from notes where {condition}");
+        let text = Text::new(&sql, Dialect::Postgres).unwrap();
+        assert_eq!(stand_in("app.who", &text, &[]), expected, "{condition}");
+    }
 }
