@@ -131,6 +131,46 @@ describe("a refetch and a write", { skip: skip || BROWSER === "webkit" }, () => 
     });
   }
 
+  test("forms in two tabs work after a refetch has replaced the session", async (t) => {
+    const { site, writer, reader } = await open(t);
+    let sessions = 0;
+    let hasEnded = false;
+    site.hasLoader = true;
+    site.render = ({ headers }) => {
+      const isDead = hasEnded && headers.cookie === "user=ann";
+      const cookie = isDead ? `user=${++sessions}` : headers.cookie;
+      const form = (action) => `<form method=post action=${action}><textarea></textarea>
+        <input type=hidden name=authenticity_token value="${cookie}${action}"></form>`;
+      return {
+        head: `<meta name=csrf-token content="${cookie}">`,
+        body: `${form("/a")}<main data-live>${form("/b")}<p>${hasEnded ? "new" : "old"}</p></main>`,
+        headers: { "Set-Cookie": cookie },
+      };
+    };
+    const subscriptions = [];
+    for (const tab of [writer, reader]) {
+      await tab.goto(site.url);
+      await site.tidings.follows(site.requests.at(-1).id);
+      subscriptions.push([site.tidings.sockets.at(-1), site.requests.at(-1).id]);
+      await tab.fill("main textarea", "draft");
+      await tab.evaluate("AbortSignal.timeout = () => new AbortController().signal; 0");
+    }
+    hasEnded = true;
+    for (const [socket, recording] of subscriptions) {
+      const changes = [{ op: "refetch", reason: "changed" }];
+      socket.send(JSON.stringify({ t: "changes", scope: `recording:${recording}`, changes }));
+    }
+    for (const tab of [writer, reader]) {
+      await tab.getByText("new").waitFor();
+      const values = await tab.evaluate(() =>
+        [...document.querySelectorAll("[name*=token], main textarea")].map(
+          (element) => element.content ?? element.value,
+        ),
+      );
+      assert.deepEqual(values, ["user=1", "user=1/a", "draft", "user=1/b"]);
+    }
+  });
+
   test("a repeated path counts after Enter, and after a handler that blocks", async (t) => {
     const { site, writer, signal, refetch, write } = await open(t);
     await signal();

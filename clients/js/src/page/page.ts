@@ -27,6 +27,7 @@ import {
   setRecording,
 } from "./response.js";
 import { type Hazard, hazard } from "./safety/hazard.js";
+import { renewTokens, takeTurn } from "./session.js";
 import { Status } from "./status.js";
 import { currentTrace, traceSetup } from "./trace.js";
 import type { Host, View } from "./view.js";
@@ -301,7 +302,8 @@ export class LivePage implements Host {
     const request = new AbortController();
     this.#request = request;
     const [replaces] = this.#follower.signalled;
-    const { response, text, isHtml, failure } = await fetchAgain(this.#url, request, replaces);
+    const send = () => fetchAgain(this.#url, request, replaces);
+    const { response, text, isHtml, failure } = await takeTurn(send);
     this.#advance();
     if (request.signal.aborted || isTurboVisiting() || !this.#view) return { outcome: "failed" };
 
@@ -325,6 +327,8 @@ export class LivePage implements Host {
       !this.#isConfirmed && !this.#view.hazards.length && !this.#fragments.all.length;
     this.#isConfirmed = true;
     this.noteRefetch(reason);
+    // Earlier recorders discard the session of a refetch, and so its tokens.
+    if (response.headers.has("Tidings-Recorder")) renewTokens(next);
     const isChanged = this.#view.showPage(next);
     if (mayRebase) this.#view = this.#view.rebase(this, next) ?? this.#view;
     this.#follow(id);

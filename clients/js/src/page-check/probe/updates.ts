@@ -34,8 +34,11 @@ export function watchUpdates() {
     noteCause(event);
     reload = event;
   });
-  on("refetch", () => {
-    isSignalled = false;
+  on("refetch", (event) => {
+    // Unless the page takes over, the request can still wait for its turn.
+    queueMicrotask(() => {
+      isSignalled &&= !event.defaultPrevented;
+    });
   });
   on("updated", ({ detail }) => {
     seen.updates++;

@@ -56,13 +56,15 @@ export function attributeNames(element: Element): string[] {
 export function stableValue(element: Element, name: string): string | null {
   const value = element.getAttribute(name);
   if (!value || name === "class") return value;
-  if (name === "value" || name === "content") {
-    const isToken = TOKEN_NAME.test(element.getAttribute("name") ?? "");
-    return isToken && element.matches("meta, [type=hidden]") ? "" : value;
-  }
+  if (name === "value" || name === "content") return isToken(element) ? "" : value;
   if (name === "name" && element.localName === "form") return value.replace(RANDOM_SUFFIX, "");
   if (TOKEN_NAME.test(name)) return "";
   return name.includes("-") && TOKEN_NAME.test(value) ? value.replace(NAMED_TOKEN, "$1") : value;
+}
+
+export function isToken(element: Element): boolean {
+  const name = element.getAttribute("name") ?? "";
+  return TOKEN_NAME.test(name) && element.matches("meta, [type=hidden]");
 }
 
 export function stableCode(script: Element): string {

@@ -1,0 +1,54 @@
+/**
+ * Keeps pages working after a refetch has replaced the session, as when it signs in a remembered
+ * user or rotates a token.
+ */
+
+import { TURN_MAX_MS } from "../refetch/limits.js";
+import { selectAll } from "./dom.js";
+import { isToken } from "./morph/digest.js";
+import { acceptState } from "./reader/input.js";
+
+/**
+ * Calls `send` after the refetches of other tabs. Otherwise each would start a session of its own,
+ * of which only one keeps its cookie. Only secure contexts have locks.
+ */
+export async function takeTurn<Result>(send: () => Promise<Result>): Promise<Result> {
+  let sent: Promise<Result> | undefined;
+  const sendOnce = () => (sent ??= send());
+  try {
+    const signal = AbortSignal.timeout(TURN_MAX_MS);
+    return await navigator.locks.request("tidings.refetch", { signal }, sendOnce);
+  } catch {
+    return sendOnce();
+  }
+}
+
+/** Copies the CSRF tokens of `next` into the page, also into edited forms and outside regions. */
+export function renewTokens(next: Element): void {
+  const sources = tokensByPurpose(next);
+  for (const [purpose, elements] of tokensByPurpose(document)) {
+    const attribute = elements[0]?.localName === "meta" ? "content" : "value";
+    const values = (sources.get(purpose) ?? []).map((source) => source.getAttribute(attribute));
+    const isPaired = values.length === elements.length;
+    if (!isPaired && new Set(values).size > 1) continue;
+    for (const [index, element] of elements.entries()) {
+      const value = values[isPaired ? index : 0];
+      if (!value || value === element.getAttribute(attribute)) continue;
+      element.setAttribute(attribute, value);
+      acceptState(element);
+    }
+  }
+}
+
+/** A token can be valid for one form only, and must not reach a form for another site. */
+function tokensByPurpose(root: ParentNode): Map<string, Element[]> {
+  const tokens = new Map<string, Element[]>();
+  const candidates = selectAll(root, "meta:not([name=tidings-recording]), [type=hidden]");
+  for (const element of candidates.filter(isToken)) {
+    const action = element.closest("form")?.getAttribute("action");
+    const purpose = [element.localName, element.getAttribute("name"), action].join(" ");
+    if (!tokens.has(purpose)) tokens.set(purpose, []);
+    tokens.get(purpose)?.push(element);
+  }
+  return tokens;
+}
