@@ -225,7 +225,7 @@ impl Resolved {
             format!(
                 "it read a replica whose position is unknown, so its pages refetch for {} s after \
                  a write, and miss one that takes longer to arrive; list every standby in \
-                 `database.replicas`",
+                 `database.replicas`, and see the log for one that does not respond",
                 ASSUMED_LAG.as_secs()
             )
         });
