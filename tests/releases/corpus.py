@@ -16,6 +16,7 @@ import test_routing
 import test_row_security
 import test_sql
 import test_values
+from psycopg.types.string import TextLoader
 from query_cases import Case
 
 
@@ -31,6 +32,7 @@ class Corpus:
     statements: list = field(default_factory=list)
     # Each caller runs these first.
     mutations: list[str] = field(default_factory=list)
+    is_recorded: bool = True
 
 
 def scans(app, rng):
@@ -147,6 +149,8 @@ def times(app, _rng):
 def values(app, _rng):
     app.sql("create type mood as enum ('glad'); create table t (id int primary key)")
     app.sql("insert into t values (1)")
+    # Python has no infinite timestamp.
+    app.db.adapters.register_loader("timestamp", TextLoader)
     cases = []
     for number, (kind, literal, _) in enumerate(test_values.POSTGRES_VALUES):
         app.sql(f"alter table t add c{number} {kind} default '{literal}'")
@@ -158,7 +162,8 @@ def functions(app, _rng):
     app.sql(test_sql.SCHEMA + test_sql.FUNCTIONS)
     options = ["", 'reads = ["members"]']
     cases = [Case(sql, options=reads) for sql in test_sql.HIDDEN_READS for reads in options]
-    return Corpus(cases, test_sql.WRITES)
+    # A recording cannot follow all of these reads, and each miss takes a timeout to show.
+    return Corpus(cases, test_sql.WRITES, is_recorded=False)
 
 
 def row_security(app, _rng):

@@ -146,7 +146,7 @@ def observe(create, database, folder, has_recordings):
         yield "tidings check", "exit code", Outcome(app.run("check")[0])
         yield "/readyz", "status", Outcome(app.http.get(f"{app.admin}/readyz").status_code)
         yield from requests(app, inputs, backend)
-        yield from changes(app, inputs, recorder)
+        yield from changes(app, inputs, inputs.is_recorded and recorder)
 
 
 @pytest.mark.parametrize(("create", "database"), CORPORA)
