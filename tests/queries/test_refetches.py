@@ -3,6 +3,7 @@
 import random
 
 import pytest
+from live import only
 from recorder import Page
 from test_recorded_statements import NOT_FOLLOWED, NUMBERS, Site, assert_finding
 from waiting import wait_for
@@ -175,15 +176,26 @@ def test_a_poll_recognises_an_echo(app):
     site = start_polling(app)
     first = site.recorder.view(USER, 1)
     idle = Tab(site, write="update users set visits = visits where id = 1")
-    for tab in [idle, Tab(site)]:
+    running = Tab(site)
+    for tab in [idle, running]:
         wait_for_polls(app)
         tab.start()
+        wait_for_polls(app)
         tab.finish()
     assert first.last_reason() == "changed"
     wait_for_polls(app)
-    assert idle.page.reasons() == []
+    assert (idle.page.reasons(), running.page.reasons()) == ([], [])
     app.sql(RENAME)
     assert idle.page.reason() == "changed"
+
+
+@only("postgres")
+def test_an_echo_is_recognised_in_a_join_with_a_polled_table(app):
+    site = Site(app, schema="create table tags (owner int); insert into tags values (1)")
+    tabs = open_tabs(site, 2, read="select visits from users join tags on owner = id where id = ?")
+    assert [tab.page.reasons() for tab in tabs] == [[], []]
+    app.sql("delete from users")
+    assert tabs[0].page.reason()
 
 
 def test_a_signal_permits_its_refetch_to_bypass_caches(site):

@@ -174,10 +174,10 @@ impl Matcher {
                 Some(Polling::Stream) => by_polls(),
                 Some(Polling::Relation) => by_commits().or_else(by_polls),
             }?;
-            let change = instance
-                .polling
-                .is_none()
-                .then(|| recorded.change_since(start, head));
+            let change = match instance.polling.and_then(|_| by_polls()) {
+                Some(_) => recorded.columns.since_time(started_at),
+                None => Some(recorded.columns.since_position(start, head)),
+            };
             Some((signal.of_query(&instance.query), change))
         };
         self.watches.set_baseline(id, head, can_judge, judge);

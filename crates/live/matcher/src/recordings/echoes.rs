@@ -159,10 +159,11 @@ impl Echoes {
             .reaches
             .iter()
             .filter(|reach| !reach.is_ignored);
-        let tables = BTreeMap::from_iter(reaches.map(|reach| (reach.id, &*reach.table)));
-        let verdicts = tables.into_iter().filter_map(|(id, table)| {
-            let table = TableChange::new(change, id, table, read_set);
+        let tables = BTreeMap::from_iter(reaches.map(|reach| (reach.id, reach)));
+        let verdicts = tables.into_iter().filter_map(|(id, reach)| {
+            let table = TableChange::new(change, id, &reach.table, read_set);
             match change.span {
+                Span::Commits { .. } if reach.is_polled => None,
                 Span::Commits { after, until } => {
                     self.judge_commits(&table, after, until, first_view, log)
                 }

@@ -28,9 +28,10 @@
 //! request began, which is the only rule that compares times.
 //!
 //! `commit_log` keeps the commits of recent windows, `result` judges a window, `fingerprint`
-//! compares two reads, `echoes` recognises the writes of refetches, and `watches` has the results
-//! of each recording.
+//! compares two reads, `columns` and `echoes` recognise the writes of refetches, and `watches` has
+//! the results of each recording.
 
+mod columns;
 mod commit_log;
 mod echoes;
 mod fingerprint;

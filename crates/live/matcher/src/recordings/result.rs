@@ -1,10 +1,10 @@
 //! The result of one recorded statement: when it was touched, and whether a window affects it.
 
-use std::collections::BTreeMap;
 use std::time::Instant;
 
 use database::{Change, TableId};
 
+use super::columns::{ColumnHistory, ReadTime};
 use super::commit_log::{CommitLog, StartPosition, Write};
 use super::echoes::{ResultChange, Span};
 use super::fingerprint::{Comparison, Fingerprint};
@@ -30,12 +30,7 @@ pub(crate) struct RecordedResult {
     is_touch_pending: bool,
     /// If it is polled, when the first poll ended that found the present fingerprint.
     unchanged_since: Option<Instant>,
-    /// When the last read ended, if it was a poll.
-    polled_at: Option<Instant>,
-    /// Since this position, it has had the same rows, and its traces were complete.
-    same_rows_since: u64,
-    /// For each column that has changed since then, the last `read_at` at which it differed.
-    column_changes: BTreeMap<(TableId, usize), u64>,
+    pub(crate) columns: ColumnHistory,
 }
 
 impl RecordedResult {
@@ -69,9 +64,9 @@ impl RecordedResult {
         query: &Query,
     ) -> Option<(Signal, Option<ResultChange>)> {
         self.read_at = position.seq;
-        let columns = self.note_changed_columns(&fingerprint, query);
+        let last_poll = self.columns.last_read.polled_at;
+        let columns = self.note_changed_columns(&fingerprint, polled_at, query);
         let is_touched = std::mem::take(&mut self.is_touch_pending);
-        let last_poll = std::mem::replace(&mut self.polled_at, polled_at);
         let unchanged_since = std::mem::replace(&mut self.unchanged_since, polled_at);
         let previous = self.fingerprint.replace(fingerprint)?;
         let current = self.fingerprint.as_ref()?;
@@ -122,6 +117,7 @@ impl RecordedResult {
     fn note_changed_columns(
         &mut self,
         current: &Fingerprint,
+        polled_at: Option<Instant>,
         query: &Query,
     ) -> Option<Vec<(TableId, usize)>> {
         let previous = self.fingerprint.as_ref();
@@ -129,37 +125,15 @@ impl RecordedResult {
             .filter(|previous| previous.has_exact_trace() && current.has_exact_trace())
             .map(|previous| current.changed_columns(previous))
             .filter(|columns| !has_key_column(columns, query));
-        if columns.is_none() {
-            self.same_rows_since = self.read_at;
-            self.column_changes.clear();
+        let read = ReadTime {
+            seq: self.read_at,
+            polled_at,
+        };
+        match &columns {
+            Some(columns) => self.columns.add(read, columns),
+            None => self.columns.restart(read, current.has_exact_trace()),
         }
-        let changes = columns
-            .iter()
-            .flatten()
-            .map(|column| (*column, self.read_at));
-        self.column_changes.extend(changes);
         columns
-    }
-
-    /// What has changed in the window from `start` to `head`.
-    pub(crate) fn change_since(&self, start: StartPosition, head: u64) -> ResultChange {
-        let changes = self
-            .column_changes
-            .iter()
-            .filter(|(_, seq)| **seq > start.seq);
-        let columns = changes.map(|(column, _)| *column);
-        let is_known = self.same_rows_since <= start.seq
-            && self
-                .fingerprint
-                .as_ref()
-                .is_some_and(Fingerprint::has_exact_trace);
-        ResultChange {
-            span: Span::Commits {
-                after: start,
-                until: head,
-            },
-            columns: is_known.then(|| columns.collect()),
-        }
     }
 
     /// False if a commit up to `start` has outdated the last read. The application has seen that

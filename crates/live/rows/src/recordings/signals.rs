@@ -67,7 +67,11 @@ impl Started {
             match event {
                 Ok(Some(WatchEvent::Followed)) => _ = page.is_ready.send_replace(true),
                 Ok(Some(WatchEvent::Echo(signal))) => {
-                    deadline = deadline.min(Instant::now() + idle_delay(id.idle_repeats));
+                    let due_at = Instant::now() + idle_delay(id.idle_repeats);
+                    if at_deadline.trigger == Trigger::Cache && deadline <= due_at {
+                        continue;
+                    }
+                    deadline = deadline.min(due_at);
                     at_deadline = Signal {
                         reason: Reason::Expired,
                         trigger: Trigger::Echo,

@@ -1,0 +1,81 @@
+//! Remembers which columns of a result have changed while it has kept the same rows.
+
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use database::TableId;
+
+use super::commit_log::StartPosition;
+use super::echoes::{ResultChange, Span};
+
+/// When a result was read.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct ReadTime {
+    /// It includes no later commit.
+    pub(super) seq: u64,
+    /// When it ended, if it was a poll.
+    pub(super) polled_at: Option<Instant>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct ColumnHistory {
+    pub(super) last_read: ReadTime,
+    /// The first of the complete traces that have the present rows.
+    same_rows_since: Option<ReadTime>,
+    /// The reads before and after each column's last change since then.
+    changes: BTreeMap<(TableId, usize), [ReadTime; 2]>,
+}
+
+impl ColumnHistory {
+    /// Takes a read that differs from the last one only in `columns`.
+    pub(super) fn add(&mut self, read: ReadTime, columns: &[(TableId, usize)]) {
+        let reads = [std::mem::replace(&mut self.last_read, read), read];
+        self.changes
+            .extend(columns.iter().map(|column| (*column, reads)));
+    }
+
+    /// Takes a read that may have other rows.
+    pub(super) fn restart(&mut self, read: ReadTime, has_exact_trace: bool) {
+        self.last_read = read;
+        self.same_rows_since = has_exact_trace.then_some(read);
+        self.changes.clear();
+    }
+
+    /// What has changed in the window from `start` to `head`.
+    pub(crate) fn since_position(&self, start: StartPosition, head: u64) -> ResultChange {
+        let changes = self
+            .changes
+            .iter()
+            .filter(|(_, [_, after])| after.seq > start.seq);
+        let is_known = self
+            .same_rows_since
+            .is_some_and(|read| read.seq <= start.seq);
+        ResultChange {
+            span: Span::Commits {
+                after: start,
+                until: head,
+            },
+            columns: is_known.then(|| changes.map(|(column, _)| *column).collect()),
+        }
+    }
+
+    /// What the polls have found that ended after `time`, if those are only changed columns.
+    pub(crate) fn since_time(&self, time: Instant) -> Option<ResultChange> {
+        if self.same_rows_since?.polled_at? >= time {
+            return None;
+        }
+        let is_recent = |read: &ReadTime| read.polled_at.is_none_or(|polled_at| polled_at >= time);
+        let changes = self
+            .changes
+            .iter()
+            .filter(|(_, [_, after])| is_recent(after));
+        let earliest = changes
+            .clone()
+            .map(|(_, [before, _])| before.polled_at)
+            .min()??;
+        Some(ResultChange {
+            span: Span::SincePoll(earliest),
+            columns: Some(changes.map(|(column, _)| *column).collect()),
+        })
+    }
+}
