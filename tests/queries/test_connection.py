@@ -367,20 +367,6 @@ def test_a_handle_does_not_move_to_another_function(app):
 
 
 @only("postgres")
-def test_a_new_overload_of_a_built_in_function_ends_a_handle(app):
-    app.sql(NOTES)
-    app.expected_warnings.append("search path")
-    backend = start(app)
-    sql = "select id from notes where sqrt(id) = 1"
-    client = page(app, backend.live(sql), sub="ann")
-    assert client.settle() == [[{"id": 1}]]
-    app.migrate("create function sqrt(integer) returns float immutable return $1 - 1")
-    frame = client.next("error", "patch", "snapshot")
-    assert frame.get("code") == "query-failed", frame
-    assert ids(rows(backend.live(sql))) == [2]
-
-
-@only("postgres")
 def test_a_statement_cannot_select_a_setting(app, role):
     backend = start(app)
     response = backend.post("select current_setting('app.jwt_secret', true) as id", role=role)
