@@ -85,15 +85,19 @@ class Backend:
 
 
 class Proxy(RecordingsMock):
-    """Forwards the recorder's calls, with names that are unique in the console."""
+    """Forwards the recorder's calls, with a prefix for the names of routes.
 
-    def __init__(self, backend, prefix):
+    The console lists only 200 routes, so the variants of one recorder share theirs there.
+    """
+
+    def __init__(self, backend, application, prefix):
         super().__init__()
         self.recorder = backend.recorder
+        self.application = application
         self.prefix = prefix
 
     def start(self, members):
-        named = members | {"name": f"{self.prefix} {members.get('name')}"}
+        named = members | {"name": f"{self.application} {members.get('name')}"}
         http = self.recorder.app.http
         return http.post("/v1/recordings", json=named, headers=self.recorder.headers).json()
 
@@ -146,7 +150,7 @@ def running(application, backend, folder, timeout_s=PATIENCE_S, routes=None):
     """Starts an application, and yields its `Site`."""
     if application.recorder not in ("django", "sqlalchemy"):
         tools.need(application.recorder)
-    proxy = Proxy(backend, application)
+    proxy = Proxy(backend, application, application.recorder)
     with socket.create_server(("127.0.0.1", 0)) as listener:
         port = listener.getsockname()[1]
     environment = os.environ | {

@@ -287,10 +287,11 @@ def test_a_failed_write_is_sent_without_its_values(site):
 
 
 def test_a_persistent_connection_counts_only_a_row_that_is_certain(site):
+    # Another test leaves a search path on one of these connections.
     writes = [
-        "insert into visits values (2, '')",
-        "insert into visits values (2, '') on conflict do nothing",
-        "delete from visits where id = 2",
+        "insert into public.visits values (2, '')",
+        "insert into public.visits values (2, '') on conflict do nothing",
+        "delete from public.visits where id = 2",
     ]
     _, body = run_sql(site, *(["statement", sql] for sql in writes), connection="persistent")
     assert [entry.get("rows") for entry in body["statements"]] == [1, None, None]
