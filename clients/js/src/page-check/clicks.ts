@@ -25,6 +25,8 @@ export function rankTargets(targets: Target[], before: Target[]): string[] {
 export async function recordClicks(tab: Tab, names: string[]): Promise<string[]> {
   if (names.length === 0) return [];
   await tab.freeze();
+  // The effects of a refetch that is under way would count as those of the first click.
+  await tab.settle();
   const lines: string[] = [];
   let before = await tab.call("appearance");
   let errorCount = (await tab.call("status")).errors.length;
