@@ -85,25 +85,21 @@ class Backend:
 
 
 class Proxy(RecordingsMock):
-    """Forwards the recorder's calls, with a prefix for the names of routes.
+    """Forwards the recorder's calls. The console lists 200 routes, so it gets one for all."""
 
-    The console lists only 200 routes, so the variants of one recorder share theirs there.
-    """
-
-    def __init__(self, backend, application, prefix):
+    def __init__(self, backend, prefix):
         super().__init__()
         self.recorder = backend.recorder
-        self.application = application
         self.prefix = prefix
 
     def start(self, members):
-        named = members | {"name": f"{self.application} {members.get('name')}"}
+        named = members | {"name": f"{self.prefix} {members.get('name')}"}
         http = self.recorder.app.http
         return http.post("/v1/recordings", json=named, headers=self.recorder.headers).json()
 
     def keep(self, recording_id, body):
         members = json.loads(body)
-        members |= {"name": f"{self.prefix} {members.get('name')}", "duration_ms": 0}
+        members |= {"name": str(self.prefix), "duration_ms": 0}
         response = self.recorder.try_put(recording_id, *members.pop("statements"), **members)
         super().keep(recording_id, body if response.is_success else response.content)
 
@@ -137,8 +133,10 @@ class Site:
         return response.json(), self.backend.subscribe(recording_id)
 
     def findings(self, recording_id):
-        """The statements of that recording's route that are not followed exactly."""
-        name = f"{self.proxy.prefix} {self.proxy.body(recording_id)['name']}"
+        """The statements of that recording that are not followed exactly."""
+        name = f"findings {next(NUMBERS)}"
+        members = self.proxy.body(recording_id) | {"name": name, "duration_ms": 0}
+        self.backend.subscribe(self.backend.recorder.record(*members.pop("statements"), **members))
         report = self.backend.app.http.get(
             "/v1/console/route", params={"name": name}, headers=self.backend.console
         )
@@ -150,7 +148,7 @@ def running(application, backend, folder, timeout_s=PATIENCE_S, routes=None):
     """Starts an application, and yields its `Site`."""
     if application.recorder not in ("django", "sqlalchemy"):
         tools.need(application.recorder)
-    proxy = Proxy(backend, application, application.recorder)
+    proxy = Proxy(backend, application)
     with socket.create_server(("127.0.0.1", 0)) as listener:
         port = listener.getsockname()[1]
     environment = os.environ | {

@@ -89,7 +89,7 @@ class Site:
         pool = sa.AsyncAdaptedQueuePool if self.is_async else sa.QueuePool
         self.engine = create(url, poolclass=pool, pool_size=1, max_overflow=0)
         self.backend = backend
-        self.proxy = Proxy(backend, driver, driver)
+        self.proxy = Proxy(backend, driver)
         self.runner = runner
 
     async def call(self, work):
