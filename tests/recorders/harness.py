@@ -3,7 +3,6 @@
 import json
 import os
 import signal
-import socket
 import subprocess
 from contextlib import closing, contextmanager, suppress
 from itertools import count
@@ -12,6 +11,7 @@ import httpx
 import tools
 from applications import ROOT
 from live import TLS, App
+from ports import free_port
 from recorder import Page, Recorder, Socket, add_token
 from recordings_mock import RecordingsMock
 from waiting import PATIENCE_S, wait_for, wait_or_kill
@@ -149,8 +149,7 @@ def running(application, backend, folder, timeout_s=PATIENCE_S, routes=None):
     if application.recorder not in ("django", "sqlalchemy"):
         tools.need(application.recorder)
     proxy = Proxy(backend, application)
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        port = listener.getsockname()[1]
+    port = free_port()
     environment = os.environ | {
         "DATABASE_URL": backend.app.database,
         "PORT": str(port),
