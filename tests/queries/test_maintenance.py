@@ -363,14 +363,14 @@ def test_a_separate_role_publishes_only_what_it_reads_and_cannot_break_updates(s
     app = shop.app
     role = shop.configure("separate")
     apply(app, script(app))
-    stranger = create_role(app, "in role pg_read_all_data")
+    other_role = create_role(app, "in role pg_read_all_data")
     shop.sql(f"""create table secrets (id int primary key);
         create table keyless (id int); grant select on keyless to {role}""")
     before = app.select(PUBLISHED)
     for caller, table, message in [
         (role, "secrets", "cannot read"),
         (role, "keyless", "no replica identity"),
-        (stranger, "secrets", "permission denied for function"),
+        (other_role, "secrets", "permission denied for function"),
     ]:
         url = app.database.replace("app@", f"{caller}@")
         with psycopg.connect(url) as connection, pytest.raises(psycopg.Error, match=message):

@@ -24,7 +24,7 @@ const MAX_AGE_JITTER: f64 = 0.1;
 /// while that repeats.
 const IDLE_DELAY: Duration = Duration::from_mins(5);
 
-/// How long a signal waits for the replicas before the page is told that it is `unsure`.
+/// How long a signal waits for the replicas before the page receives `unsure`.
 const REPLICA_WAIT: Duration = Duration::from_secs(5);
 
 /// A recording that the matcher follows.
