@@ -92,6 +92,13 @@ test("a write has the number of its rows", async () => {
   await assertRowCounts((sql) => client.batch(["pragma user_version", sql]));
 });
 
+test("better-sqlite3 records a statement that cannot be prepared", async () => {
+  const db = instrument(new Database(path));
+  const sql = "select heading from notes where id = ?";
+  const body = await recorded(() => assert.throws(() => db.prepare(sql), /no such column/));
+  assert.deepEqual(body.statements, [{ sql, connection: 0 }]);
+});
+
 test("a connection is described with its file and its functions", async () => {
   const db = instrument(new Database(path));
   const describe = async () => reads(await recorded(() => db.prepare("select 1").get()))[0];

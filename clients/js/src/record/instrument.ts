@@ -7,6 +7,7 @@ import {
 } from "./drivers/better-sqlite3.js";
 import { hasMethods } from "./drivers/hooks.js";
 import { instrumentLibsql, type Libsql } from "./drivers/libsql.js";
+import { instrumentNodeSqlite, type NodeSqlite } from "./drivers/node-sqlite.js";
 import {
   instrumentPgClient,
   instrumentPgModule,
@@ -25,16 +26,16 @@ import { instrumentation } from "./statements.js";
  *     const pool = instrument(new Pool(config));
  *     const prisma = instrument(new PrismaClient({ adapter }));
  *
- * It also takes the `pg` module or one of its clients, Postgres.js, better-sqlite3, libSQL, and an
- * instance of Drizzle, Knex, TypeORM or Sequelize. A second call changes nothing.
+ * It also takes the `pg` module or one of its clients, Postgres.js, `node:sqlite`, better-sqlite3,
+ * libSQL, and an instance of Drizzle, Knex, TypeORM or Sequelize. A second call changes nothing.
  */
 export function instrument<Client extends object>(client: Client): Client {
   if (!instrumentDriver(client) && !instrumentOrm(client)) {
     throw new TypeError(
       "instrument() does not support this object; pass a PrismaClient, the `pg` module or its " +
-        "Pool or Client, a client of Postgres.js, better-sqlite3 or @libsql/client, or an " +
-        "instance of Drizzle, Knex, TypeORM or Sequelize that uses one of those drivers. For " +
-        "Kysely, pass the pool or database of its dialect",
+        "Pool or Client, a client of Postgres.js, node:sqlite, better-sqlite3 or " +
+        "@libsql/client, or an instance of Drizzle, Knex, TypeORM or Sequelize that uses one of " +
+        "those drivers. For Kysely, pass the pool or database of its dialect",
     );
   }
   instrumentation().isUsed = true;
@@ -55,6 +56,8 @@ function instrumentDriver(driver: unknown): boolean {
     instrumentBetterSqlite3(driver as BetterSqlite3);
   } else if (isBetterSqlite3(prototype)) {
     instrumentBetterSqlite3Class({ prototype });
+  } else if (hasMethods(driver, "prepare", "exec", "createSession")) {
+    instrumentNodeSqlite(driver as NodeSqlite);
   } else if (protocol && hasMethods(driver, "execute", "executeMultiple", "transaction")) {
     instrumentLibsql(driver as Libsql);
   } else {

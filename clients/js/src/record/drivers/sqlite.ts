@@ -10,11 +10,16 @@ import { type EndWrite, encodeValue, record, UncertainValue } from "./hooks.js";
 export type Rows = Record<string, unknown>[];
 
 export interface Placeholder {
+  /** As in the text. */
+  token: string;
   /** Without its prefix. `?` has none, and `?2` has the name `2`. */
   name: string | undefined;
   /** SQLite's number for it, minus one. */
   index: number;
 }
+
+/** Returns what the driver has bound to a placeholder. It is called in the order of the text. */
+export type ValueAt = (placeholder: Placeholder) => unknown;
 
 export interface SqliteConnection {
   cache: DescriptionCache;
@@ -34,12 +39,11 @@ const INSPECTION = [
      iif('a' like 'A' and not '\u00e4' like '\u00c4', 'default', 'changed') as matching`,
 ];
 
-/** `valueAt` returns what the driver has bound to a placeholder. */
 export function recordSqlite(
   scope: Scope,
   connection: SqliteConnection,
   text: string,
-  valueAt: (placeholder: Placeholder) => unknown,
+  valueAt: ValueAt,
 ): EndWrite | undefined {
   const isChange = (statement: string) => effectOf(statement, "sqlite") === "changed";
   if (split(text, "sqlite").some(isChange)) connection.cache.clear();
@@ -53,7 +57,7 @@ export function recordSqlite(
     const index = isNumbered ? Number(name) - 1 : (indexes.get(placeholder) ?? count);
     if (name) indexes.set(placeholder, index);
     count = Math.max(count, index + 1);
-    placeholders.push({ name, index });
+    placeholders.push({ token, name, index });
     return "?";
   });
   return record(scope, {
@@ -84,7 +88,7 @@ export async function inspectSqlite(
   };
 }
 
-/** Both drivers bind every number as a real: `7 / ?` is 3.5, and a text column has `'2.0'`. */
+/** A number is bound as a real: `7 / ?` is 3.5, and a text column has `'2.0'`. */
 function encode(value: unknown): string {
   if (typeof value === "number") {
     if (!Number.isFinite(value)) throw new UncertainValue();
