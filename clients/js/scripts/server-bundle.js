@@ -28,12 +28,14 @@ export async function bundles() {
   const client = await bundle("crates/content/library/assets/client.d.ts", "esm");
   const morph = await bundle("crates/content/library/assets/morph.d.ts", "esm");
   const page = await bundle("clients/js/src/page/main.ts", "iife");
+  const connectPage = await bundle("clients/js/src/page.ts", "esm");
   const loader = await bundle("clients/js/src/page/loader.ts", "iife");
   const loaderModule = `export const LOADER: string = ${JSON.stringify(loader)};\n`;
   return {
     "crates/content/library/assets/client.js": BANNER + client,
     "crates/content/library/assets/morph.js": BANNER + morph,
     "crates/web/assets/page.js": page + BANNER,
+    "crates/web/assets/connect-page.js": connectPage + BANNER,
     "clients/js/src/record/handlers/loader.ts": BANNER + loaderModule,
     "clients/php/src/loader.js": BANNER + loader,
     "clients/python/src/tidings/recording/loader.js": BANNER + loader,

@@ -81,7 +81,7 @@ impl Routed for App {
 
     fn is_public(route: &Route, head: &Parts) -> bool {
         match route.id {
-            "pageScript" => true,
+            "pageScript" | "pageModule" => true,
             "socket" => any_origin::is_restricted_socket(head),
             "watch" => any_origin::is_restricted_watch(head),
             _ => false,

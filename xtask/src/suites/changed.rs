@@ -35,6 +35,8 @@ const RULES: &[Rule] = &[
     ("clients/js/src/page/morph/", "js browser"),
     ("clients/js/src/page/", PAGE_SCRIPT),
     ("clients/js/src/page-check", PAGE_CHECK),
+    ("clients/js/src/page.ts", "js browser"),
+    ("clients/js/src/reads/", "js browser"),
     ("clients/js/src/persist", "js browser:offline.test.js"),
     ("clients/js/src/record", "js browser recorders"),
     ("clients/js/src/refetch/", "js browser"),

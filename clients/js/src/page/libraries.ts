@@ -1,7 +1,7 @@
 /** What the script needs to know of Turbo, htmx (2 and 4), and libraries that own elements. */
 
 import { startWrite } from "../refetch/write-guard.js";
-import { childrenOf, dispatch, onEvents, selectAll } from "./dom.js";
+import { ancestorsOf, childrenOf, dispatch, isElement, onEvents, selectAll } from "./dom.js";
 
 const globals = globalThis as {
   Turbo?: object;
@@ -29,6 +29,21 @@ export function frameworkOf(element: Element): string | undefined {
   if (element.hasAttribute("wire:id")) return "Livewire";
   const isHydrationMark = (node: Node) => node instanceof Comment && /^[[\]]$/.test(node.data);
   return globals.__svelte && childrenOf(element).some(isHydrationMark) ? "Svelte" : undefined;
+}
+
+/** True if a framework renders `element`, and the page has called `connectPage` to reload it. */
+export function isLeftToFramework(element: Element): boolean {
+  return isConnected() && frameworkOf(element) !== undefined;
+}
+
+/** True if the page has called `connectPage`, and has marked nothing else as live. */
+export function isWholePageLeftToFramework(): boolean {
+  const isOwned = (region: Element) => ancestorsOf(region).filter(isElement).some(frameworkOf);
+  return isConnected() && selectAll(document, "[data-live]").every(isOwned);
+}
+
+function isConnected(): boolean {
+  return Reflect.get(globalThis, Symbol.for("tidings.connections"))?.size > 0;
 }
 
 /** False if the page keeps an element out of Turbo's morphs. */

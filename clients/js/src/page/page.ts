@@ -11,7 +11,12 @@ import { childrenOf, dispatch, onEvents } from "./dom.js";
 import { Fragments } from "./fragments/fragments.js";
 import { RESPONSE_EVENTS, watchRequests, watchResponses } from "./fragments/responses.js";
 import { swapOf } from "./fragments/swap.js";
-import { isSubmitting, isTurboVisiting, watchSubmissions } from "./libraries.js";
+import {
+  isSubmitting,
+  isTurboVisiting,
+  isWholePageLeftToFramework,
+  watchSubmissions,
+} from "./libraries.js";
 import { notePolling } from "./morph/adopt.js";
 import { baseOf } from "./morph/links.js";
 import { PageView, regionsOf } from "./page-view.js";
@@ -180,6 +185,10 @@ export class LivePage implements Host {
   #advance(): void {
     clearTimeout(this.#refetchTimer);
     if (isTurboVisiting()) return;
+    if (isWholePageLeftToFramework()) {
+      if (this.#view || this.#opening) this.#close();
+      return;
+    }
     const id = recordingOf(document);
     // A frame that advances the URL also brings its own head, but the rest of the page stays.
     const isFrameVisit = () =>

@@ -11,7 +11,7 @@
 
 import type { Reason } from "../refetch/scheduler.js";
 import { childrenOf, dispatch, isContent } from "./dom.js";
-import { announceElements, turboAllowsMorph } from "./libraries.js";
+import { announceElements, isLeftToFramework, turboAllowsMorph } from "./libraries.js";
 import { apply, hasEffect } from "./morph/apply.js";
 import { diff, flatten } from "./morph/diff.js";
 import { createDigest } from "./morph/digest.js";
@@ -109,7 +109,8 @@ export class View {
     );
     const options = {
       digest: createDigest(),
-      isKept: (live: Element, next: Element) => !turboAllowsMorph(live, next),
+      isKept: (live: Element, next: Element) =>
+        isLeftToFramework(live) || !turboAllowsMorph(live, next),
       isSame: (live: Node, next: Node, isCertain: boolean) =>
         edits.isSame(live, next, isCertain) && !wouldEmptyComponent(live, next),
     };

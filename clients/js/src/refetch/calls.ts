@@ -10,7 +10,7 @@
  * A call that follows too many requests costs a refetch. One that follows too few misses a change.
  */
 
-import { UNAVAILABLE } from "./refetcher.js";
+import { UNAVAILABLE } from "./headers.js";
 
 /** One request, or one operation in a batch of tRPC. */
 export interface Exchange {

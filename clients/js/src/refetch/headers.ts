@@ -1,3 +1,6 @@
+/** The ID of a response that Tidings could not record. The server reports it as `expired`. */
+export const UNAVAILABLE = "unavailable";
+
 /**
  * The headers of a request for a recording. `replaces` is the signalled recording that a refetch
  * replaces, as `ID` or `ID/PART`. Naming it allows the request to bypass the application's caches.

@@ -1,9 +1,8 @@
 /** Wraps `fetch` and `XMLHttpRequest`, to ask for recordings and to report each response. */
 
 import { activity, endExchange, type Reply, replyOf, startExchange } from "./calls.js";
-import { headersFor } from "./headers.js";
+import { headersFor, UNAVAILABLE } from "./headers.js";
 import { AFTER_WRITE_MS } from "./limits.js";
-import { UNAVAILABLE } from "./refetcher.js";
 import { guardWrites, headOf, openedXhrs, WRITE_WAIT_MS } from "./write-guard.js";
 
 interface Observation {

@@ -13,9 +13,6 @@ import { Follower } from "./follower.js";
 import { BUSY_INTERVAL_MS, REFETCH_TIMEOUT_MS } from "./limits.js";
 import { type Reason, Scheduler } from "./scheduler.js";
 
-/** The ID of a response that Tidings could not record. The server reports it as `expired`. */
-export const UNAVAILABLE = "unavailable";
-
 export class Refetcher {
   readonly #scheduler = new Scheduler(Math.random);
   readonly #follower: Follower;

@@ -24,7 +24,7 @@ const CHECK_INTERVAL_MS = 20;
 /** Tabs can run different releases, so this format must stay. A duration of 0 ends the write. */
 type Message = [id: number, durationMs: number];
 
-type RequestHead = [method: string, url: string, headers: Headers];
+export type RequestHead = [method: string, url: string, headers: Headers];
 
 interface Guard {
   /** When each write of any tab stops holding refetches. */
@@ -88,7 +88,8 @@ function receive([id, durationMs]: Message, isOtherTab: boolean): void {
   for (const listener of guard.listeners) listener(isOtherTab);
 }
 
-function removeExpired<Key>(deadlines: Map<Key, number>): Map<Key, number> {
+/** Returns the same map. */
+export function removeExpired<Key>(deadlines: Map<Key, number>): Map<Key, number> {
   for (const [key, deadline] of deadlines) if (deadline <= performance.now()) deadlines.delete(key);
   return deadlines;
 }
@@ -254,7 +255,7 @@ function sendRefetch(
 interface OpenedXhr {
   args: [method: string, url: string | URL, ...rest: unknown[]];
   head: RequestHead;
-  /** Set while it is a refetch that waits for a write. */
+  /** Set while it is a refetch that waits for a write, or to be repeated. */
   isWaiting?: boolean;
   end?: (() => void) | undefined;
 }

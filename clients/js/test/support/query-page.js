@@ -117,6 +117,10 @@ class ScriptedSite {
     this.values = {};
     /** Statuses by path. */
     this.statuses = {};
+    /** The field of GraphQL that fails, by path. If it is `value`, nothing is read. */
+    this.errors = {};
+    /** The recorder's setting that lacks a path, by path. */
+    this.skipped = {};
     this.isDown = false;
     this.gate = undefined;
     document.hidden = false;
@@ -163,13 +167,18 @@ class ScriptedSite {
     this.requests.push({ url, path, method, id, isRecorded, isRefetch, replaces, cache });
     const status = this.statuses[path] ?? 200;
     const value = this.values[path] ?? 0;
+    const field = this.errors[path];
     await this.gate;
     await new Promise((resolve) => setImmediate(resolve));
     if (status === 302 && mode === "same-origin") throw new TypeError("redirect to another origin");
-    const isLive = isRecorded && status === 200;
+    const skipped = this.skipped[path];
+    const isLive = isRecorded && status === 200 && !skipped;
     const options = { status: status === 302 ? 200 : status };
-    const response = Response.json({ value }, options);
-    if (isLive) response.headers.set("Tidings-Recording", id);
+    const data = { value: field === "value" ? null : value };
+    const errors = field && [{ message: `failure ${id}`, path: [field, value] }];
+    const response = Response.json(path === "/graphql" ? { data, errors } : data, options);
+    if (isLive) response.headers.set("Tidings-Recording", field === "value" ? `empty-${id}` : id);
+    if (skipped) response.headers.set("Tidings-Skipped", skipped);
     return Object.defineProperty(response, "redirected", { value: status === 302 });
   }
 }

@@ -12,7 +12,7 @@ const ADVICE = {
   htmx: "To update in place, assign the imported htmx to window.htmx.",
   script: `Updates run no scripts. ${OWN_SETUP} If it need not run, give it data-keep.`,
   layout: FORCE,
-  framework: "To update in place, cancel the event tidings:refetch, and call its own reload.",
+  framework: "To update in place, pass its own reload to connectPage of @tidings/client/page.",
   assets: "",
   user: "",
   refused: "",
