@@ -119,9 +119,9 @@ class Site:
         self.proxy = proxy
         self.http = http
 
-    def record(self, path, headers=RECORD):
+    def record(self, path, headers=RECORD, method="GET", body=None):
         """Returns the response and the ID of its recording, once the server has that."""
-        response = self.http.get(path, headers=headers)
+        response = self.http.request(method, path, headers=headers, json=body)
         assert response.status_code == 200, response.text
         recording_id = response.headers["Tidings-Recording"]
         self.proxy.body(recording_id)
@@ -154,6 +154,7 @@ def running(application, backend, folder, timeout_s=PATIENCE_S, routes=None):
         "DATABASE_URL": backend.app.database,
         "PORT": str(port),
         "PYTHONPATH": str(ROOT / "clients/python/src"),
+        "TIDINGS_POST_READS": "/search, /cached/*, /account/form, /account/renew",
         "TIDINGS_TIMEOUT_S": str(timeout_s),
         "TIDINGS_TOKEN": "a-token",
         "TIDINGS_URL": proxy.url,

@@ -125,6 +125,32 @@ def test_a_refetch_does_not_renew_the_session(site):
     assert user(site)
 
 
+def csrf_header(site):
+    return {"X-CSRF-Token": site.http.get("/account/form").text.split("|")[1]}
+
+
+def test_a_post_skips_the_renewal_only_as_the_refetch_of_a_declared_read(site):
+    sign_in(site, 7)
+    csrf = csrf_header(site)
+    for action, headers, renews in [
+        ("renew", replacing("1"), False),
+        ("renew", RECORD, True),
+        ("renew", REFETCH, True),
+        ("extend", replacing("1"), True),
+    ]:
+        response = site.http.post(f"/account/{action}", headers=csrf | headers).raise_for_status()
+        assert ("Set-Cookie" in response.headers) == renews, (action, headers)
+    site.http.cookies.set("tidings-reload", "1")
+    assert "Set-Cookie" in site.http.post("/account/renew", headers=csrf | RECORD).headers
+
+
+@pytest.mark.parametrize("headers", [RECORD, replacing("1")], ids=["record", "refetch"])
+def test_a_read_by_post_needs_its_csrf_token(site, headers):
+    site.record("/account/form", headers | csrf_header(site), "POST")
+    forged = site.http.post("/account/form", headers=headers | {"X-CSRF-Token": "other"})
+    assert forged.is_client_error
+
+
 def test_a_refetch_that_only_advances_activity_stamps_is_a_renewal(site):
     def store(value, headers=None):
         return site.http.get("/account/store", params={"json": json.dumps(value)}, headers=headers)
@@ -213,8 +239,12 @@ def test_a_document_without_the_tag_is_not_recorded_and_stays_cached(site):
         assert (response.text == first.text) == site.application.has_page_cache, headers
 
 
-@pytest.mark.parametrize("permit", [True, None], ids=["permit", "released server"])
-def test_only_a_permit_bypasses_a_cache_and_renews_its_entry(site, permit):
+@pytest.mark.parametrize(
+    ("permit", "method"),
+    [(True, "GET"), (None, "GET"), (True, "POST")],
+    ids=["permit", "released server", "post"],
+)
+def test_only_a_permit_bypasses_a_cache_and_renews_its_entry(site, permit, method):
     path = f"/cached/{TEAM}"
     if not site.application.has_page_cache:
         assert site.http.get(path).status_code == 404
@@ -223,11 +253,11 @@ def test_only_a_permit_bypasses_a_cache_and_renews_its_entry(site, permit):
     name = site.backend.change("teams", "name", TEAM)
     for headers, is_permitted in [({}, True), (RECORD, True), (replacing(first_id), False)]:
         site.proxy.overrides = {"bypass_cache": is_permitted}
-        response, recording_id = site.record(path, headers)
+        response, recording_id = site.record(path, headers, method if headers else "GET")
         assert name not in response.text
         assert site.proxy.body(recording_id)["cache_hits"] == 1
     site.proxy.overrides = {"bypass_cache": permit}
-    response, recording_id = site.record(path, replacing(first_id))
+    response, recording_id = site.record(path, replacing(first_id), method)
     assert name in response.text
     assert not site.proxy.body(recording_id).get("cache_hits")
     assert name in site.http.get(path).text

@@ -44,6 +44,43 @@ def test_only_a_successful_read_is_recorded_and_only_on_request(site):
     assert not any(HEADER in response.headers for response in responses)
 
 
+def assert_skipped(response, setting):
+    assert response.status_code == 200
+    assert response.headers["Tidings-Skipped"] == setting
+    ours = [pair for pair in response.headers.multi_items() if "tidings" in str(pair).lower()]
+    assert dict(ours).keys() == {"access-control-expose-headers", "tidings-skipped"}
+    assert response.headers["Access-Control-Expose-Headers"] == "Tidings-Skipped"
+    assert "no-store" not in response.headers.get("Cache-Control", "")
+
+
+def test_a_declared_read_by_post_is_live(site):
+    # The body arrives in several chunks, while the recorder waits for Tidings.
+    body = {"padding": "x" * 90_000, "team": TEAM}
+    response, first_id = site.record("/search", RECORD, "POST", body)
+    assert HEADER in response.headers["Access-Control-Expose-Headers"]
+    assert "Tidings-Skipped" not in response.headers
+    page = site.backend.subscribe(first_id)
+    name = site.backend.change("teams", "name", TEAM)
+    assert page.last_reason() == "changed"
+    for header, replaced in [(first_id, first_id), ("1", None)]:
+        response, _ = site.record("/search", replacing(header), "POST", body)
+        assert response.json()["name"] == name
+        assert response.headers["Tidings-Recorder"] == "1"
+        start = site.proxy.starts[-1]
+        assert (start["refetch"], start.get("replaces")) == (True, replaced)
+
+
+def test_a_post_is_recorded_only_if_it_asks_and_its_path_is_declared(site):
+    starts = len(site.proxy.starts)
+    for headers in [{}, REFETCH]:
+        response = site.http.post("/search", json={"team": TEAM}, headers=headers)
+        assert response.status_code == 200
+        assert "tidings" not in str(response.headers.multi_items()).lower()
+    for headers in [RECORD, replacing("1"), replacing("made-up")]:
+        assert_skipped(site.http.post(f"/teams/{TEAM}", headers=headers), "post_reads")
+    assert len(site.proxy.starts) == starts
+
+
 def test_a_refetch_is_recorded_and_is_never_answered_with_304(site):
     first, first_id = site.record(f"/teams/{TEAM}")
     headers = REFETCH | {"If-None-Match": first.headers.get("ETag", "*")}
@@ -255,15 +292,17 @@ def test_a_server_that_hangs_delays_few_requests(application, request, tmp_path)
 
 
 @pytest.mark.parametrize("application", ONE_OF_EACH, ids=str)
-def test_a_request_outside_the_listed_routes_is_untouched(application, request, tmp_path):
+def test_a_request_outside_the_listed_routes_is_skipped(application, request, tmp_path):
     backend = request.getfixturevalue(f"{application.database}_backend")
     routes = f"/trans*, /teams/{TEAM}, /teams/7000, /teams/7000."
     with running(application, backend, tmp_path, routes=routes) as site:
         paths = [f"/teams/{TEAMS[1]}", *[f"/page/{TEAM}"] * application.has_page]
         for path in paths:
             response = site.http.get(path, headers=REFETCH | RECORD | {"Accept": "text/html"})
-            assert response.status_code == 200
-            assert "tidings" not in f"{response.headers.multi_items()} {response.text}".lower()
+            assert_skipped(response, "routes")
+            plain = site.http.get(path, headers={"Accept": "text/html"})
+            assert "tidings" not in f"{plain.headers.multi_items()} {response.text}".lower()
+        assert_skipped(site.http.post("/search", json={"team": TEAM}, headers=RECORD), "routes")
         assert site.proxy.starts == []
         site.record(f"/teams/{TEAM}?query=ignored")
         site.record(f"/transaction/{TEAM}")

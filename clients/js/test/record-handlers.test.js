@@ -398,6 +398,21 @@ describe("the Node recorder", { skip: noBinary }, () => {
         else assert.equal(response.headers.get("Tidings-Recording"), null);
       }
     });
+
+    test("records only the POSTs of postReads, and names the setting across origins", async (t) => {
+      const app = new Hono().use(cors({ exposeHeaders: ["X-Total"] }));
+      app.post("*", (context) => context.json(isRefetch(context.req.raw)));
+      const handler = liveHandler(liveHandler(app.fetch), { postReads: ["/graphql"] });
+      const url = await serve(t, createAdaptorServer({ fetch: handler }));
+      const init = { method: "POST", headers: { ...RECORD, ...REFETCH } };
+      const declared = await fetch(`${url}/graphql`, init);
+      assert.equal(await declared.json(), true);
+      await proxy.recordingOf(declared);
+      const other = await fetch(`${url}/orders`, init);
+      assert.equal(await other.json(), false);
+      assert.equal(other.headers.get("Tidings-Skipped"), "post_reads");
+      assert.equal(other.headers.get("Access-Control-Expose-Headers"), "X-Total, Tidings-Skipped");
+    });
   });
 
   describe("the circuit breaker", () => {

@@ -7,6 +7,7 @@ return [
     'url' => env('TIDINGS_URL'),
     'public_url' => env('TIDINGS_PUBLIC_URL'),
     'routes' => env('TIDINGS_ROUTES'),
+    'post_reads' => env('TIDINGS_POST_READS'),
     'token' => env('TIDINGS_TOKEN'),
     'timeout_s' => env('TIDINGS_TIMEOUT_S'),
 ];

@@ -14,10 +14,12 @@ use Tidings\Laravel\Recording\Store;
 use Tidings\Laravel\Recording\Visit;
 use Tidings\Laravel\Session\RefetchSession;
 
-/** Names a GET request's recording in its response, and sends the recording after that. */
+/** Names a read's recording in its response, and sends the recording after that. */
 final class LiveMiddleware
 {
     private const RESPONSE_HEADER = 'Tidings-Recording';
+    // It needs no `Vary`, since it is true for every client that a cache gives it to.
+    private const SKIPPED_HEADER = 'Tidings-Skipped';
     private const REQUEST_HEADERS = 'Tidings-Record, Tidings-Refetch';
 
     private static bool $isHandling = false;
@@ -44,6 +46,9 @@ final class LiveMiddleware
             self::allowHeaders($request, $response);
             if ($visit !== null) {
                 self::annotate($response, $visit);
+            } elseif (Routes::asksForRecording($request)) {
+                $response->headers->set(self::SKIPPED_HEADER, Routes::excludingSetting($request));
+                self::append($response, 'Access-Control-Expose-Headers', self::SKIPPED_HEADER);
             }
             if (Tidings::isRefetch($request)) {
                 RefetchSession::removeUnchangedCookies($request, $response);

@@ -11,14 +11,15 @@ final class Reload
 {
     public const ATTRIBUTE = 'tidings.is_reload';
 
-    /** Takes a GET request before `EncryptCookies` discards that cookie. */
+    /** Takes a request before `EncryptCookies` discards that cookie. */
     public static function mark(Request $request): void
     {
         $mode = $request->headers->get('Sec-Fetch-Mode');
         $isNavigation = $mode === null
             ? str_contains($request->headers->get('Accept', ''), 'text/html')
             : $mode === 'navigate';
-        if ($isNavigation && $request->cookie('tidings-reload') === '1') {
+        $isGet = $request->getRealMethod() === 'GET';
+        if ($isGet && $isNavigation && $request->cookie('tidings-reload') === '1') {
             $request->attributes->set(self::ATTRIBUTE, true);
             $request->headers->set('Tidings-Refetch', '1');
             $request->server->set('HTTP_TIDINGS_REFETCH', '1');

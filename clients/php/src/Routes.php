@@ -23,11 +23,33 @@ final class Routes
     {
     }
 
-    public static function isListed(Request $request): bool
+    /** True for a GET, or a POST that asks for a recording, unless a setting lacks its path. */
+    public static function isListedRead(Request $request): bool
+    {
+        $isRead = $request->getRealMethod() === 'GET' || self::asksForRecording($request);
+        return $isRead && self::excludingSetting($request) === null;
+    }
+
+    public static function asksForRecording(Request $request): bool
+    {
+        $record = $request->headers->get('Tidings-Record');
+        $isRefetch = $request->headers->get('Tidings-Refetch') === '1';
+        return match ($request->getRealMethod()) {
+            'GET' => $record === '1' || $isRefetch,
+            'POST' => $record === '1' || ($isRefetch && $record !== null),
+            default => false,
+        };
+    }
+
+    /** Returns the name of the setting that lacks the path of this read. */
+    public static function excludingSetting(Request $request): ?string
     {
         $path = mb_scrub(rawurldecode($request->getBaseUrl() . $request->getPathInfo()));
+        if ($request->getRealMethod() === 'POST' && !Str::is(Settings::postReads(), $path)) {
+            return 'post_reads';
+        }
         $routes = Settings::routes();
-        return $routes === null || Str::is($routes, $path);
+        return $routes === null || Str::is($routes, $path) ? null : 'routes';
     }
 
     /** True for a whole HTML document without the tag. */

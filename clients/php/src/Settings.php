@@ -22,11 +22,13 @@ final class Settings
     /** @return list<string>|null The paths to record, or null for all. */
     public static function routes(): ?array
     {
-        $routes = config('tidings.routes');
-        if (is_array($routes)) {
-            return $routes;
-        }
-        return blank($routes) ? null : array_map(trim(...), explode(',', $routes));
+        return self::paths('tidings.routes');
+    }
+
+    /** @return list<string> The paths whose POST can be recorded. */
+    public static function postReads(): array
+    {
+        return self::paths('tidings.post_reads') ?? [];
     }
 
     public static function isEnabled(): bool
@@ -43,6 +45,16 @@ final class Settings
     {
         $timeoutS = (float) config('tidings.timeout_s');
         return $timeoutS > 0 ? $timeoutS : 0.25;
+    }
+
+    /** @return list<string>|null */
+    private static function paths(string $key): ?array
+    {
+        $paths = config($key);
+        if (is_array($paths)) {
+            return $paths;
+        }
+        return blank($paths) ? null : array_map(trim(...), explode(',', $paths));
     }
 
     private static function trimUrl(string $url): string

@@ -18,10 +18,9 @@ final class Tidings
     public static function isRefetch(?Request $request = null): bool
     {
         $request ??= request();
-        return $request->getRealMethod() === 'GET'
-            && $request->headers->get('Tidings-Refetch') === '1'
+        return $request->headers->get('Tidings-Refetch') === '1'
             && !$request->attributes->has(Routes::IS_IGNORED)
-            && Routes::isListed($request);
+            && Routes::isListedRead($request);
     }
 
     /**

@@ -11,7 +11,7 @@ require "rails"
 require "resolv"
 require "set"
 
-# Makes the pages of a Rails application live. For each GET request:
+# Makes the pages of a Rails application live. For each GET request, or read by POST:
 #
 # 1. `Middleware` creates a `Visit`, and `Context` passes it to the request's threads.
 # 2. `Database::Subscriber` notes each statement, with a description of its connection.
@@ -21,8 +21,9 @@ module Tidings
   # @param request [ActionDispatch::Request, Rack::Request]
   # @return [Boolean] true if no person asked for this request, so that it is not a visit
   def self.refetch?(request)
-    request.env.values_at("REQUEST_METHOD", "HTTP_TIDINGS_REFETCH") == %w[GET 1] &&
-      !request.env[Refetch::IS_IGNORED]
+    env = request.env
+    is_read = env["REQUEST_METHOD"] == "GET" || env.key?(Refetch::IS_POST_READ)
+    is_read && env["HTTP_TIDINGS_REFETCH"] == "1" && !env[Refetch::IS_IGNORED]
   end
 
   # Call it when your own cache of pages or fragments has an entry for this request.

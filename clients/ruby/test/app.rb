@@ -87,6 +87,8 @@ class TeamsController < ActionController::Base
 
   def show = render(json: read_team)
 
+  def search = params.merge!(id: params[:team]) && show
+
   def transaction = render(json: Team.transaction { read_team })
 
   def stream
@@ -392,6 +394,9 @@ Scenarios.routes.draw do
   RailsController.instance_methods(false).each do |action|
     get "#{action}/:id", to: "rails##{action}"
   end
+  post "account/extend", to: "account#renew"
+  post "cached/:id", to: "teams#cached"
+  post "search", to: "teams#search"
   match "teams/:id", to: "teams#show", via: %i[get post]
   TeamsController.action_methods.each do |action|
     get "#{action}/:id", to: "teams##{action}"

@@ -18,7 +18,7 @@ def respond(action, request, session, user):
             return "", 302, {"Location": "/account/plain"}
         case "logout":
             session.clear()
-        case "renew":
+        case "renew" | "extend":
             session.modified = True
         case "rotate":
             session["token"] = session.get("token", 0) + 1

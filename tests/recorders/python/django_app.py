@@ -120,6 +120,10 @@ def teams(request, team_id):
     return JsonResponse(read_team(team_id))
 
 
+def search(request):
+    return teams(request, json.loads(request.body)["team"])
+
+
 @route
 def stream(request, team_id):
     def chunks():
@@ -231,7 +235,7 @@ def account(request, action):
             return redirect("/account/plain")
         case "logout":
             auth.logout(request)
-        case "renew":
+        case "renew" | "extend":
             session.modified = True
         case "rotate":
             session["token"] = session.get("token", 0) + 1
@@ -263,6 +267,7 @@ def account(request, action):
 
 urlpatterns += [
     path("transaction/<int:team_id>", transaction.atomic(teams)),
+    path("search", search),
     path("account/<action>", account),
 ]
 Server(get_wsgi_application(), threads=2).run()

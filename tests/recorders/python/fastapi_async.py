@@ -66,6 +66,11 @@ async def team(team_id: int, session: Database):
     return await read_team(session, team_id)
 
 
+@app.post("/search")
+async def search(body: dict, session: Database):
+    return await read_team(session, body["team"])
+
+
 @app.get("/transaction/{team_id}")
 async def transaction(team_id: int, session: Database):
     async with session.begin():

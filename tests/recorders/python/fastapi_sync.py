@@ -60,6 +60,11 @@ def team(team_id: int, session: Database):
     return read_team(session, team_id)
 
 
+@app.post("/search")
+def search(body: dict, session: Database):
+    return read_team(session, body["team"])
+
+
 @app.get("/transaction/{team_id}")
 def transaction(team_id: int, session: Database):
     with session.begin():

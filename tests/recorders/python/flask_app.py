@@ -47,6 +47,11 @@ def team(team_id):
     return response.make_conditional(request)
 
 
+@app.post("/search")
+def search():
+    return read_team(request.json["team"])
+
+
 @app.get("/transaction/<int:team_id>")
 def transaction(team_id):
     with db.session.begin():
@@ -110,7 +115,7 @@ def report(team_id):
     return REPORT.format(**read_team(team_id))
 
 
-@app.get("/cached/<int:team_id>")
+@app.route("/cached/<int:team_id>", methods=["GET", "POST"])
 def cached(team_id):
     page = "{{ tidings_script() }}{% cache 600, request.path %}{{ team().name }}{% endcache %}"
     return render_template_string(page, team=lambda: read_team(team_id))

@@ -4,6 +4,7 @@
  */
 
 import { createServer } from "node:http";
+import { json } from "node:stream/consumers";
 import { setImmediate } from "node:timers/promises";
 import { liveHandler, liveMiddleware, scriptTag } from "@tidings/client/record";
 import { ORMS } from "./orms.js";
@@ -84,7 +85,7 @@ async function accountRoutes(express) {
       request.session = null;
       response.end();
     })
-    .get("/renew", ({ session }, response) => {
+    .all(["/renew", "/extend"], ({ session }, response) => {
       if (sessions === cookieSession) session.nowInMinutes = (session.nowInMinutes ?? 0) + 1;
       response.send(scriptTag());
     })
@@ -142,6 +143,10 @@ const FRAMEWORKS = {
         return team ? context.json(team) : context.notFound();
       });
     }
+    app.post("/search", async (context) => {
+      const { team } = await context.req.json();
+      return context.json(await readTeam(db, team));
+    });
     app.get("/stream/:id", (context) => {
       const chunks = ReadableStream.from(streamTeam(Number(context.req.param("id"))));
       return new Response(chunks.pipeThrough(new TextEncoderStream()));
@@ -156,6 +161,9 @@ const FRAMEWORKS = {
     app.locals.tidingsScript = scriptTag;
     app.set("views", import.meta.dirname).set("view engine", "ejs");
     app.use("/account", await accountRoutes(express));
+    app.post("/search", express.json(), async ({ body }, response) => {
+      response.json(await readTeam(db, body.team));
+    });
     app.get("/fragment/:id", async ({ params }, response) => {
       const { name } = await readTeam(db, Number(params.id));
       response.type("text/vnd.turbo-stream.html").send(name);
@@ -184,7 +192,8 @@ const FRAMEWORKS = {
       const [, name, id] = request.url.split(/[/?]/);
       if (name === "stream") return writeStream(response, Number(id));
       try {
-        const team = await ROUTES[name]?.(Number(id));
+        const search = async () => readTeam(db, (await json(request)).team);
+        const team = await (name === "search" ? search() : ROUTES[name]?.(Number(id)));
         response.writeHead(team ? 200 : 404).end(JSON.stringify(team));
       } catch (error) {
         console.error(error);

@@ -17,7 +17,7 @@ use Tidings\Laravel\Settings;
 use Tidings\Laravel\Tidings;
 
 /**
- * One GET request, from its start to its recording.
+ * One read, from its start to its recording.
  *
  * Whether a response is a live page is known only when `@tidingsScript` is rendered, but its
  * recording must start before the first statement. So a recording starts unless the route's
@@ -58,12 +58,12 @@ final class Visit
         return $app->bound(self::class) ? $app->make(self::class) : null;
     }
 
-    /** Makes this request the current one. Returns null unless it is a GET of a listed route. */
+    /** Makes this request the current one. Returns null unless it is a read of a listed route. */
     public static function begin(Request $request): ?self
     {
         if (self::current()?->request !== $request) {
             app()->forgetInstance(self::class);
-            if ($request->getRealMethod() === 'GET' && Routes::isListed($request)) {
+            if (Routes::isListedRead($request)) {
                 Reload::mark($request);
                 app()->instance(self::class, new self($request, app(Store::class)));
             }

@@ -49,7 +49,9 @@ $server = stream_socket_server("tcp://$address");
 while ($client = stream_socket_accept($server, -1)) {
     $lines = explode("\r\n", stream_get_line($client, 65536, "\r\n\r\n"));
     [$method, $target] = explode(' ', array_shift($lines));
-    $request = Request::create($target, $method);
+    $length = (int) substr((string) current(preg_grep('/^Content-Length: /i', $lines)), 16);
+    $body = $length > 0 ? stream_get_contents($client, $length) : null;
+    $request = Request::create($target, $method, content: $body);
     foreach ($lines as $line) {
         $request->headers->set(...explode(': ', $line, 2));
     }

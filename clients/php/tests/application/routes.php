@@ -38,6 +38,8 @@ $readTeam = static function (int $id, ?Closure $filter = null) use ($query): arr
 Route::match(['GET', 'POST'], 'teams/{id}', static fn (int $id): array => $readTeam($id))
     ->middleware(SetCacheHeaders::class . ':etag');
 
+Route::post('search', static fn (): array => $readTeam(request('team')));
+
 Route::get('transaction/{id}', static fn (int $id): array
     => DB::transaction(static fn (): array => $readTeam($id)));
 
@@ -122,7 +124,8 @@ Route::prefix('account')->middleware(StartSession::class)->group(static function
     });
     Route::get('plain', $tag);
     Route::get('logout', static fn (): array => [session()->invalidate()]);
-    Route::get('renew', $tag);
+    Route::match(['GET', 'POST'], 'renew', $tag);
+    Route::post('extend', $tag);
     Route::get('rotate', static fn (): string => $tag() . '|' . session()->increment('number'));
     Route::get('store', static function (): array {
         $earlier = session('stored');

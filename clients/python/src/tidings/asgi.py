@@ -12,9 +12,10 @@ from .gateway.engines import engine_filter
 from .gateway.helpers import follow, is_loader_path, is_refetch, script_tag
 from .gateway.routes import Routes
 from .gateway.starlette import find_user, is_outermost, observe_sessions, request_header
-from .gateway.visit import Headers, allow_our_headers, without_our_headers
-from .recording.configuration import configured_recorder, is_off_for_tests, public_url, route_filter
+from .gateway.visit import Headers, allow_our_headers, mark_skipped, without_our_headers
+from .recording.configuration import configured_recorder, is_off_for_tests, public_url
 from .recording.context import propagate_to_threads, working_for
+from .recording.paths import Paths, is_read
 from .recording.recorder import OFFLINE, PLACEHOLDER, warn_once
 from .recording.reload import is_reload
 from .recording.script import serve_loader
@@ -39,7 +40,7 @@ _LATE_WRITES_WAIT_S = 1.0
 
 
 class LiveMiddleware:
-    """Records what GET requests read through SQLAlchemy. It belongs outside other middleware."""
+    """Records what requests read through SQLAlchemy. It belongs outside other middleware."""
 
     def __init__(
         self,
@@ -47,13 +48,15 @@ class LiveMiddleware:
         engine: Any = None,
         *,
         routes: Iterable[str] | None = None,
+        post_reads: Iterable[str] | None = None,
     ) -> None:
         """`engine` is an engine or several, sync or async. Without it, all are recorded.
 
         `routes` restricts recording to these paths, where `*` matches any text.
+        `post_reads` lists those whose POST can be recorded, such as `/graphql`.
         """
         self.app = app
-        self._is_listed = route_filter(routes)
+        self._paths = Paths(routes, post_reads)
         self._recorder = configured_recorder()
         self._routes = Routes()
         self._is_followed = engine_filter(engine)
@@ -66,9 +69,9 @@ class LiveMiddleware:
             scope["headers"] = [*others, (b"cookie", cookies.encode("latin-1"))]
         if method == "OPTIONS":
             await self._preflight(scope, receive, send)
-        elif method != "GET":
+        elif not is_read(method, partial(request_header, scope)):
             await self.app(scope, receive, send)
-        elif is_loader_path(scope["path"]):
+        elif method == "GET" and is_loader_path(scope["path"]):
             await _send_loader(scope, send)
         elif gateway.current_visit():
             # The statements of a mounted application or a subrequest belong to the outer request.
@@ -81,12 +84,15 @@ class LiveMiddleware:
         header = partial(request_header, scope)
         # Starlette's `TestClient` offers this extension.
         is_off = is_off_for_tests("http.response.debug" in (scope.get("extensions") or ()))
-        if not self._is_listed(path):
+        if setting := self._paths.excluding_setting(scope["method"], path):
+            if has_our_headers(header):
+                send = _editing_headers(send, partial(mark_skipped, setting))
             await self.app(scope, receive, send)
             return
         observe_sessions()
         observe_workers()
-        is_reloading = is_reload(*map(header, ("cookie", "sec-fetch-mode", "accept")))
+        reload_headers = map(header, ("cookie", "sec-fetch-mode", "accept"))
+        is_reloading = scope["method"] == "GET" and is_reload(*reload_headers)
         if is_reloading and not header("tidings-refetch"):
             scope["headers"] = [*scope["headers"], (b"tidings-refetch", b"1")]
         recorder = OFFLINE if is_off and not has_our_headers(header) else self._recorder
@@ -105,13 +111,7 @@ class LiveMiddleware:
         scope["headers"] = [pair for pair in scope["headers"] if pair[0] != _PREFLIGHT_HEADER]
         if others := without_our_headers(requested):
             scope["headers"].append((_PREFLIGHT_HEADER, others.encode("latin-1")))
-
-        async def send_allowing(message: _Message) -> None:
-            if message["type"] == _START:
-                message = {**message, "headers": _encode(allow_our_headers(_decode(message)))}
-            await send(message)
-
-        await self.app(scope, receive, send_allowing)
+        await self.app(scope, receive, _editing_headers(send, allow_our_headers))
 
 
 class _Visit(gateway.Visit):
@@ -201,6 +201,15 @@ class _Visit(gateway.Visit):
         self._held_start = None
         headers = self.respond(start["status"], _decode(start))
         await self._send_message({**start, "headers": _encode(headers)})
+
+
+def _editing_headers(send: _Send, edit: Callable[[Headers], Headers]) -> _Send:
+    async def send_edited(message: _Message) -> None:
+        if message["type"] == _START:
+            message = {**message, "headers": _encode(edit(_decode(message)))}
+        await send(message)
+
+    return send_edited
 
 
 def _application_root(scope: _Scope) -> str:

@@ -12,9 +12,10 @@ from .gateway.flask import find_user, is_outermost, is_testing, observe_flask
 from .gateway.flask_caching import is_in_cached_function
 from .gateway.helpers import follow, is_loader_path, is_refetch, script_tag
 from .gateway.routes import Routes
-from .gateway.visit import Headers, allow_our_headers, without_our_headers
-from .recording.configuration import configured_recorder, is_off_for_tests, public_url, route_filter
+from .gateway.visit import Headers, allow_our_headers, mark_skipped, without_our_headers
+from .recording.configuration import configured_recorder, is_off_for_tests, public_url
 from .recording.context import propagate_to_threads, working_for
+from .recording.paths import Paths, is_read
 from .recording.recorder import OFFLINE
 from .recording.reload import mark_reload
 from .recording.script import serve_loader
@@ -29,17 +30,23 @@ _CONDITIONS = ("HTTP_IF_NONE_MATCH", "HTTP_IF_MODIFIED_SINCE")
 
 
 class LiveMiddleware:
-    """Records what GET requests read through SQLAlchemy. It belongs outside other middleware."""
+    """Records what requests read through SQLAlchemy. It belongs outside other middleware."""
 
     def __init__(
-        self, app: WSGIApplication, engine: Any = None, *, routes: Iterable[str] | None = None
+        self,
+        app: WSGIApplication,
+        engine: Any = None,
+        *,
+        routes: Iterable[str] | None = None,
+        post_reads: Iterable[str] | None = None,
     ) -> None:
         """`engine` is an engine, several, or Flask-SQLAlchemy's object. Without it, all count.
 
         `routes` restricts recording to these paths, where `*` matches any text.
+        `post_reads` lists those whose POST can be recorded, such as `/graphql`.
         """
         self.app = app
-        self._is_listed = route_filter(routes)
+        self._paths = Paths(routes, post_reads)
         self._recorder = configured_recorder()
         self._routes = Routes()
         self._is_followed = engine_filter(engine)
@@ -57,7 +64,7 @@ class LiveMiddleware:
             start_response("200 OK", list(headers.items()))
             return [source]
         # The statements of a mounted application or a subrequest belong to the outer request.
-        if method != "GET" or gateway.current_visit():
+        if not is_read(method, partial(wsgi_header, environ)) or gateway.current_visit():
             return self.app(environ, start_response)
         return self._record(environ, start_response)
 
@@ -65,13 +72,15 @@ class LiveMiddleware:
         path = _text(environ.get("PATH_INFO", ""))
         header = partial(wsgi_header, environ)
         is_off = is_off_for_tests(is_testing(self.app)) and not has_our_headers(header)
-        if not self._is_listed(path):
+        method = environ["REQUEST_METHOD"]
+        if setting := self._paths.excluding_setting(method, path):
+            if has_our_headers(header):
+                start_response = _editing_headers(start_response, partial(mark_skipped, setting))
             return self.app(environ, start_response)
         observe_workers()
         recorder = OFFLINE if is_off else self._recorder
-        visit = _Visit(
-            recorder, self._routes, self._is_followed, path, header, mark_reload(environ)
-        )
+        is_reload = method == "GET" and mark_reload(environ)
+        visit = _Visit(recorder, self._routes, self._is_followed, path, header, is_reload)
         visit.attach(self, environ, start_response)
         if visit.needs_start:
             visit.start()
@@ -87,11 +96,7 @@ class LiveMiddleware:
     ) -> Iterable[bytes]:
         if others := without_our_headers(environ.pop(_PREFLIGHT_HEADER, "")):
             environ[_PREFLIGHT_HEADER] = others
-
-        def start_allowing(status: str, headers: Headers, *error: Any) -> Callable[[bytes], object]:
-            return start_response(status, allow_our_headers(headers), *error)
-
-        return self.app(environ, start_allowing)
+        return self.app(environ, _editing_headers(start_response, allow_our_headers))
 
 
 class _Visit(gateway.Visit):
@@ -179,6 +184,15 @@ class _Stream:
         self._visit.is_over = True
         with working_for(self._visit):
             _close(self._body)
+
+
+def _editing_headers(
+    start_response: StartResponse, edit: Callable[[Headers], Headers]
+) -> Callable[..., Any]:
+    def start_edited(status: str, headers: Headers, *error: Any) -> Callable[[bytes], object]:
+        return start_response(status, edit(headers), *error)
+
+    return start_edited
 
 
 def _close(body: Iterable[bytes]) -> None:

@@ -1,10 +1,12 @@
 # frozen_string_literal: true
 
 module Tidings
-  # Records GET requests, and serves the loader. It must precede middleware that runs statements.
+  # Records reads, and serves the loader. It must precede middleware that runs statements.
   class Middleware
     Headers = Rack.release.to_i >= 3 ? Rack::Headers : Rack::Utils::HeaderHash
     RESPONSE_HEADER = "Tidings-Recording"
+    # It needs no `Vary`, since it is true for every client that a cache gives it to.
+    SKIPPED_HEADER = "Tidings-Skipped"
     REQUEST_HEADERS = "Tidings-Record, Tidings-Refetch"
 
     # @param env [Hash] as it arrives, with the traces of any authentication in `config.ru`
@@ -16,7 +18,9 @@ module Tidings
 
     def initialize(app)
       @app = app
-      @routes = Routes.new(Rails.configuration.tidings.routes || ENV["TIDINGS_ROUTES"].presence)
+      settings = Rails.configuration.tidings
+      @routes = Routes.new(settings.routes || ENV["TIDINGS_ROUTES"].presence || "*",
+                           settings.post_reads || ENV.fetch("TIDINGS_POST_READS", ""))
       @has_rack_cache = Rails.application.middleware.any? { |layer| layer.name == "Rack::Cache" }
     end
 
@@ -26,22 +30,45 @@ module Tidings
       request = ActionDispatch::Request.new(env)
       # `request.get?` would raise an error for an unknown method.
       method = env["REQUEST_METHOD"]
-      return pass(env, method) if method != "GET"
-      return Script.loader_response(request) if request.path_info.end_with?(Script::LOADER_PATH)
-      return ignore(request) unless @routes.listed?(request.path)
+      return pass(env, method) unless read?(env)
+      return Script.loader_response(request) if loader?(request, method)
 
-      Refetch.mark_reload(env)
+      setting = @routes.excluding_setting(method, request.path)
+      return skip(request, setting) if setting
+
+      method == "GET" ? Refetch.mark_reload(env) : env.store(Refetch::IS_POST_READ, true)
       record(request, Visit.new(request, @routes))
     end
 
     private
 
-    def ignore(request)
+    # A POST without the header is a write, even on a path that also takes reads.
+    def read?(env)
+      return env["REQUEST_METHOD"] == "GET" if env["REQUEST_METHOD"] != "POST"
+
+      record, refetch = env.values_at("HTTP_TIDINGS_RECORD", "HTTP_TIDINGS_REFETCH")
+      record == "1" || (record && refetch == "1")
+    end
+
+    def loader?(request, method)
+      method == "GET" && request.path_info.end_with?(Script::LOADER_PATH)
+    end
+
+    def skip(request, setting)
       Refetch.ignore(request)
-      Context.with(nil) { @app.call(request.env) }
+      response = Context.with(nil) { @app.call(request.env) }
+      return response if request.env.values_at("HTTP_TIDINGS_RECORD", "HTTP_TIDINGS_REFETCH").none?
+
+      status, headers, body = response
+      headers = Headers[headers.to_hash]
+      headers[SKIPPED_HEADER] = setting
+      append(headers, "Access-Control-Expose-Headers", SKIPPED_HEADER)
+      [status, headers, body]
     end
 
     def pass(env, method)
+      # `Rack::MethodOverride` can turn a POST into a GET.
+      env[Refetch::IS_IGNORED] = true
       response = Context.with(nil) { @app.call(env) }
       return response if method != "OPTIONS"
 

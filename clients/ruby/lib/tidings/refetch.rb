@@ -5,6 +5,7 @@ module Tidings
   module Refetch
     IS_RELOAD = "tidings.is_reload"
     IS_IGNORED = "tidings.is_ignored"
+    IS_POST_READ = "tidings.is_post_read"
     RELOAD_COOKIE = /(\A|[;,])\s*tidings-reload=1\s*([;,]|\z)/
 
     # A reload by the page's script counts as a refetch, but can send only a cookie.

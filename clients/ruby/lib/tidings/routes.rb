@@ -21,20 +21,22 @@ module Tidings
       DOCUMENT_START.match?(html) && !META.match?(html) && !html.include?(Script::NO_TAG)
     end
 
-    # @param paths [Array<String>, String, nil] in which `*` matches any text; nil lists all
-    def initialize(paths)
-      paths = paths.split(",") if paths.is_a?(String)
-      @patterns = paths&.map { |path| /\A#{Regexp.escape(path.strip).gsub("\\*", ".*")}\z/m }
+    # @param routes [Array<String>, String] paths, in which `*` matches any text
+    # @param post_reads [Array<String>, String]
+    def initialize(routes, post_reads)
+      @routes = compile(routes)
+      @post_reads = compile(post_reads)
       @kinds = Concurrent::Map.new
     end
 
+    # @param method [String]
     # @param path [String] as in the URL
-    # @return [Boolean]
-    def listed?(path)
-      return true unless @patterns
-
+    # @return [String, nil] the name of the setting that lacks the path of this read
+    def excluding_setting(method, path)
       decoded = Rack::Utils.unescape_path(path.b).force_encoding("UTF-8").scrub
-      @patterns.any? { |pattern| pattern.match?(decoded) }
+      return "post_reads" if method == "POST" && !@post_reads.match?(decoded)
+
+      "routes" unless @routes.match?(decoded)
     end
 
     # @param name [String, nil] `controller#action`
@@ -46,6 +48,13 @@ module Tidings
     # @return [void]
     def learn(name, kind)
       @kinds.compute(name) { |known| (KINDS & [known, kind]).last }
+    end
+
+    private
+
+    def compile(paths)
+      paths = paths.split(",") if paths.is_a?(String)
+      Regexp.union(paths.map { |path| /\A#{Regexp.escape(path.strip).gsub("\\*", ".*")}\z/m })
     end
   end
 end

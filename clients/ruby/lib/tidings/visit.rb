@@ -1,7 +1,7 @@
 # frozen_string_literal: true
 
 module Tidings
-  # One GET request, from its start to its recording. Its threads share it.
+  # One read, from its start to its recording. Its threads share it.
   #
   # Whether a response is a live page is known only when `tidings_script` is rendered, but its
   # recording must start before the first statement. So one starts unless the action's responses

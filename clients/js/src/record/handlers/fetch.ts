@@ -9,10 +9,11 @@ import {
   isPreflight,
   NESTED,
   RECORDING_HEADER,
+  setSkipped,
 } from "./headers.js";
 import { guessPattern, parameterNames } from "./names.js";
 import { wholeServer } from "./node.js";
-import { isListed, unlistedRequests } from "./routes.js";
+import { excludingSetting, unlistedRequests } from "./routes.js";
 import { isSuccess, type RecordOptions, Visit } from "./visit.js";
 
 type Handler = (args: unknown[]) => unknown;
@@ -29,21 +30,23 @@ interface RequestEvent {
 
 export function recordFetch(handler: Handler, args: unknown[], options: RecordOptions): unknown {
   const request = [args[0], eventOf(args).request].find(isRequest);
-  if (request && isPreflight(request)) return allowPreflight(handler, args);
+  if (request && isPreflight(request)) return editHeaders(handler(args), allowRequestHeaders);
   // A request that a recorded one makes within the process stays in its scope.
   if (!request || !asksForRecording(request)) return handler(args);
   const outer = currentScope();
-  if (!outer) {
-    // Next.js makes a `Request` of its own from one that `liveServer` has left out.
-    const isLeftOut =
-      unlistedRequests().has(request) ||
-      !isListed(request.url, options.routes ?? wholeServer().routes);
-    if (!isLeftOut) return record(handler, args, request, options);
-    unlistedRequests().add(request);
-    return handler(args);
+  if (outer) {
+    outer.recording.name = options.name ?? outer.recording.name;
+    return runNested(handler, args);
   }
-  outer.recording.name = options.name ?? outer.recording.name;
-  return runNested(handler, args);
+  if (unlistedRequests().has(request)) return handler(args);
+  // Next.js makes a `Request` of its own from one that `liveServer` has left out.
+  const setting = excludingSetting(request.method, request.url, {
+    routes: options.routes ?? wholeServer().routes,
+    postReads: options.postReads ?? wholeServer().postReads,
+  });
+  if (!setting) return record(handler, args, request, options);
+  unlistedRequests().add(request);
+  return editHeaders(handler(args), (headers) => setSkipped(headers, setting));
 }
 
 /** SvelteKit's `handle` gets `{ event, resolve }`, and its endpoints the event itself. */
@@ -54,11 +57,11 @@ function eventOf([first]: unknown[]): RequestEvent {
   return event?.request ? event : Object(first);
 }
 
-async function allowPreflight(handler: Handler, args: unknown[]): Promise<unknown> {
-  const response = await handler(args);
+async function editHeaders(result: unknown, edit: (headers: Headers) => void): Promise<unknown> {
+  const response = await result;
   if (!isResponse(response)) return response;
   const headers = new Headers(response.headers);
-  allowRequestHeaders(headers);
+  edit(headers);
   return copy(response, response.body, headers);
 }
 

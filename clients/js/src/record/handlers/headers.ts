@@ -1,6 +1,9 @@
 /** The rules for headers, which are the same for every kind of handler. */
 
+import type { Setting } from "./routes.js";
+
 export const RECORDING_HEADER = "Tidings-Recording";
+const SKIPPED_HEADER = "Tidings-Skipped";
 const REQUEST_HEADERS = "Tidings-Record, Tidings-Refetch";
 
 /** A 304 would leave the page with the ID of an earlier recording. */
@@ -56,6 +59,14 @@ export function setRecording(headers: ResponseHeaders, id: string): void {
   headers.set(RECORDING_HEADER, id);
   extend(headers, "Access-Control-Expose-Headers", RECORDING_HEADER);
   extend(headers, "Vary", REQUEST_HEADERS);
+}
+
+/** It needs no `Vary`, since it is true for every client that a cache gives it to. */
+export function setSkipped(headers: ResponseHeaders, setting: Setting): void {
+  // A proxied response can have the recording of its origin.
+  if (headers.get(RECORDING_HEADER)) return;
+  headers.set(SKIPPED_HEADER, setting);
+  extend(headers, "Access-Control-Expose-Headers", SKIPPED_HEADER);
 }
 
 export function preventCaching(headers: ResponseHeaders): void {

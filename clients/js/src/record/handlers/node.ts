@@ -12,12 +12,13 @@ import {
   isPreflight,
   type ResponseHeaders,
   setRecording,
+  setSkipped,
 } from "./headers.js";
 import { guessPattern } from "./names.js";
 import { NEXT_META, type NodeRequest, type NodeResponse, SCOPE, wrap } from "./node-types.js";
 import { asksForLoader, serveLoader, templatePages } from "./pages.js";
 import { markReload } from "./reload.js";
-import { isListed, unlistedRequests } from "./routes.js";
+import { excludingSetting, type Paths, unlistedRequests } from "./routes.js";
 import { protectSessions } from "./session-middleware.js";
 import { observeUser } from "./user.js";
 import { isSuccess, type RecordOptions, Visit } from "./visit.js";
@@ -41,7 +42,7 @@ function scopesByKey(): Map<string, Scope> {
   return shared("parents", () => new Map());
 }
 
-interface WholeServer extends Pick<RecordOptions, "routes"> {
+interface WholeServer extends Paths {
   isRecorded: boolean;
   hasLivePages: boolean;
 }
@@ -55,6 +56,7 @@ export function recordServers(options: ServerOptions): void {
   if (wholeServer().isRecorded) return;
   wholeServer().isRecorded = true;
   wholeServer().routes = options.routes;
+  wholeServer().postReads = options.postReads;
   type Emit = (event: string, ...args: unknown[]) => boolean;
   for (const name of ["node:http", "node:https"]) {
     const prototype = builtin<{ Server?: { prototype: { emit: Emit } } }>(name)?.Server?.prototype;
@@ -76,10 +78,7 @@ export function recordNode(work: () => unknown, args: unknown[], options: Wrappe
   const [request, response] = args as [NodeRequest, NodeResponse];
   if (options.pages && asksForLoader(request)) return serveLoader(request, response);
   const parent = scopesByKey().get(header(request, PARENT_HEADER));
-  const target = request.originalUrl ?? request.url ?? "/";
-  if (!parent && !request[SCOPE] && !isListed(target, options.routes)) {
-    unlistedRequests().add(request);
-  }
+  if (!parent && !request[SCOPE]) skipIfUnlisted(request, response, options);
   const isAllowed = !unlistedRequests().has(request);
   if (isAllowed) markReload(request);
   // An outer wrapper without the option `pages` has not recorded a page.
@@ -98,6 +97,16 @@ export function recordNode(work: () => unknown, args: unknown[], options: Wrappe
   // The socket can still have the context of an earlier request.
   request[SCOPE] = undefined;
   return runInScope(undefined, work);
+}
+
+function skipIfUnlisted(request: NodeRequest, response: NodeResponse, paths: Paths): void {
+  const target = request.originalUrl ?? request.url ?? "/";
+  const setting = excludingSetting(request.method, target, paths);
+  if (!setting || unlistedRequests().has(request)) return;
+  unlistedRequests().add(request);
+  if (asksForRecording(request)) {
+    beforeHeaders(response, (_status, all) => setSkipped(all, setting));
+  }
 }
 
 /** A browser cannot add a header to the request for a document. */

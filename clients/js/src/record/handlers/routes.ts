@@ -3,16 +3,35 @@
 import { environment } from "../../adapters/http.js";
 import { shared } from "../context.js";
 
+export interface Paths {
+  /** Records only these paths, in which `*` matches any text. By default `TIDINGS_ROUTES`. */
+  routes?: readonly string[] | undefined;
+  /** Records a `POST` only on these paths. By default `TIDINGS_POST_READS`, or else on all. */
+  postReads?: readonly string[] | undefined;
+}
+
+/** As `Tidings-Skipped` names it in every language. */
+export type Setting = "post_reads" | "routes";
+
 /** The requests that a wrapper has left out. The wrappers within it do the same. */
 export function unlistedRequests(): WeakSet<object> {
   return shared("unlisted", () => new WeakSet());
 }
 
-/** `target` is a URL, or a path with its query. */
-export function isListed(
+/** Returns the setting that lacks a request's path. `target` is a URL, or a path with its query. */
+export function excludingSetting(
+  method: string | undefined,
   target: string,
-  routes: readonly string[] | undefined = environment("TIDINGS_ROUTES")?.split(","),
-): boolean {
+  {
+    routes = environment("TIDINGS_ROUTES")?.split(","),
+    postReads = environment("TIDINGS_POST_READS")?.split(","),
+  }: Paths,
+): Setting | undefined {
+  if (method === "POST" && !isListed(target, postReads)) return "post_reads";
+  return isListed(target, routes) ? undefined : "routes";
+}
+
+function isListed(target: string, routes: readonly string[] | undefined): boolean {
   if (!routes) return true;
   const [encoded = ""] = target.replace(/^\w+:\/\/[^/?#]*/, "").split(/[?#]/);
   const path = decode(encoded);

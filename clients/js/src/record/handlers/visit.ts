@@ -18,15 +18,14 @@ import {
   setRecording,
 } from "./headers.js";
 import { findWaitUntil } from "./hosts.js";
+import type { Paths } from "./routes.js";
 
 const NAME_CHARS_MAX = 200;
 const DOCUMENT_START = /^\s*<(?:!doctype\s+)?html/i;
 
-export interface RecordOptions {
+export interface RecordOptions extends Paths {
   /** What the console calls the route. By default its pattern, or else its path without IDs. */
   name?: string | undefined;
-  /** Records only these paths, in which `*` matches any text. By default `TIDINGS_ROUTES`. */
-  routes?: readonly string[] | undefined;
   /**
    * Keeps a serverless function running until the recording is sent. With `false`, it is sent
    * before the response ends. The common hosts are detected.

@@ -1,4 +1,4 @@
-"""The middleware that records the statements of GET requests."""
+"""The middleware that records the statements of GET requests and of reads by POST."""
 
 from collections.abc import AsyncIterator, Callable
 from functools import partial
@@ -8,10 +8,11 @@ from asgiref.sync import iscoroutinefunction, markcoroutinefunction, sync_to_asy
 from django.conf import settings
 from django.utils.cache import patch_vary_headers
 
-from ..recording.configuration import configured_recorder, is_off_for_tests, route_filter
+from ..recording.configuration import configured_recorder, is_off_for_tests
 from ..recording.content import Content
 from ..recording.context import propagate_to_threads, working_for
 from ..recording.hooks import imported
+from ..recording.paths import SKIPPED_HEADER, Paths, is_read
 from ..recording.recorder import OFFLINE, warn_once
 from ..recording.reload import mark_reload
 from ..recording.spare_cookie import use_spare_cookies
@@ -44,7 +45,9 @@ class LiveMiddleware:
         self._get_response = get_response
         self._recorder = configured_recorder(setting)
         self._pages: dict[str | None, Content] = {}
-        self._is_listed = route_filter(getattr(settings, "TIDINGS_ROUTES", None))
+        self._paths = Paths(
+            getattr(settings, "TIDINGS_ROUTES", None), getattr(settings, "TIDINGS_POST_READS", None)
+        )
         self._is_async = iscoroutinefunction(get_response)
         # Django would call a plain function in a thread, even for requests that are not recorded.
         self.process_view = _start_async if self._is_async else _start
@@ -75,16 +78,19 @@ class LiveMiddleware:
     def _begin(self, request: Any) -> Visit | None:
         if use_spare_cookies(request.META):
             vars(request).pop("COOKIES", None)
-        if request.method != "GET":
+        header = partial(wsgi_header, request.META)
+        if not is_read(request.method, header):
             return None
-        if not self._is_listed(request.path_info):
-            request._tidings_is_unlisted = True
+        excluding_setting = self._paths.excluding_setting(request.method, request.path_info)
+        request._tidings_is_listed = excluding_setting is None
+        if excluding_setting:
+            request._tidings_skipped = has_our_headers(header) and excluding_setting
             return None
         # Django's test runner creates the outbox.
         is_off = is_off_for_tests(hasattr(imported("django.core.mail"), "outbox"), setting)
-        is_offline = is_off and not has_our_headers(partial(wsgi_header, request.META))
+        is_offline = is_off and not has_our_headers(header)
         observe_workers()
-        is_reload = mark_reload(request.META)
+        is_reload = request.method == "GET" and mark_reload(request.META)
         visit = Visit(request, OFFLINE if is_offline else self._recorder, self._pages)
         if visit.is_refetch:
             refetch.prepare(request, is_reload)
@@ -118,6 +124,9 @@ def _annotate(request: Any, response: Any, visit: Visit | None) -> Any:
     if visit is None:
         if request.method == "OPTIONS" and response.has_header("Access-Control-Allow-Origin"):
             _append(response, "Access-Control-Allow-Headers", ", ".join(REQUEST_HEADERS))
+        if excluding_setting := getattr(request, "_tidings_skipped", None):
+            response[SKIPPED_HEADER] = excluding_setting
+            _append(response, "Access-Control-Expose-Headers", SKIPPED_HEADER)
         return response
     if request.META.get("HTTP_TIDINGS_REFETCH") == "1":
         response[RECORDER_HEADER] = "1"

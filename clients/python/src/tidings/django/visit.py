@@ -1,4 +1,4 @@
-"""One GET request from its start to its recording, and what a view can tell the recorder.
+"""One read from its start to its recording, and what a view can tell the recorder.
 
 Whether a response is a live page is known only when `{% tidings_script %}` is rendered, but its
 recording must start before the first statement. So a recording starts unless the route's responses
@@ -29,9 +29,11 @@ def is_refetch(request: Any) -> bool:
     if visit := current_visit():
         # From here on, a first view could load a user that its refetches do not.
         visit.settle_user()
-    if getattr(request, "_tidings_is_unlisted", False) or is_exempt(request):
+    # A test can call a view without the middleware.
+    is_listed = getattr(request, "_tidings_is_listed", request.method == "GET")
+    if not is_listed or is_exempt(request):
         return False
-    return bool(request.method == "GET" and request.META.get("HTTP_TIDINGS_REFETCH") == "1")
+    return bool(request.META.get("HTTP_TIDINGS_REFETCH") == "1")
 
 
 def is_exempt(request: Any) -> bool:
@@ -64,7 +66,7 @@ def follow(*tables: Any, max_age_s: int | None = None) -> None:
 
 
 class Visit(recording.Visit):
-    """A GET request that Django handles."""
+    """A read that Django handles."""
 
     def __init__(self, request: Any, recorder: Recorder, pages: dict[str | None, Content]) -> None:
         """`pages` has the routes that have responded, and what they have returned."""

@@ -1,4 +1,4 @@
-"""A GET request to an ASGI or WSGI application, and the headers of its response."""
+"""A read from an ASGI or WSGI application, and the headers of its response."""
 
 import re
 from collections.abc import Callable
@@ -8,6 +8,7 @@ from weakref import WeakSet
 from ..recording import visit as recording
 from ..recording.content import TAG_BYTES, Content, decompress
 from ..recording.context import current
+from ..recording.paths import SKIPPED_HEADER
 from ..recording.recorder import PLACEHOLDER, Recorder
 from ..recording.renewal import is_resent
 from ..recording.spare_cookie import spare_cookie
@@ -195,6 +196,15 @@ def allow_our_headers(headers: Headers) -> Headers:
     if not header(headers, "access-control-allow-origin"):
         return headers
     return _append(headers, "Access-Control-Allow-Headers", ", ".join(REQUEST_HEADERS))
+
+
+def mark_skipped(setting: str, headers: Headers) -> Headers:
+    """Takes the response to a request that asked for a recording of a path that `setting` lacks."""
+    # A mounted application can have a recorder of its own.
+    if header(headers, RESPONSE_HEADER.lower()) or header(headers, SKIPPED_HEADER.lower()):
+        return headers
+    headers = _append(headers, "Access-Control-Expose-Headers", SKIPPED_HEADER)
+    return [*headers, (SKIPPED_HEADER, setting)]
 
 
 def _remove_tag(headers: Headers, body: bytes) -> tuple[Headers, bytes]:

@@ -1,10 +1,8 @@
 """The recorder's settings."""
 
 import os
-import re
 import sys
-from collections.abc import Callable, Iterable
-from fnmatch import fnmatchcase
+from collections.abc import Callable
 from functools import cache
 
 from .recorder import DEFAULT_TIMEOUT_S, DEFAULT_URL, Recorder
@@ -29,23 +27,6 @@ def public_url(setting: Callable[[str], str] = variable) -> str:
     """Returns the URL at which browsers reach Tidings."""
     url = setting("TIDINGS_PUBLIC_URL") or setting("TIDINGS_URL").split(",")[0] or DEFAULT_URL
     return url.strip().rstrip("/")
-
-
-def route_filter(routes: Iterable[str] | None) -> Callable[[str], bool]:
-    """Returns a test for the paths to record. Without `routes`, `TIDINGS_ROUTES` lists them."""
-    if routes is None:
-        routes = variable("TIDINGS_ROUTES")
-    if isinstance(routes, str):
-        routes = [route.strip() for route in routes.split(",") if route.strip()] or ["*"]
-    patterns = []
-    for route in routes:
-        if not (isinstance(route, str) and route.startswith(("/", "*"))):
-            raise ValueError(
-                f"a path in `routes` or TIDINGS_ROUTES must begin with / or *, found {route!r}"
-            )
-        # Only `*` is special.
-        patterns.append(re.sub(r"[?\[]", r"[\g<0>]", route))
-    return lambda path: any(fnmatchcase(path or "/", pattern) for pattern in patterns)
 
 
 def is_off_for_tests(is_framework_testing: bool, setting: Callable[[str], str] = variable) -> bool:

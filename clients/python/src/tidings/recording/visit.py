@@ -1,4 +1,4 @@
-"""One GET request, from its start to its recording."""
+"""One read, from its start to its recording."""
 
 import re
 from collections.abc import Callable, Iterable, Iterator

@@ -1,0 +1,50 @@
+"""Decides which requests can be recorded."""
+
+import re
+from collections.abc import Callable, Iterable
+from fnmatch import fnmatchcase
+
+from .configuration import variable
+
+SKIPPED_HEADER = "Tidings-Skipped"
+"""It needs no `Vary`, since it is true for every client that a cache gives it to."""
+
+
+def is_read(method: str | None, header: Callable[[str], str]) -> bool:
+    """A POST without the header is a write, even on a path that also takes reads."""
+    return method == "GET" or method == "POST" and bool(header("tidings-record"))
+
+
+class Paths:
+    """The settings `routes` and `post_reads`. One that is None comes from the environment."""
+
+    def __init__(self, routes: Iterable[str] | None, post_reads: Iterable[str] | None) -> None:
+        self._routes = _patterns("routes", routes, default=["*"])
+        self._post_reads = _patterns("post_reads", post_reads, default=[])
+
+    def excluding_setting(self, method: str, path: str) -> str | None:
+        """Returns the name of the setting that lacks the path of this read."""
+        if method == "POST" and not _matches(self._post_reads, path):
+            return "post_reads"
+        return None if _matches(self._routes, path) else "routes"
+
+
+def _patterns(setting: str, paths: Iterable[str] | None, default: list[str]) -> list[str]:
+    name = f"TIDINGS_{setting.upper()}"
+    if paths is None:
+        paths = variable(name)
+    if isinstance(paths, str):
+        paths = [path.strip() for path in paths.split(",") if path.strip()] or default
+    patterns = []
+    for path in paths:
+        if not (isinstance(path, str) and path.startswith(("/", "*"))):
+            raise ValueError(
+                f"a path in `{setting}` or {name} must begin with / or *, found {path!r}"
+            )
+        # Only `*` is special.
+        patterns.append(re.sub(r"[?\[]", r"[\g<0>]", path))
+    return patterns
+
+
+def _matches(patterns: list[str], path: str) -> bool:
+    return any(fnmatchcase(path or "/", pattern) for pattern in patterns)
