@@ -4,6 +4,7 @@ import socket
 import subprocess
 
 import tools
+from ports import free_port
 from processes import KEY, Front
 from waiting import wait_for, wait_or_kill
 
@@ -84,11 +85,6 @@ class Pushpin(Front):
         for process in reversed(self.processes):
             process.terminate()
             wait_or_kill(process)
-
-
-def free_port():
-    with socket.create_server(("127.0.0.1", 0)) as server:
-        return server.getsockname()[1]
 
 
 def is_open(port):

@@ -6,8 +6,9 @@ from pathlib import Path
 
 import pytest
 import tools
+from ports import free_port
 from processes import client
-from pushpin import free_port, is_open
+from pushpin import is_open
 from waiting import wait_for, wait_or_kill
 
 PGBOUNCER_CONFIG = """

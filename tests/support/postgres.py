@@ -4,13 +4,13 @@ import atexit
 import functools
 import os
 import shutil
-import socket
 import subprocess
 import tempfile
 from pathlib import Path
 from urllib.parse import quote
 
 import tools
+from ports import free_port
 from waiting import PATIENCE_S, wait_for, wait_or_kill
 
 # A certificate as the manual of Postgres has it made.
@@ -50,8 +50,7 @@ class Postgres:
         if os.geteuid() == 0:
             shutil.chown(self.folder, "nobody")
             self.user = ["setpriv", "--reuid=nobody", "--regid=nogroup", "--clear-groups"]
-        with socket.create_server(("127.0.0.1", 0)) as server:
-            self.port = server.getsockname()[1]
+        self.port = free_port()
         self.is_secure = is_secure
         self.url = f"postgres://app@127.0.0.1:{self.port}/postgres"
         self.certificate = f"{self.folder}/server.crt"
