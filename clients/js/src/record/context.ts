@@ -33,6 +33,8 @@ function createStorage(): Storage {
   // The edge runtime of Next.js has the class as a global.
   const { AsyncLocalStorage } = builtin<Hooks>("node:async_hooks") ?? (globalThis as Hooks);
   if (AsyncLocalStorage) return new AsyncLocalStorage();
+  // Code that a framework runs on both sides has no recording in the browser.
+  if ("document" in globalThis) return { getStore: () => undefined, run: (_scope, work) => work() };
   throw new Error(
     "Tidings cannot record without AsyncLocalStorage; import @tidings/client/record only on the " +
       "server, with Node.js 20.16 or later, or with Cloudflare's `nodejs_compat` flag",
