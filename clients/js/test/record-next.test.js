@@ -1,6 +1,8 @@
 /** A Next.js application that is live through `liveServer` and `<Live />`, in Chromium. */
 
 import assert from "node:assert/strict";
+import { rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 
 import Database from "better-sqlite3";
@@ -19,10 +21,18 @@ describe("Next.js", { skip }, () => {
   let version = 0;
 
   /** Returns the new word. */
-  function write(key) {
-    const word = `${key} v${++version}`;
+  function write(key, word = `${key} v${++version}`) {
     database.prepare("insert or replace into words values (?, ?)").run(key, word);
     return word;
+  }
+
+  /** Makes the application throw before it reads `key`. Returns a function that repairs it. */
+  function breakRead(t, key) {
+    const file = join(app.folder, `fault in ${key}`);
+    const repair = () => rmSync(file, { force: true });
+    writeFileSync(file, "");
+    t.after(repair);
+    return repair;
   }
 
   const shows = (tab, word) => tab.getByText(word, { exact: true }).waitFor();
@@ -40,8 +50,10 @@ describe("Next.js", { skip }, () => {
       if (named !== "1") tab.replaces = named;
     });
     tab.prefetched = "";
+    tab.prefetches = 0;
     await tab.route(/_rsc=/, async (route) => {
       if (!route.request().headers()["next-router-prefetch"]) return route.continue();
+      tab.prefetches += 1;
       const response = await route.fetch();
       const payload = await response.text();
       await route.fulfill({ response });
@@ -197,7 +209,88 @@ describe("Next.js", { skip }, () => {
     const tab = await open(t, "/teams/1");
     await shows(tab, write("team 1"));
     const isRefresh = ({ pathname }) => pathname === "/teams/1";
-    await tab.route(isRefresh, (route) => route.fulfill({ status: 502 }), { times: 1 });
-    await shows(tab, write("team 1"));
+    for (const status of [502, 500]) {
+      await tab.route(isRefresh, (route) => route.fulfill({ status }), { times: 1 });
+      await shows(tab, write("team 1"));
+    }
+  });
+
+  for (const [place, path, key, broken] of [
+    ["a page", "/teams/1", "team 1", "team 1"],
+    ["a layout", "/teams/1", "team 1", "ann"],
+    ["a streamed component", "/teams/1", "team 1", "streamed"],
+    ["metadata", "/teams/1", "team 1", "title 1"],
+    ["a page with error.jsx", "/caught", "caught", "caught"],
+  ]) {
+    test(`the content outlasts a fault in ${place}, and recovers without a write`, async (t) => {
+      const tab = await open(t, path);
+      await tab.getByLabel("draft").fill("unsaved");
+      await shows(tab, write(broken === "title 1" ? key : broken));
+      const element = await tab.getByText(`${key} v`).elementHandle();
+      const repair = breakRead(t, broken);
+      const { refetches } = tab;
+      const word = write(key);
+      await until(() => tab.refetches >= refetches + 2);
+      assert.ok(await element.isVisible());
+      repair();
+      await shows(tab, word);
+      assert.equal(await tab.getByLabel("draft").inputValue(), "unsaved");
+      await shows(tab, write(key));
+    });
+  }
+
+  test("a link leads away from a page whose refresh keeps failing", async (t) => {
+    for (const fail of [
+      () => breakRead(t, "team 1"),
+      (tab) => tab.route(/teams\/1\?_rsc/, (route) => route.fulfill({ status: 500 })),
+    ]) {
+      const second = write("team 2");
+      const tab = await open(t, "/teams/1");
+      await shows(tab, write("ann"));
+      const repair = await fail(tab);
+      const { refetches } = tab;
+      write("team 1");
+      await until(() => tab.refetches >= refetches + 2);
+      await tab.getByText("second").click();
+      await shows(tab, second);
+      await shows(tab, write("team 2"));
+      if (typeof repair === "function") repair();
+    }
+  });
+
+  test("a layout is live around an error that the page has always shown", async (t) => {
+    breakRead(t, "caught");
+    const tab = await open(t, "/caught");
+    await shows(tab, "caught");
+    await shows(tab, write("ann"));
+    await shows(tab, write("ann"));
+  });
+
+  test("notFound() and redirect() take effect in a refresh", async (t) => {
+    const second = write("team 2");
+    for (const [id, state, expected] of [
+      [5, "deleted", "This page could not be found."],
+      [6, "moved", second],
+    ]) {
+      const tab = await open(t, `/teams/${id}`);
+      await shows(tab, write(`team ${id}`));
+      write(`team ${id}`, state);
+      await shows(tab, expected);
+    }
+  });
+
+  test("a commit costs one request, and a link still leads to current content", async (t) => {
+    const layout = write("prefetched");
+    const title = write("title 4");
+    const tab = await open(t, "/teams/3");
+    await until(() => tab.prefetched.includes(layout) && tab.prefetched.includes(title));
+    await shows(tab, write("team 3"));
+    const { refetches, prefetches } = tab;
+    for (let commit = 0; commit < 2; commit++) await shows(tab, write("team 3"));
+    assert.deepEqual([tab.refetches, tab.prefetches], [refetches + 2, prefetches]);
+    const current = write("prefetched");
+    await tab.getByText("slow").click();
+    await shows(tab, current);
+    await shows(tab, write("prefetched"));
   });
 });

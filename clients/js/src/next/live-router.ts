@@ -12,17 +12,15 @@
  */
 
 import { Refetcher } from "../refetch/refetcher.js";
+import { Refresh } from "./refresh.js";
 import { type Load, type Observer, observeRequests } from "./requests.js";
 
 /** Bounds the subscriptions of a user who keeps navigating. */
 const RECORDINGS_MAX = 16;
-
-interface Refresh {
-  /** The loads since its start. */
-  loads: Load[];
-  /** True once its layout is shown. A navigation can discard a refresh before that. */
-  isShown: boolean;
-}
+/** The router asks for the visible links at the start of a refresh, and again once it is shown. */
+const PREFETCH_PAUSE_MS = 2000;
+/** An error that does not keep a refresh from being shown counts as lasting after about a minute. */
+const SHOWN_FAILURES_MAX = 6;
 
 export class LiveRouter implements Observer {
   /** Since the last refresh, which has emptied the router's caches. */
@@ -31,6 +29,12 @@ export class LiveRouter implements Observer {
   #mounted: (() => void)[] = [];
   #refetcher: Refetcher | undefined;
   #refresh: Refresh | undefined;
+  /** How many of the loads precede that refresh. */
+  #earlierLoads = 0;
+  /** Each passes the errors of a failed refresh to the router. */
+  #withheld: (() => void)[] = [];
+  #shownFailures = 0;
+  #prefetchesResumeAt = 0;
   /** True if components without a recording may be shown. */
   #hasGap = false;
   /** True until the first render, which is the document's unless the router has loaded another. */
@@ -46,8 +50,12 @@ export class LiveRouter implements Observer {
     return this.#mounted.length > 0;
   }
 
-  get isRefreshing(): boolean {
-    return this.#refresh !== undefined;
+  get declinesPrefetches(): boolean {
+    return this.#refresh !== undefined || performance.now() < this.#prefetchesResumeAt;
+  }
+
+  get refresh(): Refresh | undefined {
+    return this.#refresh;
   }
 
   get replaces(): string | undefined {
@@ -59,7 +67,7 @@ export class LiveRouter implements Observer {
     this.#refetcher ??= new Refetcher(
       url,
       () => this.#startRefresh(),
-      () => this.isRefreshing,
+      () => this.#refresh?.isFailed === false,
     );
     this.#mounted.push(refresh);
     return () => {
@@ -73,7 +81,6 @@ export class LiveRouter implements Observer {
 
   noteLoad(load: Load): void {
     this.#loads.push(load);
-    this.#refresh?.loads.push(load);
     if (load.id === undefined) return;
     if (this.#ids().length > RECORDINGS_MAX) this.#hasGap = true;
     this.#follow();
@@ -85,7 +92,9 @@ export class LiveRouter implements Observer {
     this.#isFirstRender = false;
     const hasId = (load: Load) => id !== undefined && load.id === id;
     if (!this.#loads.some(hasId)) this.#hasGap = true;
-    if (this.#refresh?.loads.some(hasId)) this.#refresh.isShown = true;
+    if (this.#refresh && this.#loads.slice(this.#earlierLoads).some(hasId)) {
+      this.#refresh.isShown = true;
+    }
     this.#follow();
   }
 
@@ -95,6 +104,7 @@ export class LiveRouter implements Observer {
     const isSamePath = pathname === this.#path;
     this.#path = pathname;
     this.#search = search;
+    this.#prefetchesResumeAt = 0;
     // A prefetch of another path can hold a layout of this one.
     const mayBePrefetched = this.#loads.some(
       (load) =>
@@ -113,8 +123,7 @@ export class LiveRouter implements Observer {
       if (!refresh || refresh !== this.#refresh) return;
       this.#refresh = undefined;
       if (refresh.isShown) {
-        this.#loads = this.#loads.filter((load) => refresh.loads.includes(load));
-        this.#follow();
+        this.#acceptRefresh(refresh);
       } else {
         this.#hasGap = true;
         this.#refetcher?.fail();
@@ -122,8 +131,23 @@ export class LiveRouter implements Observer {
     });
   }
 
+  #acceptRefresh({ isFailed }: Refresh): void {
+    this.#loads = this.#loads.slice(this.#earlierLoads);
+    this.#prefetchesResumeAt = performance.now() + PREFETCH_PAUSE_MS;
+    this.#follow();
+    // What has failed is not on the screen, or is new and shows its Suspense fallback.
+    this.#shownFailures = isFailed ? this.#shownFailures + 1 : 0;
+    if (isFailed && this.#shownFailures <= SHOWN_FAILURES_MAX) this.#refetcher?.signal("unsure");
+    else for (const release of this.#withheld.splice(0)) release();
+  }
+
   #startRefresh(): void {
-    this.#refresh = { loads: [], isShown: false };
+    const refresh = new Refresh((release) => {
+      this.#withheld.push(release);
+      if (refresh === this.#refresh) this.#refetcher?.fail();
+    });
+    this.#refresh = refresh;
+    this.#earlierLoads = this.#loads.length;
     this.#hasGap = false;
     this.#mounted[0]?.();
   }

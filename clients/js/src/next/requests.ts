@@ -1,15 +1,9 @@
 /** Adds our headers to the router's requests, for which Next.js has no hook but `fetch`. */
 
-import { headersFor } from "../refetch/headers.js";
-import { UNAVAILABLE } from "../refetch/refetcher.js";
+import { headersFor, UNAVAILABLE } from "../refetch/headers.js";
 import { guardWrites } from "../refetch/write-guard.js";
+import type { Refresh, Send } from "./refresh.js";
 
-/** The statuses of a proxy whose application is restarting or overloaded. */
-const TEMPORARY_STATUSES = [408, 429, 502, 503, 504];
-/** A refresh of a 404 page reloads it, which must not become a fast loop. */
-const RELOAD_AGE_MIN_MS = 30_000;
-const RETRY_MIN_MS = 1000;
-const RETRY_MAX_MS = 15_000;
 const METADATA_ONLY_TREE = encodeURIComponent('["",{},null,"metadata-only"');
 
 /** Server components that the router has received, and can show now or later. */
@@ -24,7 +18,9 @@ export interface Load {
 export interface Observer {
   /** False while nothing is live, so that requests stay as they are. */
   readonly isRecording: boolean;
-  readonly isRefreshing: boolean;
+  /** True while the router prefetches links only because a refresh has emptied its cache. */
+  readonly declinesPrefetches: boolean;
+  readonly refresh: Refresh | undefined;
   /** The recording whose signal has caused the refresh. */
   readonly replaces: string | undefined;
   noteLoad(load: Load): void;
@@ -33,6 +29,8 @@ export interface Observer {
 export function observeRequests(observer: Observer): void {
   guardWrites();
   const original = globalThis.fetch;
+  // The earlier cache does not prefetch after a refresh, and turns a failed prefetch into a reload.
+  let hasSegmentCache = Number.parseInt(Reflect.get(globalThis, "next")?.version, 10) >= 16;
   globalThis.fetch = (input, init) => {
     const send = (changes?: RequestInit) =>
       original(input, changes ? { ...init, ...changes } : init);
@@ -55,11 +53,18 @@ export function observeRequests(observer: Observer): void {
     const headers = new Headers(init.headers);
     // Only its priority sets the prefetch of `<Link prefetch>` apart from a navigation.
     const isPrefetch = headers.has("next-router-prefetch") || init.priority === "low";
+    hasSegmentCache ||= headers.has("next-router-segment-prefetch");
+    if (isPrefetch && hasSegmentCache && observer.declinesPrefetches) {
+      return new Response(null, { status: 503 });
+    }
     const isRecorded = observer.isRecording && !isPrefetch && url.origin === location.origin;
-    const isRefetch = isRecorded && observer.isRefreshing && isCurrent(url);
-    const added = isRecorded ? headersFor(isRefetch, observer.replaces) : {};
+    const refresh = isRecorded && asksForAllLayouts(headers) ? observer.refresh : undefined;
+    const added = isRecorded ? headersFor(refresh !== undefined, observer.replaces) : {};
     for (const [name, value] of Object.entries(added)) headers.set(name, value);
-    const response = await (isRefetch ? sendPatiently(send, headers) : send({ headers }));
+    if (!refresh && !isPrefetch) observer.refresh?.noteNavigation();
+    const response = await (refresh
+      ? refresh.request((changes) => send({ headers, cache: "no-store", ...changes }))
+      : send({ headers }));
     const isStatic =
       response.headers.has("x-nextjs-prerender") ||
       headers.get("next-router-segment-prefetch") === "/_tree";
@@ -73,31 +78,9 @@ export function observeRequests(observer: Observer): void {
   }
 }
 
-type Send = (changes?: RequestInit) => Promise<Response>;
-
-function isCurrent(url: URL): boolean {
-  const search = new URLSearchParams(url.search);
-  search.delete("_rsc");
-  const isSameSearch = String(search) === String(new URLSearchParams(location.search));
-  return url.pathname === location.pathname && isSameSearch;
-}
-
-/**
- * Waits for an application that is down. After a failed refresh, Next.js loads the URL as a
- * document, which would replace the page and its unsaved input with the browser's error.
- */
-async function sendPatiently(send: Send, headers: Headers): Promise<Response> {
-  const init = { headers, cache: "no-store" as const };
-  for (let delayMs = RETRY_MIN_MS; ; delayMs = Math.min(2 * delayMs, RETRY_MAX_MS)) {
-    try {
-      const response = await send(init);
-      const isEarlyReload = response.status === 404 && performance.now() < RELOAD_AGE_MIN_MS;
-      if (!isEarlyReload && !TEMPORARY_STATUSES.includes(response.status)) return response;
-    } catch (error) {
-      // A redirect to another origin, such as a login page, fails in the same way as the network.
-      const probe = await send({ ...init, redirect: "manual" }).catch(() => undefined);
-      if (!(error instanceof TypeError) || probe?.type === "opaqueredirect") throw error;
-    }
-    await new Promise((resolve) => setTimeout(resolve, delayMs * (1 - Math.random() / 4)));
-  }
+/** A refresh marks the root of the current tree. A navigation marks a branch, or sends no tree. */
+function asksForAllLayouts(headers: Headers): boolean {
+  const tree = decodeURIComponent(headers.get("next-router-state-tree") ?? "[]");
+  const [, slots = {}, , marker] = JSON.parse(tree);
+  return marker === "refetch" && Object.keys(slots).length > 0;
 }

@@ -1,5 +1,6 @@
 import { isRefetch } from "@tidings/client/record";
 import Link from "next/link";
+import { notFound, redirect } from "next/navigation";
 import { Suspense } from "react";
 import { read } from "../../../../database.js";
 
@@ -14,10 +15,13 @@ async function Streamed() {
 
 export default async function Team({ params }) {
   const { id } = await params;
+  const team = await read(`team ${id}`);
+  if (team === "deleted") notFound();
+  if (team === "moved") redirect("/teams/2");
   return (
     <>
       <p id="team" data-refetch={isRefetch()}>
-        {await read(`team ${id}`)}
+        {team}
       </p>
       <Suspense>
         <Streamed />

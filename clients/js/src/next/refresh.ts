@@ -1,0 +1,103 @@
+/**
+ * Keeps a failed refresh from the router, which would replace the page and its unsaved input.
+ *
+ * | the application | the router would | instead |
+ * |---|---|---|
+ * | is down, or responds with 500 | load the URL as a document | the request is repeated |
+ * | throws in a component | show the nearest error boundary | it gets all but that error |
+ *
+ * A refresh is a transition, so React keeps the old content while a component is missing. The next
+ * refresh replaces that transition.
+ */
+
+import { backOff, isTemporary, warnNotLive } from "../refetch/failures.js";
+import { splitFaults } from "./flight.js";
+
+/** A refresh of a 404 page reloads it, which must not become a fast loop. */
+const RELOAD_AGE_MIN_MS = 30_000;
+
+export type Send = (changes?: RequestInit) => Promise<Response>;
+
+/** One call of `router.refresh()`. With parallel routes, it sends several requests. */
+export class Refresh {
+  /** True once its layout is shown. A navigation can discard a refresh before that. */
+  isShown = false;
+  /** True if it lacks something that only another refresh can supply. */
+  isFailed = false;
+  readonly #onFailure: (release: () => void) => void;
+  readonly #navigation: Promise<true>;
+  #onNavigation = () => {};
+
+  /** `release` passes the withheld errors to the router. */
+  constructor(onFailure: (release: () => void) => void) {
+    this.#onFailure = onFailure;
+    this.#navigation = new Promise((resolve) => {
+      this.#onNavigation = () => resolve(true);
+    });
+  }
+
+  noteNavigation(): void {
+    this.#onNavigation();
+  }
+
+  async request(send: Send): Promise<Response> {
+    for (let failures = 0; ; failures++) {
+      const response = await this.#attempt(send);
+      if (response) return response;
+      if (await Promise.race([backOff(failures), this.#navigation])) break;
+    }
+    // The new route waits for the layouts of this request. A refresh of that route replaces them.
+    this.#fail(() => {});
+    return new Promise(() => {});
+  }
+
+  /** Returns undefined after a failure that can be temporary. */
+  async #attempt(send: Send): Promise<Response | undefined> {
+    try {
+      const response = await send();
+      const isEarlyReload = response.status === 404 && performance.now() < RELOAD_AGE_MIN_MS;
+      if (isEarlyReload || isTemporary(response.status)) return undefined;
+      return response.status === 200 ? await this.#withholdFaults(response) : response;
+    } catch (error) {
+      // A redirect to another origin, such as a login page, fails in the same way as the network.
+      const probe = await send({ redirect: "manual" }).catch(() => undefined);
+      if (!(error instanceof TypeError) || probe?.type === "opaqueredirect") throw error;
+      return undefined;
+    }
+  }
+
+  async #withholdFaults(response: Response): Promise<Response> {
+    const payload = new Uint8Array(await response.arrayBuffer());
+    const { content, faults } = splitFaults(payload, isInDocument);
+    if (faults.length) {
+      const reason = "a component has thrown, so the page waits and retries; see the server's log";
+      warnNotLive("GET", response.url, reason);
+    }
+    const body = new ReadableStream({
+      start: (stream) => {
+        for (const row of content) stream.enqueue(row);
+        // The end of the stream would reject the missing rows.
+        const release = () => {
+          for (const row of faults) stream.enqueue(row);
+          stream.close();
+        };
+        if (faults.length) this.#fail(release);
+        else release();
+      },
+    });
+    return Object.defineProperties(new Response(body, response), {
+      url: { value: response.url },
+      redirected: { value: response.redirected },
+    });
+  }
+
+  #fail(release: () => void): void {
+    this.isFailed = true;
+    this.#onFailure(release);
+  }
+}
+
+/** True if the page was loaded with this error, and so has a boundary for it. */
+function isInDocument(digest: string): boolean {
+  return [...document.scripts].some(({ text }) => text.includes(`:E{\\"digest\\":\\"${digest}\\"`));
+}
