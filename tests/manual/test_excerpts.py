@@ -18,6 +18,7 @@ FIRST_PAGES = {
     "docs/guide/django.md",
     "docs/guide/fastapi.md",
     "docs/guide/flask.md",
+    "docs/guide/front-ends.md",
     "docs/guide/laravel.md",
     "docs/guide/live-pages.md",
     "docs/guide/nextjs.md",

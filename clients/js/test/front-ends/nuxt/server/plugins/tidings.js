@@ -1,0 +1,3 @@
+import { liveServer } from "@tidings/client/record";
+
+export default defineNitroPlugin(() => liveServer());

@@ -1,0 +1,1 @@
+export default [{ path: "teams/:id", file: "team.jsx" }];
