@@ -27,6 +27,8 @@ create table teams (id integer primary key, name text);
 create table notes ({NOTES});
 create table visits (id integer primary key, secret text);
 create table counters (id integer primary key, views integer, label text);
+create table drafts (id integer primary key, title text);
+insert into drafts values ({TEAMS[0]}, 'draft');
 insert into marker values (1, 0);
 insert into visits values (1, '');
 insert into teams values {", ".join(f"({team}, 'team')" for team in TEAMS)};
@@ -56,7 +58,7 @@ class Backend:
         wait_for(lambda: app.http.get("/v1/console/activity", headers=self.console).is_success)
         self.socket = Socket(app)
         # The first recording of a table that is not yet captured would be `unsure`.
-        tables = ["marker", "teams", "notes", "visits", "counters"]
+        tables = ["marker", "teams", "notes", "visits", "counters", "drafts"]
         for table in tables + ["tenant.notes"] * bool(postgres):
             self.subscribe(self.recorder.record(self.recorder.statement(f"select * from {table}")))
         self.settle()

@@ -132,6 +132,26 @@ def test_an_exception_is_not_recorded_and_leaves_nothing_behind(site):
     assert set(re.findall(r"\b700\d\d\b", statements)) == {str(TEAM)}
 
 
+def test_the_repair_of_a_statement_whose_error_was_caught_signals_the_page(site):
+    backend = site.backend
+
+    def open_at_rest():
+        """The first recordings after a migration can be `unsure`."""
+        shown, page = site.open(f"/caught/{TEAM}")
+        assert shown == {"title": None}
+        backend.settle()
+        return None if page.reasons() else page
+
+    backend.app.sql("alter table drafts rename column title to heading")
+    try:
+        page = wait_for(open_at_rest)
+    finally:
+        backend.app.sql("alter table drafts rename column heading to title")
+    assert "drafts" in str(site.proxy.body(page.scope.removeprefix("recording:"))["statements"])
+    assert page.reason()
+    assert site.http.get(f"/caught/{TEAM}").json() == {"title": "draft"}
+
+
 def test_values_mean_to_the_server_what_they_meant_to_the_database(site):
     """The page is signalled if, and only if, a write changes the response."""
     # The bound as drivers write it: in UTC or in local time, as text or as a Unix time.

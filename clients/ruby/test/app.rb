@@ -60,6 +60,7 @@ Scenarios.initialize!
 class Team < ActiveRecord::Base; end
 class Note < ActiveRecord::Base; end
 class Counter < ActiveRecord::Base; end
+class Draft < ActiveRecord::Base; end
 class Visit < ActiveRecord::Base; end
 
 # The routes of the shared scenarios.
@@ -98,6 +99,13 @@ class TeamsController < ActionController::Base
   end
 
   def error = read_team && raise("the action has failed")
+
+  def caught
+    title = Draft.transaction { Draft.where(id: params[:id]).pick("drafts.title") }
+    render json: { title: }
+  rescue ActiveRecord::StatementInvalid
+    render json: { title: nil }
+  end
 
   def many
     (1..1100).each { |id| Note.find_by(id:) }

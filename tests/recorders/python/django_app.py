@@ -10,7 +10,7 @@ from django.conf import settings
 from django.contrib import auth
 from django.core.cache import cache
 from django.core.wsgi import get_wsgi_application
-from django.db import connection, models, transaction
+from django.db import DatabaseError, connection, models, transaction
 from django.http import HttpResponse, JsonResponse, StreamingHttpResponse
 from django.middleware.csrf import get_token
 from django.shortcuts import get_object_or_404, redirect
@@ -99,6 +99,14 @@ class Counter(models.Model):
         db_table = "counters"
 
 
+class Draft(models.Model):
+    title = models.TextField()
+
+    class Meta:
+        app_label = "site"
+        db_table = "drafts"
+
+
 def route(view):
     urlpatterns.append(path(f"{view.__name__}/<int:team_id>", view))
     return view
@@ -137,6 +145,15 @@ def stream(request, team_id):
 def error(request, team_id):
     read_team(team_id)
     raise RuntimeError("on purpose")
+
+
+@route
+def caught(request, team_id):
+    try:
+        with transaction.atomic():
+            return JsonResponse({"title": Draft.objects.get(pk=team_id).title})
+    except DatabaseError:
+        return JsonResponse({"title": None})
 
 
 @route

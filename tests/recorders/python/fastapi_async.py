@@ -22,6 +22,7 @@ from models import (
     count_view,
     database_url,
     titles_of,
+    try_draft,
     undo_writes,
     write_literals,
 )
@@ -90,6 +91,11 @@ async def stream(team_id: int, session: Database):
 async def error(team_id: int, session: Database):
     await read_team(session, team_id)
     raise RuntimeError("on purpose")
+
+
+@app.get("/caught/{team_id}")
+async def caught(team_id: int, session: Database):
+    return await session.run_sync(try_draft, team_id)
 
 
 @app.get("/many/{team_id}")

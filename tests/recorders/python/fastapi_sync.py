@@ -22,6 +22,7 @@ from models import (
     count_view,
     database_url,
     titles_of,
+    try_draft,
     undo_writes,
     write_literals,
 )
@@ -84,6 +85,11 @@ def stream(team_id: int, session: Database):
 def error(team_id: int, session: Database):
     read_team(session, team_id)
     raise RuntimeError("on purpose")
+
+
+@app.get("/caught/{team_id}")
+def caught(team_id: int, session: Database):
+    return try_draft(session, team_id)
 
 
 @app.get("/many/{team_id}")

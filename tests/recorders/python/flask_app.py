@@ -20,6 +20,7 @@ from models import (
     count_view,
     database_url,
     titles_of,
+    try_draft,
     undo_writes,
     write_literals,
 )
@@ -71,6 +72,11 @@ def stream(team_id):
 def error(team_id):
     read_team(team_id)
     raise RuntimeError("on purpose")
+
+
+@app.get("/caught/<int:team_id>")
+def caught(team_id):
+    return try_draft(db.session, team_id)
 
 
 @app.get("/many/<int:team_id>")

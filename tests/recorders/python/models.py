@@ -4,6 +4,7 @@ import os
 from datetime import datetime
 
 from sqlalchemy import make_url, or_, select, text, update
+from sqlalchemy.exc import DBAPIError
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 from texts import COMMITTED_WRITE, LITERAL_WRITES, UNDONE_WRITES
 
@@ -47,6 +48,12 @@ class Counter(Base):
     label: Mapped[str]
 
 
+class Draft(Base):
+    __tablename__ = "drafts"
+    id: Mapped[int] = mapped_column(primary_key=True)
+    title: Mapped[str]
+
+
 SET_SECRET = update(Visit).where(Visit.id == 1).values(secret="hunter2")
 WITH_VALUES = (
     Note.title.not_in(["it's ? $1 %s :a é", "x"]),
@@ -80,6 +87,13 @@ def undo_writes(session):
         session.execute(text(UNDONE_WRITES[1]))
         savepoint.rollback()
     session.commit()
+
+
+def try_draft(session, team_id):
+    try:
+        return {"title": session.get(Draft, team_id).title}
+    except DBAPIError:
+        return {"title": None}
 
 
 def count_view(session, team_id):

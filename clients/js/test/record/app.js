@@ -29,6 +29,10 @@ const ROUTES = {
     await readTeam(db, id);
     throw new Error("the scenario's exception");
   },
+  async caught(id) {
+    const [draft] = await raw(`select title from drafts where id = ${id}`).catch(() => []);
+    return { title: draft?.title ?? null };
+  },
   async many(id) {
     for (let note = 1; note <= 1100; note++) await queries(db).note(note);
     return readTeam(db, id);

@@ -7,6 +7,7 @@ namespace Tidings\Laravel\Database;
 use Closure;
 use Illuminate\Contracts\Events\Dispatcher;
 use Illuminate\Database\Connection;
+use Illuminate\Database\DatabaseManager;
 use Illuminate\Database\Events\QueryExecuted;
 use Illuminate\Database\Events\StatementPrepared;
 use Illuminate\Database\Events\TransactionBeginning;
@@ -17,6 +18,7 @@ use Throwable;
 use Tidings\Laravel\Caches;
 use Tidings\Laravel\Recording\Store;
 use Tidings\Laravel\Recording\Visit;
+use Tidings\Laravel\Settings;
 use Tidings\Laravel\Writes;
 use WeakMap;
 
@@ -25,6 +27,8 @@ final class Listener
 {
     /** @var WeakMap<PDO, Session> */
     private WeakMap $sessions;
+    /** @var WeakMap<Connection, true> Those whose read `beforeSqlite` has just noted. */
+    private WeakMap $announced;
     /** @var array{string, Lexer}|null The arguments that `$lastSql` was converted from. */
     private ?array $lastQuery = null;
     private Sql $lastSql;
@@ -32,6 +36,7 @@ final class Listener
     public function __construct(private readonly Store $store)
     {
         $this->sessions = new WeakMap();
+        $this->announced = new WeakMap();
     }
 
     public function subscribe(Dispatcher $events): void
@@ -43,13 +48,24 @@ final class Listener
             [TransactionBeginning::class, TransactionRolledBack::class],
             $this->guarded($this->onTransaction(...)),
         );
+        if (Settings::isEnabled()) {
+            app()->afterResolving('db', $this->observeSqlite(...));
+        }
+    }
+
+    /** Laravel 8 has no event for a new connection. */
+    private function observeSqlite(DatabaseManager $manager): void
+    {
+        $listener = $this->guarded($this->beforeSqlite(...));
+        $manager->extend('sqlite', static fn (array $config, ?string $name): Connection
+            => app('db.factory')->make($config, $name)->beforeExecuting($listener));
     }
 
     private function guarded(Closure $listener): Closure
     {
-        return function (object $event) use ($listener): void {
+        return function (mixed ...$arguments) use ($listener): void {
             try {
-                $listener($event);
+                $listener(...$arguments);
             } catch (Throwable $error) {
                 // Its message could quote a parameter.
                 Visit::current()?->gaps->noteMissing('of ' . $error::class);
@@ -57,15 +73,36 @@ final class Listener
         };
     }
 
+    /** SQLite refuses a missing table or column in `prepare`, and so before any event. */
+    private function beforeSqlite(string $query, array $bindings, Connection $connection): void
+    {
+        unset($this->announced[$connection]);
+        if (Visit::current()?->start() !== true || $connection->pretending()) {
+            return;
+        }
+        $parts = Lexer::Sqlite->split($query);
+        if (count($parts) === 1 && $this->convert($connection, $parts[0])->isRead()) {
+            // This connects, so that the connection can be described.
+            $connection->getReadPdo();
+            $this->noteAttempts($connection, $query);
+            $this->announced[$connection] = true;
+        }
+    }
+
     /** Precedes each statement that returns rows. */
     private function onPrepared(StatementPrepared $event): void
     {
+        if (!isset($this->announced[$event->connection])) {
+            $this->noteAttempts($event->connection, $event->statement->queryString);
+        }
+    }
+
+    private function noteAttempts(Connection $connection, string $query): void
+    {
         $visit = Visit::current();
-        $query = $event->statement->queryString;
         if (!$visit?->start() || Caches::isRateLimiting($query)) {
             return;
         }
-        $connection = $event->connection;
         foreach (self::lexer($connection)->split($query) as $part) {
             $sql = $this->convert($connection, $part);
             if ($sql->isControl() || (!$sql->isRead() && !self::isSupported($connection))) {

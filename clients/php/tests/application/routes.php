@@ -55,6 +55,15 @@ Route::get('error/{id}', static function (int $id) use ($readTeam): never {
     throw new RuntimeException('intended');
 });
 
+Route::get('caught/{id}', static function (int $id): array {
+    try {
+        return DB::transaction(static fn (): array
+            => ['title' => DB::table('drafts')->where('id', $id)->value('drafts.title')]);
+    } catch (QueryException) {
+        return ['title' => null];
+    }
+});
+
 Route::get('many/{id}', static function (int $id) use ($query, $readTeam): array {
     foreach (range(1, 1100) as $noteId) {
         $query('notes')->find($noteId);

@@ -111,7 +111,9 @@ def _note(
             visit.statements.rows.end_transaction(db, part.is_commit and cursor is not None)
         if part.kind is Kind.READ:
             bind = _binder(db) if is_exact else None
-            visit.statements.add(converter(part.sql, params, bind), db.vendor, _describe(db))
+            describe = partial(_describe, db)
+            session = visit.describe_after_failure(describe) if cursor is None else describe()
+            visit.statements.add(converter(part.sql, params, bind), db.vendor, session)
         elif part.kind is Kind.WRITE:
             visit.has_written |= not is_routine(part.sql)
             text, _values = converter(part.sql, params, None)()

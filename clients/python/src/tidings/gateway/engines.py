@@ -86,7 +86,7 @@ def _after_error(failure: Any) -> None:
         try:
             _note(visit, failure.connection, None, failure.statement, (), is_many=False)
         except Exception:
-            # An aborted transaction cannot be inspected. Most likely, the request fails too.
+            # Most likely, the request fails too.
             if visit:
                 visit.statements.is_complete = False
 
@@ -127,7 +127,9 @@ def _note(
                 rows = affected_rows(cursor, parts, dialect.name, executions)
                 _add_write(visit, connection, convert()[0], rows)
             else:
-                visit.statements.add(convert, dialect.name, _describe(connection))
+                describe = partial(_describe, connection)
+                session = visit.describe_after_failure(describe) if cursor is None else describe()
+                visit.statements.add(convert, dialect.name, session)
             follow_objects_behind(visit, connection)
 
 

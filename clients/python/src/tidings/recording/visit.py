@@ -7,6 +7,7 @@ from math import ceil, inf
 from time import monotonic
 from typing import Any
 
+from ..transport import Json
 from . import hooks
 from .content import TAG, Content, content_of
 from .context import current, working_for
@@ -132,6 +133,14 @@ class Visit:
         )
         if isinstance(timeout_s, int | float) and 0 < timeout_s < inf:
             self._cache_expiries_s.add(ceil(timeout_s))
+
+    def describe_after_failure(self, describe: Callable[[], Json]) -> Json:
+        """An aborted transaction cannot be inspected, but its statement must still be followed."""
+        try:
+            return describe()
+        except Exception:
+            self.limit_age(_INCOMPLETE_MAX_AGE_S)
+            return {"changed": True}
 
     def note_lost_statement(self, error: Exception) -> None:
         """Takes an error of the recorder itself, whose message could quote a parameter."""
