@@ -60,8 +60,8 @@ export function liveSWR(options: LiveOptions): Middleware {
       const [page] = serialize(args[0] as Key);
       if (entry) return entry.call(page, work);
       // With Suspense, the first fetch starts before the hook returns.
-      const call = new Call(undefined, false);
-      return call.run(work, (isFailed) => isFailed || store.fetched.set(page, call));
+      const call = new Call(page, false, []);
+      return call.run(undefined, work, (isFailed) => isFailed || store.fetched.set(page, call));
     };
     const response = useNext(key, fetcher && (observed as typeof fetcher), config);
     // The middleware also runs for `useSWRMutation` and `useSWRSubscription`.
@@ -110,6 +110,7 @@ class Entry {
     this.#id = id;
     this.#store = store;
     this.#key = new LiveKey(url, {
+      key: id,
       refetch: async () => {
         await this.#hook()?.mutate();
         await new Promise((resolve) => setTimeout(resolve));
@@ -133,7 +134,7 @@ class Entry {
     };
   }
 
-  call<Result>(page: string, work: () => Result): Result {
+  call<Result>(page: string, work: () => Result): Promise<Result> {
     const number = ++this.#started;
     const mutation = this.#mutation();
     const wasMutating = this.#isMutating();
@@ -146,7 +147,7 @@ class Entry {
       setTimeout(() => {
         this.#inFlight -= 1;
         const [, set] = createCacheHelper(this.#store.cache, this.#id);
-        if (!call && this.#key.reject(true)) set({ data: undefined });
+        if (!call && this.#key.fail(true)) set({ data: undefined });
         this.#update();
       });
     });

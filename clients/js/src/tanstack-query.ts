@@ -29,6 +29,8 @@ interface QueryOptions {
 }
 
 interface Query {
+  constructor: new (config: object) => Query;
+  queryKey: unknown[];
   options: QueryOptions;
   queryType?: string;
   state: { data: unknown; dataUpdateCount: number; fetchStatus: string };
@@ -73,15 +75,13 @@ export function connectQueryClient(client: QueryClientLike, options: LiveOptions
 /** It stays with its client, so that the keys still have their recordings after a reconnection. */
 class Connection {
   readonly client: QueryClientLike;
-  readonly url: string;
   readonly users = new Set<object>();
   readonly #queries = new Map<Query, LiveQuery>();
 
   constructor(client: QueryClientLike, url: string) {
     this.client = client;
-    this.url = url;
     const cache = client.getQueryCache() as QueryCache;
-    const add = (query: Query) => this.#queries.set(query, new LiveQuery(query, this));
+    const add = (query: Query) => this.#queries.set(query, new LiveQuery(query, this, url));
     cache.getAll().forEach(add);
     cache.subscribe(({ type, query, action }) => {
       if (type === "added") add(query);
@@ -96,25 +96,22 @@ class Connection {
   }
 
   open(): () => void {
-    const user = {};
-    const updateAll = () => {
+    const close = () => {
+      this.users.delete(close);
       for (const live of this.#queries.values()) live.update();
     };
-    this.users.add(user);
-    updateAll();
-    return () => {
-      this.users.delete(user);
-      updateAll();
-    };
+    this.users.add(close);
+    for (const live of this.#queries.values()) live.update();
+    return close;
   }
 
   /** True if a mutation is pending that has started within this time. */
-  isMutating(withinMs = Infinity): boolean {
+  isMutating(withinMs: number): boolean {
     return (this.client.getMutationCache() as MutationCache)
       .getAll()
       .some(
         ({ state: { status, submittedAt = Date.now() } }) =>
-          (status === "pending" || status === "loading") && Date.now() - submittedAt < withinMs,
+          /pending|loading/.test(status) && Date.now() - submittedAt < withinMs,
       );
   }
 }
@@ -135,11 +132,12 @@ class LiveQuery {
   /** The copy of the query that our refetch runs on. */
   #copy: Query | undefined;
 
-  constructor(query: Query, connection: Connection) {
+  constructor(query: Query, connection: Connection, url: string) {
     this.#query = query;
     this.#connection = connection;
     const { setData, setOptions } = query;
-    this.key = new LiveKey(connection.url, {
+    this.key = new LiveKey(url, {
+      key: query.queryKey[0],
       refetch: () => this.#refetch(),
       isBusy: () =>
         this.#copy !== undefined ||
@@ -168,11 +166,11 @@ class LiveQuery {
     const query = this.#query;
     // It has been reset to its initial data.
     if (action === "setState" && !query.state.dataUpdateCount) this.#shown.clear();
-    if (action === "error") this.key.reject(true);
+    if (action === "error") this.key.fail(true);
     const { data } = query.state;
     const calls = this.#pagesOf(data).map(([page]) => this.#shown.get(page));
     this.key.show(calls, data);
-    const isUsed = this.#observerOptions() !== undefined && query.isActive() && !query.isStatic?.();
+    const isUsed = !!this.#observerOptions() && query.isActive() && !query.isStatic?.();
     this.key.setActive(this.#isLive() && isUsed);
   }
 
@@ -189,7 +187,7 @@ class LiveQuery {
       !this.key.isForbidden && allowsRetry(query.options, failures, error);
     const options = { ...query.options, _type: query.queryType, initialData: undefined, retry };
     const config = { ...query, client, cache: client.getQueryCache(), options };
-    const copy: Query = Reflect.construct(query.constructor, [config]);
+    const copy: Query = new query.constructor(config);
     this.#copy = copy;
     try {
       const data = await copy.fetch();
@@ -197,7 +195,7 @@ class LiveQuery {
     } catch {
       if (copy !== this.#copy) return;
       // Without data, a query returns to its `initialData`, which would hide the error.
-      const isRefused = this.key.reject(query.options.initialData === undefined);
+      const isRefused = this.key.fail(query.options.initialData === undefined);
       query.setState({ ...copy.state, data: isRefused ? undefined : query.state.data });
     } finally {
       if (copy === this.#copy) this.#copy = undefined;
@@ -266,7 +264,7 @@ class LiveQuery {
   /** Keeps our refetch from overwriting an optimistic update, or the `null` of a sign-out. */
   #protectEdit(data: unknown): void {
     if (data === null) this.#cancel();
-    if (!this.#connection.isMutating() && !isWriting()) return;
+    if (!this.#connection.isMutating(Infinity) && !isWriting()) return;
     this.#isOptimistic = true;
     this.#cancel();
   }

@@ -33,8 +33,13 @@ type Link = (runtime: unknown) => (call: { op: Operation }) => {
   subscribe(observer: Observer): unknown;
 };
 
+interface Query {
+  exchange: Exchange;
+  part?: string | undefined;
+}
+
 /** By the context of an operation, since a batch has copies of the operations themselves. */
-const queries = new WeakMap<object, { exchange: Exchange; part?: string | undefined }>();
+const queries = new WeakMap<object, Query>();
 
 /**
  * Wraps `httpLink`, `httpBatchLink` or `httpBatchStreamLink`, and keeps its options and types:
@@ -57,13 +62,14 @@ export function liveLink<CreateLink extends (options: never) => unknown>(
 function observeQueries(request: ReturnType<Link>): ReturnType<Link> {
   return (call) => {
     const { op } = call;
-    const exchange = op.type === "query" && startExchange(op.path + describe(op.input));
+    const exchange = op.type === "query" && startExchange(`query ${op.path}?${describe(op.input)}`);
     if (!exchange) return request(call);
     const context = { ...op.context };
-    queries.set(context, { exchange });
+    const query: Query = { exchange };
+    queries.set(context, query);
     const end = ({ response }: Meta = {}, status = response?.status ?? 0) => {
       const reply = replyOf(status, (name) => response?.headers?.get(name));
-      const part = queries.get(context)?.part;
+      const { part } = query;
       if (part && reply.id && reply.id !== UNAVAILABLE) reply.id += `/${part}`;
       endExchange(exchange, reply);
     };

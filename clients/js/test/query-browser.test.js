@@ -32,14 +32,19 @@ async function listen(t, handler) {
   return `http://127.0.0.1:${server.address().port}`;
 }
 
-test("TanStack Query with tRPC's link adds at most 8 KB gzipped", async (t) => {
+test("TanStack Query with tRPC's link adds at most 8 KB gzipped, and 1.5 KB on demand", async (t) => {
   const contents = 'export * from "./tanstack-query.js"; export * from "./trpc.js";';
   const resolveDir = fileURLToPath(new URL("../dist", import.meta.url));
   const options = { bundle: true, format: "esm", minify: true, write: false };
-  const { outputFiles } = await build({ stdin: { contents, resolveDir }, ...options });
-  const { length } = gzipSync(outputFiles[0].contents);
-  t.diagnostic(`${length} bytes`);
-  assert.ok(length <= 8000, String(length));
+  const sizeOf = async (contents, external) => {
+    const { outputFiles } = await build({ stdin: { contents, resolveDir }, external, ...options });
+    return gzipSync(outputFiles[0].contents).length;
+  };
+  const atStart = await sizeOf(contents, ["./review.js"]);
+  const onDemand = await sizeOf('export * from "./refetch/review.js";', ["./calls.js"]);
+  t.diagnostic(`${atStart} and ${onDemand} bytes`);
+  assert.ok(atStart <= 8000, String(atStart));
+  assert.ok(onDemand <= 1500, String(onDemand));
 });
 
 test("on a server, nothing is connected or wrapped", async () => {

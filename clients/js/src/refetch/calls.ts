@@ -7,24 +7,31 @@
  *     /a changes                     A and B are refetched one at a time, and learn their URLs
  *     A and B start together again   each repeats its URL, and ignores that of the other
  *
+ * `review.ts` makes that comparison.
+ *
  * A call that follows too many requests costs a refetch. One that follows too few misses a change.
  */
 
+import type { PageRequest } from "../reads/options.js";
 import { UNAVAILABLE } from "./headers.js";
 
 /** One request, or one operation in a batch of tRPC. */
 export interface Exchange {
-  /** Identifies a repetition of the request. */
+  /** Identifies a repetition of the request: `METHOD URL?BODY`, or `query PATH?INPUT`. */
   readonly url: string;
-  /** The calls that can have sent it. */
+  /** The calls that can have sent it. The copy of a call that has ended lists at most that call. */
   readonly calls: Call[];
   readonly isCertain: boolean;
+  /** True if one of them has sent it the last time. */
+  readonly isRepetition: boolean;
   readonly isRefetch: boolean;
   /** The signalled recording of the request that it repeats. */
   readonly replaces: string | undefined;
   readonly startedAt: number;
   /** True if it has shared a request with other operations. */
   isBatched?: boolean;
+  /** Its response as text or JSON, once the application has read it, if it mentions `errors`. */
+  readonly errors: unknown[];
 }
 
 export interface Reply {
@@ -32,10 +39,11 @@ export interface Reply {
   status: number;
   /** The recording, as `ID` or `ID/PART`. */
   id?: string | null | undefined;
-  retryAfter?: string | null | undefined;
+  /** Unset if its `fetch` was captured before ours existed. */
+  header?: (name: string) => string | null | undefined;
 }
 
-type Completed = Exchange & Reply & { endedAt: number; isOwn?: boolean };
+export type Completed = Exchange & Reply & { endedAt: number };
 
 interface Activity {
   /** The calls on the stack. One query function can start another. */
@@ -43,17 +51,18 @@ interface Activity {
   inFlight: Set<Call>;
   /** Orders the starts and ends of requests. */
   clock: number;
-  /** The application's origins, besides that of the page. */
+  /** The application's origins, including that of the page. */
   origins: Set<string>;
   /** The URLs that tRPC's link is requesting, and attributes by itself. */
   claimed: Set<string>;
   /** Until when each of the application's writes postpones refetches. */
-  writes: Set<{ until: number }>;
+  writes: Map<object, number>;
+  isRead?: ((request: PageRequest) => boolean) | undefined;
   isIntercepting?: boolean;
 }
 
 /** A bundler can load this module several times. */
-const ACTIVITY = Symbol.for("tidings.calls");
+const ACTIVITY = Symbol.for("tidings.queries");
 const globals = globalThis as { [ACTIVITY]?: Activity };
 globals[ACTIVITY] ??= {
   stack: [],
@@ -61,7 +70,7 @@ globals[ACTIVITY] ??= {
   clock: 0,
   origins: new Set(),
   claimed: new Set(),
-  writes: new Set(),
+  writes: new Map(),
 };
 export const activity = globals[ACTIVITY];
 
@@ -75,50 +84,55 @@ export class Call {
   urls: string[] | undefined;
   ids: string[] = [];
   result: unknown;
+  /** The requests that were left alone while it was in flight, as `METHOD URL`. */
+  readonly ignored: string[] = [];
+  /** The last requests of its key and page that had neither a fault nor a lost recording. */
+  baseline: Completed[] = [];
+  /** Names its key in a warning. */
+  readonly key: unknown;
   readonly isRefetch: boolean;
-  /** The last requests of its key and page whose recordings have been signalled. */
-  readonly outdated: Completed[];
-  /** The last requests of its key and page that had a recording. */
-  #recorded: Completed[];
+  /** The recordings of its key that have been signalled. */
+  readonly signalled: unknown[];
 
-  /** `previous` is the call that returned what the same key and page show now. */
-  constructor(previous: Call | undefined, isRefetch: boolean, signalled: unknown[] = []) {
-    this.urls = previous?.urls;
+  constructor(key: unknown, isRefetch: boolean, signalled: unknown[]) {
+    this.key = key;
     this.isRefetch = isRefetch;
-    this.#recorded = previous ? previous.#recorded : [];
-    this.outdated = this.#recorded.filter(({ id }) => signalled.includes(id));
+    this.signalled = signalled;
   }
 
-  /** Returns what `work` does. `onEnd` precedes the caller's handlers of that result. */
-  run<Result>(work: () => Result, onEnd: (isFailed: boolean) => void): Result {
-    const end = (isFailed: boolean, result?: unknown) => {
-      activity.inFlight.delete(this);
-      this.result = result;
-      this.#attribute();
-      if (!isFailed) this.#noticeLostRecording();
-      onEnd(isFailed);
-    };
+  /**
+   * Returns what `work` does. `previous` is the call that returned what the same key and page show
+   * now. `onEnd` precedes the caller's handlers of the result.
+   */
+  async run<Result>(
+    previous: Call | undefined,
+    work: () => Result,
+    onEnd: (isFailed: boolean) => void,
+  ): Promise<Result> {
+    this.exchanges = [];
+    this.urls = previous?.urls;
+    this.baseline = previous?.baseline ?? [];
     activity.inFlight.add(this);
     activity.stack.push(this);
-    try {
-      const result = work();
-      if (typeof Object(result).then !== "function") {
-        end(false, result);
-        return result;
-      }
-      // A thenable can send its request each time that it is awaited.
-      const promise = Promise.resolve(result);
-      promise.then(
-        (value) => end(false, value),
-        () => end(true),
-      );
-      return promise as Result;
-    } catch (error) {
-      end(true);
-      throw error;
-    } finally {
-      activity.stack.pop();
+    const outcome = (async () => work())();
+    activity.stack.pop();
+    let isFailed = false;
+    this.result = await outcome.catch(() => {
+      isFailed = true;
+    });
+    activity.inFlight.delete(this);
+    this.#attribute();
+    const isPlain = ({ id, header, errors }: Completed) => id && header && !errors[0];
+    const isLive = this.exchanges.length > 0 && this.exchanges.every(isPlain);
+    if (!this.urls || !(isFailed || isLive)) {
+      const mustRepeat = import("./review.js")
+        .then(({ review }) => review(this, previous, isFailed))
+        .catch(() => void this.ids.push(UNAVAILABLE));
+      // A first call can only get a warning, so its data need not wait for the module.
+      if (previous && (await mustRepeat)) return this.run(previous, work, onEnd);
     }
+    onEnd(isFailed);
+    return outcome;
   }
 
   /** True if the application has refused it, so that a retry would not help. */
@@ -128,56 +142,21 @@ export class Call {
   }
 
   #attribute(): void {
-    const isCandidate = (exchange: Completed) => exchange.calls.includes(this);
-    const isOwn = (exchange: Completed) => exchange.isCertain && isCandidate(exchange);
+    const candidates = this.exchanges.filter(({ calls }) => calls.includes(this));
     // Without a request of its own, it may have awaited that of another call.
-    const possible = this.exchanges.some(isOwn)
-      ? this.exchanges.filter(isCandidate)
-      : this.exchanges;
-    const repeated = this.#findRepetition(possible);
-    this.exchanges = repeated ?? possible;
-    const isExact = this.exchanges.every(
-      (exchange) => isCandidate(exchange) && (exchange.isCertain || exchange.calls.length === 1),
+    const possible = candidates.some(({ isCertain }) => isCertain) ? candidates : this.exchanges;
+    const isExact = possible.every(
+      ({ calls, isCertain }) => calls.includes(this) && (isCertain || calls.length === 1),
     );
-    this.urls = repeated || isExact ? urlsOf(this.exchanges) : undefined;
-    this.ids = this.exchanges.flatMap(({ id }) => id || []);
     // Other calls would otherwise keep each other's results in memory.
-    this.exchanges = this.exchanges.map((exchange) => ({
+    this.exchanges = possible.map((exchange) => ({
       ...exchange,
-      isOwn: isOwn(exchange),
-      calls: [],
+      calls: exchange.calls.filter((call) => call === this),
     }));
+    this.baseline = this.exchanges;
+    this.urls = isExact ? this.exchanges.map(({ url }) => url) : undefined;
+    this.ids = this.exchanges.flatMap(({ id }) => id || []);
   }
-
-  /** If a cache or a proxy hides a recording, the key asks until it has one again. */
-  #noticeLostRecording(): void {
-    const { exchanges } = this;
-    const isLost = this.#recorded.some((earlier) =>
-      exchanges.length
-        ? exchanges.some(({ url, id }) => url === earlier.url && !id)
-        : earlier.isOwn,
-    );
-    if (isLost) this.ids.push(UNAVAILABLE);
-    else this.#recorded = exchanges.filter(({ id }) => id);
-  }
-
-  /** Returns the requests that repeat those of the last call, if the others cannot be its own. */
-  #findRepetition(possible: Completed[]): Completed[] | undefined {
-    const { urls } = this;
-    const repeated = possible.filter(({ url }) => urls?.includes(url));
-    if (!urls?.length || `${urlsOf(repeated)}` !== `${urls}`) return undefined;
-    // After its first response, it can send requests that depend on the data.
-    const firstResponseAt = Math.min(...repeated.map(({ endedAt }) => endedAt));
-    const isForeign = ({ url, calls, isCertain, startedAt }: Completed) =>
-      !calls.includes(this) ||
-      (!isCertain && startedAt < firstResponseAt && calls.some((call) => call.urls?.includes(url)));
-    const isExplained = (exchange: Completed) => repeated.includes(exchange) || isForeign(exchange);
-    return possible.every(isExplained) ? repeated : undefined;
-  }
-}
-
-function urlsOf(exchanges: Exchange[]): string[] {
-  return exchanges.map(({ url }) => url).sort();
 }
 
 /** Notes a request that starts now. Returns undefined if no query function can have sent it. */
@@ -185,10 +164,24 @@ export function startExchange(url: string): Exchange | undefined {
   const isCertain = activity.stack.length > 0;
   const calls = [...(isCertain ? activity.stack : activity.inFlight)];
   const repeating = calls.filter((call) => call.urls?.includes(url));
-  const isRefetch = (repeating[0] ? repeating : calls).every((call) => call.isRefetch);
-  const outdated = calls.flatMap((call) => call.outdated);
-  const replaces = outdated.find((exchange) => exchange.url === url)?.id ?? undefined;
-  return calls[0] && { url, calls, isCertain, isRefetch, replaces, startedAt: activity.clock++ };
+  const isRepetition = repeating.length > 0;
+  const isRefetch = (isRepetition ? repeating : calls).every((call) => call.isRefetch);
+  const outdated = calls.flatMap(({ baseline, signalled }) =>
+    baseline.filter(({ id }) => signalled.includes(id)),
+  );
+  const replaces = outdated.find((exchange) => exchange.url === url)?.id as string | undefined;
+  return (
+    calls[0] && {
+      url,
+      calls,
+      isCertain,
+      isRepetition,
+      isRefetch,
+      replaces,
+      startedAt: activity.clock++,
+      errors: [],
+    }
+  );
 }
 
 export function endExchange(exchange: Exchange, reply: Reply): void {
@@ -197,5 +190,12 @@ export function endExchange(exchange: Exchange, reply: Reply): void {
 }
 
 export function replyOf(status: number, header: (name: string) => Reply["id"]): Reply {
-  return { status, id: header("Tidings-Recording"), retryAfter: header("Retry-After") };
+  return { status, id: header("Tidings-Recording"), header };
+}
+
+/** A response's text or parsed JSON. */
+export type Body = { errors?: unknown; includes?(text: string): boolean } | null;
+
+export function noteBody(exchange: Exchange | undefined, body: Body): void {
+  if (body?.errors || body?.includes?.('"errors"')) exchange?.errors.push(body);
 }

@@ -1,80 +1,110 @@
 /** Wraps `fetch` and `XMLHttpRequest`, to ask for recordings and to report each response. */
 
-import { activity, endExchange, type Reply, replyOf, startExchange } from "./calls.js";
+import {
+  activity,
+  type Body,
+  type Exchange,
+  endExchange,
+  noteBody,
+  type Reply,
+  replyOf,
+  startExchange,
+} from "./calls.js";
 import { headersFor, UNAVAILABLE } from "./headers.js";
 import { AFTER_WRITE_MS } from "./limits.js";
-import { guardWrites, headOf, openedXhrs, WRITE_WAIT_MS } from "./write-guard.js";
+import {
+  guardWrites,
+  headOf,
+  openedXhrs,
+  type RequestHead,
+  removeExpired,
+  WRITE_WAIT_MS,
+} from "./write-guard.js";
+
+/** Queries and mutations share a URL, by which `isRead` is likely to decide. */
+const GRAPHQL_MUTATION = /mutation\b\s*\w*\s*[({@]/;
 
 interface Observation {
   /** Set if the request is to be recorded. */
   headers?: Record<string, string> | undefined;
+  exchange?: Exchange;
   end(reply: Reply): void;
 }
 
 /** True while the application waits for a write of its own, whose effect it may show already. */
 export function isWriting(): boolean {
-  for (const write of activity.writes) {
-    if (write.until < performance.now()) activity.writes.delete(write);
-  }
-  return activity.writes.size > 0;
+  return removeExpired(activity.writes).size > 0;
 }
 
 /** It does nothing on a server, or a second time. */
 export function intercept(): void {
   if (typeof document === "undefined" || activity.isIntercepting) return;
   activity.isIntercepting = true;
+  activity.origins.add(location.origin);
   guardWrites();
   interceptFetch();
   if (globalThis.XMLHttpRequest) interceptXhr(XMLHttpRequest.prototype);
 }
 
-function isOwn(url: URL): boolean {
-  return url.origin === location.origin || activity.origins.has(url.origin);
+function isOwn(url: string): boolean {
+  return activity.origins.has(new URL(url).origin);
 }
 
-function observe(method: string, target: string, headers: Headers): Observation | undefined {
-  const url = new URL(target, document.baseURI);
+function observe([method, target, headers]: RequestHead, sent: unknown): Observation | undefined {
+  const url = new URL(target, document.baseURI).href;
   // The page's script, the router of Next.js and tRPC's link look after their own requests.
   if (headers.has("Tidings-Refetch") || headers.has("RSC") || activity.claimed.has(target)) {
     return undefined;
   }
-  const isQuery = activity.stack.length > 0 || headers.has("Tidings-Record");
-  if (method === "GET" || (method === "POST" && isQuery)) {
-    const exchange = isOwn(url) || isQuery ? startExchange(url.href) : undefined;
+  const body = typeof sent === "string" ? sent : "";
+  const isQuery =
+    activity.stack.length > 0 ||
+    headers.has("Tidings-Record") ||
+    (method === "GET"
+      ? isOwn(url)
+      : !GRAPHQL_MUTATION.test(body) && activity.isRead?.({ method, url, headers, body }));
+  if (isQuery && (method === "GET" || method === "POST")) {
+    const exchange = startExchange(`${method} ${url}?${body}`);
     if (!exchange) return undefined;
     // A POST can renew the session, which a refetch must not do.
     const isRefetch = exchange.isRefetch && method === "GET";
     const added = isOwn(url) ? headersFor(isRefetch, exchange.replaces) : undefined;
-    return { headers: added, end: (reply) => endExchange(exchange, reply) };
+    return { headers: added, exchange, end: (reply) => endExchange(exchange, reply) };
   }
+  for (const call of activity.inFlight) call.ignored.push(`${method} ${url}`);
   if (!isOwn(url)) return undefined;
-  isWriting();
-  const write = { until: performance.now() + WRITE_WAIT_MS };
-  activity.writes.add(write);
-  return {
-    end() {
-      write.until = performance.now() + AFTER_WRITE_MS;
-    },
-  };
+  const postpone = (durationMs: number) =>
+    removeExpired(activity.writes).set(headers, performance.now() + durationMs);
+  postpone(WRITE_WAIT_MS);
+  return { end: () => postpone(AFTER_WRITE_MS) };
 }
+
+type Read = Partial<Promise<Body> & Response>;
+
+/** The responses that have passed through our `fetch`, and their clones. */
+const seen = new WeakMap<object, Exchange | undefined>();
 
 function interceptFetch(): void {
   const { fetch } = globalThis;
-  const seen = new WeakSet<Response>();
   globalThis.fetch = async (input, init) => {
     const response = await observedFetch(fetch, input, init);
-    seen.add(Object(response));
+    seen.set(Object(response), seen.get(response));
     return response;
   };
   // A `fetch` that was captured earlier shows only when its response is read.
   for (const name of ["clone", "json", "text"] as const) {
-    const original: () => unknown = Response.prototype[name];
-    Reflect.set(Response.prototype, name, function (this: Response) {
+    const original: () => Read = Response.prototype[name];
+    (Response.prototype[name] as typeof original) = function (this: Response) {
       const result = original.call(this);
       if (!seen.has(this)) reportBypass(this);
-      seen.add(this).add(Object(result));
+      const exchange = seen.get(this);
+      seen.set(this, exchange).set(result, exchange);
+      result.then?.(
+        (body) => noteBody(exchange, body),
+        () => {},
+      );
       return result;
-    });
+    };
   }
 }
 
@@ -85,8 +115,14 @@ async function observedFetch(
 ): Promise<Response> {
   // Spreading a request would lose its members.
   if (init instanceof Request) return observedFetch(fetch, new Request(input, init), undefined);
-  const [method, url, headers] = headOf(input, init);
-  const observation = observe(method, url, headers);
+  const head = headOf(input, init);
+  const [method, url, headers] = head;
+  // With a query function on the stack, `isRead` is not asked, and an `await` would lose that call.
+  const needsBody =
+    activity.isRead && !activity.stack[0] && headers.get("Content-Type")?.includes("json");
+  const body =
+    init?.body ?? (needsBody && input instanceof Request && (await input.clone().text()));
+  const observation = observe(head, body);
   if (!observation) return fetch(input, init);
 
   const changes: RequestInit = { headers };
@@ -108,32 +144,24 @@ async function observedFetch(
     // If the query function rejects the target of a redirect, that is usually a login page.
     if (response.redirected && response.ok && !reply.id) reply.status = 401;
     else if (isRepeated && response.ok) reply.id ??= UNAVAILABLE;
+    seen.set(response, observation.exchange);
     return response;
   } finally {
     observation.end(reply);
   }
 }
 
-let hasWarned = false;
-
 /** Makes the keys that can have read this response poll, since it has no recording. */
 function reportBypass({ url, status }: Response): void {
-  const exchange = url && isOwn(new URL(url)) && startExchange(url);
-  if (!exchange) return;
-  endExchange(exchange, { status, id: status < 300 ? UNAVAILABLE : undefined });
-  if (hasWarned || !exchange.isRefetch) return;
-  hasWarned = true;
-  console.warn(
-    "Tidings: a query uses a `fetch` that was captured before Tidings was imported, so it is " +
-      "polled; import Tidings first, or give your client `(...args) => fetch(...args)`",
-  );
+  const exchange = url && isOwn(url) && startExchange(`GET ${url}?`);
+  if (exchange) endExchange(exchange, { status, id: status < 300 ? UNAVAILABLE : undefined });
 }
 
 function interceptXhr(prototype: XMLHttpRequest): void {
   const { setRequestHeader, send } = prototype;
   prototype.send = function (body) {
     const request = openedXhrs.get(this)?.head;
-    const observation = request && observe(...request);
+    const observation = request && observe(request, body);
     if (observation) {
       for (const [name, value] of Object.entries(observation.headers ?? {})) {
         if (!request[2].has(name)) setRequestHeader.call(this, name, value);
@@ -149,6 +177,9 @@ function interceptXhr(prototype: XMLHttpRequest): void {
         observation.end(reply);
       };
       this.addEventListener("readystatechange", end, { once: true });
+      // Capturing precedes the application's listeners.
+      const noteResponse = () => noteBody(observation.exchange, this.response);
+      this.addEventListener("load", noteResponse, true);
     }
     send.call(this, body);
   };

@@ -1,5 +1,6 @@
 /** One key of a query library: it follows the calls whose results it shows, while it is in use. */
 
+import type { PageRequest } from "../reads/options.js";
 import { activity, Call } from "./calls.js";
 import { intercept, isWriting } from "./intercept.js";
 import { RETRY_AFTER_MAX_MS, TURN_MAX_MS } from "./limits.js";
@@ -11,10 +12,17 @@ export interface LiveOptions {
   url: string;
   /** The origins of your API, besides that of the page. Only their requests are recorded. */
   origins?: readonly string[] | undefined;
+  /**
+   * Which `POST`s are reads, if a query function sends them after an `await`, as many clients do
+   * internally. It must not accept a write. A page has one such function.
+   */
+  isRead?: ((request: PageRequest) => boolean) | undefined;
 }
 
 /** What a key needs of its library. */
 export interface Source {
+  /** Names it in a warning. */
+  key: unknown;
   /** Fetches the key again, and settles once the outcome has been reported. */
   refetch(): Promise<unknown>;
   /** True while the key is being fetched, or a refetch could undo an optimistic update. */
@@ -23,12 +31,12 @@ export interface Source {
 
 /** The keys that are being refetched, with the end of their turns. */
 const turns = new Map<LiveKey, number>();
-const waiting = new Set<Refetcher>();
 
 /** Prepares the page for keys with these options. */
-export function configure({ url, origins = [] }: LiveOptions): void {
-  if (!url) throw new TypeError("Tidings: `url` is missing; set it to the URL of the server");
+export function configure({ url, origins = [], isRead }: LiveOptions): void {
+  if (!url) throw new TypeError("Tidings: set `url` to the server's URL");
   for (const origin of origins) activity.origins.add(new URL(origin, location.href).origin);
+  activity.isRead = isRead ?? activity.isRead;
   intercept();
 }
 
@@ -70,9 +78,9 @@ export class LiveKey {
     previous: Call | undefined,
     work: () => Result,
     onEnd: (succeeded: Call | undefined) => void,
-  ): Result {
-    const call = new Call(previous, this.isRefetching, this.#refetcher.signalled);
-    return call.run(work, (isFailed) => {
+  ): Promise<Result> {
+    const call = new Call(this.#source.key, this.isRefetching, this.#refetcher.signalled);
+    return call.run(previous, work, (isFailed) => {
       this.#failure = isFailed ? call : undefined;
       onEnd(isFailed ? undefined : call);
     });
@@ -94,7 +102,7 @@ export class LiveKey {
   }
 
   /** Reports that a fetch has failed. Returns true if the caller must remove the key's data. */
-  reject(canRemove: boolean): boolean {
+  fail(canRemove: boolean): boolean {
     const failure = this.#failure;
     this.#failure = undefined;
     if (canRemove && failure?.isRefused && (failure.isRefetch || !this.#calls.length)) {
@@ -105,7 +113,8 @@ export class LiveKey {
       this.#follow();
       return failure.isRefetch;
     }
-    const delaysS = failure?.exchanges.map(({ retryAfter }) => Number(retryAfter) || 0) ?? [];
+    const delaysS =
+      failure?.exchanges.map(({ header }) => Number(header?.("Retry-After")) || 0) ?? [];
     this.#refetcher.fail(Math.min(1000 * Math.max(0, ...delaysS), RETRY_AFTER_MAX_MS));
     return false;
   }
@@ -132,11 +141,9 @@ export class LiveKey {
   }
 
   #waitsForTurn(): boolean {
-    const isWaiting = [...turns].some(
+    return [...turns].some(
       ([other, endsAt]) => (this.#isAmbiguous || other.#isAmbiguous) && performance.now() < endsAt,
     );
-    if (isWaiting) waiting.add(this.#refetcher);
-    return isWaiting;
   }
 
   async #refetch(): Promise<void> {
@@ -148,9 +155,5 @@ export class LiveKey {
     turns.delete(this);
     // Unless its outcome was reported, the library has cancelled it.
     this.#refetcher.fail();
-    for (const refetcher of [...waiting]) {
-      waiting.delete(refetcher);
-      refetcher.step();
-    }
   }
 }

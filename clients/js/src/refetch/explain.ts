@@ -1,0 +1,37 @@
+/** Says in the browser's console why a key is not live. */
+
+import { activity, type Call } from "./calls.js";
+import { warnNotLive, whyUnrecorded } from "./failures.js";
+
+const CAPTURED =
+  "its `fetch` was captured before Tidings was imported, so it is polled; import Tidings first, " +
+  "or give your client `(...args) => fetch(...args)`";
+const FOREIGN = "if this is your API, add its origin to the option `origins`";
+const UNDECLARED = "if a query function reads with it, accept it in the option `isRead`";
+const NO_REQUEST = "its function has sent no request through `fetch` or `XMLHttpRequest`";
+
+/** Takes a call that has succeeded. */
+export function explain({ key, exchanges, ignored, ids, urls, isRefetch }: Call): void {
+  for (const { url, id, status, header } of exchanges) {
+    // A first call can read a response that was requested before Tidings was imported.
+    if (!header && isRefetch) warn(url, CAPTURED);
+    if (id || status < 200 || status >= 300) continue;
+    warn(url, isForeign(url) ? FOREIGN : whyUnrecorded(header?.("Tidings-Skipped")));
+  }
+  // If its own requests are known, the ignored ones are likely to be unrelated.
+  if (urls?.length) return;
+  for (const request of ignored) {
+    if (!isForeign(request) && request.startsWith("POST ")) warn(request, UNDECLARED);
+    if (isForeign(request) && !ids.length) warn(request, FOREIGN);
+  }
+  if (!exchanges.length && !ignored.length) warnNotLive("the key", JSON.stringify(key), NO_REQUEST);
+}
+
+function isForeign(request: string): boolean {
+  return !activity.origins.has(new URL(request.split(" ")[1] ?? "", location.href).origin);
+}
+
+function warn(request: string, reason: string): void {
+  const [method = "", url = ""] = request.split(" ");
+  warnNotLive(method, url, reason);
+}
