@@ -30,11 +30,6 @@ class Application:
         """True if the framework has a cache that computes a value on a miss."""
         return self.has_page_cache or self.recorder == "laravel"
 
-    @property
-    def sees_rollbacks(self):
-        """True if the recorder learns how each transaction ends."""
-        return self.recorder != "node"
-
     def __str__(self):
         return f"{self.recorder}-{self.variant}-{self.database}"
 

@@ -210,9 +210,6 @@ def test_writes_that_differ_in_literals_are_one_outline_with_the_sum_of_their_ro
 
 
 def test_rows_that_were_rolled_back_are_not_counted(site):
-    if not site.application.sees_rollbacks:
-        assert site.http.get(f"/undone/{TEAM}").status_code == 404
-        return
     body = site.proxy.body(site.record(f"/undone/{TEAM}")[1])
     assert [write["rows"] for write in writes(body, "update counters set views")] == [2]
     undone = writes(body, "(update counters set label|delete from counters)")

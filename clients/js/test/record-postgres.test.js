@@ -306,6 +306,31 @@ for (const [version, postgres] of Object.entries({ 3: postgres3, 4: postgres4 })
       if (sql.batch) await assertRowCounts((text) => sql.batch([sql`show role`, sql.unsafe(text)]));
     });
 
+    test("rows that were rolled back are not counted", async () => {
+      const sql = open();
+      const undone = (text) => async (tx) => {
+        await tx.unsafe(text);
+        throw new Error("undone");
+      };
+      const { statements } = await recorded(async () => {
+        await sql.begin(async (tx) => {
+          await tx`insert into counts values (1), (2)`;
+          await assert.rejects(tx.savepoint(undone("update counts set id = id")), /undone/);
+        });
+        await assert.rejects(sql.begin(undone("update counts set id = -id")), /undone/);
+        const reserved = await sql.reserve();
+        for (const text of ["begin", "update counts set id = id + 2", "rollback"]) {
+          await reserved.unsafe(text);
+        }
+        reserved.release();
+        await sql`delete from counts`;
+      });
+      assert.deepEqual(
+        statements.map((statement) => statement.rows),
+        [2, 0, 0, 0, 2],
+      );
+    });
+
     test("a file and each query of a batch are recorded", async () => {
       const sql = open();
       const path = join(database.folder, "query.sql");

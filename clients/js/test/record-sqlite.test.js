@@ -92,6 +92,27 @@ test("a write has the number of its rows", async () => {
   await assertRowCounts((sql) => client.batch(["pragma user_version", sql]));
 });
 
+test("only the rows of the savepoint that was rolled back are not counted", async () => {
+  const db = instrument(new Database()).exec("create table a (id); insert into a values (1), (2)");
+  const undone = db.transaction(() => {
+    db.exec("update a set id = -id");
+    throw new Error("undone");
+  });
+  const { statements } = await recorded(() => {
+    db.transaction(() => {
+      db.transaction(() => db.exec("update a set id = id"))();
+      assert.throws(undone, /undone/);
+    })();
+    db.exec('savepoint "X"; savepoint y; insert into a values (3); release y; rollback to x');
+    db.exec("delete from a");
+    db.exec("release x");
+  });
+  assert.deepEqual(
+    statements.map((statement) => statement.rows),
+    [2, 0, 0, 2],
+  );
+});
+
 test("better-sqlite3 records a statement that cannot be prepared", async () => {
   const db = instrument(new Database(path));
   const sql = "select heading from notes where id = ?";

@@ -7,6 +7,7 @@
  */
 
 import { shared } from "./context.js";
+import { type Affected, WriteLog } from "./rollbacks.js";
 import { type Dialect, outline } from "./sql-text.js";
 import { warnOnce } from "./warnings.js";
 
@@ -38,7 +39,7 @@ export interface Statement {
   params?: string[] | undefined;
   part?: string | undefined;
   /** Set for a write. Its driver corrects the number when the result arrives. */
-  affected?: { rows: number } | undefined;
+  affected?: Affected | undefined;
   /** Resolves to undefined if the connection could not be inspected, and never rejects. */
   connection: Promise<Description | undefined>;
 }
@@ -93,7 +94,8 @@ export class Statements {
   readonly #unfinished = new Set<() => void>();
   readonly #undescribed = new Set<Promise<void>>();
   /** The executions of each write, by the JSON text of its entry. */
-  readonly #executions = new Map<string, { rows: number }[]>();
+  readonly #executions = new Map<string, Affected[]>();
+  readonly #writeLogs = new Map<object, WriteLog>();
   readonly #writesInFlight = new Set<Promise<void>>();
   readonly #warnings = new Set<string>();
   #bytes = 0;
@@ -113,6 +115,13 @@ export class Statements {
       this.#insert({ ...statement, connection: this.#indexOf(description ?? { changed: true }) });
     });
     this.#undescribed.add(added);
+  }
+
+  /** `session` is any object that stands for one connection. */
+  writeLog(session: object): WriteLog {
+    const log = this.#writeLogs.get(session) ?? new WriteLog();
+    this.#writeLogs.set(session, log);
+    return log;
   }
 
   /** Returns a function that calls `add` once. If it has not been called, `encode` calls it. */
@@ -195,7 +204,9 @@ export class Statements {
       const executions = this.#executions.get(json);
       sums.set(
         key,
-        executions?.reduce((sum, { rows }) => sum + rows, sums.get(key) ?? 0),
+        executions
+          ?.filter((execution) => !execution.isRolledBack)
+          .reduce((sum, { rows }) => sum + rows, sums.get(key) ?? 0),
       );
     }
     return [...sums].map(([json, rows]) =>

@@ -3,6 +3,7 @@
  * tests/recorders/README.md describes its routes.
  */
 
+import assert from "node:assert/strict";
 import { createServer } from "node:http";
 import { json } from "node:stream/consumers";
 import { setImmediate } from "node:timers/promises";
@@ -46,6 +47,20 @@ const ROUTES = {
       await raw(`update counters set label = 'hunter2' /* hunter2 */ where id <= ${last}`);
     }
     await raw("delete from counters where id = 0");
+    return readTeam(db, id);
+  },
+  async undone(id) {
+    await transaction((tx) => raw("update counters set views = views where id <= 70002", tx));
+    const failing = async (tx) => {
+      await raw("update counters set label = ''", tx);
+      throw new Error("rolled back");
+    };
+    await assert.rejects(transaction(failing), /rolled back/);
+    await transaction(async (tx) => {
+      for (const sql of ["savepoint a", "delete from counters", "rollback to a"]) {
+        await raw(sql, tx);
+      }
+    });
     return readTeam(db, id);
   },
   async counted(id) {

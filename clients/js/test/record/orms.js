@@ -1,7 +1,7 @@
 /**
  * The queries of the shared scenarios, for each ORM and driver. Each function opens a database, and
- * returns `{ queries(db), db, transaction(work), setTenant(tx), raw(sql) }`. For a `SELECT`, `raw`
- * returns the rows.
+ * returns `{ queries(db), db, transaction(work), setTenant(tx), raw(sql, tx?) }`. For a `SELECT`,
+ * `raw` returns the rows.
  */
 
 import { instrument } from "@tidings/client/record";
@@ -33,9 +33,9 @@ async function drizzleOver(db, core, transaction = (work) => db.transaction(work
     db,
     transaction,
     setTenant: (tx) => tx.execute(sql.raw(TENANT)),
-    async raw(text) {
+    async raw(text, tx = db) {
       const sqliteMethod = text.startsWith("select") ? "all" : "run";
-      const result = await db[core.pgTable ? "execute" : sqliteMethod](sql.raw(text));
+      const result = await tx[core.pgTable ? "execute" : sqliteMethod](sql.raw(text));
       return result.rows ?? result;
     },
     queries: (db) => ({
@@ -73,7 +73,8 @@ async function prismaOver(provider, adapter) {
     db,
     transaction: (work) => db.$transaction(work, { maxWait: 60_000, timeout: 60_000 }),
     setTenant: (tx) => tenants.add(tx) && tx.$executeRawUnsafe(TENANT),
-    raw: (text) => db[text.startsWith("select") ? "$queryRawUnsafe" : "$executeRawUnsafe"](text),
+    raw: (text, tx = db) =>
+      tx[text.startsWith("select") ? "$queryRawUnsafe" : "$executeRawUnsafe"](text),
     queries: (db) => ({
       team: (id) => db.team.findUnique({ where: { id } }),
       note: (id) => db.note.findUnique({ where: { id }, select: { title: true } }),
@@ -110,7 +111,13 @@ export const ORMS = {
     // This driver's own transactions cannot wait for anything.
     const transaction = oneAtATime(async (work) => {
       db.$client.exec("begin");
-      return work(db).finally(() => db.$client.exec("commit"));
+      try {
+        const result = await work(db);
+        db.$client.exec("commit");
+        return result;
+      } finally {
+        if (db.$client.inTransaction) db.$client.exec("rollback");
+      }
     });
     return drizzleOver(db, await import("drizzle-orm/sqlite-core"), transaction);
   },
@@ -133,7 +140,7 @@ export const ORMS = {
       db,
       transaction: (work) => db.transaction().execute(work),
       setTenant: (tx) => sql.raw(TENANT).execute(tx),
-      raw: async (text) => (await sql.raw(text).execute(db)).rows,
+      raw: async (text, tx = db) => (await sql.raw(text).execute(tx)).rows,
       queries: (db) => ({
         team: (id) => db.selectFrom("teams").select("name").where("id", "=", id).executeTakeFirst(),
         note: (id) => db.selectFrom("notes").select("title").where("id", "=", id).execute(),
@@ -161,7 +168,7 @@ export const ORMS = {
       db,
       transaction: (work) => db.transaction(work),
       setTenant: (tx) => tx.raw(TENANT),
-      raw: async (text) => (await db.raw(text)).rows,
+      raw: async (text, tx = db) => (await tx.raw(text)).rows,
       queries: (db) => ({
         team: (id) => db("teams").first("name").where({ id }),
         note: (id) => db("notes").select("title").where({ id }),

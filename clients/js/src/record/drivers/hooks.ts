@@ -3,7 +3,15 @@
 import { encodeParam } from "../../adapters/params.js";
 import { currentScope, runInScope, type Scope } from "../context.js";
 import { changesIdentity } from "../sessions.js";
-import { type Dialect, hasRowCount, isRead, kindOf, split, writeOutline } from "../sql-text.js";
+import {
+  type Dialect,
+  fromKeyword,
+  hasRowCount,
+  isRead,
+  kindOf,
+  split,
+  writeOutline,
+} from "../sql-text.js";
 import { reportMissingHook, type Statement, type Statements } from "../statements.js";
 
 // biome-ignore lint/suspicious/noExplicitAny: a wrapper passes on whatever it gets
@@ -62,6 +70,8 @@ export function encodeValue(value: string | number | boolean | bigint | Uint8Arr
 export interface Script {
   dialect: Dialect;
   sql: string;
+  /** Stands for the connection, on which a later script can roll this one back. */
+  session?: object;
   /** Called only for a read. If it throws, the read is followed by its tables. */
   params(): string[] | undefined;
   /** Not called for a script that only has statements such as `BEGIN`. */
@@ -79,7 +89,11 @@ export function record({ recording, part }: Scope, script: Script): EndWrite | u
   const { dialect } = script;
   const all = split(script.sql, dialect);
   const kinds = all.map((sql) => kindOf(sql, dialect));
-  if (kinds.every((kind) => kind === "control")) return undefined;
+  const log = script.session && recording.statements.writeLog(script.session);
+  if (kinds.every((kind) => kind === "control")) {
+    for (const text of all) log?.note(fromKeyword(text, dialect));
+    return undefined;
+  }
   if (dialect === "postgres" && all.length > 1) checkScript(all, recording.statements);
   const connection = script.describe();
   const writes: { index: number; sql: string; affected: { rows: number } }[] = [];
@@ -93,6 +107,9 @@ export function record({ recording, part }: Scope, script: Script): EndWrite | u
       recording.hasWritten ||= !SESSION_WRITE.test(sql);
       recording.statements.add({ dialect, sql, affected, part, connection });
       writes.push({ index, sql, affected });
+      log?.add(affected);
+    } else {
+      log?.note(fromKeyword(text, dialect));
     }
   }
   if (writes.length === 0) return undefined;

@@ -1,6 +1,7 @@
 /** Records `@libsql/client` and its transactions. */
 
 import { currentScope, runInScope, shared } from "../context.js";
+import type { WriteLog } from "../rollbacks.js";
 import { DescriptionCache } from "../sessions.js";
 import { type EndWrite, wrap, wrapIfPresent } from "./hooks.js";
 import { inspectSqlite, type Placeholder, type Rows, recordSqlite } from "./sqlite.js";
@@ -30,12 +31,13 @@ export function instrumentLibsql(client: Libsql): void {
     // Tidings follows a file, which a database server does not share.
     const inspect = async () =>
       client.protocol === "file" ? inspectSqlite(run) : { id: "remote" };
+    const connection = { cache, inspect };
     const observe = (inputs: Input[]) => {
       const scope = currentScope();
       if (!scope) return [];
       return inputs.map(toPair).map(([sql, values = []]) => {
         if (typeof sql !== "string") return undefined;
-        return recordSqlite(scope, { cache, inspect }, sql, (placeholder) => {
+        return recordSqlite(scope, connection, sql, (placeholder) => {
           const value = valueAt(values, placeholder);
           return booleans.get(value) ?? value;
         });
@@ -53,16 +55,28 @@ export function instrumentLibsql(client: Libsql): void {
         return counted(batch.call(executor, inputs, ...rest), ends);
       });
     }
-    return executor;
+    return connection;
   };
   attach(client);
-  wrap(
-    client,
-    "transaction",
-    (begin) =>
-      async (...args: unknown[]) =>
-        attach(await begin.apply(client, args)),
-  );
+  wrap(client, "transaction", (begin) => async (...args: unknown[]) => {
+    const transaction = await begin.apply(client, args);
+    const connection = attach(transaction);
+    const log = currentScope()?.recording.statements.writeLog(connection);
+    if (log) observeEnd(transaction, log);
+    return transaction;
+  });
+}
+
+/** A transaction begins and ends without SQL that `execute` would see. */
+function observeEnd(transaction: Executor, log: WriteLog): void {
+  log.note("begin");
+  const statements = { commit: "commit", rollback: "rollback", close: "rollback" };
+  for (const [name, sql] of Object.entries(statements)) {
+    wrapIfPresent(transaction, name, (end) => () => {
+      log.note(sql);
+      return end.call(transaction);
+    });
+  }
 }
 
 /** `ends` has an item for each statement of the call. */

@@ -228,6 +228,7 @@ function observe(
     record(scope, {
       dialect: "postgres",
       sql,
+      session: client,
       params: () => values.map((value) => encode(value, client)),
       describe: () => state.session.describe(sql, (scripts) => scripts.map(run)),
     });

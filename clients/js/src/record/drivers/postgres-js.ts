@@ -8,7 +8,7 @@
 
 import { currentScope, type Scope, shared } from "../context.js";
 import { DescriptionCache, type Run, Session } from "../sessions.js";
-import { codePattern, kindOf, split } from "../sql-text.js";
+import { codePattern, fromKeyword, kindOf, split } from "../sql-text.js";
 import type { Statement } from "../statements.js";
 import {
   checkScript,
@@ -100,15 +100,27 @@ function register(target: Target): void {
   for (const name of ["begin", "savepoint"]) {
     const hook = pool && name === "begin" ? wrap : wrapIfPresent;
     hook(sql, name, (start) => (...args: unknown[]) => {
+      const statements = currentScope()?.recording.statements;
+      let rollBack: (() => void) | undefined;
       const withTarget = (work: Method) => (inner: Sql) => {
-        register({ sql: inner, session: pool ? session.lease(true) : session });
+        const innerSession = pool ? session.lease(true) : session;
+        register({ sql: inner, session: innerSession });
+        // Version 4 sends the statements that begin and end a transaction without a query.
+        rollBack = statements?.writeLog(innerSession).mark();
+        wrapIfPresent(inner, "rollback", (original) => () => {
+          rollBack?.();
+          return original.call(inner);
+        });
         return work(inner);
       };
       // `savepoint` is also a template tag.
       const isTag = Array.isArray(args[0]);
       const work = isTag ? (inner: Method) => inner(...args) : args.at(-1);
       if (typeof work !== "function") return start.apply(sql, args);
-      return start.call(sql, ...(isTag ? [] : args.slice(0, -1)), withTarget(work as Method));
+      const modes = isTag ? [] : args.slice(0, -1);
+      const transaction = start.call(sql, ...modes, withTarget(work as Method));
+      if (statements) transaction.catch(() => rollBack?.());
+      return transaction;
     });
   }
   wrapIfPresent(sql, "file", (file) => (...args: unknown[]) => {
@@ -131,8 +143,13 @@ function observe(query: Query, target: Target): void {
   const isWanted = scope && !query.onlyDescribe && !isOnlyControl(script);
   const connection = isWanted && describe(query, script, target, scope);
   target.session.note(script, query.parts?.flatMap((part) => part.args) ?? query.args);
+  const { session } = target;
+  if (scope && !query.onlyDescribe && !isWanted) {
+    const log = scope.recording.statements.writeLog(session);
+    for (const sql of split(script, "postgres")) log.note(fromKeyword(sql));
+  }
   if (!connection) return;
-  const { identityChanges } = target.session;
+  const { identityChanges } = session;
   const { statements } = scope.recording;
   const isWrite = split(script, "postgres").some((sql) => kindOf(sql, "postgres") === "write");
   const stopWaiting = isWrite ? statements.startWrite() : undefined;
@@ -147,7 +164,8 @@ function observe(query: Query, target: Target): void {
     for (const [index, part] of parts.entries()) {
       const params = () => sentValues(part).map(encode);
       const sql = texts[index] ?? "";
-      const end = record(scope, { dialect: "postgres", sql, params, describe: () => connection });
+      const describe = () => connection;
+      const end = record(scope, { dialect: "postgres", sql, session, params, describe });
       end?.(results === "failed" ? results : [Object(results[index]).count]);
     }
   });

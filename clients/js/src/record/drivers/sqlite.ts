@@ -63,6 +63,7 @@ export function recordSqlite(
   return record(scope, {
     dialect: "sqlite",
     sql,
+    session: connection,
     params: () => placeholders.map((placeholder) => encode(valueAt(placeholder))),
     describe: () => connection.cache.get(connection.inspect),
   });
