@@ -94,6 +94,12 @@ test("the loader, which blocks rendering, fits in 2,000 bytes gzipped", async (t
   assert.ok(length <= 2000, String(length));
 });
 
+test("/page fits in 6 KB gzipped", async (t) => {
+  const [{ bytes }] = await chunksOf('export { connectPage } from "./page.js"');
+  t.diagnostic(`${bytes} bytes`);
+  assert.ok(bytes <= 6 * 1_024, String(bytes));
+});
+
 test("no package is needed at run time, and the lock names no registry", async () => {
   const read = (name) => readFile(new URL(`../${name}`, import.meta.url), "utf8");
   const manifest = JSON.parse(await read("package.json"));

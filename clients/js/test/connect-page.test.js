@@ -314,6 +314,27 @@ test("a read that is not live says why, once", async (t) => {
   ]);
 });
 
+test("a read stays live if its client aborts after reading the body, as urql does", async (t) => {
+  const aborted = { text: () => Promise.reject(new DOMException("", "AbortError")) };
+  t.mock.method(Response.prototype, "clone", () => aborted, { times: 1 });
+  const { shown, refreshes } = await openStore(t, ["/a"]);
+  assert.equal(refreshes.length, 0);
+  scripted.write("/a");
+  await rest();
+  assert.equal(shown["/a"], 1);
+});
+
+test("an outage that ends just before the attempt without our headers blames no middleware", async (t) => {
+  const { shown } = await openStore(t, ["/brief"]);
+  t.mock.method(site, "respond", () => Promise.reject(new TypeError("refused")), { times: 1 });
+  scripted.write("/brief");
+  await rest();
+  scripted.write("/brief");
+  await rest();
+  assert.equal(shown["/brief"], 2);
+  assert.deepEqual(warnings, []);
+});
+
 test("after the disconnection, nothing is subscribed, marked or refreshed", async (t) => {
   const { stop, refreshes, load } = await openStore(t, ["/a"]);
   stop();

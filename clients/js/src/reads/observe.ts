@@ -87,7 +87,10 @@ export function observeRead(
       if (hasFailed && mayRecover && isAwaited) return hold();
 
       if (held.get(target) === request) held.delete(target);
-      if (isUnrecorded) warnNotLive(method, url, whyUnrecorded(header("Tidings-Skipped")));
+      // An outage can end just before the attempt without our headers.
+      if (isUnrecorded && !(wasUnmarked && previous?.id)) {
+        warnNotLive(method, url, whyUnrecorded(header("Tidings-Skipped")));
+      }
       const newFault = previous || keys || wasUnmarked ? "new" : "usual";
       const fault = hasFailed ? (previous?.fault ?? newFault) : undefined;
       // A refresh that was overtaken while it was held can now store its other, older responses.

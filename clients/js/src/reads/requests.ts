@@ -37,12 +37,14 @@ function wrapFetch(observe: Observer): void {
     const observation = observe(head, init?.body ?? (input as Partial<Request>).body);
     for (;;) {
       const added = observation.headers;
+      const isRefetch = added?.["Tidings-Refetch"];
       const sent = fetch(input, added ? markedOptions(init, head, added) : init);
       let response: Response | undefined;
       let isAborted = false;
       const fail = (error: Error | undefined) => {
-        response = undefined;
         isAborted = error?.name !== "TypeError";
+        // A client can abort once it has read the body, which ends our copy of it too.
+        if (isRefetch || !isAborted) response = undefined;
         return undefined;
       };
       response = await sent.catch(fail);
@@ -52,7 +54,7 @@ function wrapFetch(observe: Observer): void {
       const end = (body: string | undefined, isLast: boolean) =>
         observation.end(response?.status ?? 0, header, body ?? "", isLast);
       // Only a refetch waits for its body, so that a stream still shows as it arrives.
-      if (reading && !added?.["Tidings-Refetch"]) {
+      if (reading && !isRefetch) {
         reading.then((body) => end(body, true));
         return sent;
       }
