@@ -27,6 +27,7 @@ module Tidings
     # @param env [Hash]
     # @return [Array] a Rack response
     def call(env)
+      Sessions::SpareCookie.use(env)
       request = ActionDispatch::Request.new(env)
       # `request.get?` would raise an error for an unknown method.
       method = env["REQUEST_METHOD"]

@@ -45,6 +45,7 @@ module Tidings
       return unless (header = headers.delete("Set-Cookie"))
 
       kept = Array(header).join("\n").lines(chomp: true).reject { |line| repeats?(line, request) }
+      kept.map! { |line| Sessions::SpareCookie.substitute(line, request.env) }
       headers["Set-Cookie"] = header.is_a?(Array) ? kept : kept.join("\n") if kept.any?
     end
 

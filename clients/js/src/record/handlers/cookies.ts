@@ -11,6 +11,13 @@ export type Cookies = ReadonlyMap<string, string>;
 /** Returns the names of further cookies to remove. */
 export type CookieRule = (received: Cookies, sent: Cookies, recording: Recording) => string[];
 
+/** The rule of a session middleware. */
+export interface SessionRule {
+  removed: CookieRule;
+  /** Takes a `Set-Cookie` that the rule has removed, and returns any to send in its place. */
+  substitute(line: string, received: Cookies): string | undefined;
+}
+
 export function cookiesOf(request: RequestHead): Cookies {
   // Of two cookies with one name, libraries take the first.
   return new Map(header(request, "cookie").split(";").map(toPair).reverse());
@@ -20,23 +27,26 @@ export function cookiesOf(request: RequestHead): Cookies {
 export function removeRenewals(
   received: Cookies,
   headers: ResponseHeaders,
-  rules: CookieRule[],
+  rules: SessionRule[],
   recording: Recording,
 ): void {
   const lines = headers.getSetCookie();
   const sent = new Map(lines.map(parseSetCookie));
-  const removed = [needlessAuthJsCookies, renewedJwtCookies, ...rules].flatMap((rule) =>
+  const removed = [needlessAuthJsCookies, renewedJwtCookies].flatMap((rule) =>
     rule(received, sent, recording),
   );
   headers.delete("Set-Cookie");
   for (const line of lines) {
     const [name] = toPair(line);
     const isUnchanged = sent.get(name) === received.get(name);
-    if (!isUnchanged && !removed.includes(name)) headers.append("Set-Cookie", line);
+    if (isUnchanged || removed.includes(name)) continue;
+    const session = rules.find((rule) => rule.removed(received, sent, recording).includes(name));
+    const kept = session ? session.substitute(line, received) : line;
+    if (kept) headers.append("Set-Cookie", kept);
   }
 }
 
-function toPair(text: string): [name: string, value: string] {
+export function toPair(text: string): [name: string, value: string] {
   const [, name = "", value = ""] = /^([^=;]*)=([^;]*)/.exec(text) ?? [];
   return [name.trim(), value.trim()];
 }

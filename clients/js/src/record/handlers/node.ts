@@ -2,7 +2,7 @@
 
 import { builtin, runInScope, type Scope, shared } from "../context.js";
 import { warnOnce } from "../warnings.js";
-import type { CookieRule } from "./cookies.js";
+import type { SessionRule } from "./cookies.js";
 import { observeRouting, observeSession } from "./express.js";
 import {
   allowRequestHeaders,
@@ -20,6 +20,7 @@ import { asksForLoader, serveLoader, templatePages } from "./pages.js";
 import { markReload } from "./reload.js";
 import { excludingSetting, type Paths, unlistedRequests } from "./routes.js";
 import { protectSessions } from "./session-middleware.js";
+import { applySpareCookies } from "./spare-cookie.js";
 import { observeUser } from "./user.js";
 import { isSuccess, type RecordOptions, Visit } from "./visit.js";
 
@@ -77,6 +78,7 @@ export function isNodeCall([request, response]: unknown[]): boolean {
 export function recordNode(work: () => unknown, args: unknown[], options: WrapperOptions): unknown {
   const [request, response] = args as [NodeRequest, NodeResponse];
   if (options.pages && asksForLoader(request)) return serveLoader(request, response);
+  applySpareCookies(request);
   const parent = scopesByKey().get(header(request, PARENT_HEADER));
   if (!parent && !request[SCOPE]) skipIfUnlisted(request, response, options);
   const isAllowed = !unlistedRequests().has(request);
@@ -132,7 +134,7 @@ async function record(
   const key = crypto.randomUUID();
   request.headers[PARENT_HEADER] = key;
   scopesByKey().set(key, scope);
-  let cookieRules: CookieRule[] = [];
+  let cookieRules: SessionRule[] = [];
   if (asksForRecording(request)) {
     removeConditions(request);
     beforeHeaders(response, (status, all) => visit.annotate(status, all, cookieRules));

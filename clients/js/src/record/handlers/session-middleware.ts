@@ -7,14 +7,16 @@
  *     saved         { token: 2, flash: { info: ["Saved"] } }
  */
 
-import { type CookieRule, cookiesOf } from "./cookies.js";
+import { type CookieRule, cookiesOf, type SessionRule } from "./cookies.js";
 import { header } from "./headers.js";
 import { type NodeRequest, type NodeResponse, observe, wrap } from "./node-types.js";
 import { isReload } from "./reload.js";
+import { asSpare } from "./spare-cookie.js";
 import { isSameOrLater } from "./times.js";
 
 /** The manual of cookie-session renews a session with `nowInMinutes`. */
 const SUPPRESSED_KEY = /^(?:cookie|flash|nowInMinutes|last_?(?:seen|active|activity)(?:_?at)?)$/i;
+const CSRF_KEY = /[cx]srf/i;
 const USER_KEY = /^(?:(?:current_?)?(?:user|account)(?:_?id|name)?|uid)$/i;
 
 type Data = Record<string, unknown>;
@@ -31,11 +33,11 @@ interface Store {
   touch?: unknown;
 }
 
-export function protectSessions(request: NodeRequest, response: NodeResponse): CookieRule[] {
+export function protectSessions(request: NodeRequest, response: NodeResponse): SessionRule[] {
   return [protectStoredSession(request, response), protectCookieSession(request, response)];
 }
 
-function protectStoredSession(request: NodeRequest, response: NodeResponse): CookieRule {
+function protectStoredSession(request: NodeRequest, response: NodeResponse): SessionRule {
   /** The ID in the request's cookie, if that is validly signed. Otherwise, a new one. */
   let firstId: string | undefined;
   const earlier: unknown = request.session;
@@ -60,13 +62,22 @@ function protectStoredSession(request: NodeRequest, response: NodeResponse): Coo
       needsSaving = () => isAlive || isReload(request) || changedKeys({}, session).length > 0;
     }
   });
-  return (received, sent) => {
+  const removed: CookieRule = (received, sent) => {
     if (isAlive || mayReplaceDeadCookie(request)) return [];
     const replaced = namesWith(Object(request.session).id, sent).filter((name) =>
       received.has(name),
     );
     return [...namesWith(firstId), ...replaced];
   };
+  return { removed, substitute: spareIf(() => hasCsrfToken(request)) };
+}
+
+function spareIf(isNeeded: () => boolean): SessionRule["substitute"] {
+  return (line, received) => (isNeeded() ? asSpare(line, received) : undefined);
+}
+
+function hasCsrfToken({ session }: NodeRequest): boolean {
+  return Object.keys(session ?? {}).some((key) => CSRF_KEY.test(key));
 }
 
 /** A client can percent-encode any character of its cookie. */
@@ -120,8 +131,9 @@ function saveOnlyChanges(session: StoredSession, store: Store): () => boolean {
   return () => changedKeys(saved, session).length > 0;
 }
 
-function protectCookieSession(request: NodeRequest, response: NodeResponse): CookieRule {
+function protectCookieSession(request: NodeRequest, response: NodeResponse): SessionRule {
   let removed: string[] = [];
+  let isDead = false;
   beforeHeaderHooks(response, () => {
     if (!request.sessionOptions) return;
     const name = request.sessionOptions.name ?? "session";
@@ -135,10 +147,10 @@ function protectCookieSession(request: NodeRequest, response: NodeResponse): Coo
       copyKeys(keys, stored, session);
     }
     const isUnchanged = changedKeys(stored ?? {}, session ?? {}).length === 0;
-    const isDead = cookie && !stored && !mayReplaceDeadCookie(request);
+    isDead = Boolean(cookie) && !stored && !mayReplaceDeadCookie(request);
     if (isUnchanged || isDead) removed = [name, `${name}.sig`];
   });
-  return () => removed;
+  return { removed: () => removed, substitute: spareIf(() => isDead && hasCsrfToken(request)) };
 }
 
 /** Calls `listener` before every hook on `writeHead`, including those that are added later. */

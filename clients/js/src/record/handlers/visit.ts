@@ -5,7 +5,7 @@ import { runInScope, type Scope } from "../context.js";
 import { PLACEHOLDER, Recording } from "../recording.js";
 import { server, type WaitUntil } from "../server.js";
 import { warnOnce } from "../warnings.js";
-import { type CookieRule, type Cookies, cookiesOf, removeRenewals } from "./cookies.js";
+import { type Cookies, cookiesOf, removeRenewals, type SessionRule } from "./cookies.js";
 import {
   asksForRefetch,
   header,
@@ -99,7 +99,7 @@ export class Visit {
   }
 
   /** Adds our headers to those of the response to a request that asked for a recording. */
-  annotate(status: number, headers: ResponseHeaders, cookieRules: CookieRule[] = []): void {
+  annotate(status: number, headers: ResponseHeaders, cookieRules: SessionRule[] = []): void {
     const { recording } = this.scope;
     if (recording.isRefetch) {
       headers.set("Tidings-Recorder", "1");

@@ -6,6 +6,7 @@ module Tidings
   #   it only reads, or replaces a time with a later one   nothing is saved, and no cookie is sent
   #   it deletes `:once`, while another tab sets `:cart`   both changes are kept
   #   its session has ended, before or during it           nothing is saved
+  #   it creates a CSRF token after its session has ended  the new session gets a `SpareCookie`
   #   it signs in a remembered user                        the session is saved as usual
   #
   # Signing in makes the user's other tabs refetch with the old cookie. A new session in their
@@ -27,15 +28,16 @@ module Tidings
       #
       # @param snapshot [Snapshot, nil]
       # @param request [Rack::Request]
+      # @param cookie_name [String]
       # @yieldreturn [Array] the ID and data that the store has now
       # @return [Boolean] false if it must not be saved
-      def reconcile(snapshot, request, &)
+      def reconcile(snapshot, request, cookie_name, &)
         session = request.session
         is_replaced = session.options.values_at(:renew, :drop).any?
         return is_replaced unless snapshot
 
         snapshot.restore_flash(session) if Tidings.refetch?(request)
-        return replace_dead?(snapshot, request) if snapshot.state == :dead
+        return save_over_dead?(snapshot, request, cookie_name) if snapshot.state == :dead
         return true if is_replaced || !snapshot.id?(session.id)
 
         snapshot.restore_stamps(session)
@@ -48,11 +50,16 @@ module Tidings
         Tidings.refetch?(request) && snapshot.renewal?(request.session)
       end
 
-      # The forms of a reloaded page would be refused if their CSRF token were discarded.
-      def replace_dead?(snapshot, request)
+      # The page's forms would be refused if their CSRF token were discarded.
+      def save_over_dead?(snapshot, request, cookie_name)
         return true if request.env[Refetch::IS_RELOAD] || request.session.options[:renew]
 
-        snapshot.changed_keys(request.session).any?(Snapshot::LOGIN_KEY)
+        changed = snapshot.changed_keys(request.session)
+        return true if changed.any?(Snapshot::LOGIN_KEY)
+        return false unless Tidings.refetch?(request) && changed.include?("_csrf_token")
+
+        request.env[SpareCookie::NEEDED_FOR] = cookie_name
+        true
       end
 
       def merge(snapshot, session, &)
@@ -92,7 +99,7 @@ module Tidings
         visit.has_written ||= snapshot&.data_changed?(request.session)
         return super unless visit.refetch?
 
-        super if Sessions.reconcile(snapshot, request) { load_session(request) }
+        super if Sessions.reconcile(snapshot, request, key) { load_session(request) }
       end
     end
 
