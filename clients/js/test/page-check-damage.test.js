@@ -148,6 +148,16 @@ test("a token does not hide a difference in the same line", () => {
   assert.equal(compare(sent(1, "a"), sent(9, "b"), sent(9, "c")).length, 1);
 });
 
+test("an age may grow until the fresh load, but may not be that of another event", () => {
+  const differs = (shown, fresh) => compare({ text: [shown] }, { text: [fresh] }).length > 0;
+  assert.equal(differs("Fed 1 hour, 59 minutes ago", "Fed 2 hours ago"), false);
+  assert.equal(differs("Fed a minute ago", "Fed 2 minutes ago"), false);
+  assert.equal(differs("Fed 5 minutes ago", "Fed 4 minutes ago"), true);
+  assert.equal(differs("Fed 5 minutes ago", "Fed 20 minutes ago"), true);
+  assert.equal(differs("Fed 5 minutes ago", "Slept 6 minutes ago"), true);
+  assert.equal(differs("Slept 5 minutes", "Slept 6 minutes"), true);
+});
+
 test("rows in another order differ, unless fresh loads shuffle them", () => {
   const rows = (letters) => ({ text: [...letters] });
   assert.equal(compare(rows("bac"), rows("abc"), rows("abc")).length, 1);

@@ -6,6 +6,7 @@
  *     updated page   token = 03be     Stock: 1     only "Stock" is reported
  */
 
+import { hasOnlyAged } from "./ages.js";
 import type { Probe } from "./probe/index.js";
 
 export type Kind = keyof ReturnType<Probe["facts"]> | "click" | "input" | "notice" | "rest";
@@ -58,11 +59,23 @@ function compareLines(actual: string[], first: string[], second: string[]) {
   const missing = subtract(stable, actual);
   for (const [index, line] of varying.entries()) {
     const counterpart = counterparts[index];
-    const found = unexpected.findIndex((other) => isVariant(other, line, counterpart ?? line));
+    const found = unexpected.findIndex(
+      (other) => isVariant(other, line, counterpart ?? line) || hasOnlyAged(other, line),
+    );
     if (found >= 0) unexpected.splice(found, 1);
     else if (counterpart !== undefined) missing.push(line);
   }
-  return { unexpected: subtract(unexpected, counterparts.slice(varying.length)), missing };
+  return withoutAged(subtract(unexpected, counterparts.slice(varying.length)), missing);
+}
+
+function withoutAged(shown: string[], expected: string[]) {
+  const missing = [...expected];
+  const unexpected = shown.filter((line) => {
+    const index = missing.findIndex((other) => hasOnlyAged(line, other));
+    if (index >= 0) missing.splice(index, 1);
+    return index < 0;
+  });
+  return { unexpected, missing };
 }
 
 function compareOrder(actual: string[], first: string[], second: string[]): Difference[] {

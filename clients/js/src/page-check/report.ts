@@ -37,6 +37,7 @@ export interface Report {
 
 const LINES_MAX = 5;
 const LINE_CHARS_MAX = 240;
+const NO_EFFECT = "  no update was checked; give a write that changes what the live regions show";
 
 function list(prefix: string, lines: string[]): string[] {
   const shown = lines.slice(0, LINES_MAX).map((line) => line.slice(0, LINE_CHARS_MAX));
@@ -60,6 +61,7 @@ export function formatReport({ url, writes }: Report): string {
   const lines = writes.flatMap((result) => [
     `${result.isPassed ? "pass" : "FAIL"} ${result.write}`,
     ...formatTab("idle tab", result.idle),
+    ...(result.isPassed && result.idle.outcome === "unchanged" ? [NO_EFFECT] : []),
     ...formatTab("tab with input", result.reader),
     ...(result.reader ? [] : ["  input was not checked; give an action to check it"]),
     ...formatTab("forced morph (not counted)", result.morphed),
