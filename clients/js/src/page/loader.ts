@@ -5,6 +5,7 @@
  * It blocks rendering, so it only collects. The script does the thinking.
  */
 
+import { watchOwnRequests } from "./data/requests.js";
 import { watchResponses } from "./fragments/responses.js";
 import {
   type Batch,
@@ -23,6 +24,8 @@ const HANG_TIMEOUT_MS = 10_000;
 const DELAY_MAX_MS = 10_000;
 /** Bounds the memory of a page that keeps making up selectors. */
 const QUERIES_MAX = 5000;
+/** Bounds the memory of a page that polls while Tidings is down. */
+const REQUESTS_MAX = 50;
 const QUERY_METHODS: QueryMethod[] = [
   "querySelector",
   "querySelectorAll",
@@ -43,9 +46,14 @@ if (!(STARTED in globalThis)) {
     listeners: new WeakMap(),
     reads: new WeakMap(),
     responses: [],
+    requests: [],
   };
   Object.assign(globalThis, { [STARTED]: true, [TRACE]: trace });
   watchResponses(trace.responses);
+  watchOwnRequests(
+    () => trace.isOn && (trace.requests?.length ?? REQUESTS_MAX) < REQUESTS_MAX,
+    (request) => trace.requests?.push(request),
+  );
   watchInput(trace);
   traceQueries(trace);
   traceReads(trace);

@@ -7,6 +7,7 @@ import { Follower } from "../refetch/follower.js";
 import { headersFor } from "../refetch/headers.js";
 import { type Reason, Scheduler } from "../refetch/scheduler.js";
 import { sharedSocket } from "../refetch/socket.js";
+import { DataSources } from "./data/sources.js";
 import { childrenOf, dispatch, onEvents } from "./dom.js";
 import { Fragments } from "./fragments/fragments.js";
 import { RESPONSE_EVENTS, watchRequests, watchResponses } from "./fragments/responses.js";
@@ -55,6 +56,7 @@ export class LivePage implements Host {
   #serverUrl: string;
   #follower: Follower;
   #fragments: Fragments;
+  #data: DataSources;
   /** Unset while the page is not live, or its first response is being looked for. */
   #view: PageView | undefined;
   /** Set while that response is being looked for. */
@@ -78,6 +80,7 @@ export class LivePage implements Host {
   constructor(serverUrl: string) {
     this.#serverUrl = serverUrl;
     this.#fragments = new Fragments(serverUrl, this);
+    this.#data = new DataSources(serverUrl, this);
     this.#follower = new Follower(serverUrl, (reason) => this.#signal(reason));
   }
 
@@ -86,6 +89,7 @@ export class LivePage implements Host {
     this.#watchNavigation();
     this.#watchLibraries();
     this.#watchReader();
+    this.#data.start();
     const socket = sharedSocket(this.#serverUrl);
     // The socket can be that of an older bundle.
     if (!socket.watch) this.#isConnected = true;
@@ -209,7 +213,7 @@ export class LivePage implements Host {
   /** Reloads the page if it has a hazard and may be reloaded, and otherwise publishes its state. */
   #resolveHazards(): void {
     if (this.#opening || isTurboVisiting()) return;
-    const hazards = this.#views().flatMap((view) => view.hazards);
+    const hazards = [...this.#views(), this.#data].flatMap((part) => part.hazards);
     this.#reloader.consider(this.#isFailing ? [] : hazards);
     // Firefox closes the socket as soon as a navigation begins.
     if (this.#reloader.isLeaving) return;

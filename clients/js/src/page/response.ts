@@ -32,7 +32,8 @@ export async function fetchAgain(
 ): Promise<Fetched> {
   setTimeout(() => request.abort(), REFETCH_TIMEOUT_MS);
   const own = replaces ? headersFor(true, replaces) : REFETCH_HEADERS;
-  const headers = { Accept: "text/html", ...extraHeaders, ...own };
+  const headers = new Headers({ ...extraHeaders, ...own });
+  if (!headers.has("Accept")) headers.set("Accept", "text/html");
   const options = { cache: "no-store", headers, signal: request.signal } as const;
   const { response, text } = await fetchWhole(url, { ...options, redirect: "manual" });
   const { ok, status } = response;
@@ -97,7 +98,8 @@ function retryAfterOf(response: Response): number {
 
 /** Reads the HTML of a response. The nonces that it declares become those of this document. */
 export async function htmlOf(response: Response): Promise<string> {
-  const charset = /charset="?([\w-]+)/i.exec(response.headers.get("Content-Type") ?? "")?.[1];
+  const type = response.headers.get("Content-Type") ?? "";
+  const charset = type.includes("json") ? "utf-8" : /charset="?([\w-]+)/i.exec(type)?.[1];
   let html = new TextDecoder(charset ?? document.characterSet).decode(await response.arrayBuffer());
   const declared = response.headers.get("Content-Security-Policy") ?? "";
   for (const [, nonce] of declared.matchAll(/'nonce-(.+?)'/g)) {

@@ -5,6 +5,8 @@
  * releases. Members can be added to `Trace`, but none may change its meaning.
  */
 
+import type { SentRequest } from "./data/requests.js";
+
 export const TRACE = Symbol.for("tidings.trace");
 /** Holds a copy of `<html>` from the end of parsing. Loaders without a trace provide it too. */
 export const COPY = Symbol.for("tidings.copy");
@@ -33,6 +35,8 @@ export interface Trace {
   reads: WeakMap<Node, number>;
   /** The events with which Turbo and htmx have announced responses. */
   responses: Event[];
+  /** What scripts have requested during the setup. Unset once the script collects that itself. */
+  requests?: SentRequest[] | undefined;
   /** True if the page listens to `tidings:updated`. */
   hasOwnSetup?: boolean;
   /** True after the reader's first input. */
@@ -60,7 +64,7 @@ export function untraced<T>(run: () => T): T {
 }
 
 /** Leaves time for setup that waits for a timer or an imported module. */
-const SETUP_MS = 2000;
+export const SETUP_MS = 2000;
 let setupTimer = 0;
 
 /** Notes what scripts do from now on, until their setup is over or the reader acts. */

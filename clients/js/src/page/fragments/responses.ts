@@ -3,7 +3,7 @@
  * is part of the loader, because lazy fragments are requested before the script has arrived.
  */
 
-import { traceSetup, untraced } from "../trace.js";
+import { traceSetup } from "../trace.js";
 
 /** Bounds the memory of a page that polls while Tidings is down. The oldest are dropped. */
 const RESPONSES_MAX = 200;
@@ -53,6 +53,5 @@ export function watchRequests(onRequest: (request: LibraryRequest) => void): voi
 }
 
 export function isInRegion(element: Element): boolean {
-  const region = untraced(() => document.querySelector("[data-live]")) ? "[data-live]" : "body";
-  return Boolean(element.closest?.(region));
+  return Boolean(element.closest?.(":is([data-live], body:not(:has([data-live])))"));
 }

@@ -69,7 +69,11 @@ export function isToken(element: Element): boolean {
 
 export function stableCode(script: Element): string {
   const parts = childrenOf(script).map((text) => renamedCode.get(text) ?? text.nodeValue);
-  return parts.join("").replace(NAMED_TOKEN, "$1").replace(NAMED_TIME, "$1");
+  return withoutTokens(parts.join(""));
+}
+
+export function withoutTokens(code: string): string {
+  return code.replace(NAMED_TOKEN, "$1").replace(NAMED_TIME, "$1");
 }
 
 /** The names of the attributes that differ between two elements. */

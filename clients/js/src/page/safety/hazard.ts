@@ -11,6 +11,7 @@ const ADVICE = {
   setup: OWN_SETUP,
   htmx: "To update in place, assign the imported htmx to window.htmx.",
   script: `Updates run no scripts. ${OWN_SETUP} If it need not run, give it data-keep.`,
+  data: "To update in place, request it again on the event tidings:updated.",
   layout: FORCE,
   framework: "To update in place, pass its own reload to connectPage of @tidings/client/page.",
   assets: "",

@@ -1,0 +1,144 @@
+/** Finds out when the response to a request of the page's own scripts is outdated. */
+
+import { Refetcher } from "../../refetch/refetcher.js";
+import type { Reason } from "../../refetch/scheduler.js";
+import { headOf } from "../../refetch/write-guard.js";
+import { withoutTokens } from "../morph/digest.js";
+import { fetchAgain, reportFailure } from "../response.js";
+import type { SentRequest } from "./requests.js";
+
+/** Ours, and those of the libraries whose responses are fragments. */
+const FOLLOWED_HEADER = /^(tidings|hx|turbo|x-turbo)-/;
+const DATA_TYPE = /^(application\/(.+\+)?json|text\/html)\b/;
+
+export interface Loaded {
+  url: URL;
+  headers: Record<string, string>;
+  type: string;
+  text: string;
+}
+
+export class Source extends Refetcher {
+  isOutdated = false;
+  readonly url: URL;
+  #loaded: Loaded;
+  #onResponse: (reason: Reason, isChanged: boolean) => void;
+  /** The body with which the next one is compared. */
+  #latest: string;
+  /** False until it is known whether a write has come between the script's request and ours. */
+  #isSettled = false;
+  #reason: Reason = "unsure";
+  #request = new AbortController();
+  #isStopped = false;
+
+  constructor(
+    url: string,
+    loaded: Loaded,
+    onResponse: (reason: Reason, isChanged: boolean) => void,
+  ) {
+    super(url, () => this.#load().catch((error) => this.fail(reportFailure(error).retryAfterMs)));
+    this.url = loaded.url;
+    this.#loaded = loaded;
+    this.#onResponse = onResponse;
+    this.#latest = stableBody(loaded.text);
+    this.follow([]);
+    super.signal("changed");
+  }
+
+  override signal(reason: Reason): void {
+    if (reason === "changed") this.#reason = reason;
+    super.signal(reason);
+  }
+
+  override stop(): void {
+    this.#isStopped = true;
+    this.#request.abort();
+    super.stop();
+  }
+
+  async #load(): Promise<void> {
+    const [replaces = "1"] = this.signalled;
+    const { url, headers } = this.#loaded;
+    this.#request = new AbortController();
+    const { response, text, failure } = await fetchAgain(
+      url.href,
+      this.#request,
+      replaces,
+      headers,
+    );
+    if (this.#isStopped) return;
+    if (failure) return this.fail(failure.retryAfterMs);
+    const id = response.headers.get("Tidings-Recording");
+    const isSameRoute = response.ok && response.headers.get("Content-Type") === this.#loaded.type;
+    if (!this.#isSettled && !(id && isSameRoute)) return this.stop();
+
+    const isChanged = this.#compare(stableBody(text));
+    const reason = this.#reason;
+    this.#reason = "unsure";
+    this.isOutdated ||= isChanged;
+    this.follow(id ? [id] : [], isChanged);
+    if (!this.#isSettled) super.signal("changed");
+    else if (!id) super.signal("expired");
+    this.#onResponse(reason, isChanged);
+  }
+
+  /**
+   * Our first response can differ from the script's after a write, or because each has the time in
+   * it. Only in the first case does a second one repeat it.
+   */
+  #compare(body: string): boolean {
+    const shown = stableBody(this.#loaded.text);
+    const previous = this.#latest;
+    this.#latest = body;
+    if (this.#isSettled) return body !== previous;
+    this.#isSettled = body === shown || previous !== shown;
+    return body !== shown && body === previous;
+  }
+}
+
+/** Resolves to a successful `GET` of the page's origin, unless something else follows it. */
+export async function loadedBy([request, result]: SentRequest): Promise<Loaded | undefined> {
+  const isXhr = !(result instanceof Promise);
+  const [method, path, headers] = isXhr
+    ? headOf(request[1] as string, { method: request[0] as string })
+    : headOf(request[0], request[1] as RequestInit);
+  const url = new URL(path, document.baseURI);
+  const isFollowed = [...headers.keys()].some((name) => FOLLOWED_HEADER.test(name));
+  const isWanted = method === "GET" && url.origin === location.origin && !isFollowed;
+  const response = await (isXhr ? isWanted && responseOf(result) : result);
+  if (!response) return undefined;
+  const type = response.headers.get("Content-Type") ?? "";
+  const isRecorded = response.headers.has("Tidings-Recording");
+  if (!isWanted || !response.ok || isRecorded || !DATA_TYPE.test(type)) {
+    // The copy of a stream would keep all that the page has read.
+    response.body?.cancel().catch(() => {});
+    return undefined;
+  }
+  // The headers of an XMLHttpRequest cannot be read. These are the usual ones.
+  if (isXhr) headers.set("X-Requested-With", "XMLHttpRequest");
+  if (!headers.has("Accept")) headers.set("Accept", isXhr ? type.replace(/;.*/, "") : "*/*");
+  const text = await response.text().catch(() => "");
+  return text ? { url, headers: Object.fromEntries(headers), type, text } : undefined;
+}
+
+async function responseOf(xhr: XMLHttpRequest): Promise<Response | undefined> {
+  if (xhr.readyState !== xhr.DONE) {
+    await new Promise((resolve) => xhr.addEventListener("loadend", resolve));
+  }
+  if (xhr.status !== 200) return undefined;
+  const body = xhr.responseType === "json" ? JSON.stringify(xhr.response) : xhr.response;
+  const headers = ["Content-Type", "Tidings-Recording"].flatMap((name): [string, string][] => {
+    const value = xhr.getResponseHeader(name);
+    return value ? [[name, value]] : [];
+  });
+  return typeof body === "string" ? new Response(body, { headers }) : undefined;
+}
+
+/** An XMLHttpRequest can have parsed its JSON, and so lost the white space. */
+function stableBody(text: string): string {
+  try {
+    return withoutTokens(JSON.stringify(JSON.parse(text)));
+  } catch {
+    return withoutTokens(text);
+  }
+}

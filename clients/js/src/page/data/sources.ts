@@ -1,0 +1,105 @@
+/**
+ * The *data sources* of a page: the `GET`s from which its own scripts have filled a live region
+ * during their setup, such as the rows of a table. Only those scripts can show a new response.
+ *
+ *     at load     a script requests /tickets.json, and a live region then shows texts from it
+ *     so          the request is repeated, to get a recording
+ *     a change    it is repeated again, and has another response
+ *     so          the page has a hazard, until it is reloaded or its script requests that path again
+ */
+
+import { dispatch } from "../dom.js";
+import { type Hazard, hazard } from "../safety/hazard.js";
+import { beginRound, currentTrace, SETUP_MS } from "../trace.js";
+import type { Host } from "../view.js";
+import { type SentRequest, watchOwnRequests } from "./requests.js";
+import { findRegionShowing } from "./shown.js";
+import { type Loaded, loadedBy, Source } from "./source.js";
+
+/** Scripts show a response at once, or else after a timer or an animation. */
+const RENDER_DELAYS_MS = [0, SETUP_MS];
+/** Bounds the requests that a page with one for each row adds. */
+const SOURCES_MAX = 10;
+
+interface Entry {
+  source: Source;
+  region: Element;
+  /** The page's path. */
+  pathname: string;
+}
+
+export class DataSources {
+  #entries: Entry[] = [];
+  #serverUrl: string;
+  #host: Host;
+
+  constructor(serverUrl: string, host: Host) {
+    this.#serverUrl = serverUrl;
+    this.#host = host;
+  }
+
+  start(): void {
+    const trace = currentTrace();
+    if (!trace) return;
+    for (const request of trace.requests ?? []) this.#add(request, true);
+    trace.requests = undefined;
+    watchOwnRequests(
+      () => trace.isOn || this.#entries.length > 0,
+      (request) => this.#add(request, trace.isOn),
+    );
+  }
+
+  /** Also forgets the sources of a page that Turbo or htmx has replaced. */
+  get hazards(): Hazard[] {
+    this.#remove(({ region, pathname }) => !region.isConnected || pathname !== location.pathname);
+    return this.#entries
+      .filter(({ source }) => source.isOutdated && !currentTrace()?.hasOwnSetup)
+      .map(({ source, region }) =>
+        hazard("data", region, `shows an old response from ${source.url.pathname}`),
+      );
+  }
+
+  async #add(request: SentRequest, isSetup: boolean): Promise<void> {
+    const isPrompted = this.#host.reader.pauseMs > 0;
+    // The first setup can request one path for several widgets.
+    const earlier = isSetup && !currentTrace()?.round ? [] : [...this.#entries];
+    const loaded = await loadedBy(request);
+    if (!loaded) return;
+    const isSuperseded = (entry: Entry) =>
+      earlier.includes(entry) && entry.source.url.pathname === loaded.url.pathname;
+    const isRepetition = earlier.some(isSuperseded);
+    this.#remove(isSuperseded);
+    if (isRepetition) this.#host.step();
+    // The reader has turned a page or searched. Any other repetition is a poller's.
+    if (isSetup || (isRepetition && isPrompted)) await this.#followIfShown(loaded);
+  }
+
+  async #followIfShown(loaded: Loaded): Promise<void> {
+    const { pathname } = location;
+    for (const delayMs of RENDER_DELAYS_MS) {
+      await new Promise((resolve) => setTimeout(resolve, delayMs));
+      const region = findRegionShowing(loaded.text);
+      if (!region || this.#entries.length >= SOURCES_MAX) continue;
+      const source = new Source(this.#serverUrl, loaded, (reason, isChanged) => {
+        this.#host.noteRefetch(reason);
+        if (isChanged && currentTrace()?.hasOwnSetup) this.#announce();
+        this.#host.step();
+      });
+      this.#entries.push({ source, region, pathname });
+      return;
+    }
+  }
+
+  #announce(): void {
+    beginRound();
+    this.#host.reader.disregard(() =>
+      dispatch(document, "tidings:updated", { isPostponed: false }),
+    );
+  }
+
+  #remove(isGone: (entry: Entry) => boolean): void {
+    const gone = this.#entries.filter(isGone);
+    for (const { source } of gone) source.stop();
+    this.#entries = this.#entries.filter((entry) => !gone.includes(entry));
+  }
+}
