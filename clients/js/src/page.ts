@@ -23,7 +23,8 @@ if (globalThis.document) observeRequests(observe);
 export function connectPage(options: PageOptions): () => void {
   if (!globalThis.document) return () => {};
   if (!options.url) throw new TypeError("Tidings: `url` is missing");
-  const connection = new Connection(options);
+  const controller = new AbortController();
+  const connection = new Connection(options, controller.signal);
   const id = document.querySelector<HTMLMetaElement>("[name=tidings-recording]")?.content;
   if (id || hasMissedRequest || hasContent()) {
     connection.follow({ target: "", id }, id ? undefined : "unsure");
@@ -31,10 +32,10 @@ export function connectPage(options: PageOptions): () => void {
   connection.hasRead = Boolean(id);
   connections.add(connection);
   // The page's script leaves to these what their frameworks render.
-  Object(globalThis)[Symbol.for("tidings.connections")] = connections;
+  Reflect.set(globalThis, Symbol.for("tidings.connections"), connections);
   return () => {
     connections.delete(connection);
-    connection.controller.abort();
+    controller.abort();
     for (const read of connection.reads) read.stop?.();
   };
 }
@@ -42,9 +43,9 @@ export function connectPage(options: PageOptions): () => void {
 /** False for the empty document of a single-page application, which has no text and no JSON. */
 function hasContent(): unknown {
   const { body } = document;
-  const inlineScript = document.querySelector("script:not([src])");
+  if (!body || document.querySelector("script:not([src])")) return true;
   // biome-ignore lint/performance/useDomNodeTextContent: a `<noscript>` is not content
-  return !body || inlineScript || body.innerText.trim() || body.innerHTML.includes("{");
+  return body.innerText.trim() || body.innerHTML.includes("{");
 }
 
 function observe([method, target, headers]: RequestHead, sent: unknown): Observation {

@@ -335,6 +335,13 @@ test("an outage that ends just before the attempt without our headers blames no 
   assert.deepEqual(warnings, []);
 });
 
+test("a read that is redirected to another origin works, and is not polled", async (t) => {
+  scripted.statuses["/moved"] = 302;
+  const { refreshes } = connect(t, { refresh: () => get("/moved") });
+  const [result] = await Promise.all([get("/moved"), rest()]);
+  assert.deepEqual([result, refreshes.length, warnings.length], [{ value: 0 }, 1, 1]);
+});
+
 test("after the disconnection, nothing is subscribed, marked or refreshed", async (t) => {
   const { stop, refreshes, load } = await openStore(t, ["/a"]);
   stop();

@@ -26,7 +26,7 @@ export class Connection {
   /** True if the page has sent a read of its own since the last click, Back or rest. */
   hasRead = false;
   /** Aborted to disconnect. */
-  readonly controller = new AbortController();
+  readonly signal: AbortSignal;
   readonly #scheduler = new Scheduler(Math.random);
   /** Where the page last came to rest. */
   #path = "";
@@ -34,8 +34,9 @@ export class Connection {
   #isRunning = false;
   #timer = 0;
 
-  constructor(options: PageOptions) {
+  constructor(options: PageOptions, signal: AbortSignal) {
     this.options = options;
+    this.signal = signal;
     const onNavigation = () => {
       noteActivity(this, NAVIGATION_MS);
       this.#step();
@@ -46,10 +47,10 @@ export class Connection {
       this.hasRead = false;
       onNavigation();
     };
-    const listening = { capture: true, signal: this.controller.signal };
+    const listening = { signal, capture: true };
     addEventListener("click", onInput, listening);
     addEventListener("popstate", onInput, listening);
-    Object(globalThis).navigation?.addEventListener("currententrychange", onNavigation, listening);
+    globalThis.navigation?.addEventListener("currententrychange", onNavigation, listening);
     document.addEventListener("visibilitychange", this.#step, listening);
     onNavigation();
   }
@@ -78,7 +79,7 @@ export class Connection {
   readonly #step = async (): Promise<void> => {
     if (this.#isRunning) return;
     clearTimeout(this.#timer);
-    const { signal } = this.controller;
+    const { signal } = this;
     this.#isRunning = true;
     await waitForRest(() => !signal.aborted && this.options.isBusy?.());
     this.#noteLocation();

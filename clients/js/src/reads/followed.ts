@@ -21,7 +21,9 @@ export interface Read {
   /** Its recording, if it has one. */
   id?: string | null | undefined;
   /** Set if it has failed: "new" if it is expected to recover, so that it is polled. */
-  fault?: "new" | "usual" | undefined;
+  fault?: "new" | "old" | undefined;
+  /** True if it has worked only without our headers, as after a redirect to another origin. */
+  isMoved?: boolean;
   /** The page's path when it next came to rest. A router can read before it changes the URL. */
   path?: string | undefined;
   isSignalled?: boolean;

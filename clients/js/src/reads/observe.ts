@@ -33,8 +33,7 @@ export function observeRead(
   request: PageRequest,
   body: string,
 ): Observation | undefined {
-  const { options, reads, held, keys } = connection;
-  const { signal } = connection.controller;
+  const { options, reads, held, keys, signal } = connection;
   const { method, url } = request;
   const isGet = method === "GET";
   const isOwn = new URL(url).origin === location.origin;
@@ -50,9 +49,9 @@ export function observeRead(
   const previous = [...reads].filter((read) => read.target === target).pop();
   // Only the application's recorder can confirm that a POST is a read.
   const isRepeatable = isGet || previous?.id;
-  const isRefetch = Boolean(keys && isRepeatable);
+  const isRefetch = keys && isRepeatable;
   // Earlier recorders ignore a POST unless it has `Tidings-Record: 1`.
-  const added = headersFor(isRefetch, (isGet && previous?.id) || undefined);
+  const added = headersFor(isRefetch, isGet ? previous?.id : undefined);
   const { href } = location;
   let failures = 0;
   if (keys) keys.push(key);
@@ -76,29 +75,31 @@ export function observeRead(
       noteActivity(request, FOLLOW_UP_MS);
       const id = header("Tidings-Recording");
       const isUnrecorded = status === 200 && !id;
+      // An outage can end between the two attempts. If that repeats, it is a redirect.
+      const isInDoubt = wasUnmarked && !previous?.isMoved;
       const hasFailed =
         isTemporary(status) ||
-        (isUnrecorded && (previous?.id || previous?.fault || wasUnmarked)) ||
+        (isUnrecorded && (wasUnmarked ? isInDoubt : previous?.id || previous?.fault)) ||
         (id && (options.isFailure ?? hasGraphQLErrors)(text));
       const mayRecover = isTemporary(status)
-        ? previous?.fault !== "usual"
+        ? previous?.fault !== "old"
         : id && !previous?.fault && failures < FAULTY_BODY_RETRIES;
       const isAwaited = isRefetch && !isLast && href === location.href && !signal.aborted;
       if (hasFailed && mayRecover && isAwaited) return hold();
 
       if (held.get(target) === request) held.delete(target);
-      // An outage can end just before the attempt without our headers.
-      if (isUnrecorded && !(wasUnmarked && previous?.id)) {
+      if (isUnrecorded && !isInDoubt) {
         warnNotLive(method, url, whyUnrecorded(header("Tidings-Skipped")));
       }
-      const newFault = previous || keys || wasUnmarked ? "new" : "usual";
+      const newFault = wasUnmarked || keys || previous ? "new" : "old";
       const fault = hasFailed ? (previous?.fault ?? newFault) : undefined;
       // A refresh that was overtaken while it was held can now store its other, older responses.
       const isOvertaken = failures && !reads.has(previous as Read);
       const reason = fault === "new" || isOvertaken ? "expired" : undefined;
       // After a 304, the application keeps what an earlier response said.
       if (status !== 304 && !signal.aborted) {
-        connection.follow({ target, headers, key, id, fault }, reason);
+        const isMoved = isUnrecorded && wasUnmarked;
+        connection.follow({ target, headers, key, id, fault, isMoved }, reason);
       }
       return undefined;
     },

@@ -49,7 +49,7 @@ function wrapFetch(observe: Observer): void {
       };
       response = await sent.catch(fail);
       const header = (name: string) => response?.headers?.get(name);
-      const hasData = header("Tidings-Recording") && DATA_TYPE.test(`${header("Content-Type")}`);
+      const hasData = header("Tidings-Recording") && header("Content-Type")?.match(DATA_TYPE);
       const reading = hasData ? response?.clone().text().catch(fail) : undefined;
       const end = (body: string | undefined, isLast: boolean) =>
         observation.end(response?.status ?? 0, header, body ?? "", isLast);
@@ -103,7 +103,7 @@ function wrapXhr(prototype: XMLHttpRequest, observe: Observer): void {
     const observation = observe(first.head, body);
     // `getResponseHeader` logs an error for a header that CORS hides.
     const header = (name: string) =>
-      new RegExp(`^${name}: (.*)`, "im").exec(this.getAllResponseHeaders())?.[1];
+      this.getAllResponseHeaders().match(new RegExp(`^${name}: (.*)`, "im"))?.[1];
     const start = () => {
       const request = openedXhrs.get(this) as typeof first;
       for (const [name, value] of Object.entries(observation.headers ?? {})) {
