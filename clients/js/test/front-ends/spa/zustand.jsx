@@ -25,14 +25,12 @@ const reloads = {
   teams: ({ teams, loadTeam }) => Object.keys(teams).map(loadTeam),
   notes: ({ notes, loadNotes }) => Object.keys(notes).map(loadNotes),
 };
+const reload = (key) => reloads[key]?.(useStore.getState());
 connectPage({
   url,
   isRead: ({ method, url }) => method === "GET" && url.startsWith(API),
   key: ({ url }) => url.slice(API.length).split(/[/?]/)[0],
-  refresh(keys) {
-    const due = keys.length ? keys : Object.keys(reloads);
-    return Promise.all(due.flatMap((key) => reloads[key]?.(useStore.getState())));
-  },
+  refresh: (keys) => Promise.all((keys.length ? keys : Object.keys(reloads)).flatMap(reload)),
 });
 
 function useEntry(kind, load, id) {
