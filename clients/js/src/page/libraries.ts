@@ -1,7 +1,7 @@
 /** What the script needs to know of Turbo, htmx (2 and 4), and libraries that own elements. */
 
 import { startWrite } from "../refetch/write-guard.js";
-import { ancestorsOf, childrenOf, dispatch, isElement, onEvents, selectAll } from "./dom.js";
+import { ancestorsOf, childrenOf, dispatch, isElement, KEPT, onEvents, selectAll } from "./dom.js";
 
 const globals = globalThis as {
   Turbo?: object;
@@ -9,8 +9,8 @@ const globals = globalThis as {
   __svelte?: object;
 };
 
-/** Attributes of Stimulus, Alpine and Turbo, which watch the document for new elements. */
-const OBSERVED = /(^|\[)(data-(controller|action|turbo|(?!bs-)[\w-]+-target)|x-|@)/;
+/** Attributes of Stimulus, Alpine, Livewire and Turbo, which watch the document for new elements. */
+const OBSERVED = /(^|\[)(data-(controller|action|turbo|(?!bs-)[\w-]+-target)|x-|@|wire\\?:)/;
 
 /** True if a library looks after new elements with this attribute, or that match this selector. */
 export function isSetUpByLibrary(text: string): boolean {
@@ -31,9 +31,25 @@ export function frameworkOf(element: Element): string | undefined {
   return globals.__svelte && childrenOf(element).some(isHydrationMark) ? "Svelte" : undefined;
 }
 
-/** True if a framework renders `element`, and the page has called `connectPage` to reload it. */
+/** True if a framework renders `element`, and `connectPage` or the Laravel package reloads it. */
 export function isLeftToFramework(element: Element): boolean {
-  return isConnected() && frameworkOf(element) !== undefined;
+  const isRefreshed = Reflect.get(globalThis, Symbol.for("tidings.livewire"));
+  return isRefreshed?.(element) || (isConnected() && frameworkOf(element) !== undefined);
+}
+
+/**
+ * Identifies the root of a Livewire component by its name, key and records. Its `wire:id` is new in
+ * each response, and the rest of its markup is not kept current.
+ */
+export function componentOf(node: Node): string | undefined {
+  const snapshot = isElement(node) && !node.matches(KEPT) && node.getAttribute("wire:snapshot");
+  if (!snapshot) return undefined;
+  const { memo, data } = JSON.parse(snapshot);
+  // A model is `[null, {class, key}]`.
+  const records = Object.entries(data).map(([name, value]) =>
+    /(^id|_id|Id)$/.test(name) ? value : Object(value)[1]?.key,
+  );
+  return JSON.stringify([memo.name, node.getAttribute("wire:key"), records]);
 }
 
 /** True if the page has called `connectPage`, and has marked nothing else as live. */

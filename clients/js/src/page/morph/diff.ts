@@ -45,7 +45,7 @@ export interface DiffOptions {
   digest: Digest;
   /** False to replace a node, rather than update it. */
   isSame?: (live: Node, next: Node, isCertain: boolean) => boolean;
-  /** True to treat an element as if it had `data-keep`. */
+  /** True to ignore how an element differs, as if it had `data-keep`. */
   isKept?: (live: Element, next: Element) => boolean;
 }
 
@@ -54,13 +54,14 @@ export function diff(base: Element, next: Element, options: DiffOptions): Change
   const linked = liveOf(base);
   const isShown = linked && (!base.parentNode || shownFor(base)[0] === linked);
   const live = isShown ? linked : undefined;
+  if (live && options.isKept?.(live, next)) return undefined;
   // A base without a parent only holds the children that are to be updated.
   const isMarkedKept = base.parentNode !== null && (live ?? base).matches(KEPT);
   const change: Change = {
     base,
     next,
     live,
-    isKept: isMarkedKept || Boolean(live && options.isKept?.(live, next)),
+    isKept: isMarkedKept,
     attributes: [],
     children: [],
     removed: [],

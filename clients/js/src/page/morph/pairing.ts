@@ -13,6 +13,7 @@
  */
 
 import { childrenOf, isContent, isElement, selectWithin } from "../dom.js";
+import { componentOf } from "../libraries.js";
 import { type Digest, stableCode, stableValue } from "./digest.js";
 
 /** An element with more links than this is a column of the layout, rather than a record. */
@@ -61,7 +62,7 @@ function recordOf(element: Element): string | null {
 /** Nodes with different keys are never paired. */
 export function keyOf(node: Node): string {
   if (!isElement(node)) return node.nodeName;
-  const parts = [node.nodeName, recordOf(node) ?? node.getAttribute("id")];
+  const parts = [node.nodeName, recordOf(node) ?? node.getAttribute("id"), componentOf(node)];
   if (node.matches("input, select, textarea, form, script, iframe")) {
     // Trusted Types forbid setting the last two.
     for (const name of ["type", "name", "action", "src", "srcdoc"]) {
@@ -121,6 +122,9 @@ export class Pairing {
     }
     if (this.partners.size === left.length) return;
     this.#byValue(digest);
+    // A Livewire component keeps its ID in the page, whatever it renders later.
+    this.#byValue((node) => (isElement(node) && node.getAttribute("wire:id")) || node);
+    this.#byValue((node) => componentOf(node) ?? node);
     this.#byId();
     if (this.#needsClues()) {
       for (const clue of CERTAIN_CLUES) this.#byClue(clue, true);
