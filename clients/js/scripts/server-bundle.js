@@ -30,6 +30,7 @@ export async function bundles() {
   const page = await bundle("clients/js/src/page/main.ts", "iife");
   const connectPage = await bundle("clients/js/src/page.ts", "esm");
   const loader = await bundle("clients/js/src/page/loader.ts", "iife");
+  const livewire = await bundle("clients/js/src/livewire/main.ts", "iife");
   const loaderModule = `export const LOADER: string = ${JSON.stringify(loader)};\n`;
   return {
     "crates/content/library/assets/client.js": BANNER + client,
@@ -37,6 +38,7 @@ export async function bundles() {
     "crates/web/assets/page.js": page + BANNER,
     "crates/web/assets/connect-page.js": connectPage + BANNER,
     "clients/js/src/record/handlers/loader.ts": BANNER + loaderModule,
+    "clients/php/src/livewire.js": BANNER + livewire,
     "clients/php/src/loader.js": BANNER + loader,
     "clients/python/src/tidings/recording/loader.js": BANNER + loader,
     "clients/ruby/lib/tidings/loader.js": BANNER + loader,

@@ -30,8 +30,8 @@ final class LiveMiddleware
         if (self::$isHandling) {
             return $next($request);
         }
-        if ($request->getPathInfo() === Script::LOADER_PATH) {
-            return Script::loaderResponse($request);
+        if (Script::isRequested($request)) {
+            return Script::response($request);
         }
         $visit = Visit::begin($request);
         self::$isHandling = true;

@@ -44,6 +44,9 @@ final class Routes
     /** Returns the name of the setting that lacks the path of this read. */
     public static function excludingSetting(Request $request): ?string
     {
+        if (Livewire::isUpdate($request)) {
+            return null;
+        }
         $path = mb_scrub(rawurldecode($request->getBaseUrl() . $request->getPathInfo()));
         if ($request->getRealMethod() === 'POST' && !Str::is(Settings::postReads(), $path)) {
             return 'post_reads';

@@ -9,30 +9,37 @@ use Illuminate\Http\Response as LaravelResponse;
 use Symfony\Component\HttpFoundation\Response;
 
 /**
- * The HTML that makes a page live, and the loader that it refers to.
+ * The HTML that makes a page live, and the scripts that it refers to.
  *
- * The application serves the loader, so a page that opens while Tidings is down still has code
- * that retries.
+ * The application serves them, so a page that opens while Tidings is down still has code that
+ * retries.
  */
 final class Script
 {
-    public const LOADER_PATH = '/_tidings/loader';
-
-    private const LOADER_FILE = __DIR__ . '/loader.js';
-    private const TAG = '~<meta name="tidings-recording" content="[\w-]+"><script [^>]*></script>~';
+    private const LOADER_PATH = '/_tidings/loader';
+    private const LIVEWIRE_PATH = '/_tidings/livewire';
+    private const TAG = '~<meta name="tidings-recording" content="[\w-]+"><script [^>]*></script>'
+        . '(?:<script src="[^"]*/_tidings/livewire[^>]*></script>)?~';
     private const USER = '~ data-tidings-user="[0-9a-f]{16}"~';
 
     public static function tag(string $id, string $baseUrl, ?string $nonce, ?string $user): string
     {
-        return sprintf(
-            '<meta name="tidings-recording" content="%s">'
-            . '<script src="%s?v=%s" data-tidings-recorder%s%s></script>',
-            $id,
-            e($baseUrl . self::LOADER_PATH),
-            self::digest(self::loader()),
-            $user ? " data-tidings-user=\"$user\"" : '',
+        $script = static fn (string $path, string $attributes): string => sprintf(
+            '<script src="%s?v=%s" %s%s></script>',
+            e($baseUrl . $path),
+            self::digest(self::source($path)),
+            $attributes,
             $nonce ? ' nonce="' . e($nonce) . '"' : '',
         );
+        $userAttribute = $user ? " data-tidings-user=\"$user\"" : '';
+        return "<meta name=\"tidings-recording\" content=\"$id\">"
+            . $script(self::LOADER_PATH, "data-tidings-recorder$userAttribute")
+            . (Livewire::isInstalled() ? $script(self::LIVEWIRE_PATH, 'defer') : '');
+    }
+
+    public static function isRequested(Request $request): bool
+    {
+        return in_array($request->getPathInfo(), [self::LOADER_PATH, self::LIVEWIRE_PATH], true);
     }
 
     public static function containsTag(Response $response): bool
@@ -77,10 +84,10 @@ final class Script
         }
     }
 
-    /** The loader's URL has a digest of its content, so browsers can keep it. */
-    public static function loaderResponse(Request $request): Response
+    /** A script's URL has a digest of its content, so browsers can keep it. */
+    public static function response(Request $request): Response
     {
-        $source = self::loader();
+        $source = self::source($request->getPathInfo());
         $isCurrent = $request->query('v') === self::digest($source);
         return new LaravelResponse($source, 200, [
             'Cache-Control' => $isCurrent ? 'public, max-age=31536000, immutable' : 'no-cache',
@@ -89,11 +96,15 @@ final class Script
         ]);
     }
 
-    private static function loader(): string
+    private static function source(string $path): string
     {
-        $url = Settings::publicUrl() . '/v1/recordings/script.js';
-        $literal = json_encode($url, JSON_UNESCAPED_SLASHES | JSON_INVALID_UTF8_SUBSTITUTE);
-        return str_replace('"SCRIPT_URL"', $literal, file_get_contents(self::LOADER_FILE));
+        [$file, $placeholder, $url] = match ($path) {
+            self::LOADER_PATH => ['loader.js', '"SCRIPT_URL"', '/v1/recordings/script.js'],
+            self::LIVEWIRE_PATH => ['livewire.js', '"SERVER_URL"', '/'],
+        };
+        $flags = JSON_UNESCAPED_SLASHES | JSON_INVALID_UTF8_SUBSTITUTE;
+        $literal = json_encode(Settings::publicUrl() . $url, $flags);
+        return str_replace($placeholder, $literal, file_get_contents(__DIR__ . "/$file"));
     }
 
     private static function digest(string $source): string

@@ -13,6 +13,11 @@ foreach (['CONFIG', 'PACKAGES', 'SERVICES'] as $cache) {
     $_SERVER["APP_{$cache}_CACHE"] = "$storage/$cache.php";
 }
 
+// Debian has no Livewire, and the package only checks that this class exists.
+if (getenv('HAS_LIVEWIRE')) {
+    class_alias(Foundation\Application::class, 'Livewire\Mechanisms\HandleRequests\HandleRequests');
+}
+
 $app = new Foundation\Application(dirname(__DIR__));
 $app->useStoragePath($storage);
 $app->singleton(Contracts\Http\Kernel::class, Foundation\Http\Kernel::class);
