@@ -121,6 +121,19 @@ describe("in a browser", { skip, concurrency: 4 }, () => {
     });
   }
 
+  test("the tick of a clock is not the effect of a click", async (context) => {
+    // Only the updated tab has a clock, and its clicks last until that has been due.
+    const start = `const tick = () => { clock.textContent++; };
+      button.onclick = () => { setTimeout(tick, 1000); setTimeout(() => setTimeout(() => {}, 600), 600); };`;
+    const page = {
+      body: () => '<p id="clock">0</p><button id="button">Wait</button>',
+      script: `button.onclick = () => {}; ${onUpdate(start)}`,
+    };
+    const site = await new GallerySite(page).serve(context);
+    const report = await site.check(browser, "visit", { actions: [] });
+    assert.ok(report.isPassed, formatReport(report));
+  });
+
   test("clicks and automatic input never reach the application", async (context) => {
     const buttons = SENDERS.map((source) => `<button onclick="${source}">Send</button>`);
     const page = {

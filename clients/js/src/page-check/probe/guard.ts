@@ -118,7 +118,7 @@ export function installGuard() {
     Object.defineProperty(Document.prototype, "cookie", cookie);
   }
 
-  /** A poller's first request can fall between two clicks, and is the effect of neither. */
+  /** A poller's request or a clock's tick can fall between two clicks, and is the effect of neither. */
   function watchTimers(name: "setInterval" | "setTimeout"): void {
     const pollMinMs = 1000;
     const native = window[name];
@@ -126,6 +126,7 @@ export function installGuard() {
       if (typeof handler !== "function" || delayMs < pollMinMs)
         return native(handler, delayMs, ...values);
       return native(() => {
+        if (isFrozen) return;
         isInSlowTimer = true;
         try {
           handler.apply(window, values);
