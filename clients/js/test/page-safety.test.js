@@ -397,6 +397,40 @@ describe("a page with the loader", { skip }, () => {
     await is("live");
   });
 
+  /** By name: the reader's move, and the two lists that the server renders after it. */
+  const MOVES = {
+    "to an empty list": ["done.append(card(1))", [2, 3], [1]],
+    "to a list that the server sorts": ["done.append(card(3), card(1))", [2], [1, 3]],
+    "within a list": ["todo.append(card(1))", [2, 3, 1], []],
+    "that the server has not saved": ["done.append(card(1))", [1, 2, 3, 4], []],
+  };
+  for (const [name, [move, ...saved]] of Object.entries(MOVES)) {
+    test(`the reader's move of a row ${name}`, async (t) => {
+      const card = (id) => `<p class=card><a href=#${id}>${id}</a></p>`;
+      const column = (ids) => `<div class=column><b>${ids.length}</b>
+        <div class=cards>${ids.map(card).join("\n")}</div></div>`;
+      const setup = script(`const [todo, done] = document.querySelectorAll(".cards");
+        const cards = [...document.querySelectorAll(".card")];
+        const card = (id) => cards[id - 1];
+        for (const element of cards) ${LISTEN}`);
+      const { page, write, is, settled } = await open(t, (version) => {
+        const columns = (version > 1 ? saved : [[1, 2, 3], []]).map(column).join("");
+        return `<button onclick="${move}">Move</button>${live(columns)}${setup}`;
+      });
+      const shown = async () => (await page.textContent("main")).replace(/\s/g, "");
+      await page.click("button");
+      const moved = await shown();
+      await write();
+      await settled();
+      const isSaved = !name.includes("not saved");
+      await is(isSaved ? "live" : "stale");
+      const expected = saved.map((ids) => ids.length + ids.join("")).join("");
+      assert.equal(await shown(), isSaved ? expected : moved);
+      await page.click("[href='#1']");
+      assert.match(await shown(), /1!/);
+    });
+  }
+
   test("what a poller has replaced is still updated in place", async (t) => {
     const { page, write, shows, loads } = await open(t, (version) =>
       live(`<p id=age><b>v${version}</b></p>`),

@@ -16,6 +16,7 @@ import { apply, hasEffect } from "./morph/apply.js";
 import { diff, flatten } from "./morph/diff.js";
 import { createDigest } from "./morph/digest.js";
 import { baseOf } from "./morph/links.js";
+import { adoptMoves } from "./morph/moves.js";
 import { Edits } from "./reader/edits.js";
 import type { Reader } from "./reader/state.js";
 import type { Cause, Hazard } from "./safety/hazard.js";
@@ -103,6 +104,8 @@ export class View {
 
   /** Returns true if it has changed the page. */
   #update(rendering: Rendering): boolean {
+    const trace = currentTrace();
+    if (trace?.isTouched) for (const { base, next } of rendering.regions) adoptMoves(base, next);
     const edits = new Edits(
       rendering.regions.map((region) => region.next),
       this.#host.reader,
@@ -115,7 +118,6 @@ export class View {
         edits.isSame(live, next, isCertain) && !wouldEmptyComponent(live, next),
     };
     const changes = rendering.regions.flatMap(({ base, next }) => diff(base, next, options) ?? []);
-    const trace = currentTrace();
     const review = new Review(edits, trace && isSetupChecked() ? new Setup(trace) : undefined);
     for (const change of changes) review.add(change, rendering.hazard);
     // The page's scripts may do the setup by themselves. Try that only if a reload can follow.

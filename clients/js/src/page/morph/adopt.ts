@@ -99,7 +99,7 @@ function textsOf(root: Node): Set<string> {
   );
 }
 
-function followingBase(live: Node, parent: Node): Node | null {
+export function followingBase(live: Node, parent: Node): Node | null {
   for (let sibling = live.nextSibling; sibling; sibling = sibling.nextSibling) {
     const base = baseOf(sibling);
     if (base?.parentNode === parent) return base;
