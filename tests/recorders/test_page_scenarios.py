@@ -5,14 +5,13 @@ import re
 import time
 
 import pytest
-from applications import APPLICATIONS, PYTHON
+from applications import APPLICATIONS
 from harness import RECORD, TEAMS, replacing, running
 from waiting import wait_for
 
 TEAM = TEAMS[0]
 REFETCH = {"Tidings-Refetch": "1"}
 WITH_PAGES = [application for application in APPLICATIONS if application.has_page]
-IN_PYTHON = [application for application in WITH_PAGES if application.directory == PYTHON]
 
 
 @pytest.fixture(scope="module", params=WITH_PAGES, ids=str)
@@ -210,7 +209,6 @@ def test_a_refetch_with_a_dead_cookie_leaves_a_newer_login_alone(site):
         assert user(site) == newer, (cookie, action)
 
 
-@pytest.mark.parametrize("shared_site", IN_PYTHON, indirect=True, ids=str)
 def test_the_form_of_a_refetch_with_a_dead_cookie_is_accepted(site):
     sign_in(site, 7)
     # The second time, whatever has replaced the session is dead too.

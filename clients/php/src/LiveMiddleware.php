@@ -13,6 +13,7 @@ use Tidings\Laravel\Recording\Recorder;
 use Tidings\Laravel\Recording\Store;
 use Tidings\Laravel\Recording\Visit;
 use Tidings\Laravel\Session\RefetchSession;
+use Tidings\Laravel\Session\SpareCookie;
 
 /** Names a read's recording in its response, and sends the recording after that. */
 final class LiveMiddleware
@@ -33,6 +34,7 @@ final class LiveMiddleware
         if (Script::isRequested($request)) {
             return Script::response($request);
         }
+        SpareCookie::apply($request);
         $visit = Visit::begin($request);
         self::$isHandling = true;
         try {
@@ -52,6 +54,7 @@ final class LiveMiddleware
             }
             if (Tidings::isRefetch($request)) {
                 RefetchSession::removeUnchangedCookies($request, $response);
+                SpareCookie::substitute($request, $response);
                 $response->headers->set('Cache-Control', 'no-store');
                 $response->headers->remove('Expires');
             }

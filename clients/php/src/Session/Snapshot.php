@@ -16,6 +16,7 @@ use Tidings\Laravel\Tidings;
  *     the refetch only reads, or advances a time       nothing is saved
  *     it pulls `once`, while another tab sets `cart`   both changes are kept
  *     its session has ended, before or during it       nothing is saved
+ *     it shows a CSRF token after its session ended    a new session gets a `SpareCookie`
  *     it signs in a remembered user                    a new session is saved
  */
 final class Snapshot
@@ -54,12 +55,17 @@ final class Snapshot
             $hasNewToken = $this->merge($changed) && in_array('_token', $changed, true);
             return $hasNewToken ? [$session->getName()] : $cookies;
         }
+        $unsent = [];
         if (!$wasStored && !$this->needsNewSession($request, $content, $changed)) {
-            return $cookies;
+            if (!Tidings::isRefetch($request) || !$this->isTokenIn($content)) {
+                return $cookies;
+            }
+            $request->attributes->set(SpareCookie::NEEDED_FOR, $session->getName());
+            $unsent = ['XSRF-TOKEN'];
         }
         // `invalidate()` also discards the pending flash data.
         $this->save($session->exists('_flash.old') ? $this->loaded : clone $session, $changed);
-        return [];
+        return $unsent;
     }
 
     /**
@@ -74,7 +80,12 @@ final class Snapshot
             return true;
         }
         return !$request->cookies->has($this->session->getName())
-            && ($changed !== [] || str_contains($content, (string) $this->session->token()));
+            && ($changed !== [] || $this->isTokenIn($content));
+    }
+
+    private function isTokenIn(string $content): bool
+    {
+        return str_contains($content, (string) $this->session->token());
     }
 
     /**
