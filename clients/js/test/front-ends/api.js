@@ -33,6 +33,7 @@ app
   .route("/api/notes/:id")
   .get(async ({ params }, response) => response.json(await data.notes(params.id)))
   .post(async ({ params }, response) => response.json(await data.addNote(params.id)));
+app.get("/api/moved", ({ query }, response) => response.redirect(query.to));
 app.all("/graphql", express.json(), async ({ body, query }, response) => {
   const source = (body ?? query).query;
   const variableValues = body?.variables ?? JSON.parse(query.variables);

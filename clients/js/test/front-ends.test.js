@@ -1,0 +1,327 @@
+/**
+ * The recipes of docs/guide/front-ends.md, with the real libraries, recorder and server. All pages
+ * go through each step of one scenario together, since most of a step is a wait for a retry.
+ */
+
+import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { rm, writeFile } from "node:fs/promises";
+import { createServer } from "node:http";
+import { join } from "node:path";
+import { after, before, describe, test } from "node:test";
+
+import Database from "better-sqlite3";
+
+import { buildWith, bundle, copyClient, install } from "./front-ends/build.js";
+import { Gateway } from "./front-ends/gateway.js";
+import { Tab } from "./front-ends/tab.js";
+import { launch, skip } from "./support/browser.js";
+import { until } from "./support/clock.js";
+import { listen } from "./support/recorder-proxy.js";
+import { freePort, LAUNCHER, Tidings } from "./support/tidings.js";
+
+/** `reads` is the number of requests in a refresh after a change to the notes. */
+const FRONT_ENDS = [
+  { name: "react-router", builder: "react-router", server: "react-router/server.js", reads: 1 },
+  { name: "sveltekit", builder: "vite", server: "sveltekit/build/index.js", reads: 1 },
+  { name: "nuxt", builder: "nuxt", server: "nuxt/.output/server/index.mjs", reads: 2 },
+  { name: "apollo", file: "apollo.jsx", reads: 1, hasCache: true },
+  { name: "urql", file: "urql.jsx", reads: 2, hasCache: true },
+  { name: "rtk-query", file: "rtk-query.jsx", reads: 2, hasCache: true },
+  { name: "angular", file: "angular.js", reads: 2 },
+  { name: "zustand", file: "zustand.jsx", reads: 1, hasCache: true, hasOtherOrigin: true },
+  { name: "no-bundler", file: "no-bundler.html", reads: 2 },
+];
+
+/** Nuxt takes longer to install and build than all the others, so it runs only if it is named. */
+const NAMED = process.env.TIDINGS_FRONT_ENDS?.split(",");
+const SITES = FRONT_ENDS.filter(({ name }) => NAMED?.includes(name) ?? name !== "nuxt").map(
+  // Each has the teams `team` to `team + 2`: its first page, its next page and its archive.
+  (frontEnd, index) => ({ ...frontEnd, team: 10 * (index + 1), tab: new Tab() }),
+);
+
+const SCHEMA = `
+  create table teams (id integer primary key, name text not null);
+  create table notes (id integer primary key, team integer not null, title text not null)`;
+const CONFIG = `
+[database]
+url = "sqlite:app.db"
+[recordings]
+tables = ["*"]
+`;
+
+const tidings = new Tidings(CONFIG);
+const servers = [];
+let db;
+let browser;
+let apiUrl;
+
+function addNote(team, title) {
+  db.prepare("insert into notes (team, title) values (?, ?)").run(team, title);
+}
+
+async function startServer(script) {
+  const port = await freePort();
+  const env = {
+    ...process.env,
+    NODE_ENV: "production",
+    DATABASE: db.name,
+    TIDINGS_URL: tidings.url,
+    // Under load, the default would leave a response without a recording.
+    TIDINGS_TIMEOUT_S: "30",
+    HOST: "127.0.0.1",
+    PORT: port,
+    PROTOCOL_HEADER: "x-forwarded-proto",
+  };
+  const [program, ...args] = [...LAUNCHER, process.execPath, "--import", "./data.js", script];
+  const cwd = join(import.meta.dirname, "front-ends");
+  const child = spawn(program, args, { cwd, env, stdio: ["ignore", "ignore", "pipe"] });
+  const server = { child, log: "" };
+  servers.push(server);
+  child.stderr.on("data", (text) => (server.log += text));
+  const url = `http://127.0.0.1:${port}`;
+  await until(() => {
+    assert.equal(child.exitCode, null, server.log);
+    return fetch(url).catch(() => false);
+  });
+  return url;
+}
+
+async function openSite(site) {
+  const { name, team } = site;
+  for (const id of [team, team + 1, team + 2]) {
+    db.prepare("insert into teams values (?, 'Team')").run(id);
+    addNote(id, `first of ${id}`);
+  }
+  await (site.builder ? buildWith(site.builder, name) : bundle(site.file));
+  site.gateway = new Gateway(site.server ? await startServer(site.server) : apiUrl);
+  await site.gateway.listen();
+  const origin = site.hasOtherOrigin ? apiUrl : site.gateway.url;
+  const url = `${origin}${site.file ? `/${name}` : ""}/teams/${team}`;
+  await site.tab.open(browser, url, { TIDINGS_URL: tidings.url, OTHER_ORIGIN: site.gateway.url });
+  await site.tab.shows(`first of ${team}`);
+  await site.tab.rest();
+}
+
+before(async () => {
+  if (skip) return;
+  await install();
+  if (NAMED?.includes("nuxt")) await install("nuxt");
+  await copyClient();
+  await tidings.start(SCHEMA);
+  db = new Database(join(tidings.data, "../app.db"));
+  browser = await launch();
+  apiUrl = await startServer("api.js");
+  await Promise.all(SITES.map(openSite));
+});
+
+after(async () => {
+  if (skip) return;
+  await browser?.close();
+  for (const { gateway } of SITES) gateway?.close();
+  for (const { child } of servers) child.kill("SIGKILL");
+  db?.close();
+  await tidings.stop();
+});
+
+/** Runs `check` for each site at once. It must leave nothing in the browser's console. */
+function step(title, check, { sites = SITES, prepare = () => {} } = {}) {
+  describe(title, { skip, concurrency: true }, () => {
+    before(prepare);
+    for (const site of sites) {
+      test(site.name, async () => {
+        site.gateway.requests = [];
+        await check(site);
+        await site.tab.rest();
+        assert.deepEqual(site.tab.problems.splice(0), []);
+      });
+    }
+  });
+}
+
+step("a write shows after exactly one refresh", async ({ tab, gateway, team, reads }) => {
+  await tab.staysIntact(async () => {
+    addNote(team, "written");
+    await tab.shows("written");
+  });
+  const requests = gateway.requests.filter(({ method }) => method !== "OPTIONS");
+  const refetches = requests.map(({ isRefetch }) => isRefetch);
+  assert.deepEqual(refetches, Array(reads).fill(true), JSON.stringify(requests));
+});
+
+step("the page's own mutation is sent once", async ({ tab, gateway }) => {
+  await tab.page.getByText("Add", { exact: true }).click();
+  await tab.shows("written,added");
+  await tab.rest();
+  const isWrite = ({ method, body }) => method === "POST" && !body.includes('"query ');
+  assert.equal(gateway.requests.filter(isWrite).length, 1);
+});
+
+step("a link and Back are current after a change elsewhere", async ({ tab, team }) => {
+  const followLink = () => tab.page.getByText("Next").click();
+  await followLink();
+  await tab.shows(`first of ${team + 1}`);
+  await tab.rest();
+  addNote(team, "before Back");
+  await tab.rest();
+  await tab.page.goBack();
+  await tab.shows("before Back");
+  addNote(team + 1, "before the link");
+  await tab.rest();
+  await followLink();
+  await tab.shows("before the link");
+  await tab.page.goBack();
+  await tab.shows("before Back");
+});
+
+step(
+  "cached data is current when it reappears without a navigation",
+  async ({ tab, team }) => {
+    const toggle = () => tab.page.getByText("Archive", { exact: true }).click();
+    await toggle();
+    await tab.shows(`first of ${team + 2}`, "aside");
+    await toggle();
+    addNote(team + 2, "while closed");
+    // Signals arrive in order, so the first one has been handled once this shows.
+    addNote(team, "afterwards");
+    await tab.shows("afterwards");
+    await tab.rest();
+    await toggle();
+    await tab.shows("while closed", "aside");
+    addNote(team + 2, "while open");
+    await tab.shows("while open", "aside");
+    await toggle();
+  },
+  { sites: SITES.filter(({ hasCache }) => hasCache) },
+);
+
+/** `fail` starts the outage, and returns a function that ends it. No write follows its end. */
+function outageStep(what, fail, options) {
+  const check = async (site) => {
+    const { tab, gateway, team, reads } = site;
+    await tab.staysIntact(async () => {
+      const repair = await fail(site);
+      tab.failedRequests = 0;
+      addNote(team, `during ${what}`);
+      const attempts = () => gateway.requests.filter(({ isRefetch }) => isRefetch).length;
+      // A request that fails in the network is tried once more, without our headers.
+      await until(() => attempts() >= reads || tab.failedRequests >= 2 * reads);
+      await repair();
+      await tab.shows(`during ${what}`);
+    });
+  };
+  step(`the page survives ${what}, and recovers`, check, options);
+}
+
+outageStep("a 502", ({ gateway }) => {
+  gateway.isBroken = true;
+  return () => (gateway.isBroken = false);
+});
+
+outageStep("a refused connection", ({ gateway }) => {
+  gateway.close();
+  return () => gateway.listen();
+});
+
+async function breakRead(name, team) {
+  const file = `${db.name}.fault-${name}-${team}`;
+  await writeFile(file, "");
+  return () => rm(file);
+}
+
+// The routers stream the notes, and GraphQL reports faults in a 200. The others respond with 500.
+outageStep("a fault in a stream or a resolver", ({ team }) => breakRead("notes", team));
+
+// SvelteKit reports this in a 200 too.
+outageStep("a fault in a loader", ({ team }) => breakRead("team", team), {
+  sites: SITES.filter(({ builder }) => builder),
+});
+
+step(
+  "a write during a restart of Tidings shows, and so does the next",
+  async ({ tab, team }) => {
+    await tab.staysIntact(async () => {
+      await tab.shows("during the restart");
+      await tab.rest();
+      addNote(team, "after the restart");
+      await tab.shows("after the restart");
+    });
+  },
+  {
+    async prepare() {
+      await tidings.kill();
+      for (const { team } of SITES) addNote(team, "during the restart");
+      await tidings.restart();
+    },
+  },
+);
+
+describe("XMLHttpRequest", { skip, concurrency: true }, () => {
+  before(() => bundle("xhr.js"));
+
+  /** Opens a page that reads `path` with axios, and lists its `results` and `errors`. */
+  async function openReader(t, path) {
+    const gateway = new Gateway(apiUrl);
+    await gateway.listen();
+    t.after(() => gateway.close());
+    const tab = new Tab();
+    const globals = { TIDINGS_URL: tidings.url, path, results: [], errors: [] };
+    await tab.open(browser, `${gateway.url}/xhr/teams/0`, globals);
+    await tab.page.evaluate(() => {
+      globalThis.load = () => {
+        globalThis.controller = new AbortController();
+        return axios.get(path, { signal: controller.signal }).then(
+          ({ data }) => results.push(data.length),
+          (error) => errors.push(error.code),
+        );
+      };
+      connectPage({ url: TIDINGS_URL, refresh: load });
+      return load();
+    });
+    const outcome = () => tab.page.evaluate(() => ({ results, errors }));
+    return { gateway, tab, outcome };
+  }
+
+  test("a request that is aborted in flight ends, and the page stays live", async (t) => {
+    const { tab, outcome } = await openReader(t, "/api/notes/1");
+    await tab.page.evaluate(() => {
+      const request = new XMLHttpRequest();
+      request.open("GET", path);
+      request.onloadend = () => errors.push("loadend");
+      request.send();
+      request.abort();
+    });
+    addNote(1, "first");
+    await until(async () => (await outcome()).results.includes(1));
+    await tab.rest();
+    assert.deepEqual([(await outcome()).errors, tab.problems], [["loadend"], []]);
+  });
+
+  test("a request that is aborted while it waits to be repeated ends", async (t) => {
+    const { gateway, tab, outcome } = await openReader(t, "/api/notes/2");
+    gateway.isBroken = true;
+    addNote(2, "first");
+    await until(() => gateway.requests.filter(({ isRefetch }) => isRefetch).length === 2);
+    await tab.page.evaluate(() => controller.abort());
+    gateway.isBroken = false;
+    await until(async () => (await outcome()).results.includes(1));
+    await tab.rest();
+    assert.deepEqual(await outcome(), { results: [0, 1], errors: ["ERR_CANCELED"] });
+    assert.deepEqual(tab.problems, []);
+  });
+
+  test("a read that is redirected to another origin works without our headers", async (t) => {
+    const received = [];
+    const other = createServer(({ method, headers }, response) => {
+      if (method === "GET") received.push(...Object.keys(headers));
+      response.writeHead(200, { "Access-Control-Allow-Origin": "*" }).end("[1, 2, 3]");
+    });
+    t.after(() => other.close().closeAllConnections());
+    const { tab, outcome } = await openReader(t, `/api/moved?to=${await listen(other)}`);
+    await tab.rest();
+    // One refresh distinguishes the redirect from a short outage.
+    assert.deepEqual(await outcome(), { results: [3, 3], errors: [] });
+    assert.doesNotMatch(`${received}`, /tidings/);
+    assert.match(`${tab.problems}`, /^Tidings: GET \S+\/api\/moved is not live[^,]*$/);
+  });
+});
