@@ -115,9 +115,31 @@ def test_a_throttled_subscriber_keeps_its_events_while_other_topics_lap_the_ring
     assert subscriber.until("end") == ["text", "the backend's", "a page's", "another page's"]
 
 
+def test_a_subscriber_that_leaves_its_throttled_cohort_keeps_its_events(server, join):
+    """One has joined within the batch, and the batch has an event that another must not get."""
+    first = join("ticker", min_gap_ms=1500)
+    excluded = join("ticker", min_gap_ms=1500, client="ada")
+    server.publish("ticker", "early")
+    late = join("ticker", min_gap_ms=1500)
+    server.publish("ticker", "private", exclude="ada")
+    server.publish("ticker", "public")
+    lap_the_ring(server)
+    server.publish("ticker", "end")
+    assert first.until("end") == ["early", "private", "public"]
+    assert late.until("end") == ["private", "public"]
+    assert excluded.until("end") == ["early", "public"]
+
+
+def lap_the_ring(server):
+    """Single events leave the readers time to keep up, so that no overflow is kept for them."""
+    for number in range(70):
+        server.publish("counter?id=1", number)
+
+
 def test_a_throttled_subscriber_receives_the_events_before_its_disconnect(server, join):
     subscriber = join("ticker", user(7), min_gap_ms=60_000)
     server.publish("ticker", "last")
+    lap_the_ring(server)
     server.call("POST", "disconnect", {"user": 7})
     server.publish("ticker", "later")
     assert subscriber.next("event")["data"] == "last"

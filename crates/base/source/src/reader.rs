@@ -1,5 +1,6 @@
 //! Reading a source from a position.
 
+use std::any::Any;
 use std::fmt::Debug;
 use std::sync::Arc;
 
@@ -27,6 +28,12 @@ pub trait Reader: Debug + Send + Sync {
     /// Called in place of `read` while a cohort waits for its `min_gap`. A reader can set the
     /// available items aside, so that its ring does not overwrite them. Its position must not move.
     fn prefetch(&mut self) {}
+
+    /// What it has set aside for its next read, or had for its last one. It is passed to
+    /// [`resume_after_prefetch`](crate::Subscription::resume_after_prefetch).
+    fn prefetched(&self) -> Option<&dyn Any> {
+        None
+    }
 
     /// The tokens by which the outlet wakes this reader. They never change.
     fn tokens(&self) -> Vec<Token>;

@@ -78,6 +78,14 @@ impl<C: Change, E: Entry<C>> Replay<C, E> {
         }
     }
 
+    /// Starts earlier, after `after`. `backlog` holds every entry from there to the former start.
+    pub fn prepend(&mut self, after: Cursor, backlog: VecDeque<E>) {
+        if !backlog.is_empty() {
+            self.delivered = after;
+            self.backlog = backlog;
+        }
+    }
+
     /// Advances by one step. `history(after, upto)` returns all entries in that range, or `None`.
     pub fn next(
         &mut self,

@@ -1,5 +1,6 @@
 //! One authorised subscription.
 
+use std::any::Any;
 use std::fmt::Debug;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -51,6 +52,17 @@ pub trait Subscription: Debug + Send + Sync {
             start.gap = Some(GapReason::Lapped);
         }
         (reader, start)
+    }
+
+    /// Like [`resume`](Self::resume), for a member that leaves its cohort. The ring may have
+    /// overwritten what the cohort's reader has [`prefetched`](Reader::prefetched).
+    fn resume_after_prefetch(
+        &self,
+        after: &Cursor,
+        _prefetched: Option<&dyn Any>,
+        outlet: &Arc<Outlet>,
+    ) -> Opened {
+        self.resume(after, outlet)
     }
 
     /// Starts a permission check that needs I/O: once a minute, and whenever the grants or the

@@ -1,5 +1,6 @@
 //! An authorised subscription to one topic, or to the several topics of a stream.
 
+use std::any::Any;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -227,8 +228,22 @@ impl Subscription for Membership {
     }
 
     fn resume(&self, after: &Cursor, outlet: &Arc<Outlet>) -> Opened {
+        self.resume_after_prefetch(after, None, outlet)
+    }
+
+    fn resume_after_prefetch(
+        &self,
+        after: &Cursor,
+        prefetched: Option<&dyn Any>,
+        outlet: &Arc<Outlet>,
+    ) -> Opened {
         let hub = &self.connection.source.hub;
-        let mut watch = Watch::resume(hub, &self.topics, &self.states, after, outlet);
+        let cohort = prefetched.and_then(|reader| reader.downcast_ref::<Watch>());
+        let (backlog, end) = cohort
+            .and_then(|cohort| cohort.prefetched_after(after))
+            .unwrap_or_else(|| (VecDeque::new(), after.clone()));
+        let mut watch = Watch::resume(hub, &self.topics, &self.states, &end, outlet);
+        watch.prepend(after, backlog);
         // After a loss the cohort's reader sends a roster, which cannot be replayed from the feed.
         if hub.has_loss_since(after) {
             watch.repeat_rosters();

@@ -1,6 +1,7 @@
 //! Encodes a topic's events and presence changes for delivery.
 
-use std::collections::HashMap;
+use std::any::Any;
+use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -53,9 +54,19 @@ pub(crate) struct Prefetched {
     status: ReadStatus,
 }
 
+/// The events of a prefetched batch, which outlast its delivery. A member that cannot take the
+/// batch as it is reads them again, and the ring does not keep what has been read.
+#[derive(Debug)]
+pub(crate) struct PrefetchedEvents {
+    /// The position before them.
+    after: Cursor,
+    events: Vec<Event>,
+}
+
 impl Reader for Watch {
     fn read(&mut self, _: &Access, batch: &mut Batch) -> ReadStatus {
         if self.prefetched.is_none() {
+            self.prefetched_events = None;
             return self.fill(batch, &mut Latest::new());
         }
         let prefetched = self.fill_prefetched();
@@ -71,6 +82,10 @@ impl Reader for Watch {
         }
     }
 
+    fn prefetched(&self) -> Option<&dyn Any> {
+        Some(self)
+    }
+
     fn position(&self) -> Cursor {
         self.prefetched
             .as_ref()
@@ -83,11 +98,28 @@ impl Reader for Watch {
 }
 
 impl Watch {
+    /// All events from `after` to the position that it has read to, and that position. Returns
+    /// `None` unless it has prefetched them.
+    pub(crate) fn prefetched_after(&self, after: &Cursor) -> Option<(VecDeque<Event>, Cursor)> {
+        let prefetched = self.prefetched_events.as_ref()?;
+        let end = Self::position(self);
+        let is_within = prefetched.after.epoch == after.epoch
+            && (prefetched.after.seq..end.seq).contains(&after.seq);
+        let events = prefetched.events.iter();
+        let later = events.filter(|event| event.cursor().seq > after.seq);
+        is_within.then(|| (later.cloned().collect(), end))
+    }
+
     /// Takes the prefetched batch, or starts one, and adds what is available.
     fn fill_prefetched(&mut self) -> Box<Prefetched> {
         let mut next = self.prefetched.take().unwrap_or_else(|| {
+            let after = Self::position(self);
+            self.prefetched_events = Some(Box::new(PrefetchedEvents {
+                after: after.clone(),
+                events: Vec::new(),
+            }));
             Box::new(Prefetched {
-                after: Self::position(self),
+                after,
                 batch: Batch::default(),
                 latest: Latest::new(),
                 status: ReadStatus::Idle,
@@ -107,7 +139,11 @@ impl Watch {
             match self.next_in_topic() {
                 (_, Next::Closed) => break ReadStatus::Closed,
                 (_, Next::Ended) => break ReadStatus::Denied(self.end_code()),
-                (_, Next::Gap { reason, cursor }) => break ReadStatus::Gap(reason, cursor),
+                (_, Next::Gap { reason, cursor }) => {
+                    // A member that leaves must find the gap too.
+                    self.prefetched_events = None;
+                    break ReadStatus::Gap(reason, cursor);
+                }
                 (_, Next::Idle) => break ReadStatus::Idle,
                 (scope, Next::Roster(roster)) => {
                     let cursor = Self::position(self);
@@ -132,6 +168,9 @@ impl Watch {
                         && let Some(previous) = latest.insert(key, index)
                     {
                         batch.supersede(previous);
+                    }
+                    if let Some(prefetched) = &mut self.prefetched_events {
+                        prefetched.events.push(event);
                     }
                 }
             }

@@ -3,6 +3,7 @@
 //! What the ring has lost is recovered from the topic's history or the overflow, or else reported
 //! as a gap. On a channel with presence, the roster follows in either case.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use feed::{Outlet, Token};
@@ -12,7 +13,7 @@ use wire::{Cursor, Epoch, GapReason, Seq};
 use crate::event::{Content, DISCONNECT, Event, GAP};
 use crate::hub::Hub;
 use crate::member::Roster;
-use crate::reader::{Audience, Prefetched};
+use crate::reader::{Audience, Prefetched, PrefetchedEvents};
 use crate::seat::Seat;
 use crate::topic::Topic;
 
@@ -59,6 +60,7 @@ pub struct Watch {
     pub(crate) saw_disconnect: bool,
     pub(crate) audience: Audience,
     pub(crate) prefetched: Option<Box<Prefetched>>,
+    pub(crate) prefetched_events: Option<Box<PrefetchedEvents>>,
 }
 
 impl Watch {
@@ -80,6 +82,7 @@ impl Watch {
             saw_disconnect: false,
             audience: Audience::default(),
             prefetched: None,
+            prefetched_events: None,
         }
     }
 
@@ -94,6 +97,15 @@ impl Watch {
         let (live, lapped) = hub.timeline().resume(topics, from, outlet);
         let events = Replay::resume(from.clone(), lapped, live);
         Self::new(hub, topics, memberships, events)
+    }
+
+    /// Starts earlier, after `after`. `events` are those from there to its present position.
+    pub(crate) fn prepend(&mut self, after: &Cursor, mut events: VecDeque<Event>) {
+        let disconnects = self.memberships.iter();
+        for at in disconnects.filter_map(|state| state.disconnected_at.get()) {
+            events.retain(|event| event.cursor().seq <= at.seq);
+        }
+        self.events.prepend(after.clone(), events);
     }
 
     /// The token by which the outlet wakes it.

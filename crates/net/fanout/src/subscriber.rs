@@ -125,7 +125,7 @@ impl Subscriber<'_> {
     pub(crate) fn detach(&mut self, key: Key, after: &Cursor) {
         let watch = &self.watches.slab[key];
         if matches!(watch.state, State::Live(_)) && !self.connection.is_closing() {
-            let (reader, start) = watch.subscription.resume(after, &self.watches.outlet);
+            let (reader, start) = self.watches.resume(key, &*watch.subscription, after);
             self.watches.detach(key, reader);
             self.shared.metrics.departed.inc();
             self.send_start(key, &start, None);
@@ -164,7 +164,7 @@ impl Subscriber<'_> {
             if let Recheck::End(code) = subscription.reauthorize(&access) {
                 return Err(code);
             }
-            let (reader, start) = subscription.resume(&watches.position(key), &watches.outlet);
+            let (reader, start) = watches.resume(key, &*subscription, &watches.position(key));
             let format = watches.encoder(key).format.clone();
             let watch = watches.create(self.key, subscription, reader, format, self.shared);
             let previous = std::mem::replace(&mut watches.slab[key], watch);

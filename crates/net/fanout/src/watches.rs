@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use feed::{Outlet, Token};
 use gate::{Alarm, Key, Schedule, Slab};
-use source::{Batch, ReadStatus, Reader, ShareKey, Subscription};
+use source::{Batch, Opened, ReadStatus, Reader, ShareKey, Subscription};
 use wire::{Cursor, Seq};
 
 use crate::format::Format;
@@ -176,6 +176,17 @@ impl Watches {
             self.by_key
                 .remove(&(format.name(), format.is_compressed(), key));
         }
+    }
+
+    /// Opens a reader of `subscription` that continues the watch `key` after `after`.
+    pub(crate) fn resume(
+        &self,
+        key: Key,
+        subscription: &dyn Subscription,
+        after: &Cursor,
+    ) -> Opened {
+        let prefetched = self.cohorts[self.slab[key].cohort].reader.prefetched();
+        subscription.resume_after_prefetch(after, prefetched, &self.outlet)
     }
 
     /// Moves a live watch to a reader of its own.

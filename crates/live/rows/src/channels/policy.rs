@@ -13,6 +13,7 @@
 //! During an outage every result is stale, so nothing is delivered. An event that arrives before
 //! its commit first waits at the [`Barrier`].
 
+use std::any::Any;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
@@ -298,6 +299,10 @@ impl Reader for GuardedReader {
 
     fn prefetch(&mut self) {
         self.inner.prefetch();
+    }
+
+    fn prefetched(&self) -> Option<&dyn Any> {
+        self.inner.prefetched()
     }
 
     fn tokens(&self) -> Vec<Token> {

@@ -6,6 +6,7 @@
 //! In a cluster each node does this for its own members. A cursor then does not say which patches a
 //! member has received, so one that resumes begins with all records.
 
+use std::any::Any;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
@@ -376,7 +377,16 @@ impl Subscription for Membership {
     }
 
     fn resume(&self, after: &Cursor, outlet: &Arc<Outlet>) -> Opened {
-        let (reader, start) = self.inner.resume(after, outlet);
+        self.resume_after_prefetch(after, None, outlet)
+    }
+
+    fn resume_after_prefetch(
+        &self,
+        after: &Cursor,
+        prefetched: Option<&dyn Any>,
+        outlet: &Arc<Outlet>,
+    ) -> Opened {
+        let (reader, start) = self.inner.resume_after_prefetch(after, prefetched, outlet);
         (self.permissions.guard(reader, outlet), start)
     }
 
