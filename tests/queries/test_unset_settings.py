@@ -130,7 +130,12 @@ def test_a_missing_claim_is_null_whoever_has_read_before(app, role, pool_mode, r
 
 
 @pytest.mark.parametrize(
-    "condition", [f"{ORG} is null or tenant = {ORG}", f"tenant like coalesce({ORG}, '%')"]
+    "condition",
+    [
+        f"{ORG} is null or tenant = {ORG}",
+        f"tenant like coalesce({ORG}, '%')",
+        f"coalesce(tenant = {ORG}, true)",
+    ],
 )
 def test_a_missing_claim_that_can_grant_rows_is_refused_with_a_warning(app, role, condition):
     app.sql(f"create policy own on notes using (id > 0 and ({condition}))")
@@ -139,6 +144,17 @@ def test_a_missing_claim_that_can_grant_rows_is_refused_with_a_warning(app, role
     start(app, f'[queries.notes]\nsql = "{IDS}"\nrow_security = "{role}"\n')
     assert warning in app.run("check")[1]
     assert ids(app.rows("notes", sub="ann", org="b")) == [2]
+    assert app.get("notes", sub="ann").status_code == 403
+
+
+def test_a_compared_claim_that_may_grant_rows_gets_a_warning_with_the_fix(app, role):
+    app.sql(f"create policy own on notes using ((tenant = {ORG}) is not false)")
+    config = f'[queries.notes]\nsql = "{IDS}"\nrow_security = "{role}"\n'
+    fix = '"request.jwt.claim.org" = "claims.org"'
+    app.configure(config)
+    code, output = app.run("check")
+    assert (code, fix in output) == (0, True), output
+    start(app, config, f"settings = {{ {fix} }}")
     assert app.get("notes", sub="ann").status_code == 403
 
 
@@ -177,3 +193,12 @@ def test_a_computed_name_of_a_setting_gets_a_warning(app, role):
     app.configure(declare(app, role, cases)[0])
     code, output = app.run("check")
     assert (code, set(re.findall(r"`(\w+)\(\)` computes", output))) == (0, {"f0", "f1"}), output
+
+
+def test_a_configured_setting_is_filled_for_a_function_that_computes_its_name(app, role):
+    case = ("text", "return current_setting('app.' || 'org', true)", "f() is null or tenant = f()")
+    config, names = declare(app, role, [case])
+    app.expected_warnings.append("computes the name of a setting")
+    start(app, config, 'settings = { "app.org" = "claims.org", "app.plan" = "claims.plan" }')
+    for name in names:
+        assert [ids(app.rows(name, sub="ann", org=org)) for org in "ab"] == [[1], [2]], name

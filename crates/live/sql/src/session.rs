@@ -176,11 +176,16 @@ impl Planner<'_> {
             let strongest = settings.entry(name.clone()).or_insert(usage);
             *strongest = usage.max(*strongest);
         }
-        for function in &statement.computed_setting_readers | &policies.computed_setting_readers {
+        let readers = &statement.computed_setting_readers | &policies.computed_setting_readers;
+        for function in &readers {
             self.warnings.insert(format!(
-                "`{function}()` computes the name of a setting, which Tidings then cannot fill, so \
-                 a condition that admits NULL admits every row; write the name as one literal"
+                "`{function}()` computes the name of a setting, so Tidings cannot refuse a caller \
+                 who lacks it, and a condition that admits NULL then admits every row; list the \
+                 setting in `database.settings`, and write its name as one literal"
             ));
+        }
+        if !readers.is_empty() {
+            self.add_configured_settings(&settings);
         }
         for (name, usage) in settings {
             let is_null_sensitive = [statement, policies]
@@ -189,6 +194,24 @@ impl Planner<'_> {
             self.add_setting(name, usage, is_null_sensitive, text, &statement.code)?;
         }
         Ok(())
+    }
+
+    /// Fills each setting of `database.settings` that is not among the `named` ones. Any of them
+    /// may be the one whose name a function computes, so none is required.
+    fn add_configured_settings(&mut self, named: &BTreeMap<String, SettingUse>) {
+        for (name, source) in self.options.settings.into_iter().flatten() {
+            let name = name.to_ascii_lowercase();
+            if let Some(path) = source.strip_prefix("claims.")
+                && !named.contains_key(&name)
+            {
+                self.bind_setting(Setting {
+                    name,
+                    fallback: Fallback::OptionalClaim(path.to_owned()),
+                    is_null_sensitive: false,
+                    stand_in: StandIn::Empty,
+                });
+            }
+        }
     }
 
     fn add_setting(
@@ -213,7 +236,7 @@ impl Planner<'_> {
                         self.claim_fallback(claim, effect())
                     }
                     Some(claim) if stand_in != StandIn::Empty && !is_always_set(claim) => {
-                        Fallback::Null
+                        self.compared_claim_fallback(claim, effect())
                     }
                     _ if self.options.posted.is_some() => Fallback::Unset,
                     _ => return Ok(()),
@@ -231,14 +254,37 @@ impl Planner<'_> {
             _ if is_null_sensitive => StandIn::Null,
             _ => stand_in,
         };
-        let index = self.inputs.add(Source::Setting(Setting {
+        self.bind_setting(Setting {
             name,
             fallback,
             is_null_sensitive,
             stand_in,
-        }));
-        self.inputs.all[index].is_bound = true;
+        });
         Ok(())
+    }
+
+    fn bind_setting(&mut self, setting: Setting) {
+        let index = self.inputs.add(Source::Setting(setting));
+        self.inputs.all[index].is_bound = true;
+    }
+
+    /// Like [`claim_fallback`](Self::claim_fallback), for a claim that is only compared, as in
+    /// `coalesce(org = CLAIM, true)`. Its callers are refused only if NULL is known to grant rows.
+    fn compared_claim_fallback(&mut self, claim: &str, effect: Effect) -> Fallback {
+        match effect {
+            Effect::GrantsEveryRow | Effect::WaivesCondition => {
+                return self.claim_fallback(claim, effect);
+            }
+            Effect::CanGrant => {
+                self.warnings.insert(format!(
+                    "Tidings cannot rule out that NULL grants rows to callers without \
+                     `claims.{claim}`; to refuse them, write \"{CLAIM_PREFIX}{claim}\" = \
+                     \"claims.{claim}\" in `database.settings`, or to admit them, = \"\""
+                ));
+            }
+            Effect::Harmless | Effect::NeedsSubject => {}
+        }
+        Fallback::Null
     }
 
     /// Decides about callers who lack `claim`. A refusal gets a warning, because it would otherwise

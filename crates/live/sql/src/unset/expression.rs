@@ -173,7 +173,8 @@ impl Evaluator<'_> {
             // As in `coalesce(org = SETTING, true)`.
             ("coalesce", [Term::Null, default])
                 if default.is_literal("true")
-                    && let Expr::BinaryOp { left, right, .. } = arguments[0]
+                    && let Expr::BinaryOp { left, right, .. } =
+                        without_parentheses(arguments[0])
                     && (is_column(left, variables) || is_column(right, variables)) =>
             {
                 Term::True
@@ -338,6 +339,13 @@ fn binary(left: Term, operator: &BinaryOperator, right: Term) -> Term {
             Term::Narrowed
         }
         (left, _, right) => computed(&[left, right]),
+    }
+}
+
+fn without_parentheses(expr: &Expr) -> &Expr {
+    match expr {
+        Expr::Nested(inner) => without_parentheses(inner),
+        _ => expr,
     }
 }
 

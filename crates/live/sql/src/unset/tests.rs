@@ -117,6 +117,7 @@ fn a_test_for_the_missing_value_grants_rows() {
         Effect::GrantsEveryRow,
         "return nullif(S, '') | f() is null or org = f()
         return S | coalesce(org = f(), true)
+        return S | coalesce((org = f()), true)
         return org = coalesce(S, org) | f(org)
         return coalesce(S, '') in ('', org) | f(org)
         if coalesce(S, '') = '' then return true; end if; return S = org | f(org)",
