@@ -2,12 +2,14 @@
 
 import random
 from contextlib import closing
+from types import SimpleNamespace
 
 import psycopg
 import pytest
 from live import App
 from postgres import Postgres
 from recorder import Page
+from test_lag_reports import source
 from test_recorded_statements import NOT_FOLLOWED, TEAM, Site, assert_finding, rename
 from waiting import wait_for
 
@@ -123,6 +125,58 @@ def test_no_page_stays_stale(standby, listing):
     assert refetches >= 10
     if listing != "listed":
         assert_finding(standby.site.findings(), "unfollowed", "replica")
+
+
+def test_a_polled_page_is_unsure_for_as_long_as_the_replica_is_behind(standby):
+    def lag():
+        console = SimpleNamespace(app=app, headers=standby.site.console)
+        return source(console)["replica_lag_seconds"] or 0
+
+    app = standby.app
+    app.env |= {"TIDINGS_DATABASE_CAPTURE": "poll", "TIDINGS_DATABASE_POLL_INTERVAL": "100ms"}
+    app.env["TIDINGS_DATABASE_REPLICAS"] = standby.url
+    standby.site = Site(app)
+    standby.catch_up()
+    pages = [standby.view()]
+    standby.pause()
+    app.sql(rename(1))
+    wait_for(lambda: lag() > 2)
+    pages.append(standby.view())
+    assert pages[-1].rows != read(app.db, 1)
+    assert pages[-1].reason() == "unsure"
+
+    standby.catch_up()
+    wait_for(lambda: lag() < 1)
+    wait_for(lambda: not standby.view().reasons())
+
+
+def test_a_server_that_is_no_standby_does_not_count_as_one(standby, cluster):
+    standby.app.expected_warnings += [NOT_FOLLOWED, UNREACHABLE]
+    standby.start(cluster.url)
+    wait_for(lambda: "is not a physical standby" in standby.app.log())
+
+
+def test_doctor_checks_each_replica(standby, cluster):
+    def findings():
+        _, output = app.run("doctor")
+        return [line for line in output.splitlines() if "the replica" in line and "127." in line]
+
+    app = standby.app
+    app.sql("create role observer login")
+    standby.catch_up()
+    app.configure("[recordings]")
+    urls = [standby.url.replace("app@", "observer@"), f"{standby.url}_missing", cluster.url]
+    app.env["TIDINGS_DATABASE_REPLICAS"] = ",".join(urls)
+    current, missing, foreign = findings()
+    assert current.startswith("OK") and f":{standby.server.port} is at most" in current
+    assert missing.startswith("WARN") and "does not exist" in missing
+    assert foreign.startswith("WARN") and "is not a physical standby" in foreign
+
+    standby.pause()
+    app.sql("drop role observer")
+    behind = findings()[0]
+    standby.catch_up()
+    assert behind.startswith("WARN") and "is over 2 s" in behind
 
 
 def test_the_urls_of_replicas_are_not_printed(standby):

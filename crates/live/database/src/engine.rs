@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt::{self, Debug};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 
@@ -131,9 +131,9 @@ pub trait Database: Debug + Send + Sync {
         self.read(Vec::new()).await.map(drop)
     }
 
-    /// A position whose commits every later snapshot on each listed replica includes. Returns
-    /// `None` if no replica is listed, and fails unless all of them report their positions.
-    async fn replayed_position(&self) -> Result<Option<u64>, Error> {
+    /// What every later snapshot on each listed replica includes. Returns `None` if no replica is
+    /// listed, and fails unless all of them report a position in this database's log.
+    async fn replayed(&self) -> Result<Option<Replayed>, Error> {
         Ok(None)
     }
 
@@ -243,6 +243,12 @@ fn no_row_security() -> Error {
 pub trait ReadTransaction: Send {
     /// The commits that the snapshot includes.
     fn visibility(&self) -> &Visibility;
+
+    /// A number that two snapshots of one stream share only if every relation has the same rows in
+    /// both, also those that cannot be streamed. `None` if the database cannot tell.
+    fn data_version(&self) -> Option<u64> {
+        None
+    }
 
     /// Returns the rows of each statement. `bytes_max` and the timeout apply to each separately.
     /// An error or a cancellation ends the transaction, and later calls fail.
@@ -384,6 +390,17 @@ pub struct Receipt {
     pub digest: String,
     /// The response.
     pub response: String,
+}
+
+/// How far the slowest replica has come.
+#[derive(Clone, Copy, Debug)]
+pub struct Replayed {
+    /// It has the commits up to this position.
+    pub position: u64,
+    /// It has those that were flushed by this time. At first, that is when the server started.
+    pub as_of: Instant,
+    /// The age of the oldest write that it is known to lack.
+    pub lag: Duration,
 }
 
 /// The state of a stream.

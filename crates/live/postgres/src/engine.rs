@@ -10,8 +10,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use database::{
     Capture, CaptureMode, Catalog, Database, Description, Error, Health, Options, ReadTransaction,
-    Reads, Receipt, RoleReads, ScriptError, Session, Sink, Snapshot, Statement, Table, Visibility,
-    Write, Written,
+    Reads, Receipt, Replayed, RoleReads, ScriptError, Session, Sink, Snapshot, Statement, Table,
+    Visibility, Write, Written,
 };
 use mutex::lock;
 use tokio::sync::watch;
@@ -26,7 +26,7 @@ use crate::failure::Failure;
 use crate::flush;
 use crate::monitor::Monitor;
 use crate::publication::{self, Coverage};
-use crate::replicas;
+use crate::replicas::{ReplicaReport, Replicas};
 use crate::replication::Replication;
 use crate::reset::ResetWatch;
 use crate::schema::{self, Schema};
@@ -56,7 +56,7 @@ pub struct Postgres {
     pub(crate) replication: Address,
     reads: Pool,
     writes: Pool,
-    replicas: Vec<Pool>,
+    replicas: Replicas,
     /// For our own statements, which must not wait behind the application's.
     pub(crate) control: Arc<Pool>,
     /// That of the stream that started last.
@@ -108,7 +108,7 @@ impl Postgres {
         Ok(Self {
             reads,
             writes: Pool::new(&address, options, &[]),
-            replicas: Vec::new(),
+            replicas: Replicas::new(),
             control,
             replication: address,
             delivery: Mutex::default(),
@@ -136,9 +136,14 @@ impl Postgres {
     /// Adds a standby that the application reads.
     pub fn add_replica(&mut self, url: &str) -> Result<(), Error> {
         let address = parse("database.replicas", url)?;
-        self.replicas
-            .push(Pool::new(&address, self.control.options, &[]));
+        let pool = Pool::new(&address, self.control.options, &[]);
+        self.replicas.pools.push(pool);
         Ok(())
+    }
+
+    /// Checks that each listed standby follows this server, and measures its lag.
+    pub async fn examine_replicas(&self) -> Result<Vec<ReplicaReport>, Error> {
+        self.replicas.examine(&self.control).await
     }
 
     /// Prepares statements even behind a proxy that invents the cancel key, as a pooler does.
@@ -451,8 +456,8 @@ impl Database for Postgres {
         self.run(&capture, Some(seq), sink).await
     }
 
-    async fn replayed_position(&self) -> Result<Option<u64>, Error> {
-        replicas::replayed_position(&self.replicas).await
+    async fn replayed(&self) -> Result<Option<Replayed>, Error> {
+        self.replicas.replayed(&self.control).await
     }
 
     fn disconnect(&self) {
@@ -461,7 +466,7 @@ impl Database for Postgres {
         self.reset.iter().for_each(ResetWatch::stop);
         [&self.reads, &self.writes, &*self.control]
             .into_iter()
-            .chain(&self.replicas)
+            .chain(&self.replicas.pools)
             .for_each(Pool::clear);
     }
 

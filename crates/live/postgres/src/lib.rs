@@ -44,4 +44,5 @@ mod write;
 
 pub use engine::Postgres;
 pub use publication::LOST_IDENTITY;
+pub use replicas::{ReplicaLag, ReplicaReport};
 pub use setup::Script;

@@ -79,6 +79,7 @@ impl Source for Rows {
                 "disabled": self.disabled(),
                 "leader": health.is_leader,
                 "poll_interval_seconds": self.limits().database.poll_interval.as_secs_f64(),
+                "replica_lag_seconds": self.0.recordings.replica_lag().map(|lag| lag.as_secs_f64()),
                 "stream_is_late": health.polling_cause.is_some(),
                 "stream_lag_seconds": health.lag.as_secs_f64(),
                 "results": metrics.results.get(),

@@ -1,8 +1,8 @@
 //! Checks that the database is reachable, matches the declarations and allows change capture.
 
 use bytesize::ByteSize;
-use postgres::LOST_IDENTITY;
 use postgres::cluster::Slot;
+use postgres::{LOST_IDENTITY, ReplicaReport};
 use sqlite::{CHANGE_COUNTS, ORPHANED_TRIGGERS};
 
 use super::finding::Finding;
@@ -109,6 +109,13 @@ async fn examine_checked(
 async fn examine_postgres(settings: &Settings) -> anyhow::Result<Vec<Finding>> {
     let postgres = engine::open_postgres(settings)?;
     let mut found = Vec::from_iter(postgres.cluster_slots().await?.iter().map(describe_slot));
+    found.extend(
+        postgres
+            .examine_replicas()
+            .await?
+            .iter()
+            .map(describe_replica),
+    );
     for warning in postgres.maintenance_warnings().await? {
         found.push(Finding::advice(SUBJECT, &warning));
     }
@@ -159,4 +166,29 @@ fn describe_slot(slot: &Slot) -> Finding {
          good: tidings sql \"select pg_drop_replication_slot('{name}')\""
     );
     Finding::warn(SUBJECT, text, fix)
+}
+
+fn describe_replica(report: &ReplicaReport) -> Finding {
+    let name = &report.name;
+    match &report.lag {
+        Ok(lag) if lag.missing_bytes == 0 => {
+            let lag_ms = lag.waited.as_millis();
+            let text = format!("the replica {name} is at most {lag_ms} ms behind");
+            Finding::ok(SUBJECT, text)
+        }
+        Ok(lag) => {
+            let text = format!(
+                "the replica {name} is over {} s and {} behind, and its pages with it",
+                lag.waited.as_secs(),
+                ByteSize(lag.missing_bytes)
+            );
+            let fix = "on the replica, check `pg_stat_wal_receiver`, `pg_is_wal_replay_paused()` \
+                and `recovery_min_apply_delay`";
+            Finding::warn(SUBJECT, text, fix)
+        }
+        Err(error) => {
+            let text = format!("the replica {name} cannot be followed: {error}");
+            Finding::warn(SUBJECT, text, "start it, or correct `database.replicas`")
+        }
+    }
 }

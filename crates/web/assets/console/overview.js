@@ -127,6 +127,7 @@ function sourceCard(source) {
   const { page, figures = {} } = SOURCES[source.name] ?? {};
   const { asleep, connected, writable, disabled, leader, retained_wal_bytes: wal } = source;
   const lag = Number(source.stream_lag_seconds);
+  const replicaLag = Number(source.replica_lag_seconds);
   const broken = Array.isArray(disabled) ? disabled.join(", ") : "";
   /** @type {[string, string][]} */
   const counts = Object.entries({ ...figures, changes: "Changes" }).map(([figure, label]) => [
@@ -141,6 +142,7 @@ function sourceCard(source) {
       ["Database", !asleep && connected === false && badge("bad", "disconnected")],
       ["Capture", !asleep && connected === true && captureBadge(source)],
       ["Stream lag", lag >= 1 && badge("warning", duration(lag))],
+      ["Replica lag", replicaLag >= 1 && badge("warning", duration(replicaLag))],
       ["Writes", writable === false && badge("bad", "disabled")],
       ...counts,
       ["Gaps reported", source.gaps > 0 && badge("warning", count(source.gaps))],

@@ -18,7 +18,6 @@ use super::Recordings;
 use super::bodies::Body;
 use super::id::RecordingId;
 use super::page::{Page, Subscriber};
-use super::replicas::ASSUMED_LAG;
 use super::request::RecordingRequest;
 use super::signals::{Started, cache_wait, expiry, with_replica_doubt};
 use super::statements::{self, Resolved};
@@ -280,7 +279,7 @@ fn watch(
         let mut watch =
             |start, started_at| matcher.watch(start, started_at, &guards, writes.clone());
         // Polls have no positions, so they go by this time even if the replicas report theirs.
-        let replayed_at = started_at.checked_sub(ASSUMED_LAG).unwrap_or(started_at);
+        let replayed_at = shared.recordings.replicas.replayed_at(started_at);
         let events = match id.replayed {
             _ if !resolved.reads_replica => watch(id.start, started_at).boxed(),
             Some(replayed) => {

@@ -120,6 +120,11 @@ impl Recordings {
             started_at_ms: Timestamp::now().as_millisecond(),
         }
     }
+
+    /// The lag of the slowest listed replica, while all of them report their positions.
+    pub(crate) fn replica_lag(&self) -> Option<Duration> {
+        self.replicas.lag()
+    }
 }
 
 impl Shared {

@@ -7,12 +7,14 @@
 //! ```
 //!
 //! If its position is unknown, a replica is assumed to be up to [`ASSUMED_LAG`] behind. A page is
-//! then `unsure` for as long as its results have a commit that recent.
+//! then `unsure` for as long as its results have a commit that recent. Polls have no positions, so
+//! a polled page is `unsure` likewise, for as long as the replica has been behind.
 
 use std::collections::VecDeque;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use database::Replayed;
 use matcher::StartPosition;
 use mutex::lock;
 use tokio::sync::watch;
@@ -22,6 +24,9 @@ use tracing::{info, warn};
 use crate::shared::Shared;
 
 pub(super) const ASSUMED_LAG: Duration = Duration::from_secs(30);
+
+/// An asynchronous commit is visible before it is flushed, by up to three times `wal_writer_delay`.
+const FLUSH_DELAY: Duration = Duration::from_secs(1);
 
 /// The matcher keeps no older commits.
 const HISTORY_AGE_MAX: Duration = Duration::from_secs(90);
@@ -34,34 +39,69 @@ const IDLE_PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 pub(super) struct Replicas {
-    /// The least position of `database.replicas`, while all of them report one.
-    replayed: watch::Sender<Option<u64>>,
-    /// Our own recent positions, oldest first.
-    history: Mutex<VecDeque<(Instant, StartPosition)>>,
+    /// The slowest of `database.replicas`, while all of them report a position.
+    replayed: watch::Sender<Option<Replayed>>,
+    /// Oldest first.
+    history: Mutex<VecDeque<Sample>>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Sample {
+    taken_at: Instant,
+    own_position: StartPosition,
+    replayed: Option<Replayed>,
 }
 
 impl Replicas {
     pub(super) fn replayed(&self) -> Option<u64> {
-        *self.replayed.borrow()
+        self.replayed.borrow().map(|replayed| replayed.position)
+    }
+
+    pub(super) fn lag(&self) -> Option<Duration> {
+        self.replayed.borrow().map(|replayed| replayed.lag)
     }
 
     /// Completes once all have replayed `seq`, or their position is unknown. Cancel-safe.
     pub(super) async fn wait_for(&self, seq: u64) {
-        let has_passed = |replayed: &Option<u64>| replayed.is_none_or(|replayed| replayed >= seq);
+        let has_passed =
+            |replayed: &Option<Replayed>| replayed.is_none_or(|replayed| replayed.position >= seq);
         drop(self.replayed.subscribe().wait_for(has_passed).await);
     }
 
     pub(super) fn note_position(&self, position: StartPosition, now: Instant) {
         let mut history = lock(&self.history);
-        history.retain(|(noted_at, _)| now - *noted_at < HISTORY_AGE_MAX);
-        history.push_back((now, position));
+        history.retain(|sample| now - sample.taken_at < HISTORY_AGE_MAX);
+        history.push_back(Sample {
+            taken_at: now,
+            own_position: position,
+            replayed: *self.replayed.borrow(),
+        });
     }
 
     /// Our position at `time` or earlier. If that is unknown, it compares with no other.
     pub(super) fn position_at(&self, time: Instant) -> StartPosition {
+        let position = self.sample_at(time).map(|sample| sample.own_position);
+        position.unwrap_or_default()
+    }
+
+    /// The time up to which a request that began at `started_at` has found every commit on them.
+    pub(super) fn replayed_at(&self, started_at: Instant) -> Instant {
+        let replayed = self
+            .sample_at(started_at)
+            .and_then(|sample| sample.replayed);
+        let time = match replayed {
+            Some(replayed) => replayed.as_of.checked_sub(FLUSH_DELAY),
+            None => started_at.checked_sub(ASSUMED_LAG),
+        };
+        time.unwrap_or(started_at)
+    }
+
+    fn sample_at(&self, time: Instant) -> Option<Sample> {
         let history = lock(&self.history);
-        let earlier = history.iter().rfind(|(noted_at, _)| *noted_at <= time);
-        earlier.map(|(_, position)| *position).unwrap_or_default()
+        history
+            .iter()
+            .rfind(|sample| sample.taken_at <= time)
+            .copied()
     }
 }
 
@@ -71,7 +111,7 @@ pub(super) async fn track(shared: &Shared) {
     let mut has_failed = false;
     loop {
         let outcome = match shared.sleep.if_awake() {
-            Some(_awake) => shared.database.replayed_position().await,
+            Some(_awake) => shared.database.replayed().await,
             None => {
                 sleep(IDLE_PAUSE).await;
                 continue;
@@ -91,7 +131,9 @@ pub(super) async fn track(shared: &Shared) {
         let replayed = outcome.ok().flatten();
         replicas.replayed.send_replace(replayed);
         let asked_at = Instant::now();
-        let is_behind = |seq| seq < shared.matcher(|matcher| matcher.start_position().seq);
+        let is_behind = |replayed: Replayed| {
+            replayed.position < shared.matcher(|matcher| matcher.start_position().seq)
+        };
         sleep(BEHIND_PAUSE).await;
         while asked_at.elapsed() < IDLE_PAUSE && !replayed.is_some_and(is_behind) {
             sleep(BEHIND_PAUSE).await;
