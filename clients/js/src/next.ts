@@ -22,7 +22,8 @@ wholeServer().hasLivePages = true;
 async function CurrentRecording(): Promise<ReactElement | null> {
   // This ends a prerender, whose ID would be stored. A `force-static` route gets no headers.
   if (!(await headers()).has("host")) return null;
-  if (!wholeServer().isRecorded) {
+  // `register` also runs in the edge runtime, where it has no server to record.
+  if (!wholeServer().isRecorded || "EdgeRuntime" in globalThis) {
     warnOnce(
       "<Live /> has no effect; call liveServer() of @tidings/client/record in register() of " +
         "instrumentation.ts, and use the Node.js runtime",
