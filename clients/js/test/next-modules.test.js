@@ -35,8 +35,8 @@ test("every other import builds", async () => {
   }
 });
 
-function split(payload, isExpected = () => false) {
-  const { content, faults } = splitFaults(new TextEncoder().encode(payload), isExpected);
+function split(payload) {
+  const { content, faults } = splitFaults(new TextEncoder().encode(payload));
   return [content, faults].map((rows) => Buffer.concat(rows).toString());
 }
 
@@ -50,13 +50,9 @@ test("a fault is found after a text, but not inside one", () => {
   assert.deepEqual(split(row + FAULT + ROOT), [row + ROOT, FAULT]);
 });
 
-test("notFound(), an expected error, and anything beside a redirect are not faults", () => {
+test("notFound(), and anything beside a redirect are not faults", () => {
   const notFound = '2:E{"digest":"NEXT_HTTP_ERROR_FALLBACK;404"}\n';
   const redirect = '2:E{"digest":"NEXT_REDIRECT;replace;/login;307;"}\n';
   assert.deepEqual(split(ROOT + FAULT + notFound), [ROOT + notFound, FAULT]);
   assert.deepEqual(split(ROOT + FAULT + redirect), [ROOT + FAULT + redirect, ""]);
-  assert.deepEqual(
-    split(ROOT + FAULT, (digest) => digest === "123"),
-    [ROOT + FAULT, ""],
-  );
 });

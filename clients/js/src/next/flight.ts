@@ -18,19 +18,25 @@ interface Row {
 }
 
 /** Separates the rows of unexpected errors from the others. */
-export function splitFaults(
-  payload: Uint8Array,
-  isExpected: (digest: string) => boolean,
-): { content: Uint8Array[]; faults: Uint8Array[] } {
+export function splitFaults(payload: Uint8Array): { content: Uint8Array[]; faults: Uint8Array[] } {
   const rows = parseRows(payload);
   // After a sign-out, one component redirects while others throw for lack of a user.
   const isRedirect = rows.some(({ digest }) => digest?.startsWith("NEXT_REDIRECT"));
   const isFault = ({ digest }: Row) =>
-    digest !== undefined && !isRedirect && !CONTROL_FLOW.test(digest) && !isExpected(digest);
+    digest !== undefined && !isRedirect && !CONTROL_FLOW.test(digest);
   return {
     content: rows.filter((row) => !isFault(row)).map((row) => row.bytes),
     faults: rows.filter(isFault).map((row) => row.bytes),
   };
+}
+
+/** True if the rows in the document's inline scripts include an unexpected error. */
+export function hasDocumentFault(): boolean {
+  return [...document.scripts].some(({ text }) =>
+    [...text.matchAll(/:E\{\\"digest\\":\\"([^\\]*)/g)].some(
+      ([, digest = ""]) => !CONTROL_FLOW.test(digest),
+    ),
+  );
 }
 
 function parseRows(payload: Uint8Array): Row[] {

@@ -11,7 +11,9 @@
  * route is refreshed.
  */
 
+import { warnNotLive } from "../refetch/failures.js";
 import { Refetcher } from "../refetch/refetcher.js";
+import { hasDocumentFault } from "./flight.js";
 import { Refresh } from "./refresh.js";
 import { type Load, type Observer, observeRequests } from "./requests.js";
 
@@ -20,7 +22,7 @@ const RECORDINGS_MAX = 16;
 /** The router asks for the visible links at the start of a refresh, and again once it is shown. */
 const PREFETCH_PAUSE_MS = 2000;
 /** An error that does not keep a refresh from being shown counts as lasting after about a minute. */
-const SHOWN_FAILURES_MAX = 6;
+const SHOWN_RETRIES_MAX = 6;
 
 export class LiveRouter implements Observer {
   /** Since the last refresh, which has emptied the router's caches. */
@@ -33,7 +35,8 @@ export class LiveRouter implements Observer {
   #earlierLoads = 0;
   /** Each passes the errors of a failed refresh to the router. */
   #withheld: (() => void)[] = [];
-  #shownFailures = 0;
+  /** How many more failed refreshes to repeat although they are shown. Unset before the first. */
+  #shownRetries: number | undefined;
   #prefetchesResumeAt = 0;
   /** True if components without a recording may be shown. */
   #hasGap = false;
@@ -136,12 +139,20 @@ export class LiveRouter implements Observer {
     this.#prefetchesResumeAt = performance.now() + PREFETCH_PAUSE_MS;
     this.#follow();
     // What has failed is not on the screen, or is new and shows its Suspense fallback.
-    this.#shownFailures = isFailed ? this.#shownFailures + 1 : 0;
-    if (isFailed && this.#shownFailures <= SHOWN_FAILURES_MAX) this.#refetcher?.signal("unsure");
+    const retries = this.#shownRetries ?? (hasDocumentFault() ? 0 : SHOWN_RETRIES_MAX);
+    this.#shownRetries = isFailed ? retries - 1 : SHOWN_RETRIES_MAX;
+    if (isFailed && retries > 0) this.#refetcher?.signal("unsure");
     else for (const release of this.#withheld.splice(0)) release();
   }
 
   #startRefresh(): void {
+    if (this.#refresh?.isFailed) {
+      warnNotLive(
+        "the page",
+        this.#path,
+        "its refresh fails, and is repeated; see the server's log",
+      );
+    }
     const refresh = new Refresh((release) => {
       this.#withheld.push(release);
       if (refresh === this.#refresh) this.#refetcher?.fail();

@@ -10,7 +10,7 @@
  * refresh replaces that transition.
  */
 
-import { backOff, isTemporary, warnNotLive } from "../refetch/failures.js";
+import { backOff, isTemporary } from "../refetch/failures.js";
 import { splitFaults } from "./flight.js";
 
 /** A refresh of a 404 page reloads it, which must not become a fast loop. */
@@ -68,11 +68,7 @@ export class Refresh {
 
   async #withholdFaults(response: Response): Promise<Response> {
     const payload = new Uint8Array(await response.arrayBuffer());
-    const { content, faults } = splitFaults(payload, isInDocument);
-    if (faults.length) {
-      const reason = "a component has thrown, so the page waits and retries; see the server's log";
-      warnNotLive("GET", response.url, reason);
-    }
+    const { content, faults } = splitFaults(payload);
     const body = new ReadableStream({
       start: (stream) => {
         for (const row of content) stream.enqueue(row);
@@ -95,9 +91,4 @@ export class Refresh {
     this.isFailed = true;
     this.#onFailure(release);
   }
-}
-
-/** True if the page was loaded with this error, and so has a boundary for it. */
-function isInDocument(digest: string): boolean {
-  return [...document.scripts].some(({ text }) => text.includes(`:E{\\"digest\\":\\"${digest}\\"`));
 }
