@@ -132,6 +132,15 @@ pub(crate) fn build_tracker() -> anyhow::Result<()> {
     download::run(node)
 }
 
+/// Installs the libraries of `front-ends.test.js` first, so that a stalled download is retried.
+pub(crate) fn install_front_ends() -> anyhow::Result<()> {
+    let script = "import('./test/front-ends/build.js').then((frontEnds) => frontEnds.install())";
+    let mut node = Command::new("node");
+    node.args(["--eval", script]);
+    node.current_dir(root().join(JS_DIR));
+    download::run(node)
+}
+
 pub(crate) fn npm(arguments: &[&str]) -> Command {
     let mut command = Command::new("npm");
     command.args(arguments).current_dir(root().join(JS_DIR));

@@ -35,6 +35,8 @@ pub const MATRIX: &[Tool] = &[
     tool("django-current", Conda("python=3.14")).probed("python3", &["-c", PYTHON_PROBE], "3.12"),
     tool("firefox", Debian("firefox-esr")).probed("firefox-esr", &[], ""),
     tool("laravel-current", Unstable(LARAVEL_PACKAGES)).probed("php", &["-r", LARAVEL_PROBE], "13"),
+    // Its test installs Nuxt itself from npm.
+    tool("nuxt", Manual("install Node.js with npm")).probed("node", VERSION, "20.19"),
     tool("postgres-18", Conda("postgresql=18")).probed("initdb", VERSION, "18"),
     tool("rails-current", Unstable(RAILS_PACKAGES)).probed("ruby", &["-e", RAILS_PROBE], "7.2"),
     tool("webkit", Debian("libwebkit2gtk-4.1-0 xvfb xdotool")).probed("MiniBrowser", &[], ""),

@@ -43,6 +43,7 @@ const RULES: &[Rule] = &[
     ("clients/js/src/", "js"),
     ("clients/js/README.md", "browser:package.test.js"),
     ("clients/js/DEVELOPING.md", ""),
+    ("clients/js/test/front-ends/", "browser:front-ends.test.js"),
     ("clients/js/test/gallery/", PAGE_CHECK),
     ("clients/js/test/record/", "js browser recorders"),
     ("clients/js/", "js browser"),

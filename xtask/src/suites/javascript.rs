@@ -30,6 +30,7 @@ const FILE_SUFFIX: &str = ".test.js";
 pub(super) fn jobs(selection: &Selection) -> anyhow::Result<Vec<Job>> {
     let mut jobs = Vec::new();
     let mut needs_tracker = false;
+    let mut needs_front_ends = false;
     for file in files()? {
         let Some(filters) = selection.filters(file.suite()) else {
             continue;
@@ -39,6 +40,7 @@ pub(super) fn jobs(selection: &Selection) -> anyhow::Result<Vec<Job>> {
         if wanted.is_empty() || wanted.contains(&file.name.as_str()) {
             // The second takes Next.js from the example.
             needs_tracker |= matches!(&*file.name, "tracker.test.js" | "record-next.test.js");
+            needs_front_ends |= file.name == "front-ends.test.js";
             jobs.push(job(&file, &names));
         }
     }
@@ -47,6 +49,9 @@ pub(super) fn jobs(selection: &Selection) -> anyhow::Result<Vec<Job>> {
     }
     if needs_tracker {
         clients::build_tracker()?;
+    }
+    if needs_front_ends {
+        clients::install_front_ends()?;
     }
     if selection.is_whole("js") {
         jobs.push(Job::new("js types", clients::npm(&["run", "check:tests"])));

@@ -13,6 +13,7 @@ use crate::{install, skipped};
 
 const PAGE_SUITES: &str = "browser:page-morph.test.js browser:page-script.test.js \
     browser:page-safety.test.js browser:page-live.test.js browser:page-check.test.js";
+const FRONT_END_SUITES: &str = "browser:front-ends.test.js";
 const POSTGRES_SUITES: &str = "postgres queries:postgres oracles:postgres";
 const DJANGO_SUITES: &str = "adapters recorders:django";
 
@@ -39,6 +40,7 @@ pub(super) fn jobs(
         };
         let (suites, variable, value) = match tool.name {
             "firefox" | "webkit" => (PAGE_SUITES, "TIDINGS_BROWSER", tool.name.into()),
+            "nuxt" => (FRONT_END_SUITES, "TIDINGS_FRONT_ENDS", tool.name.into()),
             "postgres-18" => (POSTGRES_SUITES, "TIDINGS_TEST_POSTGRES", program.into()),
             "django-current" => (DJANGO_SUITES, "PATH", path_with(&program)?),
             "laravel-current" => ("recorders:laravel", "PATH", path_with(&program)?),
