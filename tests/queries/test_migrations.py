@@ -183,9 +183,10 @@ def test_a_write_that_a_migration_hides_from_the_stream_is_not_missed(app: App) 
 
 
 @only("postgres")
-def test_a_new_overload_changes_the_rows_of_an_unchanged_table(app: App) -> None:
+@pytest.mark.parametrize("kind", ["declared", "posted"])
+def test_a_new_overload_changes_the_rows_of_an_unchanged_table(app: App, kind: str) -> None:
     app.sql(SCHEMA)
-    pages = Pages(app, ["select id, sqrt(id) as root from notes order by id"], "declared")
+    pages = Pages(app, ["select id, sqrt(id) as root from notes order by id"], kind)
     app.migrate("create function sqrt(integer) returns float8 immutable return 7")
     pages.verify()
 

@@ -17,6 +17,8 @@ pub struct Reads {
     pub immutable_readers: BTreeSet<String>,
     /// The schema and the name of each of the application's functions in use.
     pub functions: BTreeSet<(String, String)>,
+    /// Those of their names that a built-in function has too.
+    pub overloaded_names: BTreeSet<String>,
     /// The custom settings that `current_setting` reads, such as `app.tenant`, in lower case.
     pub settings: BTreeMap<String, SettingUse>,
     /// Those of them that are read in a way that can tell an unset setting from an empty one.

@@ -115,7 +115,8 @@ const UNWATCHED: &str = "
         'pg_opfamily', 'pg_transform')";
 
 const OWN_FUNCTIONS: &str = "
-    select nspname, proname from object join pg_proc p on class = 'pg_proc' and p.oid = id
+    select nspname, proname, exists (select from pg_proc where proname = p.proname and oid < 16384)
+    from object join pg_proc p on class = 'pg_proc' and p.oid = id
     join pg_namespace n on n.oid = pronamespace where id >= 16384 and n.oid <> pg_my_temp_schema()";
 
 /// The relations with the columns in use. The rows that end with true are instead the columns that
@@ -492,6 +493,9 @@ fn add_source_findings(reads: &mut Reads, mut response: Response) {
     }
     for row in response.pop() {
         let function = (row.text(0).to_owned(), row.text(1).to_owned());
+        reads
+            .overloaded_names
+            .extend(row.flag(2).then(|| function.1.clone()));
         reads.functions.insert(function);
     }
 }

@@ -94,6 +94,7 @@ impl Planner<'_> {
         if self.options.recorded.is_none() {
             self.add_settings(&prepared.text, &reads, &policies.policies)?;
         }
+        audit.names.extend(self.overloadable_names(tree));
         self.add_policies(policies, &mut audit)?;
         self.add_declared_tables(&mut audit)?;
         self.review_tables(&mut audit);
@@ -105,6 +106,18 @@ impl Planner<'_> {
         audit.tables.retain(is_table);
         audit.tables.extend(&audit.policy_tables);
         Ok(audit)
+    }
+
+    /// The functions that the statement calls. Even a built-in one can gain a better overload.
+    fn overloadable_names(&self, tree: &Tree) -> Vec<String> {
+        let calls = tree.exprs.iter().filter_map(|expr| match &expr.op {
+            Op::Aggregate(name) | Op::Call(name) => Some(name.to_ascii_lowercase()),
+            _ => None,
+        });
+        match self.catalog.dialect {
+            Dialect::Postgres => calls.collect(),
+            Dialect::Sqlite => Vec::new(),
+        }
     }
 
     /// Runs before the other checks, so that none advises granting access to a forbidden table.

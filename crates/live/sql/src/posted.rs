@@ -175,9 +175,13 @@ impl Planner<'_> {
             (0..text.len())
                 .any(|position| is_name(text, position, name) && text.is(position + 1, "("))
         };
-        let called = reads.functions.iter().filter(|(_, name)| is_called(name));
-        let names = called.map(|(schema, name)| format!("{}.{}()", quote(schema), quote(name)));
-        self.resolved_objects.extend(names);
+        for (schema, name) in reads.functions.iter().filter(|(_, name)| is_called(name)) {
+            let function = format!("{}.{}()", quote(schema), quote(name));
+            if reads.overloaded_names.contains(name) {
+                self.resolved_overloads.insert(function.clone());
+            }
+            self.resolved_objects.insert(function);
+        }
     }
 }
 

@@ -48,6 +48,8 @@ pub struct QueryPlan {
     /// The qualified names of the tables that a posted statement names without their schema, and of
     /// the application's functions that it calls.
     pub resolved_objects: BTreeSet<String>,
+    /// Those of them that overload a built-in function.
+    pub resolved_overloads: BTreeSet<String>,
     /// The incremental plan, or the reason why the query is re-executed.
     pub window: Result<WindowPlan, String>,
     /// The changes after which the result is read again.
@@ -122,6 +124,7 @@ impl Planner<'_> {
             origins,
             source_tables,
             resolved_objects: std::mem::take(&mut self.resolved_objects),
+            resolved_overloads: std::mem::take(&mut self.resolved_overloads),
             window: Err(audit.fallback.clone().unwrap_or_default()),
             read: self.table_wide(&prepared, &audit).into(),
             gate: None,

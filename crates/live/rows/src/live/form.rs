@@ -67,7 +67,7 @@ impl Filled {
         grant: &Grant,
     ) -> Result<(OutputGuard, bool), Fault> {
         let query = &self.planned.query;
-        let is_replaced = |tables| Some(tables) != plan::resolution(query);
+        let is_replaced = |tables| !plan::keeps_resolution(query, Some(tables));
         if grant.tables.is_some_and(is_replaced) {
             return Err(Code::QueryFailed.into());
         }

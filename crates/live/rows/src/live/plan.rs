@@ -77,7 +77,19 @@ pub(crate) async fn planned(
 /// The backend has authorised those tables. After `drop schema acme`, the name `users` can stand
 /// for `public.users`, which a handle for `acme.users` must not reach.
 pub(super) fn resolution(query: &Query) -> Option<u64> {
-    let names = Vec::from_iter(query.plan.resolved_objects.iter().map(String::as_str));
+    digest(&query.plan.resolved_objects)
+}
+
+/// True if the names of `query` mean what they did for an `earlier` [`resolution`]. A built-in
+/// function may have gained an overload since.
+pub(super) fn keeps_resolution(query: &Query, earlier: Option<u64>) -> bool {
+    let plan = &query.plan;
+    earlier == resolution(query)
+        || earlier == digest(&(&plan.resolved_objects - &plan.resolved_overloads))
+}
+
+fn digest(objects: &BTreeSet<String>) -> Option<u64> {
+    let names = Vec::from_iter(objects.iter().map(String::as_str));
     (!names.is_empty()).then(|| Digest::new().string(&names.join(",")).finish())
 }
 
@@ -243,7 +255,7 @@ fn add(
         let room = plans.make_room_for(matcher, statement, name);
         room.map_err(Failure::Invalid)?;
         let last = plans.posted.last(name);
-        if last.is_some_and(|last| resolution(&last.query) != resolution(&planned.query)) {
+        if last.is_some_and(|last| !keeps_resolution(&planned.query, resolution(&last.query))) {
             if !planned.query.is_recorded() {
                 warn!(
                     name,

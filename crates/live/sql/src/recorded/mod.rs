@@ -249,6 +249,7 @@ impl Planner<'_> {
             origins: Vec::new(),
             source_tables: Vec::from_iter(audit.tables.iter().copied()),
             resolved_objects: BTreeSet::new(),
+            resolved_overloads: BTreeSet::new(),
             window: Err("it is recorded".to_owned()),
             gate: None,
             recorded: Some(RecordedPlan {
