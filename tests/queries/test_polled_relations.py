@@ -227,6 +227,30 @@ def polled_site(app):
     return Site(app, schema=SEARCH), sql, quiet, "delete from search where rowid = 2"
 
 
+@only("sqlite")
+@pytest.mark.parametrize("capture", ["stream", "poll"])
+@pytest.mark.parametrize("limit", ["", "limit 1"])
+def test_a_recorded_search_in_the_order_of_its_rank_rests(app, capture, limit):
+    def wait_for_polls():
+        reads = app.metric("recordings_reads_total")
+        wait_for(lambda: app.metric("recordings_reads_total") > reads + 3)
+
+    app.env["TIDINGS_DATABASE_CAPTURE"] = capture
+    app.expected_warnings.append(POLLED)
+    app.sql("pragma journal_mode = wal")
+    recorder = Site(app, schema=SEARCH).recorder
+    sql = f"select title from search where search match 'red' order by rank {limit}"
+    first = recorder.view(sql)
+    assert first.reason() == "unsure"
+    wait_for_polls()
+    page = recorder.view(sql)
+    wait_for_polls()
+    assert page.reasons() == []
+    # Our rows stay the same, but the application may have broken a new tie the other way.
+    app.sql("update search set body = 'red red fox' where rowid = 1")
+    assert page.reason()
+
+
 def test_a_recording_compares_the_rows_of_its_polls(app):
     site, sql, quiet, loud = polled_site(app)
     statement = site.statement(sql)

@@ -189,6 +189,39 @@ def test_a_poll_recognises_an_echo(app):
     assert idle.page.reason() == "changed"
 
 
+@pytest.mark.parametrize(
+    "read",
+    [
+        "select users.id, name, visits, title from tasks, users where tasks.id = ?",
+        "select name, visits, (select max(title) from tasks where team = users.id)"
+        " from users where id = ?",
+        "select name, visits, title from tasks, users where tasks.id = ? order by tasks.id limit 1",
+        "select name, visits, title from tasks, users where tasks.id = ? for update",
+    ],
+    ids=["cross-join", "many-rows", "ties", "never-run"],
+)
+def test_a_poll_recognises_an_echo_although_its_rows_cannot_be_listed(app, read):
+    if not app.is_postgres and read.endswith(("limit 1", "for update")):
+        pytest.skip("SQLite has no checksums")
+    site = start_polling(app)
+    assert site.recorder.view(read, 1).reason() == "unsure"
+    idle = Tab(site, read)
+    running = Tab(site, read)
+    for edit in [RENAME, "update tasks set title = 'new' where id = 1"]:
+        for tab in [idle, running]:
+            wait_for_polls(app)
+            tab.start()
+            tab.finish()
+        wait_for_polls(app)
+        assert (idle.page.reasons(), running.page.reasons()) == ([], [])
+        # One transaction has both, so that no poll finds the edit alone.
+        editor = Tab(site, read, f"begin; {COUNT_VISIT}; {edit}; commit")
+        editor.start()
+        editor.write = COUNT_VISIT
+        editor.finish()
+        assert idle.page.reason()
+
+
 @only("postgres")
 def test_an_echo_is_recognised_in_a_join_with_a_polled_table(app):
     site = Site(app, schema="create table tags (owner int); insert into tags values (1)")

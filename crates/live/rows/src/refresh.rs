@@ -155,6 +155,7 @@ async fn read(shared: &Shared, round: &mut Round) -> Result<(Visibility, Duratio
     let visibility = transaction.visibility().clone();
     let commits = shared.matcher(|matcher| matcher.commits_since(round));
     round.start(&commits.ok_or_else(interrupted)?, &visibility);
+    round.set_data_version(transaction.data_version());
     let began = Instant::now();
     loop {
         let statements = round.statements(&shared.limits);

@@ -9,7 +9,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use database::{
     Capture, CaptureMode, Catalog, Database, Description, Error, Health, Options, ReadTransaction,
-    Reads, Receipt, ScriptError, Session, Sink, Snapshot, Statement, Table, Write, Written,
+    Reads, Receipt, ScriptError, Session, Sink, Snapshot, Statement, Table, Visibility, Write,
+    Written,
 };
 use mutex::lock;
 use rusqlite::Connection;
@@ -222,9 +223,15 @@ impl Database for Sqlite {
         self.wal_limit.enforce(&self.connector, &self.readers).await;
         if let Some(poller) = self.polling.current() {
             let start = move |db: &Connection| lock(&poller).begin_read(db);
-            return Ok(Box::new(Transaction::begin(&self.readers, start).await?));
+            let mut transaction = Transaction::begin(&self.readers, start).await?;
+            // Every commit moves a poller's position.
+            if let Visibility::UpTo(position) = *transaction.visibility() {
+                transaction.data_version = Some(position);
+            }
+            return Ok(Box::new(transaction));
         }
         let stream = self.streams.current()?;
+        let version = self.streams.data_version();
         let transaction = loop {
             let unlogged = stream.unlogged_position();
             let start = move |db: &Connection| {
@@ -239,7 +246,10 @@ impl Database for Sqlite {
                 break transaction;
             }
         };
-        Ok(Box::new(transaction?))
+        let mut transaction = transaction?;
+        // The stream has polled before and after the snapshot, and found no commit in between.
+        transaction.data_version = (self.streams.data_version() == version).then_some(version);
+        Ok(Box::new(transaction))
     }
 
     async fn write(&self, write: Write) -> Result<Written, Error> {

@@ -39,7 +39,7 @@ pub(crate) struct Follower {
     schema: Schema,
     state: State,
     interim: Option<Interim>,
-    data_version: Option<i64>,
+    pub(crate) data_version: Option<i64>,
     checkpoint: Checkpoint,
     pub position: Position,
 }

@@ -89,9 +89,15 @@ pub(crate) struct Streams {
     parked: Mutex<Option<Parked>>,
     /// When the poll began that is running.
     poll_began: Mutex<Option<Instant>>,
+    data_version: AtomicU64,
 }
 
 impl Streams {
+    /// Counts the polls that have found a commit to any table, captured or not.
+    pub(crate) fn data_version(&self) -> u64 {
+        self.data_version.load(Ordering::Acquire)
+    }
+
     /// A poll begins within milliseconds of a commit, so only a slow one leaves commits waiting.
     pub(crate) fn lag(&self) -> Duration {
         lock(&self.poll_began).map_or(Duration::ZERO, |began| began.elapsed())
@@ -165,7 +171,12 @@ impl Streams {
         loop {
             let waiting: Vec<_> = std::iter::from_fn(|| queue.try_recv().ok()).collect();
             *lock(&self.poll_began) = Some(Instant::now());
-            let result = follower.poll().map_err(Error::from).and_then(|commit| {
+            let version = follower.data_version;
+            let polled = follower.poll();
+            if version.is_none() || follower.data_version != version {
+                self.data_version.fetch_add(1, Ordering::AcqRel);
+            }
+            let result = polled.map_err(Error::from).and_then(|commit| {
                 let sink = lock(sink);
                 let sink = sink.as_ref().ok_or_else(stopped)?;
                 if let Some(commit) = commit {

@@ -14,6 +14,7 @@ pub(crate) struct Transaction {
     /// `None` after an error or a cancellation.
     lease: Option<Lease>,
     visibility: Visibility,
+    pub(crate) data_version: Option<u64>,
 }
 
 impl Transaction {
@@ -27,6 +28,7 @@ impl Transaction {
             Ok(Self {
                 lease: Some(lease),
                 visibility: Visibility::UpTo(position),
+                data_version: None,
             })
         };
         pool.lease(begin).await
@@ -37,6 +39,10 @@ impl Transaction {
 impl ReadTransaction for Transaction {
     fn visibility(&self) -> &Visibility {
         &self.visibility
+    }
+
+    fn data_version(&self) -> Option<u64> {
+        self.data_version
     }
 
     async fn run(

@@ -276,6 +276,7 @@ impl Matcher {
                     let have_changes = self.polls.tables != Polled::All;
                     let mut read = get(&mut self.instances, id).begin_read(have_changes);
                     read.is_budgeted = is_budgeted;
+                    read.began_at = Some(now);
                     let is_checked = self.checked.take_if(|checked| *checked == id).is_some();
                     if is_checked && read.polled_at.is_none() {
                         read.purpose = Purpose::Check;

@@ -10,7 +10,7 @@ use super::polling::Polling;
 use super::{Matcher, get};
 use crate::query::Query;
 use crate::recordings::{
-    OwnWrites, Reason, RequestWrites, Signal, StartPosition, Trigger, WatchEvents,
+    OwnWrites, PollTime, Reason, RequestWrites, Signal, StartPosition, Trigger, WatchEvents,
 };
 use crate::results::guard::OutputGuard;
 use crate::routing::Id;
@@ -139,17 +139,21 @@ impl Matcher {
         instance.is_new = false;
         // A foreign table can change without a write to this database.
         let has_own_tables = instance.query.plan.audit.polled.is_empty();
-        if let Some(seq) = read
+        let poll_position = read
             .polled_at
-            .filter(|_| has_own_tables && self.polls.tables == Polled::All)
-        {
+            .filter(|_| has_own_tables && self.polls.tables == Polled::All);
+        if let Some(seq) = read.data_version.or(poll_position) {
             fingerprint.set_position(seq);
         }
         let query = &instance.query;
-        let polled_at = read.polled_at.map(|_| now);
+        let began_at = read.polled_at.and(read.began_at);
+        let poll = began_at.map(|began_at| PollTime {
+            began_at,
+            ended_at: now,
+        });
         if let Some(recorded) = &mut instance.recorded
             && let Some((signal, change)) =
-                recorded.load(fingerprint, position, read.was_stale, polled_at, query)
+                recorded.load(fingerprint, position, read.was_stale, poll, query)
         {
             self.published_changes += 1;
             let signal = signal.of_query(query);

@@ -32,9 +32,6 @@ pub(super) const REPORT_WAIT: Duration = Duration::from_secs(10);
 /// The refetches that are kept, running and finished. The writes of further ones wake pages.
 const REFETCHES_MAX: usize = 5_000;
 
-/// How long before its end a poll is assumed to have taken its snapshot.
-const POLL_DURATION: Duration = Duration::from_secs(1);
-
 /// What one request has written.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct RequestWrites {
@@ -72,7 +69,7 @@ pub(crate) enum Span {
         after: StartPosition,
         until: u64,
     },
-    /// After the poll that ended at this time.
+    /// After the poll that began at this time.
     SincePoll(Instant),
 }
 
@@ -229,7 +226,7 @@ impl Echoes {
             return None;
         }
         let reports = self.finished.values();
-        let recent = reports.filter(|(ended_at, _)| *ended_at + POLL_DURATION >= polled_at);
+        let recent = reports.filter(|(ended_at, _)| *ended_at >= polled_at);
         let writes = recent.flat_map(|(_, writes)| &writes.statements);
         let writes = Vec::from_iter(writes.filter(|write| write.table == table.name));
         if table.columns.is_none() {

@@ -3,10 +3,12 @@
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-use database::{TableId, Value};
+use database::{Row, TableId};
+use sql::RecordedPlan;
 
+use super::summary::Summary;
 use crate::results::record::Record;
-use crate::routing::{TraceDigest, digest_values, hasher};
+use crate::routing::{Checksum, TraceDigest, digest_values, hasher};
 
 #[derive(Debug, Default)]
 pub(crate) struct Fingerprint {
@@ -20,6 +22,8 @@ pub(crate) struct Fingerprint {
     lacks_large_values: bool,
     /// For a poll, a number that differs if anything beyond its trace has changed.
     untraced: Option<u64>,
+    /// For a poll with a partial trace, that of its exact rows, or else of the unlisted ones.
+    summary: Option<Summary>,
     session_weight: u64,
     /// A short digest of each traced column, after its table and index. They only explain a change.
     columns: Box<[(u32, u16, u16)]>,
@@ -47,12 +51,18 @@ impl Fingerprint {
         self.has_exact_rows = is_exact;
     }
 
+    /// Notes each column of a poll's exact rows, in case its trace proves partial.
+    pub(crate) fn set_outputs(&mut self, records: &[Arc<Record>], plan: &RecordedPlan) {
+        self.summary = Some(Summary::of_rows(records, plan));
+    }
+
     /// Notes the rows that the trace has listed.
     pub(crate) fn set_trace(&mut self, trace: &TraceDigest) {
         let mut hasher = hasher();
         trace.columns.hash(&mut hasher);
         self.trace = hasher.finish();
         self.has_exact_trace = !trace.is_partial;
+        self.summary.take_if(|_| self.has_exact_trace);
         self.lacks_large_values = trace.lacks_values;
         self.session_weight = trace.session_weight;
         let columns = trace.columns.iter();
@@ -66,9 +76,10 @@ impl Fingerprint {
         !(self.has_exact_rows || self.has_exact_trace || self.lacks_large_values)
     }
 
-    /// Notes the checksums of those rows. One is NULL if they are too many.
-    pub(crate) fn set_checksums(&mut self, checksums: &[Value]) {
-        self.untraced = (!checksums.contains(&Value::Null)).then(|| digest_values(checksums));
+    /// Notes the checksums of those rows.
+    pub(crate) fn set_checksums(&mut self, checksums: &[Checksum], results: &[Vec<Row>]) {
+        self.summary = Summary::of_checksums(checksums, results);
+        self.untraced = self.summary.as_ref().map(Summary::digest);
     }
 
     /// Notes a position that moves with every write to the database, in place of checksums.
@@ -77,7 +88,8 @@ impl Fingerprint {
     }
 
     /// Notes that the same traced rows can give another result from now on.
-    pub(super) const fn distrust_trace(&mut self) {
+    pub(super) fn distrust_trace(&mut self) {
+        self.summary = None;
         self.has_exact_trace = false;
         self.untraced = None;
     }
@@ -105,6 +117,26 @@ impl Fingerprint {
         } else {
             Comparison::Unknown
         }
+    }
+
+    /// True if it can tell in which columns a later read differs.
+    pub(super) const fn covers_columns(&self) -> bool {
+        self.has_exact_trace || self.summary.is_some()
+    }
+
+    /// Every column whose change can have affected the result, if they are all known.
+    pub(super) fn all_changed_columns(&self, earlier: &Self) -> Option<Vec<(TableId, usize)>> {
+        if self.has_exact_trace && earlier.has_exact_trace {
+            return Some(self.changed_columns(earlier));
+        } else if self.has_exact_rows != earlier.has_exact_rows {
+            return None;
+        }
+        let summary = self.summary.as_ref()?;
+        let mut columns = summary.changed_columns(earlier.summary.as_ref()?)?;
+        if !self.has_exact_rows {
+            columns.extend(self.changed_columns(earlier));
+        }
+        Some(columns)
     }
 
     /// The traced columns whose values differ, each with its table.

@@ -28,8 +28,8 @@
 //! request began, which is the only rule that compares times.
 //!
 //! `commit_log` keeps the commits of recent windows, `result` judges a window, `fingerprint`
-//! compares two reads, `columns` and `echoes` recognise the writes of refetches, and `watches` has
-//! the results of each recording.
+//! compares two reads, `summary`, `columns` and `echoes` recognise the writes of refetches, and
+//! `watches` has the results of each recording.
 
 mod columns;
 mod commit_log;
@@ -37,8 +37,10 @@ mod echoes;
 mod fingerprint;
 mod result;
 mod signal;
+mod summary;
 mod watches;
 
+pub(crate) use self::columns::PollTime;
 pub(crate) use self::commit_log::CommitLog;
 pub use self::commit_log::StartPosition;
 pub(crate) use self::echoes::Echoes;

@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use database::{Change, TableId};
 
-use super::columns::{ColumnHistory, ReadTime};
+use super::columns::{ColumnHistory, PollTime, ReadTime};
 use super::commit_log::{CommitLog, StartPosition, Write};
 use super::echoes::{ResultChange, Span};
 use super::fingerprint::{Comparison, Fingerprint};
@@ -43,7 +43,7 @@ impl RecordedResult {
 
     /// Forgets its positions, which the next stream need not continue. A migration can also have
     /// changed a view, function or policy, which no trace shows, or have made the statement fail.
-    pub(crate) const fn interrupt(&mut self) {
+    pub(crate) fn interrupt(&mut self) {
         self.touch = None;
         self.is_touch_pending = false;
         self.is_trace_only = false;
@@ -53,19 +53,20 @@ impl RecordedResult {
     }
 
     /// Takes a read that includes no commit after `position`. It `was_stale` unless only the time
-    /// has caused it. If it is a poll, it ended at `polled_at`. Returns the signal for the pages
-    /// whose baseline is an earlier read, and the change if that can be an echo.
+    /// has caused it. Returns the signal for the pages whose baseline is an earlier read, and the
+    /// change if that can be an echo.
     pub(crate) fn load(
         &mut self,
         fingerprint: Fingerprint,
         position: StartPosition,
         was_stale: bool,
-        polled_at: Option<Instant>,
+        poll: Option<PollTime>,
         query: &Query,
     ) -> Option<(Signal, Option<ResultChange>)> {
         self.read_at = position.seq;
-        let last_poll = self.columns.last_read.polled_at;
-        let columns = self.note_changed_columns(&fingerprint, polled_at, query);
+        let polled_at = poll.map(|poll| poll.ended_at);
+        let last_poll = self.columns.last_read.poll.map(|poll| poll.began_at);
+        let columns = self.note_changed_columns(&fingerprint, poll, query);
         let is_touched = std::mem::take(&mut self.is_touch_pending);
         let unchanged_since = std::mem::replace(&mut self.unchanged_since, polled_at);
         let previous = self.fingerprint.replace(fingerprint)?;
@@ -79,7 +80,9 @@ impl RecordedResult {
             (Comparison::Equal, _) | (Comparison::Unknown, false) => return None,
             // Each poll could repeat it, and pages delay an `unsure` that repeats.
             (Comparison::Unknown, _) if is_poll => {
-                return Some((Signal::new(Reason::Unsure, Trigger::Poll), None));
+                let span = last_poll.filter(|_| columns.is_some()).map(Span::SincePoll);
+                let change = span.map(|span| ResultChange { span, columns });
+                return Some((Signal::new(Reason::Unsure, Trigger::Poll), change));
             }
             (Comparison::Different, _) if is_poll => Trigger::Poll,
             (Comparison::Different, false) => Trigger::Clock,
@@ -117,21 +120,20 @@ impl RecordedResult {
     fn note_changed_columns(
         &mut self,
         current: &Fingerprint,
-        polled_at: Option<Instant>,
+        poll: Option<PollTime>,
         query: &Query,
     ) -> Option<Vec<(TableId, usize)>> {
         let previous = self.fingerprint.as_ref();
         let columns = previous
-            .filter(|previous| previous.has_exact_trace() && current.has_exact_trace())
-            .map(|previous| current.changed_columns(previous))
+            .and_then(|previous| current.all_changed_columns(previous))
             .filter(|columns| !has_key_column(columns, query));
         let read = ReadTime {
             seq: self.read_at,
-            polled_at,
+            poll,
         };
         match &columns {
             Some(columns) => self.columns.add(read, columns),
-            None => self.columns.restart(read, current.has_exact_trace()),
+            None => self.columns.restart(read, current),
         }
         columns
     }

@@ -47,5 +47,5 @@ pub use self::index::Id;
 pub(crate) use self::index::{Index, Term, hasher};
 pub use self::key_filter::{FILTERED_ROWS_MAX, Unlisted};
 pub(crate) use self::read_set::{ReadSet, digest_values};
-pub(crate) use self::trace_digest::TraceDigest;
+pub(crate) use self::trace_digest::{Checksum, TraceDigest};
 pub(crate) use self::tracer::{Overflow, Shown, Tracer};

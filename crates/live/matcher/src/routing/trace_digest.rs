@@ -41,6 +41,15 @@ impl TraceDigest {
     }
 }
 
+/// A statement that summarises the rows of a reach.
+#[derive(Debug)]
+pub(crate) struct Checksum {
+    pub(crate) statement: Statement,
+    pub(crate) table: TableId,
+    /// The columns whose checksums follow the number of rows.
+    pub(crate) columns: Vec<usize>,
+}
+
 impl ReadSet {
     /// True if it lists every row and value that its result depends on.
     pub(super) fn is_fully_traced(&self) -> bool {
@@ -51,7 +60,7 @@ impl ReadSet {
     }
 
     /// The statements whose checksums cover all rows that it does not list, if that is possible.
-    pub(crate) fn checksums(&self) -> Option<Vec<Statement>> {
+    pub(crate) fn checksums(&self) -> Option<Vec<Checksum>> {
         let mut statements = Vec::new();
         let reaches = self.plan.reaches.iter().enumerate();
         for (index, reach) in reaches.filter(|(_, reach)| !reach.is_ignored) {
@@ -61,7 +70,11 @@ impl ReadSet {
             for path in reach.paths.iter().filter(|_| !self.is_traced[index]) {
                 let mut trace = self.plan.trace(index);
                 trace.filter(&path.filter, self.bindings());
-                statements.push(trace.checksum(CHECKSUM_ROWS_MAX)?);
+                statements.push(Checksum {
+                    statement: trace.checksum(CHECKSUM_ROWS_MAX)?,
+                    table: reach.id,
+                    columns: reach.columns.clone(),
+                });
             }
         }
         Some(statements).filter(|statements| !statements.is_empty())

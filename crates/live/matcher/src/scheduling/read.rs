@@ -7,7 +7,7 @@
 //! ```
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use database::{Error, Row, Session, Statement, TableId, Value};
 use sql::{Partitioning, ReadPlan, Template, WindowPlan};
@@ -18,7 +18,7 @@ use crate::recordings::Fingerprint;
 use crate::results::merge::Rows;
 use crate::results::record::Record;
 use crate::results::window::Window;
-use crate::routing::{Id, Overflow, ReadSet, Shown, Tracer, Unlisted};
+use crate::routing::{Checksum, Id, Overflow, ReadSet, Shown, Tracer, Unlisted};
 
 /// The most partitions that are read one by one. Without an index, each costs as much as them all.
 const PARTITIONS_MAX: usize = 4;
@@ -108,6 +108,10 @@ pub(crate) struct Read {
     /// For a polled result, a position up to which its snapshot has every commit. It is 0 until the
     /// read has ended.
     pub(crate) polled_at: Option<u64>,
+    /// When it was handed to a round, and so before its snapshot.
+    pub(crate) began_at: Option<Instant>,
+    /// For a polled result, a number that moves with every write to any relation.
+    pub(crate) data_version: Option<u64>,
     /// True if its time counts against the budget.
     pub(crate) is_budgeted: bool,
     inputs: Arc<[Row]>,
@@ -123,7 +127,7 @@ enum Step {
     /// Lists one page for the key filter.
     Keys,
     /// Summarises the rows that the trace of a poll has not listed.
-    Checksums(Vec<Statement>),
+    Checksums(Vec<Checksum>),
     Done,
 }
 
@@ -141,6 +145,8 @@ impl Read {
             was_stale: false,
             included_to: 0,
             polled_at: None,
+            began_at: None,
+            data_version: None,
             is_budgeted: false,
             query,
             target,
@@ -227,7 +233,10 @@ impl Read {
             Step::Denied => vec![fill(self.select().0)],
             Step::Trace(tracer) => tracer.statements(read_set),
             Step::Keys => Vec::from_iter(read_set.key_statement()),
-            Step::Checksums(statements) => statements.clone(),
+            Step::Checksums(checksums) => checksums
+                .iter()
+                .map(|checksum| checksum.statement.clone())
+                .collect(),
             Step::Done => Vec::new(),
         }
     }
@@ -257,9 +266,9 @@ impl Read {
                 self.unlisted = unlisted.or(self.unlisted);
                 Ok(self.continue_listing())
             }
-            Step::Checksums(_) => {
+            Step::Checksums(checksums) => {
                 if let Some(fingerprint) = &mut self.fingerprint {
-                    fingerprint.set_checksums(&results.concat().concat());
+                    fingerprint.set_checksums(&checksums, &results);
                 }
                 Ok(Step::Done)
             }
@@ -411,6 +420,9 @@ impl Read {
         {
             let is_exact = plan.is_exact(rows.records.len(), &self.inputs);
             fingerprint.set_rows(&rows.records, &plan.ignored_outputs, is_exact);
+            if is_exact && self.polled_at.is_some() {
+                fingerprint.set_outputs(&rows.records, plan);
+            }
         }
         if self.purpose != Purpose::Update {
             let known = &self.contents.rows;

@@ -96,6 +96,17 @@ impl Round {
         }
     }
 
+    /// Takes the [`data_version`](database::ReadTransaction::data_version) of its snapshot.
+    pub fn set_data_version(&mut self, version: Option<u64>) {
+        let polls = self
+            .reads
+            .iter_mut()
+            .filter(|read| read.polled_at.is_some());
+        for read in polls {
+            read.data_version = version;
+        }
+    }
+
     /// The statements of the next round trip. There are none once every read is complete.
     pub fn statements(&mut self, limits: &Limits) -> Vec<(Option<Arc<Session>>, Statement)> {
         let mut all = Vec::new();

@@ -249,7 +249,11 @@ fn columns_in(expr: &Expr) -> Vec<&Expr> {
 }
 
 /// The table's column that `expr` is, also through views and subqueries.
-fn stored_column(expr: &Expr, tree: &Tree, catalog: &Catalog) -> Option<(TableId, usize)> {
+pub(super) fn stored_column(
+    expr: &Expr,
+    tree: &Tree,
+    catalog: &Catalog,
+) -> Option<(TableId, usize)> {
     let column = expr.column()?;
     let occurrence = &tree.occurrences[column.occurrence];
     match occurrence.table {

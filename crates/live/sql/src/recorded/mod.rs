@@ -141,6 +141,11 @@ pub struct RecordedPlan {
     pub unbounded: Arc<ReadPlan>,
     /// The positions of the result's columns that do not count in a comparison.
     pub ignored_outputs: Vec<usize>,
+    /// For each of the result's columns, the column of a table that it is a copy of.
+    pub output_sources: Vec<Option<(TableId, usize)>>,
+    /// The positions of those that are part of a table's key. It is empty if the order of the rows
+    /// depends on a value that is not selected.
+    pub key_outputs: Vec<usize>,
     /// Why it can signal although its result is the same, if a developer should know.
     pub coarseness: Option<Advice>,
     /// Why it can miss a change.
@@ -256,6 +261,8 @@ impl Planner<'_> {
                 touch_reason: Some("it stands for a whole table".to_owned()),
                 unbounded: read.clone(),
                 ignored_outputs: Vec::new(),
+                output_sources: Vec::new(),
+                key_outputs: Vec::new(),
                 coarseness: None,
                 gap: None,
                 reads_clock: false,
@@ -315,6 +322,26 @@ impl Planner<'_> {
         }
     }
 
+    fn output_sources(&self, prepared: &Prepared) -> Vec<Option<(TableId, usize)>> {
+        let tree = &prepared.tree;
+        let is_aligned = !prepared.fields().is_empty();
+        let select = tree.root.select.iter().filter(|_| is_aligned);
+        let items = select.flat_map(|select| &select.items);
+        items
+            .map(|item| ignored::stored_column(item, tree, self.catalog))
+            .collect()
+    }
+
+    fn key_outputs(&self, prepared: &Prepared, sources: &[Option<(TableId, usize)>]) -> Vec<usize> {
+        if !ties::shows_order(&prepared.tree) {
+            return Vec::new();
+        }
+        let is_key = |(id, column): (TableId, usize)| self.catalog.tables[id].key.contains(&column);
+        (0..sources.len())
+            .filter(|position| sources[*position].is_some_and(is_key))
+            .collect()
+    }
+
     /// Completes the `plan` of a recorded statement.
     pub(crate) fn recorded_plan(
         &self,
@@ -356,11 +383,14 @@ impl Planner<'_> {
             partitioning: None,
             ..ReadPlan::clone(read)
         };
+        let output_sources = self.output_sources(prepared);
         Some(RecordedPlan {
             reads_clock: self.options.follows_clock && touch.is_none(),
             touch_reason: touch.map(|advice| advice.cause),
             unbounded: unbounded.into(),
             ignored_outputs,
+            key_outputs: self.key_outputs(prepared, &output_sources),
+            output_sources,
             coarseness: coarseness.filter(|advice| !is_session_lookup(advice)),
             gap: self.review.gap.clone(),
             tie_limit: ties.limit,

@@ -78,6 +78,19 @@ impl Ties {
     }
 }
 
+/// True if the selected values decide the order of the rows, as far as the statement defines one.
+pub(super) fn shows_order(tree: &Tree) -> bool {
+    let root = tree.root.select.as_ref();
+    tree.selects.iter().all(|select| {
+        let is_root = root.is_some_and(|root| Arc::ptr_eq(root, select));
+        let is_selected = |key: &Expr| select.items.iter().any(|item| is_same(item, key));
+        select
+            .order
+            .iter()
+            .all(|term| is_root && is_selected(&term.expr))
+    })
+}
+
 /// Describes a choice inside the statement. It can affect any row of the result, and so also where
 /// a LIMIT ends.
 pub(super) fn ambiguity(tree: &Tree, catalog: &Catalog) -> Option<Advice> {

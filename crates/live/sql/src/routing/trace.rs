@@ -181,18 +181,28 @@ impl Trace<'_> {
         }
     }
 
-    /// Selects one checksum of the used columns, or NULL if there are `limit` rows or more. Returns
-    /// `None` if the database has no hash function.
+    /// Selects the number of rows and a checksum of each of the reach's columns, or nothing if
+    /// there are `limit` rows or more. Returns `None` if the database has no hash function.
     pub fn checksum(self, limit: usize) -> Option<Statement> {
-        let columns = self.reach.columns.iter().map(|column| self.name(*column));
-        let columns = Vec::from_iter(columns).join(", ");
-        let hash = match self.plan.dialect {
-            Dialect::Postgres => format!("hashtextextended(ROW({columns})::text, 0)"),
+        match self.plan.dialect {
+            Dialect::Postgres => {}
             Dialect::Sqlite => return None,
+        }
+        let Reach { columns, table, .. } = self.reach;
+        // With the key as the seed, two rows cannot exchange a value unnoticed.
+        let key = if table.key.is_empty() {
+            columns
+        } else {
+            &table.key
         };
+        let key = Vec::from_iter(key.iter().map(|column| self.name(*column))).join(", ");
+        let value = |column: &usize| format!(", {} AS c{column}", self.name(*column));
+        let sum = |column| format!(", sum(hashtextextended(format('%L', c{column}), seed))");
+        let values = String::from_iter(columns.iter().map(value));
+        let sums = String::from_iter(columns.iter().map(sum));
         let sql = format!(
-            "SELECT CASE WHEN count(*) < {limit} THEN coalesce(sum(hash), 0) END \
-             FROM (SELECT {hash} AS hash FROM {} WHERE {} LIMIT {limit}) hashes",
+            "SELECT count(*){sums} FROM (SELECT hashtextextended(ROW({key})::text, 0) AS seed\
+             {values} FROM {} WHERE {} LIMIT {limit}) listed HAVING count(*) < {limit}",
             self.reach.table.sql_name(),
             self.conditions.join(" AND "),
         );

@@ -4,7 +4,7 @@ use sql::Recorded;
 
 use super::*;
 use crate::simulator::workload::plan_as;
-use crate::{OwnWrites, StartPosition, WatchEvent, WatchEvents};
+use crate::{OwnWrites, RequestWrites, StartPosition, StatementWrite, WatchEvent, WatchEvents};
 
 const SCHEMA: &str = "create table t (id integer primary key, team integer)";
 
@@ -252,4 +252,58 @@ fn recordings_and_other_queries_have_separate_quotas() {
         acquired.is_ok()
     });
     assert_eq!(accepted, [true, false, true, false]);
+}
+
+#[test]
+fn an_echo_is_recognised_although_the_previous_poll_was_slow() {
+    let start = Instant::now();
+    let at = |seconds| start + Duration::from_secs(seconds);
+    let poll = |matcher: &mut Matcher, team: i64, [began, ended]: [u64; 2]| {
+        let work = matcher.next_work(at(began), |query| Ok(Some(query.clone())));
+        let Some((lane, Work::Round(mut round))) = work else {
+            panic!("no poll is due");
+        };
+        matcher.release(&lane);
+        let visibility = Visibility::UpTo(10);
+        round.start(&[], &visibility);
+        while let [(_, statement)] = &round.statements(&matcher.limits)[..] {
+            let is_trace = statement.sql.starts_with("SELECT");
+            let width = if is_trace {
+                2
+            } else {
+                round.reads[0].select().1
+            };
+            round.advance(vec![vec![row(&[1, team, 1, 1][..width])]], &matcher.limits);
+        }
+        matcher.finish_round(round, &Ok((visibility, Duration::ZERO)), at(ended));
+    };
+    let mut matcher = Matcher::new(Limits::default());
+    matcher.set_polled(database::Polled::All);
+    matcher.start("d", false, 10);
+    let sql = "select id, team from t where id = :team";
+    let query = plan_as(SCHEMA, &[("q", "true", sql)], Some(Recorded::default())).remove(0);
+    let table = query.catalog.tables[0].sql_name();
+    let output = acquire(&mut matcher, query, [0; 16]);
+    poll(&mut matcher, 1, [1, 2]);
+    let writes = OwnWrites {
+        ignores_echoes: true,
+        ..OwnWrites::default()
+    };
+    let results = std::slice::from_ref(&output);
+    let mut events = matcher.watch(matcher.start_position(), at(3), results, writes);
+    assert!(matches!(events.try_recv(), Ok(WatchEvent::Followed)));
+
+    // The refetch writes just after the snapshot of a poll that takes five seconds.
+    let refetch = RequestWrites {
+        statements: vec![StatementWrite {
+            table,
+            columns: Some(["team".to_owned()].into()),
+            rows: 1,
+        }],
+        ..RequestWrites::default()
+    };
+    matcher.finish_refetch(1, refetch, at(11));
+    poll(&mut matcher, 1, [10, 15]);
+    poll(&mut matcher, 2, [25, 26]);
+    assert!(matches!(events.try_recv(), Ok(WatchEvent::Echo(_))));
 }
