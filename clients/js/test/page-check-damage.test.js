@@ -171,6 +171,15 @@ test("an age may grow until the fresh load, but may not be that of another event
   assert.equal(differs("Slept 5 minutes", "Slept 6 minutes"), true);
 });
 
+test("the minutes of a running clock may differ, but not a number beside it", () => {
+  const line = (text) => ({ text: [text] });
+  const fresh = [line("2 naps 1h 17m 1s"), line("2 naps 1h 17m 5s")];
+  const differs = (shown) => compare(line(shown), fresh[0], fresh[1]);
+  assert.equal(differs("2 naps 1h 16m 57s").length, 0);
+  assert.equal(differs("3 naps 1h 17m 1s").length, 1);
+  assert.equal(differs("2 naps 1h 12m 57s").length, 1);
+});
+
 test("rows in another order differ, unless fresh loads shuffle them", () => {
   const rows = (letters) => ({ text: [...letters] });
   assert.equal(compare(rows("bac"), rows("abc"), rows("abc")).length, 1);

@@ -1,8 +1,9 @@
 /** A fresh load comes later than the update, so it can have "5 minutes ago" for "4 minutes ago". */
 
-const SECONDS: Record<string, number> = { second: 1, minute: 60, hour: 3600, day: 86_400 };
-const AMOUNT = /\b(\d+|an?) (second|minute|hour|day)s?/g;
-const AGE = new RegExp(`(?:${AMOUNT.source},? )+ago\\b`, "g");
+const SECONDS: Record<string, number> = { s: 1, m: 60, h: 3600, d: 86_400 };
+const AMOUNT = /\b(\d+ ?|an? )([smhd])(?:econd|inute|our|ay)?s?\b/g;
+/** Such as "1 hour, 5 minutes ago", or the running clock "1h 5m 20s". */
+const AGE = new RegExp(`(?:${AMOUNT.source},? )+(?:ago|\\d+s)\\b`, "g");
 /** The longest time that the check takes from an update to a fresh load, with some to spare. */
 const ELAPSED_MAX_S = 120;
 
