@@ -32,7 +32,7 @@ export function connectPage(options: PageOptions): () => void {
   connection.hasRead = Boolean(id);
   connections.add(connection);
   // The page's script leaves to these what their frameworks render.
-  Reflect.set(globalThis, Symbol.for("tidings.connections"), connections);
+  Object(globalThis)[Symbol.for("tidings.connections")] = connections;
   return () => {
     connections.delete(connection);
     controller.abort();

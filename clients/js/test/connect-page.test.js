@@ -7,8 +7,9 @@ import { beforeEach, test } from "node:test";
 
 import { connectPage } from "@tidings/client/page";
 
+import { hasGraphQLErrors } from "../dist/refetch/failures.js";
 import { FakeClock } from "./support/clock.js";
-import { APP, get, SCRIPTED, scripted, site } from "./support/query-page.js";
+import { APP, capturedFetch, get, SCRIPTED, scripted, site } from "./support/query-page.js";
 
 const clock = new FakeClock();
 performance.now = clock.now;
@@ -118,6 +119,15 @@ test("data that came with the document gets one refresh, unless it has a recordi
   scripted.write("/a");
   await rest();
   assert.equal(refreshes.length, 1);
+});
+
+test("a first refresh that the framework ignores is repeated", async (t) => {
+  let isHydrated = false;
+  connect(t, { refresh: () => isHydrated && get("/a") });
+  await clock.advance(5000);
+  isHydrated = true;
+  await rest();
+  assert.deepEqual([scripted.takeRefetches(), scripted.subscribed.length], [["/a"], 1]);
 });
 
 test("a refresh waits for reads, writes, `isBusy` and a visible tab", async (t) => {
@@ -278,6 +288,26 @@ test("a fault in a 200 is hidden briefly, then shown, and then overcome", async 
   assert.deepEqual(scripted.takeRefetches(), []);
 });
 
+test("masked GraphQL errors are a fault, and a record's own errors are not", () => {
+  const bodies = [
+    { errors: [{ message: "Internal server error" }], data: null },
+    [{ data: { list: null }, errors: [{ message: "failed", path: ["list"] }] }],
+    { data: { job: { errors: [{ message: "timeout" }] } } },
+    { errors: [], path: "/" },
+  ];
+  for (const indent of [0, 2]) {
+    const faults = bodies.map((body) => hasGraphQLErrors(JSON.stringify(body, null, indent)));
+    assert.deepEqual(faults, [true, true, false, false]);
+  }
+});
+
+test("a client that has captured `fetch` is reported, also with `key`", async (t) => {
+  location.href = `${APP}/captured`;
+  connect(t, { key: byPath, refresh: () => capturedFetch("/a") });
+  await clock.advance(1000);
+  assert.deepEqual(warnings, ["Tidings: page /captured is not live: refresh sent no read"]);
+});
+
 test("a response that has always had partial errors is live, and rests", async (t) => {
   scripted.errors["/graphql"] = "secret";
   const { shown } = await openStore(t, ["/graphql"], GRAPHQL);
@@ -310,7 +340,7 @@ test("a read that is not live says why, once", async (t) => {
   await rest();
   assert.deepEqual(warnings, [
     `Tidings: POST ${APP}/search is not live: add it to the middleware's post_reads`,
-    `Tidings: POST ${APP}/rpc is not live: if it is a read, accept it in isRead`,
+    `Tidings: POST ${APP}/rpc is not live: if it is a read, add it to isRead`,
   ]);
 });
 

@@ -79,16 +79,15 @@ export class Connection {
   readonly #step = async (): Promise<void> => {
     if (this.#isRunning) return;
     clearTimeout(this.#timer);
-    const { signal } = this;
     this.#isRunning = true;
-    await waitForRest(() => !signal.aborted && this.options.isBusy?.());
+    await waitForRest(() => !this.signal.aborted && this.options.isBusy?.());
     this.#noteLocation();
     this.#isRunning = false;
     const delayMs = (this.#scheduler.dueAt ?? 0) - performance.now();
     // The page's own reads can have replaced those that were signalled.
     if (![...this.reads].some((read) => read.isSignalled)) this.#scheduler.cancel();
     else if (delayMs > 0) this.#timer = setTimeout(this.#step, delayMs);
-    else if (!document.hidden && !signal.aborted) this.#refresh();
+    else if (!document.hidden && !this.signal.aborted) this.#refresh();
   };
 
   /** After a navigation, signals what a cache may have shown without a request. */
@@ -102,10 +101,15 @@ export class Connection {
       if (read.idle && isCached) this.#signal(read, "changed");
     }
     // The history can hold an older response than the one that is followed.
-    if (isOtherPage && isAllCached && !this.options.key) this.follow({ target: "" }, "changed");
+    if (isOtherPage && isAllCached && !this.#hasKeys()) this.follow({ target: "" }, "changed");
     this.#path = pathname;
     this.#href = href;
     this.hasRead = false;
+  }
+
+  /** False if there is no key to offer, so that a refresh must reload everything. */
+  #hasKeys(): unknown {
+    return this.options.key && this.reads.size;
   }
 
   /** A refresh lasts until its promise has settled, and its reads have ended or are held. */
@@ -131,8 +135,12 @@ export class Connection {
     noteActivity(sentKeys, FOLLOW_UP_MS);
     call();
     await waitForRest(() => !outcome && !this.held.size && performance.now() < deadline);
-    if (!options.key && !sentKeys.length) warnNotLive("page", this.#path, "refresh sent no read");
     endRefresh(reads, sentKeys, outcome === "failed");
+    if (!sentKeys.length && !this.#hasKeys()) {
+      warnNotLive("page", this.#path, "refresh sent no read");
+      // A router ignores a refresh until it has hydrated the page.
+      if (!reads.size) this.follow({ target: "" }, "expired");
+    }
     this.#scheduler.finish(outcome ?? "changed", performance.now());
     this.keys = undefined;
     this.#isRunning = false;

@@ -39,7 +39,10 @@ export function observeRead(
   const isOwn = new URL(url).origin === location.origin;
   const isRead = options.isRead ? options.isRead(request) === true : isGet && isOwn;
   if (!isRead || GRAPHQL_MUTATION.test(body)) {
-    if (keys && isOwn && !isGet) warnNotLive(method, url, "if it is a read, accept it in isRead");
+    if (keys && isOwn && !isGet) {
+      keys.push(url);
+      warnNotLive(method, url, "if it is a read, add it to isRead");
+    }
     return undefined;
   }
 

@@ -7,9 +7,9 @@ export function isTemporary(status: number): boolean {
   return !status || status >= 500 || [408, 425, 429].includes(status);
 }
 
-/** GraphQL reports a resolver's fault with status 200, as one of `errors` that has a `path`. */
+/** GraphQL reports a fault with status 200. Its `errors` come first, or else have a `path`. */
 export function hasGraphQLErrors(body: string): boolean {
-  return /"path":/.test(body) && /"errors":\s*\[\s*\{\s*"(message|path|locations)"/.test(body);
+  return /^\W*errors":\s*\[\s*\{|"errors":\s*\[\s*\{.{0,999}"path":/s.test(body);
 }
 
 /** Waits from 1 to 15 s before a request is repeated. The jitter keeps pages apart. */
@@ -32,5 +32,5 @@ export function warnNotLive(method: string, url: string, reason: string): void {
 export function whyUnrecorded(skipped: string | null | undefined): string {
   return skipped
     ? `add it to the middleware's ${skipped}`
-    : "it has no Tidings-Recording header; check the middleware";
+    : "no Tidings-Recording; check the middleware";
 }

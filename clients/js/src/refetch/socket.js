@@ -54,8 +54,9 @@ export function sharedSocket(url) {
   const base = new URL(url.replace(/\/*$/, "/"), location.href);
   const socketUrl = new URL("v1/socket?only=recordings", base).href.replace(/^http/, "ws");
   const key = Symbol.for(`tidings.socket ${socketUrl}`);
-  if (!(key in globalThis)) Reflect.set(globalThis, key, new RecordingSocket(socketUrl));
-  return Reflect.get(globalThis, key);
+  const globals = Object(globalThis);
+  globals[key] ??= new RecordingSocket(socketUrl);
+  return globals[key];
 }
 
 class RecordingSocket {

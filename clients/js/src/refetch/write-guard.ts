@@ -207,7 +207,7 @@ export function headOf(input: RequestInfo | URL, init: RequestInit | undefined):
   const url = (input as Partial<Request>).url ?? `${input}`;
   const headers = new Headers(optionOf("headers", input, init));
   // An iterator is exhausted now.
-  if (init && typeof Object(init.headers).next === "function") init.headers = headers;
+  if (init && Object(init.headers).next) init.headers = headers;
   return [method, url, headers];
 }
 
