@@ -195,6 +195,21 @@ step(
   { sites: SITES.filter(({ hasCache }) => hasCache) },
 );
 
+step(
+  "a form that copies its data keeps an edit, and the page catches up afterwards",
+  async ({ tab, team, gateway }) => {
+    await tab.page.fill("textarea", "Edited");
+    const isSignalled = tab.nextSignal();
+    addNote(team, "during the edit");
+    await isSignalled;
+    await tab.runTimers(20);
+    assert.deepEqual([await tab.page.inputValue("textarea"), gateway.requests], ["Edited", []]);
+    await tab.page.fill("textarea", "Team");
+    await tab.shows("during the edit");
+  },
+  { sites: SITES.filter(({ name }) => name === "sveltekit") },
+);
+
 /** `fail` starts the outage, and returns a function that ends it. No write follows its end. */
 function outageStep(what, fail, options) {
   const check = async (site) => {

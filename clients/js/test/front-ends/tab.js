@@ -10,7 +10,7 @@ const FAILED_REQUEST =
 
 /** Runs in the page, before its scripts. */
 function observePage(globals) {
-  Object.assign(globalThis, globals);
+  Object.assign(globalThis, globals, { timerCount: 0 });
   const { fetch, setTimeout, clearTimeout } = globalThis;
   const { send } = XMLHttpRequest.prototype;
   const pending = new Set();
@@ -19,6 +19,7 @@ function observePage(globals) {
   globalThis.setTimeout = (callback, delayMs = 0, ...args) => {
     const timer = setTimeout(() => {
       pending.delete(timer);
+      globalThis.timerCount++;
       callback(...args);
     }, delayMs);
     if (delayMs < WAIT_MAX_MS) pending.add(timer);
@@ -44,6 +45,7 @@ export class Tab {
   /** Warnings and errors, except those for failed requests. */
   problems = [];
   failedRequests = 0;
+  #socket;
 
   async open(browser, url, globals) {
     this.page = await (await browser.newContext()).newPage();
@@ -53,6 +55,7 @@ export class Tab {
       const isProblem = ["warning", "error"].includes(message.type());
       if (isProblem && !FAILED_REQUEST.test(message.text())) this.problems.push(message.text());
     });
+    this.page.on("websocket", (socket) => (this.#socket = socket));
     await this.page.addInitScript(observePage, globals);
     await this.page.goto(url);
   }
@@ -61,6 +64,17 @@ export class Tab {
   async shows(title, part = "main") {
     const read = () => this.page.locator(`${part} output`).allTextContents();
     await until(async () => `${await read()}`.endsWith(title), `the page shows ${title}`);
+  }
+
+  nextSignal() {
+    const isSignal = ({ payload }) => payload.includes('"refetch"');
+    return this.#socket.waitForEvent("framereceived", isSignal);
+  }
+
+  /** Waits until `count` more of the page's timers have run, or it is at rest. */
+  async runTimers(count) {
+    const end = count + (await this.page.evaluate(() => timerCount));
+    await until(() => this.page.evaluate((end) => timerCount >= end || isAtRest(), end));
   }
 
   /** Waits until no request is in flight, and no refresh is scheduled. */

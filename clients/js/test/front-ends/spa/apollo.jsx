@@ -1,5 +1,6 @@
 import { ApolloClient, gql, HttpLink, InMemoryCache } from "@apollo/client";
 import { ApolloProvider, useMutation, useQuery } from "@apollo/client/react";
+import { isEditing } from "@tidings/client/editing";
 import { connectPage } from "@tidings/client/page";
 import { ADD_NOTE, NOTES, TEAM } from "./documents.js";
 import { Page, render } from "./page.jsx";
@@ -8,10 +9,11 @@ const url = globalThis.TIDINGS_URL;
 const link = new HttpLink({ uri: "/graphql" });
 const cache = new InMemoryCache();
 
-const watchQuery = { fetchPolicy: "cache-and-network", notifyOnNetworkStatusChange: false };
+const watchQuery = { fetchPolicy: "network-only", notifyOnNetworkStatusChange: false };
 const client = new ApolloClient({ link, cache, defaultOptions: { watchQuery } });
 connectPage({
   url,
+  isBusy: isEditing,
   isRead: ({ url, body }) => url.endsWith("/graphql") && body.includes('"query"'),
   key: ({ body }) => JSON.parse(body).operationName ?? "*",
   refresh(names) {

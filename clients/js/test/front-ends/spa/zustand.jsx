@@ -1,5 +1,6 @@
 /** A store that loads each item once, with XMLHttpRequest, from an API on another origin. */
 
+import { isEditing } from "@tidings/client/editing";
 import { connectPage } from "@tidings/client/page";
 import axios from "axios";
 import { useEffect } from "react";
@@ -28,6 +29,7 @@ const reloads = {
 const reload = (key) => reloads[key]?.(useStore.getState());
 connectPage({
   url,
+  isBusy: isEditing,
   isRead: ({ method, url }) => method === "GET" && url.startsWith(API),
   key: ({ url }) => url.slice(API.length).split(/[/?]/)[0],
   refresh: (keys) => Promise.all((keys.length ? keys : Object.keys(reloads)).flatMap(reload)),

@@ -1,3 +1,4 @@
+import { isEditing } from "@tidings/client/editing";
 import { connectPage } from "@tidings/client/page";
 import { liveHandler } from "@tidings/client/record";
 import { Outlet, Scripts } from "react-router";
@@ -10,7 +11,7 @@ const router = () => globalThis.__reactRouterDataRouter;
 connectPage({
   url,
   refresh: () => router().revalidate(),
-  isBusy: () => router()?.state.navigation.state !== "idle",
+  isBusy: () => router()?.state.navigation.state !== "idle" || isEditing(),
   isRead: ({ method, url }) =>
     method === "GET" && url.startsWith(location.origin) && !url.includes("/__manifest"),
   isFailure: (body) => /^E\d+:/m.test(body),

@@ -1,12 +1,13 @@
+import { isEditing } from "@tidings/client/editing";
 import { connectPage } from "@tidings/client/page";
 import { refreshAll } from "$app/navigation";
-import { navigating } from "$app/state";
+import { navigating, page } from "$app/state";
 
 const url = globalThis.TIDINGS_URL;
 
 connectPage({
   url,
-  refresh: () => refreshAll(),
-  isBusy: () => Boolean(navigating.to),
+  refresh: refreshAll,
+  isBusy: () => !page.route.id || Boolean(navigating.to) || isEditing(),
   isFailure: (body) => /"error":[{[]/.test(body) && !/"status":4\d\d}/.test(body),
 });

@@ -1,3 +1,3 @@
-import { liveHandler } from "@tidings/client/record";
+import { liveServer } from "@tidings/client/record";
 
-export const handle = liveHandler(({ event, resolve }) => resolve(event));
+liveServer();

@@ -1,3 +1,4 @@
+import { isEditing } from "@tidings/client/editing";
 import { connectPage } from "@tidings/client/page";
 
 const url = globalThis.TIDINGS_URL;
@@ -6,7 +7,7 @@ export default defineNuxtPlugin((nuxtApp) => {
   connectPage({
     url,
     refresh: () => nuxtApp.hooks.callHookParallel("app:data:refresh"),
-    isBusy: () => nuxtApp.isHydrating,
+    isBusy: () => nuxtApp.isHydrating || isEditing(),
     isRead: ({ method, url }) => method === "GET" && url.startsWith(`${location.origin}/api/`),
   });
 });

@@ -2,6 +2,7 @@
   import { enhance } from "$app/forms";
 
   let { data, params } = $props();
+  let name = $derived(data.team.name);
 </script>
 
 <main>
@@ -15,5 +16,6 @@
   {/await}
 </main>
 <input />
+<form><textarea bind:value={name}></textarea></form>
 <a href="/teams/{Number(params.id) + 1}">Next</a>
 <form method="post" use:enhance><button>Add</button></form>

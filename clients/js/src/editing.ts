@@ -1,0 +1,120 @@
+/**
+ * Finds input that a refresh could overwrite. A form that edits a record copies its values from the
+ * loaded data, so a reload can reset it, even if another record has changed.
+ *
+ *     the reader changes "Bo" to "Bob"        the field is edited
+ *     a request contains "Bob"                it was saved or searched for, as was its form
+ *     the reader changes it to "Bobby"        it is edited again
+ *     the page empties or removes the field   there is nothing left to lose
+ */
+
+import { observeRequests } from "./reads/requests.js";
+import type { RequestHead } from "./refetch/write-guard.js";
+
+type Field = HTMLElement & Partial<Pick<HTMLInputElement, "form" | "value" | "defaultValue">>;
+
+const SEARCH_FIELDS = "[type=search], [role=searchbox], [role=search] *, search *";
+const TEXT_FIELDS =
+  "textarea, [contenteditable]:not([contenteditable=false]), " +
+  "input:not([type=checkbox], [type=radio], [type=hidden], [type=submit], [type=button])";
+
+/** Each edited control, with the text that the reader left in it. Ticks and choices have none. */
+const edits = new Map<Field, string | undefined>();
+/** The text of each field before the reader's first change since it was last saved. */
+const originals = new WeakMap<Field, string>();
+
+if (globalThis.document) watch();
+
+/** True while the page has input that the reader has not sent, except in a search field. */
+export function hasUnsentInput(): boolean {
+  for (const [field, text] of edits) {
+    const isReplaced = text !== undefined && text !== textOf(field);
+    if (!field.isConnected || isReplaced) edits.delete(field);
+  }
+  return edits.size > 0;
+}
+
+/** True while such input is in a form that the page had filled in. A new comment does not count. */
+export function isEditing(): boolean {
+  if (!hasUnsentInput()) return false;
+  const forms = new Set([...edits.keys()].map(formOf));
+  return textFields().some((field) => forms.has(formOf(field)) && filledText(field));
+}
+
+function filledText(field: Field): string | undefined {
+  return edits.has(field) ? originals.get(field) : textOf(field);
+}
+
+function watch(): void {
+  // The reader can type into the server's HTML before any script has loaded.
+  for (const field of textFields()) {
+    if (field.value === field.defaultValue) continue;
+    originals.set(field, field.defaultValue ?? "");
+    noteEdit(field);
+  }
+  const listen = (type: string, listener: (target: Field) => void) =>
+    addEventListener(type, (event) => listener(event.composedPath()[0] as Field), true);
+  listen("beforeinput", noteOriginal);
+  listen("input", noteEdit);
+  listen("submit", forget);
+  listen("reset", forget);
+  observeRequests((head, body) => {
+    noteRequest(head, body);
+    return { end: () => undefined };
+  });
+}
+
+function textFields(): Field[] {
+  const fields = [...document.querySelectorAll<Field>(TEXT_FIELDS)];
+  return fields.filter((field) => !field.matches(SEARCH_FIELDS));
+}
+
+function textOf(field: Field): string {
+  return (field.value ?? field.textContent ?? "").trim();
+}
+
+/** The fields of a dialog count as a form, as do all that have neither. */
+function formOf(field: Field): Element | null {
+  return field.form ?? field.closest("form, dialog, [role=dialog]");
+}
+
+function noteOriginal(field: Field): void {
+  if (edits.get(field) !== textOf(field)) originals.set(field, textOf(field));
+}
+
+function noteEdit(field: Field): void {
+  if (field.matches(SEARCH_FIELDS)) return;
+  if (!originals.has(field)) {
+    // Without a button that submits it, a tick or a choice takes effect at once.
+    if (field.form?.querySelector("[type=submit], button:not([type])")) edits.set(field, undefined);
+    return;
+  }
+  const noteText = () => {
+    if (textOf(field) === originals.get(field)) edits.delete(field);
+    else edits.set(field, textOf(field));
+  };
+  noteText();
+  // An input mask changes the text after this event.
+  setTimeout(() => edits.has(field) && noteText());
+}
+
+function forget(form: Element | null): void {
+  for (const field of edits.keys()) {
+    if (formOf(field) === form) edits.delete(field);
+  }
+}
+
+function noteRequest([, url]: RequestHead, body: unknown): void {
+  if (!edits.size) return;
+  const sentText = typeof body === "string" ? body : "";
+  const hasFields = body instanceof FormData || body instanceof URLSearchParams;
+  const values = [
+    ...new URL(url, document.baseURI).searchParams.values(),
+    ...(hasFields ? body : new URLSearchParams(sentText)).values(),
+  ].map((value) => `${value}`.trim());
+  for (const [field, text] of edits) {
+    if (text && (values.includes(text) || sentText.includes(JSON.stringify(text)))) {
+      forget(formOf(field));
+    }
+  }
+}
