@@ -17,6 +17,7 @@ import {
   warnNotLive,
   whyUnrecorded,
 } from "../refetch/failures.js";
+import { GRAPHQL_MUTATION } from "../refetch/graphql.js";
 import { headersFor } from "../refetch/headers.js";
 import type { Connection } from "./connection.js";
 import type { Read } from "./followed.js";
@@ -24,8 +25,6 @@ import { FAULTY_BODY_RETRIES, FOLLOW_UP_MS } from "./limits.js";
 import type { PageRequest } from "./options.js";
 import { noteActivity } from "./quiet.js";
 import type { Observation } from "./requests.js";
-
-const GRAPHQL_MUTATION = /mutation\b\s*\w*\s*[({@]/;
 
 /** Returns undefined unless it is a read. `body` stands for one that is not text. */
 export function observeRead(

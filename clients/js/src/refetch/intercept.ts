@@ -10,6 +10,7 @@ import {
   replyOf,
   startExchange,
 } from "./calls.js";
+import { GRAPHQL_MUTATION } from "./graphql.js";
 import { headersFor, UNAVAILABLE } from "./headers.js";
 import { AFTER_WRITE_MS } from "./limits.js";
 import {
@@ -20,9 +21,6 @@ import {
   removeExpired,
   WRITE_WAIT_MS,
 } from "./write-guard.js";
-
-/** Queries and mutations share a URL, by which `isRead` is likely to decide. */
-const GRAPHQL_MUTATION = /mutation\b\s*\w*\s*[({@]/;
 
 interface Observation {
   /** Set if the request is to be recorded. */
