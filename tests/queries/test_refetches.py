@@ -213,6 +213,9 @@ def test_a_poll_recognises_an_echo_although_its_rows_cannot_be_listed(app, read)
             tab.start()
             tab.finish()
         wait_for_polls(app)
+        # Postgres now returns the other user last.
+        app.sql("update users set visits = visits where id = 2")
+        wait_for_polls(app)
         assert (idle.page.reasons(), running.page.reasons()) == ([], [])
         # One transaction has both, so that no poll finds the edit alone.
         editor = Tab(site, read, f"begin; {COUNT_VISIT}; {edit}; commit")

@@ -119,6 +119,18 @@ impl Fingerprint {
         }
     }
 
+    /// True if the two can differ only in how the database has broken ties. That changes with its
+    /// plan, as when Postgres switches to a generic one, and with where it stores a row.
+    pub(super) fn has_same_data(&self, earlier: &Self) -> bool {
+        let is_complete = self.has_exact_trace && earlier.has_exact_trace
+            || self.untraced.is_some() && self.untraced == earlier.untraced;
+        let has_same_rows = self.has_exact_rows
+            && !self.has_exact_trace
+            && self.all_changed_columns(earlier) == Some(Vec::new());
+        !self.has_lost_session(earlier)
+            && (has_same_rows || is_complete && self.trace == earlier.trace)
+    }
+
     /// True if it can tell in which columns a later read differs.
     pub(super) const fn covers_columns(&self) -> bool {
         self.has_exact_trace || self.summary.is_some()

@@ -71,7 +71,13 @@ impl RecordedResult {
         let unchanged_since = std::mem::replace(&mut self.unchanged_since, polled_at);
         let previous = self.fingerprint.replace(fingerprint)?;
         let current = self.fingerprint.as_ref()?;
-        let comparison = current.compare(&previous);
+        let plan = query.plan.recorded.as_ref();
+        let is_timeless_poll = poll.is_some() && plan.is_some_and(|plan| !plan.reads_clock);
+        let comparison = if is_timeless_poll && current.has_same_data(&previous) {
+            Comparison::Equal
+        } else {
+            current.compare(&previous)
+        };
         if comparison == Comparison::Equal && polled_at.is_some() {
             self.unchanged_since = unchanged_since.or(polled_at);
         }
