@@ -47,6 +47,7 @@ declare global {
   function signOut(): Promise<void>;
   function render(rows: readonly react.Row[]): void;
   function show(data: string): void;
+  function loadRows(): void;
   interface DocumentEventMap {
     "tidings:refetch": CustomEvent<{ url: string; reason: string }>;
   }
