@@ -30,6 +30,7 @@ const FRONT_ENDS = [
   { name: "rtk-query", file: "rtk-query.jsx", reads: 2, hasCache: true },
   { name: "angular", file: "angular.js", reads: 2 },
   { name: "zustand", file: "zustand.jsx", reads: 1, hasCache: true, hasOtherOrigin: true },
+  { name: "components", file: "components.jsx", reads: 2 },
   { name: "no-bundler", file: "no-bundler.html", reads: 2 },
 ];
 

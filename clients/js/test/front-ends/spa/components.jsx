@@ -1,0 +1,34 @@
+/** Components that fetch into their own state. */
+
+import { isEditing } from "@tidings/client/editing";
+import { connectPage } from "@tidings/client/page";
+import { useEffect, useState } from "react";
+import { Page, render } from "./page.jsx";
+
+const url = globalThis.TIDINGS_URL;
+
+const loaders = new Set();
+const refresh = () => Promise.all([...loaders].map((load) => load()));
+connectPage({ url, isBusy: isEditing, refresh });
+
+function useEntry(kind, id) {
+  const [entry, setEntry] = useState({ isLoading: true });
+  useEffect(() => {
+    const load = async () => {
+      const data = await (await fetch(`/api/${kind}/${id}`)).json();
+      if (loaders.has(load)) setEntry({ data });
+    };
+    load();
+    loaders.add(load);
+    return () => loaders.delete(load);
+  }, [kind, id]);
+  return entry;
+}
+
+const hooks = {
+  useTeam: (id) => useEntry("teams", id),
+  useNotes: (id) => useEntry("notes", id),
+  useAddNote: () => (id) => fetch(`/api/notes/${id}`, { method: "POST" }),
+};
+
+render(<Page {...hooks} />);
