@@ -8,7 +8,9 @@
  *     the page empties or removes the field   there is nothing left to lose
  */
 
-import { observeRequests } from "./reads/requests.js";
+import { type Observation, observeRequests } from "./reads/requests.js";
+import { sleep } from "./refetch/failures.js";
+import { BUSY_INTERVAL_MS } from "./refetch/limits.js";
 import type { RequestHead } from "./refetch/write-guard.js";
 
 type Field = HTMLElement & Partial<Pick<HTMLInputElement, "form" | "value" | "defaultValue">>;
@@ -22,11 +24,20 @@ const TEXT_FIELDS =
 const edits = new Map<Field, string | undefined>();
 /** The text of each field before the reader's first change since it was last saved. */
 const originals = new WeakMap<Field, string>();
+/** The function below that the page has last called. */
+let isBusy = () => false;
+
+/** Hides a response that would overwrite an edit. The request is repeated afterwards. */
+const REFETCH: Observation = {
+  headers: { "Tidings-Refetch": "1" },
+  end: (_status, _header, _body, isLast) => (!isLast && isBusy() ? waitForReader() : undefined),
+};
 
 if (globalThis.document) watch();
 
 /** True while the page has input that the reader has not sent, except in a search field. */
 export function hasUnsentInput(): boolean {
+  isBusy = hasUnsentInput;
   for (const [field, text] of edits) {
     const isReplaced = text !== undefined && text !== textOf(field);
     if (!field.isConnected || isReplaced) edits.delete(field);
@@ -36,7 +47,9 @@ export function hasUnsentInput(): boolean {
 
 /** True while such input is in a form that the page had filled in. A new comment does not count. */
 export function isEditing(): boolean {
-  if (!hasUnsentInput()) return false;
+  const hasInput = hasUnsentInput();
+  isBusy = isEditing;
+  if (!hasInput) return false;
   const forms = new Set([...edits.keys()].map(formOf));
   return textFields().some((field) => forms.has(formOf(field)) && filledText(field));
 }
@@ -60,8 +73,13 @@ function watch(): void {
   listen("reset", forget);
   observeRequests((head, body) => {
     noteRequest(head, body);
-    return { end: () => undefined };
+    return head[2].has("Tidings-Refetch") ? REFETCH : { end: () => undefined };
   });
+}
+
+/** The reader can start to edit while a refresh is in flight, or waits for an outage to end. */
+async function waitForReader(): Promise<void> {
+  while (isBusy()) await sleep(BUSY_INTERVAL_MS);
 }
 
 function textFields(): Field[] {

@@ -6,6 +6,7 @@ import { after, before, describe, test } from "node:test";
 
 import { launch, skip } from "./support/browser.js";
 import { bundlePage } from "./support/bundle.js";
+import { until } from "./support/clock.js";
 import { listen } from "./support/recorder-proxy.js";
 
 const PAGE = `<!doctype html>
@@ -86,6 +87,27 @@ describe("unsent input", { skip }, () => {
     ],
     "text that was typed before the script loaded counts": [[() => rename().then(start), EDIT]],
   };
+
+  test("a refresh that is in flight when an edit begins is repeated after it", async () => {
+    await page.goto(url);
+    await start();
+    await state();
+    const held = [];
+    await page.route("**/data", (route) => held.push(route));
+    const refreshing = page.evaluate(async () => {
+      const response = await fetch("/data", { headers: { "Tidings-Refetch": "1" } });
+      return response.text();
+    });
+    await until(() => held.length === 1);
+    await page.fill("#title", "Coffee");
+    const isAnswered = page.waitForEvent("requestfinished");
+    await held[0].fulfill({ body: "during the edit" });
+    await isAnswered;
+    await page.click("#save");
+    await until(() => held.length === 2);
+    await held[1].fulfill({ body: "after the edit" });
+    assert.equal(await refreshing, "after the edit");
+  });
 
   for (const [name, steps] of Object.entries(STEPS)) {
     test(name, async () => {
