@@ -16,9 +16,11 @@ import type { RequestHead } from "./refetch/write-guard.js";
 type Field = HTMLElement & Partial<Pick<HTMLInputElement, "form" | "value" | "defaultValue">>;
 
 const SEARCH_FIELDS = "[type=search], [role=searchbox], [role=search] *, search *";
-const TEXT_FIELDS =
-  "textarea, [contenteditable]:not([contenteditable=false]), " +
-  "input:not([type=checkbox], [type=radio], [type=hidden], [type=submit], [type=button])";
+const TEXT_FIELDS = "input, textarea, [contenteditable]:not([contenteditable=false])";
+/** These have a value that is no text of the reader's. Widgets keep theirs in a hidden field. */
+const OTHER_CONTROLS =
+  "[type=checkbox], [type=radio], [type=color], [type=range], [type=submit], [type=button], " +
+  "[type=hidden], [aria-hidden=true], [readonly], :disabled";
 
 /** Each edited control, with the text that the reader left in it. Ticks and choices have none. */
 const edits = new Map<Field, string | undefined>();
@@ -60,10 +62,10 @@ function filledText(field: Field): string | undefined {
 
 function watch(): void {
   // The reader can type into the server's HTML before any script has loaded.
-  for (const field of textFields()) {
-    if (field.value === field.defaultValue) continue;
-    originals.set(field, field.defaultValue ?? "");
-    noteEdit(field);
+  const focused = textFields().find((field) => field === document.activeElement);
+  if (focused && focused.value !== focused.defaultValue) {
+    originals.set(focused, focused.defaultValue ?? "");
+    noteEdit(focused);
   }
   const listen = (type: string, listener: (target: Field) => void) =>
     addEventListener(type, (event) => listener(event.composedPath()[0] as Field), true);
@@ -84,7 +86,7 @@ async function waitForReader(): Promise<void> {
 
 function textFields(): Field[] {
   const fields = [...document.querySelectorAll<Field>(TEXT_FIELDS)];
-  return fields.filter((field) => !field.matches(SEARCH_FIELDS));
+  return fields.filter((field) => !field.matches(`${SEARCH_FIELDS}, ${OTHER_CONTROLS}`));
 }
 
 function textOf(field: Field): string {

@@ -14,7 +14,7 @@ const PAGE = `<!doctype html>
     <input id=title value=Tea><textarea id=notes></textarea><input id=done type=checkbox>
     <button id=save>Save</button>
   </form>
-  <form><textarea id=comment></textarea></form>
+  <form><textarea id=comment></textarea><input aria-hidden=true value=10><input type=color></form>
   <input id=search type=search value=old><input id=toggle type=checkbox>
   <div role=dialog><input id=name value=Ann><div id=bio contenteditable></div></div>`;
 
@@ -84,6 +84,9 @@ describe("unsent input", { skip }, () => {
       [run("fetch('/', { method: 'PUT', body: '{\"name\":\"Ann & Bo\"}' }).then(String)"), NONE],
       [() => page.fill("#name", "A & B"), EDIT],
       [run("x = new XMLHttpRequest(); x.open('GET', '/?q=A+%26+B'); x.send()"), NONE],
+    ],
+    "a value that a script has set does not count": [
+      [() => page.evaluate("edit.notes.value = 'Hot'").then(start), NONE],
     ],
     "text that was typed before the script loaded counts": [[() => rename().then(start), EDIT]],
   };
