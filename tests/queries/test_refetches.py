@@ -189,20 +189,27 @@ def test_a_poll_recognises_an_echo(app):
     assert idle.page.reason() == "changed"
 
 
+UNLISTED_READS = {
+    "cross-join": "select users.id, name, visits, title from tasks, users where tasks.id = ?",
+    "many-rows": "select name, visits, (select max(title) from tasks where team = users.id)"
+    " from users where id = ?",
+}
+# These need checksums, which SQLite lacks.
+CHECKSUMMED_READS = {
+    "ties": "select name, visits, title from tasks, users where tasks.id = ?"
+    " order by tasks.id limit 1",
+    "never-run": "select name, visits, title from tasks, users where tasks.id = ? for update",
+}
+
+
 @pytest.mark.parametrize(
-    "read",
-    [
-        "select users.id, name, visits, title from tasks, users where tasks.id = ?",
-        "select name, visits, (select max(title) from tasks where team = users.id)"
-        " from users where id = ?",
-        "select name, visits, title from tasks, users where tasks.id = ? order by tasks.id limit 1",
-        "select name, visits, title from tasks, users where tasks.id = ? for update",
-    ],
-    ids=["cross-join", "many-rows", "ties", "never-run"],
+    ("app", "name"),
+    [("sqlite", name) for name in UNLISTED_READS]
+    + [("postgres", name) for name in UNLISTED_READS | CHECKSUMMED_READS],
+    indirect=["app"],
 )
-def test_a_poll_recognises_an_echo_although_its_rows_cannot_be_listed(app, read):
-    if not app.is_postgres and read.endswith(("limit 1", "for update")):
-        pytest.skip("SQLite has no checksums")
+def test_a_poll_recognises_an_echo_although_its_rows_cannot_be_listed(app, name):
+    read = (UNLISTED_READS | CHECKSUMMED_READS)[name]
     site = start_polling(app)
     assert site.recorder.view(read, 1).reason() == "unsure"
     idle = Tab(site, read)
