@@ -4,6 +4,7 @@ from contextlib import closing
 
 import pytest
 from live import App
+from mysql_server import Mysql
 from postgres import Postgres
 
 
@@ -13,6 +14,23 @@ def cluster():
     postgres.start()
     yield postgres
     postgres.stop()
+
+
+@pytest.fixture(scope="session")
+def mysql_servers():
+    """Returns the shared server of a flavor, which starts at its first use."""
+    servers = {}
+
+    def server(flavor):
+        if flavor not in servers:
+            started = Mysql(flavor)
+            started.start()
+            servers[flavor] = started
+        return servers[flavor]
+
+    yield server
+    for started in servers.values():
+        started.stop()
 
 
 @pytest.fixture(params=["sqlite", "postgres"])

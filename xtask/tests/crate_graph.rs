@@ -29,6 +29,7 @@ const LAYERS: &[&str] = &[
     "tidings-shapes",
     "tidings-sqlite",
     "tidings-postgres",
+    "tidings-mysql",
     "tidings-bucket",
     "tidings-gate",
     "tidings-volley",

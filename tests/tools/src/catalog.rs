@@ -12,8 +12,10 @@ pub const ALL: &[Tool] = &[
     tool("docker-compose", Conda("docker-compose")),
     tool("helm", Conda("kubernetes-helm")),
     tool("laravel", Debian(LARAVEL_PACKAGES)).probed("php", &["-r", LARAVEL_PROBE], "8"),
+    tool("mariadb", Unpacked("mariadb-server")).probed("mariadbd", VERSION, ""),
     tool("mdbook", Conda("mdbook")).probed("mdbook", VERSION, "0.5"),
     tool("minio", Conda("minio-server")),
+    tool("mysql", Conda("mysql-server=8.4")).probed("mysqld", VERSION, ""),
     NATS,
     tool("nginx", Unpacked("nginx")),
     tool("node", Manual("install Node.js with npm")).probed("node", VERSION, "20"),
@@ -54,15 +56,16 @@ const VERSION: &[&str] = &["--version"];
 const PYTHON_PROBE: &str = "import ensurepip, platform; print(platform.python_version())";
 
 const LARAVEL_PACKAGES: &str =
-    "php-cli php-laravel-framework php-pgsql php-sqlite3 php-curl php-mbstring php-xml";
+    "php-cli php-laravel-framework php-mysql php-pgsql php-sqlite3 php-curl php-mbstring php-xml";
 const LARAVEL_PROBE: &str = "require 'Illuminate/autoload.php'; \
-    foreach (['pdo_pgsql', 'pdo_sqlite', 'curl'] as $name) extension_loaded($name) or exit(1); \
+    foreach (['pdo_mysql', 'pdo_pgsql', 'pdo_sqlite', 'curl'] as $name) \
+    extension_loaded($name) or exit(1); \
     echo Illuminate\\Foundation\\Application::VERSION;";
 
 /// Not the metapackage `rails`, which needs Debian's own Node.js.
 const RAILS_PACKAGES: &str = "ruby-railties ruby-activerecord ruby-actionpack ruby-actionview \
-    ruby-pg ruby-sqlite3 ruby-bundler puma";
-const RAILS_PROBE: &str = "puts %w[railties activerecord pg sqlite3 puma bundler]\
+    ruby-mysql2 ruby-pg ruby-sqlite3 ruby-bundler puma";
+const RAILS_PROBE: &str = "puts %w[railties activerecord mysql2 pg sqlite3 puma bundler]\
     .map { |name| Gem::Specification.find_by_name(name) }.first.version";
 
 /// Finds the tool `name`, as [`Tool::find`] does. Panics if the catalog has no such tool.
