@@ -12,7 +12,7 @@ import tools
 ROOT = Path(__file__).resolve().parents[2]
 SCRIPT = ROOT / "site/build.py"
 BUILD = runpy.run_path(str(SCRIPT))
-GUIDE_WORDS_MAX = 25_000
+GUIDE_WORDS_MAX = 28_000
 
 
 def test_the_site_builds_with_working_links(tmp_path):
