@@ -63,6 +63,7 @@ const RULES: &[Rule] = &[
     ),
     ("clients/python/", "python"),
     ("clients/ruby/", "recorders:rails"),
+    ("clients/settings-vectors.json", "js python recorders"),
     ("clients/sql-vectors.json", "js python recorders"),
     ("clients/subscriber-scripts.json", "client js python"),
     ("examples/chat/", "backends:test_chat.py manual:chat"),
