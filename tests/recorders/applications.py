@@ -87,3 +87,6 @@ APPLICATIONS += [
         ("drizzle-bettersqlite3", "http", "sqlite"),
     ]
 ]
+
+# Each runs on `mysql` or on `mariadb`, and only in the scenarios that depend on the database.
+ON_MYSQL = []

@@ -16,3 +16,17 @@ def sqlite_backend(tmp_path_factory):
     backend = Backend(tmp_path_factory.mktemp("tidings"), None)
     yield backend
     backend.stop()
+
+
+@pytest.fixture(scope="session")
+def mysql_backend(tmp_path_factory, mysql_servers):
+    backend = Backend(tmp_path_factory.mktemp("tidings"), mysql_servers("mysql"))
+    yield backend
+    backend.stop()
+
+
+@pytest.fixture(scope="session")
+def mariadb_backend(tmp_path_factory, mysql_servers):
+    backend = Backend(tmp_path_factory.mktemp("tidings"), mysql_servers("mariadb"))
+    yield backend
+    backend.stop()

@@ -11,6 +11,8 @@ import httpx
 import tools
 from applications import ROOT
 from live import TLS, App
+from mysql_app import MysqlApp
+from mysql_server import Mysql
 from ports import free_port
 from recorder import Page, Recorder, Socket, add_token
 from recordings_mock import RecordingsMock
@@ -50,16 +52,21 @@ def replacing(recording_id):
 class Backend:
     """The tables of README.md, and a server that follows them. Applications share it."""
 
-    def __init__(self, folder, postgres):
-        self.app = app = App(folder, postgres)
-        app.sql(SCHEMA + TENANT if postgres else f"pragma journal_mode = wal; {SCHEMA}")
+    def __init__(self, folder, server):
+        """`server` is a Postgres cluster, a `Mysql`, or None for SQLite."""
+        if isinstance(server, Mysql):
+            self.app = app = MysqlApp(folder, server)
+            app.sql(SCHEMA.replace("timestamp", "datetime"))
+        else:
+            self.app = app = App(folder, server)
+            app.sql(SCHEMA + TENANT if server else f"pragma journal_mode = wal; {SCHEMA}")
         self.recorder = Recorder.start(app, "[recordings]\nrefetch_budget = 1000")
         self.console = add_token(app, "--console")
         wait_for(lambda: app.http.get("/v1/console/activity", headers=self.console).is_success)
         self.socket = Socket(app)
         # The first recording of a table that is not yet captured would be `unsure`.
         tables = ["marker", "teams", "notes", "visits", "counters", "drafts"]
-        for table in tables + ["tenant.notes"] * bool(postgres):
+        for table in tables + ["tenant.notes"] * app.is_postgres:
             self.subscribe(self.recorder.record(self.recorder.statement(f"select * from {table}")))
         self.settle()
 

@@ -3,9 +3,10 @@
 import json
 import re
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 
 import pytest
-from applications import APPLICATIONS
+from applications import APPLICATIONS, ON_MYSQL
 from harness import RECORD, TEAMS, replacing, running
 from waiting import wait_for
 
@@ -13,6 +14,9 @@ TEAM = TEAMS[0]
 HEADER = "Tidings-Recording"
 REFETCH = {"Tidings-Refetch": "1"}
 ONE_OF_EACH = list({application.recorder: application for application in APPLICATIONS}.values())
+also_on_mysql = pytest.mark.parametrize(
+    "site", APPLICATIONS + ON_MYSQL, ids=str, indirect=True, scope="module"
+)
 
 
 @pytest.fixture(scope="module", params=APPLICATIONS, ids=str)
@@ -22,6 +26,7 @@ def site(request, tmp_path_factory):
         yield site
 
 
+@also_on_mysql
 def test_a_response_names_its_recording_and_its_route(site):
     response, recording_id = site.record(f"/teams/{TEAM}")
     assert HEADER.lower() in response.headers["Access-Control-Expose-Headers"].lower()
@@ -90,12 +95,13 @@ def test_a_refetch_is_recorded_and_is_never_answered_with_304(site):
     assert site.proxy.body(second.headers[HEADER])["statements"]
 
 
+@also_on_mysql
 def test_the_recording_starts_before_the_first_statement(site, monkeypatch):
     names = []
 
     def rename():
         names.append(f"renamed for {site.application}")
-        with site.backend.app.connect() as connection:
+        with closing(site.backend.app.connect()) as connection:
             connection.execute(f"update teams set name = '{names[0]}' where id = {TEAM}")
 
     monkeypatch.setattr(site.proxy, "on_start", rename)
@@ -103,6 +109,7 @@ def test_the_recording_starts_before_the_first_statement(site, monkeypatch):
     assert [response.json()["name"]] == names
 
 
+@also_on_mysql
 @pytest.mark.parametrize("route", ["teams", "transaction", "stream"])
 def test_40_requests_on_two_connections_each_get_their_own_statements(site, route):
     with ThreadPoolExecutor(len(TEAMS)) as pool:
@@ -132,6 +139,7 @@ def test_an_exception_is_not_recorded_and_leaves_nothing_behind(site):
     assert set(re.findall(r"\b700\d\d\b", statements)) == {str(TEAM)}
 
 
+@also_on_mysql
 def test_the_repair_of_a_statement_whose_error_was_caught_signals_the_page(site):
     backend = site.backend
 
@@ -152,10 +160,13 @@ def test_the_repair_of_a_statement_whose_error_was_caught_signals_the_page(site)
     assert site.http.get(f"/caught/{TEAM}").json() == {"title": "draft"}
 
 
+@also_on_mysql
 def test_values_mean_to_the_server_what_they_meant_to_the_database(site):
     """The page is signalled if, and only if, a write changes the response."""
     # The bound as drivers write it: in UTC or in local time, as text or as a Unix time.
-    times = ["'2020-01-02 03:04:05'", "'2020-01-01 22:04:05'", "'2020-01-02T03:04:05.000+00:00'"]
+    times = ["'2020-01-02 03:04:05'", "'2020-01-01 22:04:05'"]
+    if site.application.database != "mariadb":
+        times += ["'2020-01-02T03:04:05.000+00:00'"]
     if site.application.database == "sqlite":
         times += ["'2020-01-02 03:04:05.000000'", "1577934245", "1577934245000"]
     writes = ["is_done = true", "title = 'it''s ? $1 %s :a é'", "is_done = false", "title = 'y'"]
@@ -177,10 +188,11 @@ def test_values_mean_to_the_server_what_they_meant_to_the_database(site):
             changes += 1
         shown = fresh
         page = next_page
-    assert changes >= (4 if backend.app.is_postgres else 2)
+    assert changes >= (2 if site.application.database == "sqlite" else 4)
     assert site.findings(page.scope.removeprefix("recording:")) == []
 
 
+@also_on_mysql
 def test_a_request_with_too_many_statements_loses_none(site):
     _, page = site.open(f"/many/{TEAM}")
     site.backend.app.sql("insert into notes values (1099, 1, 'late', false, null)")
@@ -194,6 +206,7 @@ def writes(body, pattern):
     return [entry for entry in body["statements"] if re.match(rf"(?is)\s*{pattern}", entry["sql"])]
 
 
+@also_on_mysql
 def test_a_write_is_sent_without_its_values(site):
     body = site.proxy.body(site.record(f"/write/{TEAM}")[1])
     [write] = writes(body, "update.*visits.*secret")
@@ -202,6 +215,7 @@ def test_a_write_is_sent_without_its_values(site):
     assert "hunter2" not in json.dumps(body)
 
 
+@also_on_mysql
 def test_writes_that_differ_in_literals_are_one_outline_with_the_sum_of_their_rows(site):
     body = site.proxy.body(site.record(f"/literal/{TEAM}")[1])
     assert not re.search(r"hunter2|\b7000[23]\b", json.dumps(body))
@@ -209,6 +223,7 @@ def test_writes_that_differ_in_literals_are_one_outline_with_the_sum_of_their_ro
     assert [write["rows"] for write in writes(body, "delete from counters")] == [0]
 
 
+@also_on_mysql
 def test_rows_that_were_rolled_back_are_not_counted(site):
     body = site.proxy.body(site.record(f"/undone/{TEAM}")[1])
     assert [write["rows"] for write in writes(body, "update counters set views")] == [2]
@@ -231,6 +246,7 @@ def test_a_refetch_names_the_recording_that_it_replaces(site):
         assert site.proxy.body(recording_id)["refetch"] is True
 
 
+@also_on_mysql
 def test_a_view_that_counts_its_own_views_rests(site):
     backend = site.backend
     path = f"/counted/{TEAM}"
