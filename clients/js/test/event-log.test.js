@@ -469,3 +469,29 @@ test("the log is read by time and backwards, and projected in parts", { skip }, 
   await until(() => projected().length >= written.length);
   assert.deepEqual(names(projected()).sort(), written.toSorted());
 });
+
+test("a codec of the caller keeps each payload's text, and sees nothing else", {
+  skip,
+}, async (t) => {
+  const { open, log, signal } = await start(t);
+  const exact = open({ json: { parse: (text) => text, stringify: (text) => text } });
+  const events = [
+    { type: "priced", data: '{"rate": 0.1234567890123456789}', meta: "12345678901234567890" },
+    { type: '"data":', data: String.raw`[{"data":1.10},"\\","\",}",{"meta":[]}]` },
+    { type: "scanned", data: new Uint8Array([0, 255]), meta: '"text"' },
+    { type: "empty", data: "null" },
+  ];
+  await exact.append("exact/rates/0", events);
+  await exact.appendAtomically([{ name: "exact/rates/0", expect: 1, events }]);
+
+  const { batches, version } = await exact.read("exact/rates/0");
+  assert.equal(version, 2);
+  assert.deepEqual([batches[0].events, batches[1].events], [events, events]);
+  const { value: step } = await exact.project("exact/rates/0", { signal }).next();
+  assert.deepEqual(step.entries[0].events, events);
+  const [priced] = (await log.read("exact/rates/0")).batches[0].events;
+  assert.deepEqual(priced.data, { rate: Number("0.1234567890123456789") });
+
+  const twoEvents = [{ type: "a", data: '1},{"type":"b"' }];
+  await assert.rejects(exact.append("exact/rates/0", twoEvents), { code: "bad-request" });
+});

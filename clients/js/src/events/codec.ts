@@ -2,6 +2,7 @@
 
 import { TidingsError } from "../core/errors.js";
 import { encode } from "../core/scope.js";
+import { type PayloadCodec, parsePayloads, stringifyPayloads } from "./payloads.js";
 import type { AnyEvent, LogEvent } from "./types.js";
 
 export type Fields = Readonly<Record<string, unknown>>;
@@ -54,7 +55,12 @@ export function checkOptions(options: object, ...known: string[]): void {
   throw new TidingsError("bad-request", message);
 }
 
-export function encodeEvent(event: AnyEvent): WireEvent {
+export function encodeEvents(events: readonly AnyEvent[], codec?: PayloadCodec): WireEvent[] {
+  const encoded = events.map(encodeEvent);
+  return codec ? encoded.map((event) => stringifyPayloads(event, codec)) : encoded;
+}
+
+function encodeEvent(event: AnyEvent): WireEvent {
   const { data, ...rest } = event;
   const view = data instanceof ArrayBuffer ? new Uint8Array(data) : data;
   if (!ArrayBuffer.isView(view)) return event;
@@ -68,8 +74,11 @@ export function encodeEvent(event: AnyEvent): WireEvent {
 }
 
 /** Decodes a batch or an entry of the log. */
-export function decodeBatch<T>(batch: { events: WireEvent[] }): T {
-  return { ...camelCase(batch), events: batch.events.map(decodeEvent) } as T;
+export function decodeBatch<T>(batch: { events: WireEvent[] }, codec?: PayloadCodec): T {
+  const events = batch.events.map((event) =>
+    decodeEvent(codec ? parsePayloads(event, codec) : event),
+  );
+  return { ...camelCase(batch), events } as T;
 }
 
 function decodeEvent(event: WireEvent): LogEvent {

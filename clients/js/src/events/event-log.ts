@@ -8,12 +8,13 @@ import {
   checkExpect,
   checkOptions,
   decodeBatch,
-  encodeEvent,
+  encodeEvents,
   eventsScope,
   listPath,
   withQuery,
 } from "./codec.js";
 import { type EventLogOptions, LogHttp } from "./http.js";
+import { type PayloadCodec, unquotePayloads } from "./payloads.js";
 import { type ProjectOptions, project, type Step } from "./project.js";
 import type {
   AggregatePage,
@@ -52,9 +53,11 @@ export function connectEventLog<E extends AnyEvent = AnyEvent>(
  */
 export class EventLog<E extends AnyEvent = AnyEvent> {
   readonly #http: LogHttp;
+  readonly #codec: PayloadCodec | undefined;
 
   constructor(options: EventLogOptions = {}) {
     this.#http = new LogHttp(options);
+    this.#codec = options.json;
   }
 
   /** Appends `events` as one batch to the aggregate `ORG/TYPE/ID`. Resolves once it is on disk. */
@@ -65,7 +68,7 @@ export class EventLog<E extends AnyEvent = AnyEvent> {
   ): Promise<Appended> {
     checkOptions(options, "expect", "idempotencyKey");
     const path = withQuery(aggregatePath(name), { expect: checkExpect(options.expect) });
-    return this.#append(path, events.map(encodeEvent), options);
+    return this.#append(path, encodeEvents(events, this.#codec), options);
   }
 
   /** Appends to several aggregates of one shard if every expectation holds, or else to none. */
@@ -77,7 +80,7 @@ export class EventLog<E extends AnyEvent = AnyEvent> {
     const encoded = appends.map((append) => ({
       ...append,
       expect: checkExpect(append.expect),
-      events: append.events?.map(encodeEvent),
+      events: append.events ? encodeEvents(append.events, this.#codec) : undefined,
     }));
     return this.#append("events", { appends: encoded }, options);
   }
@@ -106,7 +109,8 @@ export class EventLog<E extends AnyEvent = AnyEvent> {
     const { from, to, backwards, types, limit } = options;
     const path = withQuery(aggregatePath(name), { from, to, backwards, type: types, limit });
     const page = await this.#send<AggregatePage>(path, options);
-    return { ...page, batches: page.batches.map(decodeBatch<Batch<E>>) };
+    const batches = page.batches.map((batch) => decodeBatch<Batch<E>>(batch, this.#codec));
+    return { ...page, batches };
   }
 
   /** Yields the batches of every page. Throws `aggregate-recreated` rather than mix incarnations. */
@@ -153,7 +157,8 @@ export class EventLog<E extends AnyEvent = AnyEvent> {
     const query = { since, type: types, limit, backwards, from_time, to_time };
     const path = withQuery("event-log", { scope: eventsScope(scope), ...query });
     const { batches, ...page } = await this.#send<LogPage & { batches: Batch[] }>(path, options);
-    return { ...page, entries: batches.map(decodeBatch<LogEntry<E>>) };
+    const entries = batches.map((batch) => decodeBatch<LogEntry<E>>(batch, this.#codec));
+    return { ...page, entries };
   }
 
   /**
@@ -184,7 +189,8 @@ export class EventLog<E extends AnyEvent = AnyEvent> {
       throw new TidingsError("bad-request", message);
     }
     const headers = { "Content-Type": "application/json", ...(key && { "Idempotency-Key": key }) };
-    const init = { method: "POST", headers, body: jsonOf("events", body) ?? null };
+    const text = jsonOf("events", body) ?? "";
+    const init = { method: "POST", headers, body: this.#codec ? unquotePayloads(text) : text };
     return this.#send(path, options, init, key ? undefined : 0);
   }
 

@@ -10,10 +10,13 @@ import { Session } from "../core/session.js";
 import type { TokenSource } from "../core/token.js";
 import type { Requester } from "../store/http.js";
 import { EventLogError } from "./error.js";
+import { type PayloadCodec, quotePayloads } from "./payloads.js";
 
 export interface EventLogOptions extends Omit<EndpointOptions, "build"> {
   /** A token, or a function that gets one. It is called again if the token is old or rejected. */
   token?: TokenSource | undefined;
+  /** Replaces `JSON` for the `data` and `meta` of events, such as to keep long numbers exact. */
+  json?: PayloadCodec | undefined;
   /** Replaced in tests. */
   clock?: Clock;
   /** Replaced in tests. */
@@ -40,13 +43,16 @@ export class LogHttp implements Requester {
 
   /**
    * Throws an {@link EventLogError} unless the response is a success or a sign of overload. If the
-   * server rejects the token, the request is sent once more with a new one.
+   * server rejects the token, the request is sent once more with a new one. With the option
+   * `json`, the payloads in the response are strings.
    */
   async request(path: string, init: RequestInit): Promise<Response> {
     for (let mayRenew = typeof this.options.token === "function"; ; mayRenew = false) {
       const session = this.#session;
       await session.obtain();
       const response = await sendRequest(this.endpoint, path, init, session.token);
+      if (response.ok && this.options.json)
+        return new Response(quotePayloads(await response.text()));
       if (response.ok || OVERLOAD_STATUSES.includes(response.status)) return response;
       const { code, cause } = await readRefusal(response);
       if (code !== "unauthorized" || !mayRenew) throw new EventLogError({ ...cause });
