@@ -2,6 +2,7 @@
 
 import pickle
 from datetime import date, datetime
+from decimal import Decimal
 
 import pytest
 import tidings
@@ -139,3 +140,23 @@ def test_the_log_is_read_by_time_backwards_and_in_parts(log):
     assert sorted(names("ranges;part=0/2") + names("ranges;part=1/2")) == written
     with pytest.raises(tidings.TidingsError, match="a time with an offset"):
         names(from_time=middle.replace(tzinfo=None))
+
+
+def test_decimals_are_appended_and_read_exactly(server):
+    name, rate = "exact/rates/1", Decimal("0.1234567890123456789")
+    event = Event("priced", {"rates": [rate, Decimal("1.10")], "text": "1.5"}, meta=rate)
+    server.client.events.append(name, [event])
+    with Client(server.url, server.token, parse_event_float=Decimal) as client:
+        client.events.append_atomically([Append(name, [event], expect=1)])
+        assert [repr(batch.events) for batch in client.events.read(name)] == [repr([event])] * 2
+        with client.events.project(name) as projection:
+            assert next(projection).entries[0].events == [event]
+    assert next(server.client.events.read(name)).events[0].meta == float(rate)
+
+
+def test_a_payload_that_is_not_json_is_rejected(log):
+    for number in [Decimal("NaN"), Decimal("Infinity"), float("nan")]:
+        with pytest.raises(ValueError, match="JSON"):
+            log.append("exact/rates/2", [Event("priced", number)])
+    with pytest.raises(TypeError, match="set"):
+        log.append("exact/rates/2", [Event("priced", {1})])

@@ -15,7 +15,7 @@ from .runtime import Runtime, Tasks, Threads, blocking, delegate
 from .streams import OnInterrupt, ShardStreams
 from .subscriber import retry_delay
 from .subscription import AsyncSubscription, Gap, Subscription
-from .transport import Json, Transport, path_segment
+from .transport import Json, ParseFloat, Transport, path_segment
 from .updates import ChannelUpdate, DocumentChange, channel_update, document_update
 
 
@@ -52,6 +52,8 @@ class AsyncClient:
     seconds that connecting, or one read or write, may take; a whole response body may take ten
     times as long. `tls` replaces the default context.
 
+    `parse_event_float`, such as `Decimal`, replaces `float` for the numbers in the log's events.
+
     A watch raises any error that prevents it from opening. Afterwards, transient errors are logged
     and passed to `on_interrupt`, and it resumes.
     """
@@ -65,12 +67,13 @@ class AsyncClient:
         *,
         timeout: float = 30.0,
         tls: ssl.SSLContext | None = None,
+        parse_event_float: ParseFloat | None = None,
     ) -> None:
         url = url or os.environ.get("TIDINGS_URL") or "http://127.0.0.1:8080"
         token = os.environ.get("TIDINGS_TOKEN", "") if token is None else token
         urls = [it.strip() for it in url.split(",")] if isinstance(url, str) else url
         self._transport = Transport(self._runtime(), urls, token, timeout, tls)
-        self.events = AsyncEventLog(self._transport)
+        self.events = AsyncEventLog(self._transport, parse_event_float)
 
     async def query(self, name: str, params: Params | None = None) -> list[Json]:
         """Returns the current rows of a declared query."""
@@ -238,8 +241,11 @@ class Client:
         *,
         timeout: float = 30.0,
         tls: ssl.SSLContext | None = None,
+        parse_event_float: ParseFloat | None = None,
     ) -> None:
-        self._async = _ThreadedClient(url, token, timeout=timeout, tls=tls)
+        self._async = _ThreadedClient(
+            url, token, timeout=timeout, tls=tls, parse_event_float=parse_event_float
+        )
         self.events = EventLog(self._async.events)
 
     query = blocking(AsyncClient.query)

@@ -6,6 +6,7 @@ from contextlib import contextmanager
 from datetime import date
 
 from .errors import AggregateRecreated, UnexpectedResponse, VersionConflict
+from .exact_json import encode_json
 from .messages import (
     AggregatePage,
     Append,
@@ -22,7 +23,7 @@ from .projection import AsyncProjection, Projection, Step
 from .runtime import blocking, delegate, iterate
 from .streams import OnInterrupt, ShardStreams
 from .subscription import AsyncSubscription, Gap
-from .transport import Json, Transport, path_segment
+from .transport import Json, ParseFloat, Transport, path_segment
 from .watch import Notification, Watch, log_update
 
 PAGE_LEN = 1000
@@ -36,8 +37,9 @@ class AsyncEventLog:
     applied, and is safe to repeat if it has an idempotency key.
     """
 
-    def __init__(self, transport: Transport) -> None:
+    def __init__(self, transport: Transport, parse_float: ParseFloat | None = None) -> None:
         self._transport = transport
+        self._parse_float = parse_float
 
     async def append(
         self,
@@ -48,9 +50,8 @@ class AsyncEventLog:
         idempotency_key: str | None = None,
     ) -> Appended:
         """Appends one batch, if the aggregate is at version `expect`. 0 means that it is new."""
-        return await self._write(
-            "POST", name, {"expect": expect}, encode_events(events), idempotency_key
-        )
+        body = encode_json(encode_events(events))
+        return await self._write("POST", name, {"expect": expect}, body, idempotency_key)
 
     async def append_atomically(
         self, appends: Iterable[Append], *, idempotency_key: str | None = None
@@ -65,7 +66,7 @@ class AsyncEventLog:
             return AppendedAtomically._from_json(json)
 
         with _check_conflicts([entry["name"] for entry in entries]):
-            body = {"appends": entries}
+            body = encode_json({"appends": entries})
             return await self._transport.request(
                 "POST", "/v1/events", decode, None, body, idempotency_key
             )
@@ -144,7 +145,9 @@ class AsyncEventLog:
             _check_name(json["name"], {_canonical(name)})
             return AggregatePage._from_json(json)
 
-        return await self._transport.request("GET", _aggregate_path(name), decode, params)
+        return await self._transport.request(
+            "GET", _aggregate_path(name), decode, params, parse_float=self._parse_float
+        )
 
     async def read_log(
         self,
@@ -169,7 +172,9 @@ class AsyncEventLog:
         params["backwards"] = backwards or None
         for name, time in (("from_time", from_time), ("to_time", to_time)):
             params[name] = time.isoformat() if isinstance(time, date) else time
-        return await self._transport.request("GET", "/v1/event-log", LogPage._from_json, params)
+        return await self._transport.request(
+            "GET", "/v1/event-log", LogPage._from_json, params, parse_float=self._parse_float
+        )
 
     async def list(
         self, parent: str = "", *, after: str | None = None, deleted: bool = False

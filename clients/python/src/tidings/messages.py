@@ -15,6 +15,7 @@ Op = Literal["create", "write", "trim", "delete"]
 class Event:
     """An event. `data` is a JSON value or `bytes`, and `meta` a JSON value.
 
+    Their numbers can be `Decimal`s.
     `time` is RFC 3339 text or a `datetime` with a time zone. It is read back as text.
     """
 

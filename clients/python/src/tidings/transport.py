@@ -29,6 +29,7 @@ from .process_local import ProcessLocal
 from .runtime import Runtime
 
 Json = dict[str, Any]
+ParseFloat = Callable[[str], Any]
 _T = TypeVar("_T")
 _Connection = httpx.Client | httpx.AsyncClient
 
@@ -88,21 +89,33 @@ class Transport:
         body: object = None,
         idempotency_key: str | None = None,
         is_read: bool = False,
+        parse_float: ParseFloat | None = None,
     ) -> _T:
-        """Returns the decoded JSON response. Parameters that are `None` are omitted."""
+        """Returns the decoded JSON response. Parameters that are `None` are omitted.
+
+        `body` is a JSON value, or its text as `bytes`.
+        """
         if idempotency_key and not idempotency_key.isascii():
             raise ValueError(f"an idempotency key must be ASCII, found {idempotency_key!r}")
         headers = {} if idempotency_key is None else {"Idempotency-Key": idempotency_key}
         query = _query(params or {})
+        content = body if isinstance(body, bytes) else None
+        if content is not None:
+            headers["Content-Type"] = "application/json"
 
         async def send(url: str) -> _T:
             async with self._connection() as http, AsyncExitStack() as resources:
                 # Without parameters, httpx keeps the query of `path`.
                 request = http.build_request(
-                    method, url + path, params=query or None, json=body, headers=headers
+                    method,
+                    url + path,
+                    params=query or None,
+                    content=content,
+                    json=None if content else body,
+                    headers=headers,
                 )
                 response = await self._send(http, request, resources)
-                return _parse(await self._read_body(response), decode)
+                return _parse(await self._read_body(response), decode, parse_float)
 
         is_repeatable = is_read or method == "GET" or idempotency_key is not None
         return await self._with_failover(send, is_repeatable)
@@ -251,9 +264,9 @@ def _query(params: Mapping[str, Any]) -> Json:
     }
 
 
-def _parse(text: bytes, decode: Callable[[Json], _T]) -> _T:
+def _parse(text: bytes, decode: Callable[[Json], _T], parse_float: ParseFloat | None = None) -> _T:
     try:
-        return decode(json.loads(text))
+        return decode(json.loads(text, parse_float=parse_float))
     except (ValueError, LookupError, TypeError, AttributeError) as error:
         raise UnexpectedResponse(f"expected a Tidings response, found {text[:100]!r}") from error
 
