@@ -146,6 +146,7 @@ fn apply_changes(
         sink.commit(Commit {
             seq,
             changes,
+            is_visible: true,
             ..Commit::default()
         });
         let is_woken = outlet.poll_ready(&mut context) != Poll::Pending;

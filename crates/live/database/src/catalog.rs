@@ -138,7 +138,7 @@ impl Table {
         self.schema.is_empty() && self.name.is_empty()
     }
 
-    /// The quoted and qualified name.
+    /// The quoted and qualified name, in standard SQL. See also [`Dialect::table_name`].
     pub fn sql_name(&self) -> String {
         format!("{}.{}", quote(&self.schema), quote(&self.name))
     }
@@ -169,13 +169,17 @@ pub struct Column {
 pub enum Comparison {
     /// None, as for `numeric`, `real` or a case-insensitive collation.
     None,
+    /// Strings of printable ASCII are unequal if they differ in more than case and trailing spaces.
+    /// It does not matter whether the collation ignores those. This holds for MySQL's `_bin`,
+    /// `general`, `unicode`, `0900` and `uca1400` collations, but not for those of a language.
+    Folded,
     /// Equality, as for an enum or a deterministic locale collation.
     Equality,
     /// Equality and order. This includes [`Type::Time`], whose years are compared as numbers.
     Order,
 }
 
-/// Quotes an identifier.
+/// Quotes an identifier in standard SQL. See also [`Dialect::quote`].
 pub fn quote(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }

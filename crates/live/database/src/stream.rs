@@ -94,8 +94,12 @@ impl Polled {
 pub struct Commit {
     /// The position after it, which is greater than the previous one.
     pub seq: u64,
-    /// The Postgres transaction ID.
+    /// The Postgres transaction ID, or 0.
     pub xid: u32,
+    /// True if any later snapshot that includes the earlier commits includes it too, also one of
+    /// the application. That holds in SQLite, and for a commit that only advances the position.
+    /// Postgres and MySQL stream a transaction before it is visible.
+    pub is_visible: bool,
     /// Row changes, in order.
     pub changes: Vec<Change>,
     /// Tables with further changes that are not listed, as after TRUNCATE or above
@@ -113,7 +117,7 @@ pub struct Change {
     pub table: TableId,
     /// The previous primary key, even if it is the same. `None` only for a certain insert.
     pub old_key: Option<Row>,
-    /// The previous row, if the Postgres table or partition has `REPLICA IDENTITY FULL`. Columns
+    /// The previous row, in MySQL, or if the Postgres table has `REPLICA IDENTITY FULL`. Columns
     /// that are not captured are [`Value::Unchanged`].
     pub old_row: Option<Row>,
     /// Every column of the table, or `None` for a delete. A key column is never
@@ -134,6 +138,14 @@ impl Change {
 pub enum Visibility {
     /// Exactly those up to this position.
     UpTo(u64),
+    /// Those up to some position in this range, which MySQL does not reveal. A commit in it is
+    /// *uncertain*, and counts as both missing and included.
+    Between {
+        /// It includes every commit up to here, and so all that the sink had before the read began.
+        lower: u64,
+        /// It includes none after this. The sink has reached it when the read has begun.
+        upper: u64,
+    },
     /// Postgres makes transactions visible in an order that can differ from that of its log.
     Transactions {
         /// The first transaction ID that had not completed, without its epoch.
@@ -147,10 +159,19 @@ impl Visibility {
     /// True if the snapshot includes all of the commit at `seq` with the ID `xid`.
     pub fn includes(&self, seq: u64, xid: u32) -> bool {
         match self {
-            Self::UpTo(last) => seq <= *last,
+            Self::UpTo(last) | Self::Between { lower: last, .. } => seq <= *last,
             Self::Transactions { xmax, in_progress } => {
                 xid.wrapping_sub(*xmax).cast_signed() < 0 && !in_progress.contains(&xid)
             }
+        }
+    }
+
+    /// False if the snapshot includes nothing of `commit`, which follows the position `before`.
+    /// In SQLite, a commit can merge transactions from both sides of the snapshot.
+    pub fn may_include(&self, before: u64, commit: &Commit) -> bool {
+        match self {
+            Self::UpTo(last) | Self::Between { upper: last, .. } => before < *last,
+            Self::Transactions { .. } => self.includes(commit.seq, commit.xid),
         }
     }
 }

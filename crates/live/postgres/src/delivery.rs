@@ -440,6 +440,7 @@ impl State {
     fn advance(&mut self, seq: u64) {
         self.deliver(Commit {
             seq,
+            is_visible: true,
             ..Commit::default()
         });
     }

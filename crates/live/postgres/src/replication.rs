@@ -343,6 +343,7 @@ impl Stream<'_> {
         }
         self.deliver(Commit {
             seq,
+            is_visible: true,
             ..Commit::default()
         })
     }

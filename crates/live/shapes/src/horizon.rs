@@ -29,7 +29,9 @@ pub(crate) struct Horizon {
 impl Horizon {
     pub(crate) fn new(visibility: Visibility, seq: u64) -> Self {
         let (xmax, in_progress) = match visibility {
-            Visibility::UpTo(last) => (last + 1, Vec::new()),
+            Visibility::UpTo(last) | Visibility::Between { lower: last, .. } => {
+                (last + 1, Vec::new())
+            }
             Visibility::Transactions { xmax, in_progress } => (xmax.into(), in_progress),
         };
         Self {

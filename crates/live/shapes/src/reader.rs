@@ -172,7 +172,9 @@ impl Reader {
             batch.transactions.push((transaction, txid));
         }
         let horizon = match dialect {
-            Dialect::Sqlite => Some(Horizon::new(Visibility::UpTo(mark.seq), mark.seq)),
+            Dialect::Mysql | Dialect::Sqlite => {
+                Some(Horizon::new(Visibility::UpTo(mark.seq), mark.seq))
+            }
             Dialect::Postgres => horizon.or_else(|| self.shared.horizons.at(mark.seq)),
         };
         if let Some(horizon) = horizon.filter(|it| it.exceeds(completed)) {
@@ -330,7 +332,7 @@ impl Drop for Reader {
 /// On SQLite, a mutation's `txid` is the position after it.
 fn txid(transaction: &Transaction, dialect: Dialect) -> Option<u64> {
     match dialect {
-        Dialect::Sqlite => Some(transaction.seq),
+        Dialect::Mysql | Dialect::Sqlite => Some(transaction.seq),
         Dialect::Postgres => (transaction.xid != 0).then_some(transaction.xid.into()),
     }
 }

@@ -207,7 +207,7 @@ impl<'a> Printer<'a> {
                 format!("({sql} COLLATE \"default\")")
             }
             (Dialect::Postgres, Type::Text, Expr::Value(_)) => format!("CAST({sql} AS text)"),
-            (Dialect::Postgres | Dialect::Sqlite, ..) => sql,
+            (Dialect::Mysql | Dialect::Postgres | Dialect::Sqlite, ..) => sql,
         })
     }
 
@@ -299,6 +299,7 @@ impl<'a> Printer<'a> {
         let glob = glob(pattern, ignores_case).ok_or("a LIKE pattern cannot end with `\\`")?;
         let text = self.collated(text, TEXT)?;
         Ok(match (self.dialect, ignores_case) {
+            (Dialect::Mysql, _) => return Err("MySQL has no shapes".into()),
             (Dialect::Sqlite, _) => format!("({text} GLOB {})", self.bind(glob)),
             (Dialect::Postgres, true) => {
                 format!("({text} ILIKE {})", self.bind(pattern.to_owned()))

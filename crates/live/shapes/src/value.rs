@@ -33,7 +33,7 @@ pub(crate) fn schema(table: &Table, columns: &[usize], dialect: Dialect) -> Stri
 
 fn type_name(column: &Column, dialect: Dialect) -> &str {
     match dialect {
-        Dialect::Postgres => &column.type_name,
+        Dialect::Mysql | Dialect::Postgres => &column.type_name,
         Dialect::Sqlite => sqlite_type_name(column),
     }
 }

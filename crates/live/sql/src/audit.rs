@@ -116,7 +116,7 @@ impl Planner<'_> {
         });
         match self.catalog.dialect {
             Dialect::Postgres => calls.collect(),
-            Dialect::Sqlite => Vec::new(),
+            Dialect::Mysql | Dialect::Sqlite => Vec::new(),
         }
     }
 
@@ -269,7 +269,7 @@ impl Planner<'_> {
             let name_matters = match self.catalog.dialect {
                 Dialect::Postgres => is_referred_to(name) || is_referred_to(&field.name),
                 // Its ORDER BY sees only the names that the text spells out.
-                Dialect::Sqlite => false,
+                Dialect::Mysql | Dialect::Sqlite => false,
             };
             if name_matters && *name != field.name {
                 differences.push(format!("the name of the column `{name}`"));
@@ -408,7 +408,7 @@ impl Planner<'_> {
 /// True if [`Planner::reads_by_name`] knows the dialect's functions.
 const fn can_judge_by_name(dialect: Dialect) -> bool {
     match dialect {
-        Dialect::Postgres => true,
+        Dialect::Mysql | Dialect::Postgres => true,
         Dialect::Sqlite => false,
     }
 }

@@ -196,6 +196,7 @@ impl ClockCheck<'_> {
             return Some(Time::Other);
         }
         let sql = match (self.plan.inputs.dialect, number.fract() == 0.0) {
+            (Dialect::Mysql, _) => return Some(Time::Current(None)),
             (Dialect::Postgres, true) => {
                 format!("floor(extract(epoch from now()) * {scale})::bigint")
             }
@@ -234,7 +235,7 @@ impl ClockCheck<'_> {
             (Dialect::Postgres, Some("timestamp with time zone")) => Some("now()".to_owned()),
             (Dialect::Postgres, Some("timestamp without time zone")) => Some(shifted),
             (Dialect::Postgres, Some("date")) => Some(format!("{shifted}::date")),
-            (Dialect::Postgres, _) => None,
+            (Dialect::Mysql | Dialect::Postgres, _) => None,
             (Dialect::Sqlite, _) => {
                 let separator = if wall.contains('T') { 'T' } else { ' ' };
                 let seconds = if wall.contains('.') { "%f" } else { "%S" };

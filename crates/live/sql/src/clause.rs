@@ -185,6 +185,6 @@ fn find(text: &Text, start: usize, keywords: &[&str]) -> usize {
 const fn limit_keywords(text: &Text) -> &'static str {
     match text.dialect {
         Dialect::Postgres => "limit|offset|fetch",
-        Dialect::Sqlite => "limit",
+        Dialect::Mysql | Dialect::Sqlite => "limit",
     }
 }

@@ -30,6 +30,7 @@ pub(crate) enum TextSource {
 pub(crate) fn is_relative(text: &str, dialect: Dialect) -> bool {
     let text = text.to_ascii_lowercase();
     match dialect {
+        Dialect::Mysql => false,
         Dialect::Sqlite => ["now", "subsec", "subsecond"].contains(&&*text),
         // Inside an array or a range, quotes and backslashes can interrupt a word.
         Dialect::Postgres => (text.replace(['\\', '"'], ""))
@@ -70,7 +71,7 @@ pub(crate) fn conversions(tree: &Tree, dialect: Dialect) -> Vec<(String, BTreeSe
             (Op::Call(name) | Op::Cast(name), Dialect::Postgres) if is_time_type(name) => {
                 expr.args.get(..1)
             }
-            (_, Dialect::Postgres | Dialect::Sqlite) => continue,
+            (_, Dialect::Mysql | Dialect::Postgres | Dialect::Sqlite) => continue,
         };
         let sources = match times {
             Some(times) => times
@@ -101,7 +102,7 @@ pub(crate) async fn domain_conversions(
     let mut found = Vec::new();
     match dialect {
         Dialect::Postgres => {}
-        Dialect::Sqlite => return Ok(found),
+        Dialect::Mysql | Dialect::Sqlite => return Ok(found),
     }
     let casts = tree.unknown_casts.iter();
     let casts = Vec::from_iter(casts.filter(|(cast, _)| !cast.args[0].ty.text_sources.is_empty()));
@@ -128,6 +129,7 @@ pub(crate) fn possible_conversions(texts: &[Text]) -> Vec<(String, BTreeSet<Text
     let mut conversion = None;
     for text in texts {
         let patterns = match text.dialect {
+            Dialect::Mysql => Vec::new(),
             Dialect::Sqlite => vec![format!("{SQLITE_TIME_FUNCTIONS} (")],
             Dialect::Postgres => vec![
                 format!("::|as {POSTGRES_TYPES}"),
@@ -158,7 +160,7 @@ pub(crate) async fn parsed_literal(
     const INVALID_DATETIME_FORMAT: &str = "SQLSTATE 22007";
     match text.dialect {
         Dialect::Postgres => {}
-        Dialect::Sqlite => return Ok(None),
+        Dialect::Mysql | Dialect::Sqlite => return Ok(None),
     }
     for position in 0..text.len() {
         if !is_relative_literal(text, position) {
@@ -184,7 +186,7 @@ pub(crate) async fn parsed_literal(
 fn is_relative_literal(text: &Text, position: usize) -> bool {
     let quotes = match text.dialect {
         Dialect::Postgres => ['\'', '$'],
-        Dialect::Sqlite => ['\'', '"'],
+        Dialect::Mysql | Dialect::Sqlite => ['\'', '"'],
     };
     let spelling = &text.lexemes[position].spelling;
     spelling.ends_with(quotes) && is_relative(spelling.trim_matches(quotes), text.dialect)

@@ -263,7 +263,7 @@ impl<'a> Compiler<'a> {
     fn constant(&mut self, expr: &Expr, subject: Subject<'a>) -> Option<Operand> {
         let is_supported = match self.catalog.dialect {
             Dialect::Postgres => subject.kind == subject.column.kind,
-            Dialect::Sqlite => false,
+            Dialect::Mysql | Dialect::Sqlite => false,
         };
         if !is_supported || !self.is_safe_constant(expr, subject.kind) {
             return None;

@@ -193,7 +193,7 @@ pub(crate) fn to_json(value: &Value, kind: Type) -> Json {
 pub(crate) fn list(values: &[Value], dialect: Dialect) -> Value {
     let json: Json = values.iter().map(|it| to_json(it, Type::Any)).collect();
     Value::Text(match dialect {
-        Dialect::Sqlite => json.to_string().into(),
+        Dialect::Mysql | Dialect::Sqlite => json.to_string().into(),
         Dialect::Postgres => array_literal(&json).into(),
     })
 }

@@ -161,7 +161,7 @@ impl Planner<'_> {
                 })?;
                 condition = format!(
                     "{} = {value} AND {condition}",
-                    occurrence.column_sql(column)
+                    occurrence.column_sql(column, policy.dialect)
                 );
             }
         }
@@ -225,7 +225,8 @@ impl Planner<'_> {
             stored(column).filter(|definition| are_comparable(definition, definition))?;
         let value = if let Some(other) = right.column() {
             are_comparable(definition, stored(other)?).then_some(())?;
-            let name = shared.tree.occurrences[other.occurrence].column_sql(other.column);
+            let name = shared.tree.occurrences[other.occurrence]
+                .column_sql(other.column, shared.text.dialect);
             fixed
                 .value(other)
                 .cloned()

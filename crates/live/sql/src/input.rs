@@ -296,14 +296,6 @@ impl Inputs {
         }
     }
 
-    /// The database's spelling of the parameter with this number.
-    pub(crate) fn placeholder(&self, number: usize) -> String {
-        match self.dialect {
-            Dialect::Postgres => format!("${number}"),
-            Dialect::Sqlite => format!("?{number}"),
-        }
-    }
-
     /// What the author wrote in place of an input.
     pub(crate) fn substitution(&self, index: usize) -> Substitution {
         let input = self.all.get(index);
@@ -368,7 +360,7 @@ impl Inputs {
             if let Some(input) = self.all.get_mut(index) {
                 input.is_bound = true;
             }
-            let placeholder = self.placeholder(number);
+            let placeholder = self.dialect.placeholder(number);
             let literal = self.substitution(index).literal;
             match self.dialect {
                 Dialect::Postgres if let Some(name) = literal.and_then(Literal::postgres_type) => {
@@ -377,7 +369,7 @@ impl Inputs {
                 Dialect::Sqlite if self.is_list(index) && text.follows(position, "in (") => {
                     format!("SELECT value FROM json_each({placeholder})")
                 }
-                Dialect::Postgres | Dialect::Sqlite => placeholder,
+                Dialect::Mysql | Dialect::Postgres | Dialect::Sqlite => placeholder,
             }
         });
         let substitutions = inputs.iter().map(|index| self.substitution(*index));

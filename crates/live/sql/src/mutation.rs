@@ -169,7 +169,9 @@ impl Planner<'_> {
                 .into_iter()
                 .chain(&table.key)
                 .map(|column| match self.catalog.dialect {
-                    Dialect::Postgres => occurrence.column_sql(*column),
+                    Dialect::Mysql | Dialect::Postgres => {
+                        occurrence.column_sql(*column, self.catalog.dialect)
+                    }
                     Dialect::Sqlite => format!("{0} AS {0}", quote(&table.columns[*column].name)),
                 });
         let prefix = if has_returning { "," } else { "RETURNING" };

@@ -151,7 +151,7 @@ pub(crate) fn policy(text: &str, catalog: &Catalog, inputs: &mut Inputs) -> Resu
 fn has_mistaken_and(tokens: &[Lexeme], dialect: Dialect) -> bool {
     let mut overlaps = (0..tokens.len()).filter(|at| tokens[*at].token == Token::Overlap);
     overlaps.any(|at| match dialect {
-        Dialect::Postgres => {
+        Dialect::Mysql | Dialect::Postgres => {
             is_compared(tokens[..at].iter().rev()) && is_compared(tokens[at + 1..].iter())
         }
         Dialect::Sqlite => true,
@@ -237,7 +237,7 @@ fn is_ordinary_name(text: &Text, position: usize) -> bool {
         let next = text.token(position + 1);
         let starts_literal = matches!(next, Token::SingleQuotedString(_) | Token::LParen);
         match text.dialect {
-            Dialect::Postgres => starts_literal || text.follows(position, "::|as"),
+            Dialect::Mysql | Dialect::Postgres => starts_literal || text.follows(position, "::|as"),
             Dialect::Sqlite => false,
         }
     };

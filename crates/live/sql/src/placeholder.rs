@@ -62,7 +62,7 @@ pub(crate) fn interpret(
         if text.follows(start, "=|== any|some") && start < position {
             input.is_list = true;
             match text.dialect {
-                Dialect::Postgres => {}
+                Dialect::Mysql | Dialect::Postgres => {}
                 Dialect::Sqlite => {
                     edits.push(text.edit(start - 2..end, &format!("IN (${index})"))?)
                 }

@@ -155,7 +155,7 @@ impl<'a> Planner<'a> {
         };
         let mut text = text.map_err(PlanError::malformed)?;
         let lacks_limit_forms = match self.catalog.dialect {
-            Dialect::Postgres => false,
+            Dialect::Mysql | Dialect::Postgres => false,
             Dialect::Sqlite => self.options.posted.is_none(),
         };
         if lacks_limit_forms {

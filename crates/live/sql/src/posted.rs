@@ -131,7 +131,7 @@ impl Posted<'_> {
         let mut resolved = BTreeSet::new();
         match catalog.dialect {
             Dialect::Postgres => {}
-            Dialect::Sqlite => return Ok(resolved),
+            Dialect::Mysql | Dialect::Sqlite => return Ok(resolved),
         }
         let mut edits = Vec::new();
         for (position, name) in bind(text, catalog, &[])?.unqualified_tables {
@@ -212,7 +212,7 @@ pub(crate) fn placeholders(text: &Text, count: usize) -> Result<BTreeMap<usize, 
         let name = match text.token(position) {
             Token::Placeholder(name) => name,
             Token::Colon | Token::AtSign => match text.dialect {
-                Dialect::Postgres => continue,
+                Dialect::Mysql | Dialect::Postgres => continue,
                 Dialect::Sqlite => {
                     return Err("parameters are positional; write `?` for each".to_owned());
                 }
@@ -254,7 +254,7 @@ pub(crate) fn to_value(
     dialect: Dialect,
 ) -> Result<Value, &'static str> {
     match dialect {
-        Dialect::Sqlite if let Some(encoded) = tagged(json, "$bytes") => {
+        Dialect::Mysql | Dialect::Sqlite if let Some(encoded) = tagged(json, "$bytes") => {
             let bytes = STANDARD.decode(encoded).map_err(|_| "base64")?;
             return Ok(Value::Blob(bytes.into()));
         }
@@ -264,7 +264,7 @@ pub(crate) fn to_value(
         {
             return Err("an integer of at most 64 bits");
         }
-        Dialect::Postgres | Dialect::Sqlite => {}
+        Dialect::Mysql | Dialect::Postgres | Dialect::Sqlite => {}
     }
     let json = &untag(json)?;
     let kind = match (input.kind, json) {

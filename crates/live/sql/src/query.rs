@@ -177,7 +177,7 @@ impl Planner<'_> {
             let prepared = self.prepare(text).await?;
             let mut names = prepared.description.columns.iter().map(|(name, _)| name);
             let may_rename_column = match self.catalog.dialect {
-                Dialect::Postgres => false,
+                Dialect::Mysql | Dialect::Postgres => false,
                 // It names a column without an alias by its text, which the form can have changed.
                 Dialect::Sqlite => is_form && names.any(|name| name.contains('?')),
             };

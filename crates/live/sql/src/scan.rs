@@ -83,16 +83,21 @@ impl<'a> Scan<'a> {
     /// The statement with its hidden columns, and with the primary key at the end of its order.
     pub(crate) fn text(&self, keeps_limit: bool) -> Result<Text, String> {
         let occurrence = &self.prepared.tree.occurrences[self.occurrence];
+        let dialect = self.prepared.text.dialect;
         let hidden = self.columns[self.select.items.len()..].iter();
-        let hidden =
-            hidden.map(|column| format!("{} AS _tidings_{column}", occurrence.column_sql(*column)));
+        let hidden = hidden.map(|column| {
+            format!(
+                "{} AS _tidings_{column}",
+                occurrence.column_sql(*column, dialect)
+            )
+        });
         let order = self.table.key.iter().map(|column| {
             let collation = if self.needs_collation(*column) {
                 " COLLATE \"C\""
             } else {
                 ""
             };
-            occurrence.column_sql(*column) + collation
+            occurrence.column_sql(*column, dialect) + collation
         });
         let mut text = self.prepared.text.clone();
         clause::extend(

@@ -7,7 +7,7 @@ use std::fmt;
 use std::ops::Range;
 
 use database::Dialect;
-use sqlparser::dialect::{self, PostgreSqlDialect, SQLiteDialect};
+use sqlparser::dialect::{self, MySqlDialect, PostgreSqlDialect, SQLiteDialect};
 use sqlparser::tokenizer::{Location, Token, Tokenizer};
 
 const TOKENS_MAX: usize = 8_000;
@@ -71,7 +71,7 @@ impl Text {
                 Token::DoubleEq => {
                     match dialect {
                         Dialect::Postgres => spelling.truncate("=".len()),
-                        Dialect::Sqlite => {}
+                        Dialect::Mysql | Dialect::Sqlite => {}
                     }
                     Token::DoubleEq
                 }
@@ -84,6 +84,10 @@ impl Text {
                     lexemes.truncate(start);
                     spelling.insert_str(0, "<+");
                     Token::CustomBinaryOperator(spelling.clone())
+                }
+                // For MySQL, `$3` would be a name.
+                Token::Word(_) if input_index(&spelling).is_some() => {
+                    Token::Placeholder(spelling.clone())
                 }
                 token => token,
             };
@@ -281,6 +285,7 @@ pub(crate) fn input_index(placeholder: &str) -> Option<usize> {
 
 pub(crate) fn grammar(dialect: Dialect) -> &'static dyn dialect::Dialect {
     match dialect {
+        Dialect::Mysql => &MySqlDialect {},
         Dialect::Sqlite => &SQLiteDialect {},
         Dialect::Postgres => &PostgreSqlDialect {},
     }

@@ -103,6 +103,7 @@ impl ChangeReader {
         self.scan(db, after)?;
         let mut commit = Commit {
             seq,
+            is_visible: true,
             ..Commit::default()
         };
         let mut budget = self.bytes_max;

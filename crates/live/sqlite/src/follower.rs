@@ -260,6 +260,7 @@ impl Follower {
         Commit {
             seq: self.position.id,
             invalidated: self.capture.tables.clone(),
+            is_visible: true,
             ..Commit::default()
         }
     }

@@ -196,6 +196,7 @@ impl Poller {
         self.position = self.next_position();
         self.sink.commit(Commit {
             seq: self.position,
+            is_visible: true,
             ..Commit::default()
         });
         self.position

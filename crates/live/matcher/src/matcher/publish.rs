@@ -82,7 +82,7 @@ impl Matcher {
                     self.account(&read, duration, now);
                     read.included_to = extent.last;
                     read.polled_at = read.polled_at.map(|_| match visibility {
-                        Visibility::UpTo(seq) => *seq,
+                        Visibility::UpTo(seq) | Visibility::Between { lower: seq, .. } => *seq,
                         // Later commits to polled tables have no ID by which to find them.
                         Visibility::Transactions { .. } => began_at,
                     });
@@ -253,7 +253,7 @@ impl Matcher {
         let is_ahead = |logged: &Logged| {
             let commit = &logged.commit;
             commit.seq > version.seq
-                && commit.xid != 0
+                && !commit.is_visible
                 && visibility.includes(commit.seq, commit.xid)
         };
         let instance = get(&mut self.instances, id);

@@ -233,8 +233,7 @@ impl SnapshotExtent {
             if is_included && extent.complete_to == *before {
                 extent.complete_to = commit.seq;
             }
-            // SQLite's commit can merge transactions from both sides of the snapshot.
-            if is_included || matches!(visibility, Visibility::UpTo(seq) if seq > before) {
+            if visibility.may_include(*before, commit) {
                 extent.last = commit.seq;
             }
         }

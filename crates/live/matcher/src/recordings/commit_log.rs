@@ -113,8 +113,7 @@ impl CommitLog {
 
     /// Takes the commit that follows the position `before`.
     pub(crate) fn push(&mut self, before: u64, commit: &Commit, received: Instant) {
-        // Without a transaction ID, it is SQLite's, or only advances the position.
-        if commit.xid == 0 && self.visible.seq == before {
+        if commit.is_visible && self.visible.seq == before {
             self.visible.seq = commit.seq;
         }
         if self.tables.is_empty() {

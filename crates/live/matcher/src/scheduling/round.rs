@@ -84,11 +84,9 @@ impl Round {
             for Logged { before, commit, .. } in commits {
                 if visibility.includes(commit.seq, commit.xid) {
                     read_set.replay(commit);
-                } else if matches!(visibility, Visibility::UpTo(seq) if seq > before)
-                    && read_set.concerns(commit)
-                {
-                    // SQLite reports the net effect of several transactions, and the snapshot lies
-                    // between two of them. It can have rows that no change shows.
+                } else if visibility.may_include(*before, commit) && read_set.concerns(commit) {
+                    // MySQL's commit is uncertain, or SQLite's is the net effect of transactions on
+                    // both sides of the snapshot, which can have rows that no change shows.
                     read_set.invalidate_within(commit);
                 }
             }

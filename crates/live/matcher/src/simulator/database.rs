@@ -216,6 +216,7 @@ impl Database {
         Commit {
             seq: last,
             xid: 0,
+            is_visible: true,
             changes,
             invalidated,
             rewritten: counts.into_keys().collect(),

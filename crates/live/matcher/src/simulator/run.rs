@@ -254,6 +254,7 @@ impl<'a> Run<'a> {
                 if self.polled == Polled::All {
                     self.database.snapshot(commit.seq);
                     commit.xid = 0;
+                    commit.is_visible = true;
                 }
                 self.matcher.commit(commit, self.now);
                 self.verify()?;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use database::{Database, Dialect, Error, Table, quote};
+use database::{Database, Dialect, Error, Table};
 use matcher::Query;
 use serde::Serialize;
 use sql::{Conversion, Link, Path, Predicate, Reach, ReadPlan, Selectivity};
@@ -109,17 +109,17 @@ impl MissingIndex {
         let command = match dialect {
             // Otherwise the application's writes would wait until the index is built.
             Dialect::Postgres => "CREATE INDEX CONCURRENTLY",
-            Dialect::Sqlite => "CREATE INDEX",
+            Dialect::Mysql | Dialect::Sqlite => "CREATE INDEX",
         };
         let statement = format!(
             "{command} {} ON {} ({});",
-            quote(&format!("{}_{}_idx", table.name, columns[0])),
+            dialect.quote(&format!("{}_{}_idx", table.name, columns[0])),
             if table.is_visible {
-                quote(&table.name)
+                dialect.quote(&table.name)
             } else {
-                table.sql_name()
+                dialect.table_name(table)
             },
-            Vec::from_iter(columns.iter().map(|name| quote(name))).join(", "),
+            Vec::from_iter(columns.iter().map(|name| dialect.quote(name))).join(", "),
         );
         Self {
             table: table.name.clone(),

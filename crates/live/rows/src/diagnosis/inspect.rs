@@ -146,7 +146,7 @@ impl Rows {
             sql = format!("{sql} LIMIT {capacity}");
         }
         statement.sql = match query.catalog.dialect {
-            Dialect::Postgres => format!("EXPLAIN {sql}").into(),
+            Dialect::Mysql | Dialect::Postgres => format!("EXPLAIN {sql}").into(),
             // A cached EXPLAIN does not notice a new index, so its text must differ each time.
             Dialect::Sqlite => {
                 let now = jiff::Timestamp::now();

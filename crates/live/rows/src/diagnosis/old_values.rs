@@ -8,7 +8,7 @@ use matcher::{FILTERED_ROWS_MAX, Unlisted};
 pub(crate) fn old_values_sql(table: &Table, dialect: Dialect) -> Option<String> {
     let is_possible = match dialect {
         Dialect::Postgres => table.columns.iter().all(|column| column.is_captured),
-        Dialect::Sqlite => false,
+        Dialect::Mysql | Dialect::Sqlite => false,
     };
     is_possible.then(|| format!("ALTER TABLE {} REPLICA IDENTITY FULL;", table.sql_name()))
 }

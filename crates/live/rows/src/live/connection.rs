@@ -192,7 +192,7 @@ impl SharedState {
     ) -> Option<Self> {
         match catalog.dialect {
             Dialect::Postgres => {}
-            Dialect::Sqlite => return None,
+            Dialect::Mysql | Dialect::Sqlite => return None,
         }
         let differing = SHARED_SETTINGS.iter().filter_map(|&(name, fallback)| {
             let value = settings
@@ -219,7 +219,7 @@ impl SharedState {
     pub(super) fn session(&self, first_schemas: &[String], catalog: &Catalog) -> Session {
         match catalog.dialect {
             Dialect::Postgres => {}
-            Dialect::Sqlite => return Session::default(),
+            Dialect::Mysql | Dialect::Sqlite => return Session::default(),
         }
         let own = &catalog.session;
         let rest = if self.search_path.is_empty() {

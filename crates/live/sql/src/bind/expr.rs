@@ -129,7 +129,9 @@ impl Binder<'_> {
                 (Op::Literal, ValueType::of(Type::Int))
             }
             Value::Number(..) => match self.catalog.dialect {
-                Dialect::Postgres => (Op::Literal, ValueType::named(self.catalog, "numeric")),
+                Dialect::Mysql | Dialect::Postgres => {
+                    (Op::Literal, ValueType::named(self.catalog, "numeric"))
+                }
                 Dialect::Sqlite => (Op::Literal, ValueType::of(Type::Float)),
             },
             _ => (Op::Other, ValueType::of(Type::Any)),
@@ -337,17 +339,19 @@ impl Binder<'_> {
                 let can_be_null = match self.catalog.dialect {
                     Dialect::Postgres => false,
                     // A division by zero gives NULL.
-                    Dialect::Sqlite => !is_nonzero,
+                    Dialect::Mysql | Dialect::Sqlite => !is_nonzero,
                 };
                 (Op::Other, self.arithmetic(args).or_null_if(can_be_null))
             }
             Binary::Arrow => match self.catalog.dialect {
                 Dialect::Postgres => (Op::Member, ValueType::UNKNOWN),
-                Dialect::Sqlite => (Op::Member, ValueType::UNKNOWN.into_json().or_null_if(true)),
+                Dialect::Mysql | Dialect::Sqlite => {
+                    (Op::Member, ValueType::UNKNOWN.into_json().or_null_if(true))
+                }
             },
             Binary::LongArrow => match self.catalog.dialect {
                 Dialect::Postgres => (Op::Member, ValueType::of(Type::Text).or_null_if(true)),
-                Dialect::Sqlite => (Op::Member, ValueType::UNKNOWN),
+                Dialect::Mysql | Dialect::Sqlite => (Op::Member, ValueType::UNKNOWN),
             },
             Binary::HashArrow | Binary::HashLongArrow => (Op::Member, ValueType::UNKNOWN),
             _ => (Op::Other, ValueType::UNKNOWN),

@@ -35,7 +35,7 @@ impl Binder<'_> {
         for item in items {
             // In SQLite, a comma is a join like any other.
             let left = match self.catalog.dialect {
-                Dialect::Postgres => self.next_side(),
+                Dialect::Mysql | Dialect::Postgres => self.next_side(),
                 Dialect::Sqlite => first,
             };
             self.factor(&item.relation);
@@ -44,7 +44,7 @@ impl Binder<'_> {
                     continue;
                 };
                 match self.catalog.dialect {
-                    Dialect::Postgres => self.join_condition(left, condition),
+                    Dialect::Mysql | Dialect::Postgres => self.join_condition(left, condition),
                     // ON can name any table of the clause, even a later one.
                     Dialect::Sqlite => deferred.push((self.scope().joins.len() - 1, condition)),
                 }
@@ -248,7 +248,7 @@ impl Binder<'_> {
         let first = self.next_side().occurrence;
         self.from(std::slice::from_ref(join));
         match self.catalog.dialect {
-            Dialect::Postgres => return,
+            Dialect::Mysql | Dialect::Postgres => return,
             // It runs `(SELECT * FROM a JOIN b ON …)`, and so reports every column as read.
             Dialect::Sqlite => {}
         }
@@ -270,7 +270,7 @@ impl Binder<'_> {
 
     fn function_rows(&mut self, name: String, args: Vec<Arc<Expr>>) -> Query {
         let is_json = match self.catalog.dialect {
-            Dialect::Postgres => false,
+            Dialect::Mysql | Dialect::Postgres => false,
             Dialect::Sqlite => name.starts_with("json"),
         };
         let call = self.node(Op::Call(name), args, ValueType::UNKNOWN, String::new());
@@ -381,7 +381,7 @@ impl Binder<'_> {
             self.scope().merged.push(pair);
             let [first, second] = pair.map(|column| self.column(column, name.clone()));
             let compares_as_left = match self.catalog.dialect {
-                Dialect::Postgres => self.compare_alike(&first.ty, &second.ty),
+                Dialect::Mysql | Dialect::Postgres => self.compare_alike(&first.ty, &second.ty),
                 Dialect::Sqlite => true,
             };
             // Otherwise the merged column is the left one, with its rules of equality.
@@ -390,7 +390,9 @@ impl Binder<'_> {
             }
             // Postgres lists merged columns first.
             match self.catalog.dialect {
-                Dialect::Postgres => self.scope().columns.push(left_columns.remove(in_left)),
+                Dialect::Mysql | Dialect::Postgres => {
+                    self.scope().columns.push(left_columns.remove(in_left))
+                }
                 Dialect::Sqlite => {}
             }
         }

@@ -136,7 +136,7 @@ impl Binder<'_> {
             ("sum" | "avg", _) => self.number(args),
             ("string_agg" | "group_concat", [_, ..]) => strict(Type::Text, &args[..1]),
             _ => match self.catalog.dialect {
-                Dialect::Postgres => return None,
+                Dialect::Mysql | Dialect::Postgres => return None,
                 Dialect::Sqlite => match name {
                     "total" => return Some(ValueType::of(Type::Float)),
                     "jsonb_group_array" | "jsonb_group_object" | "median" => ValueType::UNKNOWN,
@@ -171,6 +171,7 @@ impl Binder<'_> {
                 strict(Type::Text, args)
             }
             _ => match self.catalog.dialect {
+                Dialect::Mysql => ValueType::UNKNOWN,
                 Dialect::Postgres => self.postgres_scalar(name, args),
                 Dialect::Sqlite => self.sqlite_scalar(name, args),
             },
@@ -271,7 +272,7 @@ impl Binder<'_> {
         let is_direct =
             matches!(&value.op, Op::Call(name) | Op::Aggregate(name) if name.starts_with("json"));
         let is_nested = match self.catalog.dialect {
-            Dialect::Postgres => true,
+            Dialect::Mysql | Dialect::Postgres => true,
             Dialect::Sqlite => is_direct,
         };
         match value.ty.kind {

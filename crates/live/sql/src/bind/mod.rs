@@ -206,7 +206,7 @@ impl Binder<'_> {
         let mut undeclared = Vec::from_iter(with.cte_tables.iter().map(declare)).into_iter();
         // In SQLite, every CTE sees itself and its siblings.
         let is_recursive = match self.catalog.dialect {
-            Dialect::Postgres => with.recursive,
+            Dialect::Mysql | Dialect::Postgres => with.recursive,
             Dialect::Sqlite => true,
         };
         if is_recursive {

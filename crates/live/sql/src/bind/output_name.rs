@@ -22,7 +22,7 @@ impl Binder<'_> {
                 .inherited_name(expr, bound)
                 .or_else(|| last_resort(expr))
                 .unwrap_or_else(|| Field::UNNAMED.to_owned()),
-            Dialect::Sqlite => match (bound.column(), expr) {
+            Dialect::Mysql | Dialect::Sqlite => match (bound.column(), expr) {
                 (Some(column), _) => self.field(column).name.clone(),
                 (None, Ast::Identifier(name)) => self.spelling(name),
                 (None, Ast::CompoundIdentifier(parts)) => self.spelling(&parts[parts.len() - 1]),

@@ -165,7 +165,7 @@ impl Binder<'_> {
         // On SQLite, a read under another schema is discarded.
         let lacks_alias = match self.catalog.dialect {
             Dialect::Postgres => self.tree.occurrences[owner].alias.is_empty() && scope.is_policy,
-            Dialect::Sqlite => false,
+            Dialect::Mysql | Dialect::Sqlite => false,
         };
         lacks_alias || matches!(found, Found::Hidden(..)) && open.count() > 1
     }

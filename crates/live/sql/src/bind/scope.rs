@@ -60,7 +60,7 @@ impl Binder<'_> {
         let Some((level, found)) = self.look_up(qualifier, name) else {
             // SQLite reads an unknown name in double quotes as a string. We allow that in views.
             let is_string = match self.catalog.dialect {
-                Dialect::Postgres => false,
+                Dialect::Mysql | Dialect::Postgres => false,
                 Dialect::Sqlite => self.context.depth > 1 && name.quote_style == Some('"'),
             };
             if is_string {
@@ -187,7 +187,7 @@ impl Binder<'_> {
     fn look_up(&self, qualifier: Option<&Ident>, name: &Ident) -> Option<(usize, Found)> {
         let row = match self.catalog.dialect {
             Dialect::Postgres => self.occurrence(name).filter(|_| qualifier.is_none()),
-            Dialect::Sqlite => None,
+            Dialect::Mysql | Dialect::Sqlite => None,
         };
         for (level, scope) in self.context.scopes.iter().enumerate().rev() {
             let candidates = self.candidates(scope, qualifier);
@@ -213,11 +213,15 @@ impl Binder<'_> {
                     Found::Hidden(*id, ValueType::UNKNOWN)
                 }
                 [] => match self.catalog.dialect {
-                    // Only SQLite continues with an outer occurrence of the same alias.
+                    // Only Postgres stops at the innermost occurrence of an alias.
                     Dialect::Postgres if qualifier.is_some() && !candidates.is_empty() => {
                         return None;
                     }
                     Dialect::Postgres => continue,
+                    Dialect::Mysql => match alias {
+                        Some(index) => Found::Alias(scope.outputs[index].ty.clone()),
+                        None => continue,
+                    },
                     Dialect::Sqlite => match (&candidates[..], alias) {
                         ([id], _) if rowid => Found::Hidden(*id, ValueType::of(Type::Int)),
                         (_, Some(index)) => Found::Alias(scope.outputs[index].ty.clone()),
@@ -320,13 +324,14 @@ pub(super) fn is_same_name(first: &str, second: &str, dialect: Dialect) -> bool 
 /// The name that an identifier stands for.
 pub(super) fn spelling(ident: &Ident, dialect: Dialect) -> String {
     let mut name = match (ident.quote_style, dialect) {
+        (_, Dialect::Mysql) => ident.value.replace("``", "`"),
         (None, Dialect::Postgres) => ident.value.to_ascii_lowercase(),
         (Some(_), Dialect::Postgres) | (_, Dialect::Sqlite) => ident.value.replace("\"\"", "\""),
     };
     let len_max = match dialect {
         // Postgres cuts a name to `max_identifier_length`.
         Dialect::Postgres => 63,
-        Dialect::Sqlite => usize::MAX,
+        Dialect::Mysql | Dialect::Sqlite => usize::MAX,
     };
     while name.len() > len_max {
         name.pop();

@@ -109,7 +109,9 @@ impl Binder<'_> {
                     // In SQLite, `select b.k … order by k` sorts by the FROM clause's `k`.
                     let is_referable = match self.catalog.dialect {
                         Dialect::Postgres => true,
-                        Dialect::Sqlite => matches!(expr, ast::Expr::Identifier(_)),
+                        Dialect::Mysql | Dialect::Sqlite => {
+                            matches!(expr, ast::Expr::Identifier(_))
+                        }
                     };
                     if !is_referable {
                         projection.unreferable.push(projection.fields.len());

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
-use database::{Row, TableId, Value, quote};
+use database::{Dialect, Row, TableId, Value};
 
 use crate::clock::TextSource;
 use crate::value_type::ValueType;
@@ -94,11 +94,11 @@ impl Occurrence {
     }
 
     /// The qualified name of a column.
-    pub(crate) fn column_sql(&self, column: usize) -> String {
+    pub(crate) fn column_sql(&self, column: usize, dialect: Dialect) -> String {
         format!(
             "{}.{}",
-            quote(&self.alias),
-            quote(&self.fields[column].name)
+            dialect.quote(&self.alias),
+            dialect.quote(&self.fields[column].name)
         )
     }
 }

@@ -137,7 +137,7 @@ impl Binder<'_> {
         // SQLite's RETURNING sees only the changed table.
         let target = self.target();
         match self.catalog.dialect {
-            Dialect::Postgres => {}
+            Dialect::Mysql | Dialect::Postgres => {}
             Dialect::Sqlite => self
                 .scope()
                 .columns

@@ -117,7 +117,7 @@ fn comma_list(reader: &Reader<'_>, start: usize) -> Option<List> {
         return None;
     }
     let is_values_optional = match text.dialect {
-        Dialect::Postgres => false,
+        Dialect::Mysql | Dialect::Postgres => false,
         // It reads a list of rows as VALUES, but only the list can be routed.
         Dialect::Sqlite => columns.len() > 1 && text.follows(start, "in ( values"),
     };

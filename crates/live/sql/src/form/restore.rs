@@ -162,7 +162,7 @@ impl Printer<'_> {
                 .push(self.inputs.value(self.bound, input, element));
             self.params.len()
         });
-        self.sql += &self.inputs.placeholder(*number);
+        self.sql += &self.inputs.dialect.placeholder(*number);
     }
 }
 

@@ -185,7 +185,7 @@ impl<'a> Branch<'a> {
         };
         let own = Vec::from_iter(self.select.conditions.iter().filter(is_own).cloned());
         let offset = match self.catalog.dialect {
-            Dialect::Postgres => "OFFSET 0",
+            Dialect::Mysql | Dialect::Postgres => "OFFSET 0",
             Dialect::Sqlite => "LIMIT -1 OFFSET 0",
         };
         let sql = format!(
@@ -212,7 +212,10 @@ impl<'a> Branch<'a> {
     fn safe(&self, conditions: &[Arc<Expr>]) -> String {
         let name = |operand: &Expr| {
             let column = operand.column()?;
-            Some(self.occurrence(column.occurrence).column_sql(column.column))
+            Some(
+                self.occurrence(column.occurrence)
+                    .column_sql(column.column, self.catalog.dialect),
+            )
         };
         let print = |condition: &Arc<Expr>| match &condition.args[..] {
             // USING stands for it.

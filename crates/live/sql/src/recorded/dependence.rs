@@ -168,7 +168,7 @@ impl Planner<'_> {
         let is_time = |expr: &Expr| expr.ty.kind == Type::Time;
         let mut exprs = tree.exprs.iter();
         let (uses_zone, fix) = match self.catalog.dialect {
-            Dialect::Postgres => (
+            Dialect::Mysql | Dialect::Postgres => (
                 exprs.any(|expr| {
                     is_time(expr) && expr.column().is_none()
                         || expr.args.iter().any(|arg| is_time(arg))

@@ -291,7 +291,7 @@ fn assigned_columns(text: &Text) -> Option<BTreeSet<String>> {
 /// True for the operand of SQLite's `IN table`.
 fn names_table(text: &Text, position: usize) -> bool {
     match text.dialect {
-        Dialect::Postgres => false,
+        Dialect::Mysql | Dialect::Postgres => false,
         Dialect::Sqlite => matches!(text.token(position), Token::Word(_)),
     }
 }

@@ -80,7 +80,7 @@ fn options<'a>(expr: &'a Expr, catalog: &Catalog) -> Option<&'a [Arc<Expr>]> {
         (Op::Case, _) => Some(&expr.args[expr.args.len() / 2..]),
         (Op::Call(name), _) if catalog.definitions.contains_key(name) => None,
         (Op::Call(name), _) if name == "coalesce" => Some(&expr.args),
-        (Op::Call(name), Dialect::Sqlite) if name == "ifnull" => Some(&expr.args),
+        (Op::Call(name), Dialect::Mysql | Dialect::Sqlite) if name == "ifnull" => Some(&expr.args),
         _ => None,
     }
 }

@@ -307,7 +307,7 @@ impl Planner<'_> {
         let reach = |member: &Member<'_>| {
             let occurrence = &prepared.tree.occurrences[member.table.occurrence];
             let reads_unlisted_columns = match self.catalog.dialect {
-                Dialect::Postgres => false,
+                Dialect::Mysql | Dialect::Postgres => false,
                 Dialect::Sqlite => occurrence.is_read_whole,
             };
             let mut paths = member.paths.clone();

@@ -362,7 +362,8 @@ impl SelectList<'_> {
     }
 
     fn name(&self, column: ColumnRef) -> String {
-        self.prepared.tree.occurrences[column.occurrence].column_sql(column.column)
+        let occurrence = &self.prepared.tree.occurrences[column.occurrence];
+        occurrence.column_sql(column.column, self.prepared.text.dialect)
     }
 }
 

@@ -5,7 +5,7 @@
 
 use std::cmp::Ordering;
 
-use database::{Column, Comparison, Dialect, Row, Statement, Type, Value, quote};
+use database::{Column, Comparison, Dialect, Row, Statement, Type, Value};
 use serde_json::{Value as Json, json};
 
 use super::{Reach, ReadPlan};
@@ -14,7 +14,7 @@ use crate::predicate::{Bindings, Collation, Node, Operand, Predicate, item_count
 
 /// Postgres omits values of about this size from a change that leaves them as they are.
 const POSTGRES_VALUE_BYTES_MAX: usize = 2_000;
-const SQLITE_VALUE_BYTES_MAX: usize = 16 << 10;
+const VALUE_BYTES_MAX: usize = 16 << 10;
 
 /// The length that a page assumes for a value whose type does not bound it.
 const TEXT_BYTES_ASSUMED: usize = 128;
@@ -77,6 +77,8 @@ impl ReadPlan {
                 column.comparison != Comparison::None
                     || ["bpchar", "bytea", "numeric"].contains(&column.type_name.as_str())
             }
+            // It sorts an enum by its position, but compares its label.
+            Dialect::Mysql => column.comparison != Comparison::None && column.kind != Type::Enum,
             Dialect::Sqlite => true,
         };
         let mut columns = table.key.iter().map(|column| &table.columns[*column]);
@@ -153,10 +155,9 @@ impl Trace<'_> {
                 "pg_column_size({}) > {POSTGRES_VALUE_BYTES_MAX}",
                 self.name(*column)
             ),
-            Dialect::Sqlite => format!(
-                "octet_length({}) > {SQLITE_VALUE_BYTES_MAX}",
-                self.name(*column)
-            ),
+            Dialect::Mysql | Dialect::Sqlite => {
+                format!("octet_length({}) > {VALUE_BYTES_MAX}", self.name(*column))
+            }
         };
         let values = self.reach.traced_columns().map(|column| {
             if self.optional.contains(column) {
@@ -172,7 +173,7 @@ impl Trace<'_> {
         let sql = format!(
             "SELECT {} FROM {} WHERE {} LIMIT {limit}",
             Vec::from_iter(values.chain(self.optional.iter().map(is_large))).join(", "),
-            self.reach.table.sql_name(),
+            self.plan.dialect.table_name(&self.reach.table),
             self.conditions.join(" AND "),
         );
         Statement {
@@ -186,7 +187,7 @@ impl Trace<'_> {
     pub fn checksum(self, limit: usize) -> Option<Statement> {
         match self.plan.dialect {
             Dialect::Postgres => {}
-            Dialect::Sqlite => return None,
+            Dialect::Mysql | Dialect::Sqlite => return None,
         }
         let Reach { columns, table, .. } = self.reach;
         // With the key as the seed, two rows cannot exchange a value unnoticed.
@@ -203,7 +204,7 @@ impl Trace<'_> {
         let sql = format!(
             "SELECT count(*){sums} FROM (SELECT hashtextextended(ROW({key})::text, 0) AS seed\
              {values} FROM {} WHERE {} LIMIT {limit}) listed HAVING count(*) < {limit}",
-            self.reach.table.sql_name(),
+            self.plan.dialect.table_name(&self.reach.table),
             self.conditions.join(" AND "),
         );
         Some(Statement {
@@ -220,19 +221,16 @@ impl Trace<'_> {
         let selected = names(columns);
         let key = names(&self.reach.table.key);
         if let Some(after) = after {
-            let sigil = match self.plan.dialect {
-                Dialect::Postgres => '$',
-                Dialect::Sqlite => '?',
-            };
             let numbers = (self.params.len() + 1..).take(after.len());
-            let params = Vec::from_iter(numbers.map(|number| format!("{sigil}{number}")));
+            let params =
+                Vec::from_iter(numbers.map(|number| self.plan.dialect.placeholder(number)));
             self.conditions
                 .push(format!("({key}) > ({})", params.join(", ")));
             self.params.extend_from_slice(after);
         }
         let sql = format!(
             "SELECT {selected} FROM {} WHERE {} ORDER BY {key} LIMIT {limit}",
-            self.reach.table.sql_name(),
+            self.plan.dialect.table_name(&self.reach.table),
             self.conditions.join(" AND "),
         );
         Statement {
@@ -309,7 +307,10 @@ impl Trace<'_> {
                 convert::list(values, Dialect::Postgres),
                 format!(" {operator} ANY(${number}{})", cast("::int8[]")),
             ),
-            (Dialect::Sqlite, [value]) => (value.clone(), format!(" {operator} ?{number}")),
+            (Dialect::Mysql | Dialect::Sqlite, [value]) => {
+                (value.clone(), format!(" {operator} ?{number}"))
+            }
+            (Dialect::Mysql, _) => return self.written_list(values),
             (Dialect::Sqlite, _) => {
                 let element = "iif(type = 'array', unhex(value ->> 0), value)";
                 let list = Json::from_iter(values.iter().map(sqlite_element)).to_string();
@@ -323,12 +324,25 @@ impl Trace<'_> {
         sql
     }
 
+    /// `IN` with a parameter for each of `values`. Some repeat, so that few statements are prepared.
+    fn written_list(&mut self, values: &[Value]) -> String {
+        if values.is_empty() {
+            return " IN (SELECT NULL FROM DUAL WHERE 1 = 0)".to_owned();
+        }
+        let first = self.params.len() + 1;
+        let padded = values.iter().cycle().take(values.len().next_power_of_two());
+        self.params.extend(padded.cloned());
+        let params =
+            (first..=self.params.len()).map(|number| self.plan.dialect.placeholder(number));
+        format!(" IN ({})", Vec::from_iter(params).join(", "))
+    }
+
     fn column(&self, index: usize) -> &Column {
         &self.reach.table.columns[index]
     }
 
     fn name(&self, column: usize) -> String {
-        quote(&self.column(column).name)
+        self.plan.dialect.quote(&self.column(column).name)
     }
 }
 

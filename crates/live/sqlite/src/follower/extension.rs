@@ -71,7 +71,11 @@ impl Interim {
             .invalidated
             .extend(commit.changes.drain(..).map(|change| change.table));
         commit.invalidated.extend(&self.tables);
-        Commit { seq, ..commit }
+        Commit {
+            seq,
+            is_visible: true,
+            ..commit
+        }
     }
 }
 

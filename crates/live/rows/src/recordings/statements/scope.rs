@@ -281,7 +281,7 @@ impl Scope {
     fn id(&self, schema: Option<&str>, name: &str, search_path: &[String]) -> Option<TableId> {
         let is_same = |written: &str, own: &str| match self.catalog.dialect {
             Dialect::Postgres => written == own,
-            Dialect::Sqlite => written.eq_ignore_ascii_case(own),
+            Dialect::Mysql | Dialect::Sqlite => written.eq_ignore_ascii_case(own),
         };
         let table = |id: &TableId| &self.catalog.tables[*id];
         let ids = self.ids.get(&name.to_ascii_lowercase())?.iter().copied();

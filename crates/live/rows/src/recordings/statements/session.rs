@@ -63,6 +63,10 @@ impl Session {
             |names: &[String]| BTreeSet::from_iter(names.iter().map(|name| name.to_lowercase()));
         let (zone, own_zone) = match catalog.dialect {
             Dialect::Postgres => (stated("timezone"), shared.database.time_zone()),
+            Dialect::Mysql => {
+                let own = catalog.session.settings.get("time_zone");
+                (stated("time_zone"), own.map(String::as_str))
+            }
             Dialect::Sqlite => {
                 let own = catalog.session.settings.get(LOCAL_TIME_SETTING);
                 (stated(LOCAL_TIME_SETTING), own.map(String::as_str))
@@ -116,7 +120,7 @@ impl Target {
         let id = connection.id.as_ref().unwrap_or(own);
         let has_same_oid = match catalog.dialect {
             Dialect::Postgres => id.split('/').next() == own.split('/').next(),
-            Dialect::Sqlite => false,
+            Dialect::Mysql | Dialect::Sqlite => false,
         };
         let is_standby = connection.replica || id.ends_with('/');
         if id != own && !has_same_oid && !accepts_others {
