@@ -6,6 +6,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 LARAVEL = "clients/php/tests/application"
+PLAIN_PHP = "clients/php/tests/plain"
 PYTHON = "tests/recorders/python"
 
 
@@ -85,6 +86,13 @@ APPLICATIONS += [
         ("prisma-libsql", "express", "sqlite"),
         ("drizzle-libsql", "hono", "sqlite"),
         ("drizzle-bettersqlite3", "http", "sqlite"),
+    ]
+]
+APPLICATIONS += [
+    Application("php", variant, database, ["php", "serve.php", setting], PLAIN_PHP, has_page=True)
+    for variant, database, setting in [
+        ("buffered", "postgres", "output_buffering=4096"),
+        ("strict", "sqlite", "session.use_strict_mode=1"),
     ]
 ]
 

@@ -156,7 +156,7 @@ class Site:
 def running(application, backend, folder, timeout_s=PATIENCE_S, routes=None):
     """Starts an application, and yields its `Site`."""
     if application.recorder not in ("django", "sqlalchemy"):
-        tools.need(application.recorder)
+        tools.need("laravel" if application.recorder == "php" else application.recorder)
     proxy = Proxy(backend, application)
     port = free_port()
     environment = os.environ | {

@@ -272,6 +272,18 @@ def test_a_connection_without_events_warns_and_bounds_the_age(site):
     assert body["max_age_s"] == 60
 
 
+def test_a_statement_on_raw_pdo_is_followed_once_it_is_recorded(site):
+    _, page = site.open(f"/raw/{TEAM}")
+    site.backend.change("teams", "name", TEAM)
+    assert page.last_reason() == "changed"
+
+
+def test_a_wrong_variable_is_logged_and_its_default_applies(backend, tmp_path):
+    with running(WORKER, backend, tmp_path, timeout_s="soon") as site:
+        site.http.get(f"/page/{TEAM}").raise_for_status()
+    assert (tmp_path / "laravel.log").read_text().count("a value of TIDINGS_TIMEOUT_S") == 1
+
+
 def test_concurrency_warns_and_bounds_the_age_where_laravel_has_it(site):
     response, recording_id = site.record("/concurrent")
     has_run = bool(response.json())
@@ -318,19 +330,6 @@ def test_a_later_time_object_is_a_renewal(site):
     stamps = [site.http.get("/account/stamp", headers=REFETCH).json()[0] for _refetch in range(2)]
     site.http.cookies.clear()
     assert stamps[0] == stamps[1] is not None
-
-
-def test_the_shared_sql_vectors():
-    def normalize(vector):
-        outline = "".join(vector["outline"].lower().split()) if vector["kind"] == "write" else None
-        return vector["kind"], vector["effect"], outline
-
-    tools.need("laravel")
-    vectors = json.loads((ROOT / "clients/sql-vectors.json").read_text())
-    results = json.loads(subprocess.check_output(["php", ROOT / "clients/php/tests/vectors.php"]))
-    for vector, result in zip(vectors["statements"], results["statements"], strict=True):
-        assert normalize(result) == normalize(vector), vector["text"]
-    assert results["scripts"] == [script["statements"] for script in vectors["scripts"]]
 
 
 @pytest.mark.parametrize("has_url", [False, True])

@@ -49,8 +49,8 @@ def test_the_loader_is_synchronous_and_only_its_current_url_is_kept(site):
     assert not {"async", "defer"} & attributes.keys()
     loader = site.http.get(attributes["src"])
     assert "immutable" in loader.headers["Cache-Control"]
-    for query in ["", "?v=earlier"]:
-        earlier = site.http.get(f"/_tidings/loader{query}")
+    for version in ["", "earlier"]:
+        earlier = site.http.get(re.sub(r"\w+$", version, attributes["src"]))
         assert earlier.text == loader.text
         assert "no-cache" in earlier.headers["Cache-Control"]
 
@@ -299,6 +299,10 @@ def test_the_digest_depends_only_on_the_user(site):
 
 def test_a_cache_does_not_pass_the_digest_to_another_user(site):
     sign_in(site, 7)
+    # Without a framework, no recorder can edit a response, so the application names the user.
+    if site.application.recorder == "php":
+        assert site.http.get("/account/public").status_code == 404
+        return
     assert user(site, "public") is None
     assert user(site, "cached")
     sign_in(site, 8)

@@ -288,7 +288,7 @@ def test_a_page_has_its_recording_and_the_loader(site):
     page = site.backend.subscribe(recording_id)
     site.backend.change("teams", "name", TEAM)
     assert page.last_reason() == "changed"
-    [source] = re.findall(r'<script[^>]* src="(/_tidings/loader.*?)"', response.text)
+    [source] = re.findall(r'<script[^>]* src="(/.tidings.loader.*?)"', response.text)
     loader = site.http.get(source)
     assert "javascript" in loader.headers["Content-Type"]
     assert f"{site.proxy.url}/v1/recordings/script.js" in loader.text.replace("\\/", "/")

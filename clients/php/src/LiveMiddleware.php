@@ -9,11 +9,11 @@ use Illuminate\Foundation\Http\Events\RequestHandled;
 use Illuminate\Http\Request;
 use Illuminate\Support\Facades\Event;
 use Symfony\Component\HttpFoundation\Response;
-use Tidings\Laravel\Recording\Recorder;
-use Tidings\Laravel\Recording\Store;
 use Tidings\Laravel\Recording\Visit;
 use Tidings\Laravel\Session\RefetchSession;
 use Tidings\Laravel\Session\SpareCookie;
+use Tidings\Recording\Recorder;
+use Tidings\Recording\Store;
 
 /** Names a read's recording in its response, and sends the recording after that. */
 final class LiveMiddleware
@@ -33,6 +33,9 @@ final class LiveMiddleware
         }
         if (Script::isRequested($request)) {
             return Script::response($request);
+        }
+        foreach (Settings::current()->warnings as $warning) {
+            app(Store::class)->warnOnce($warning);
         }
         SpareCookie::apply($request);
         $visit = Visit::begin($request);

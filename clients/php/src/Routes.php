@@ -5,19 +5,13 @@ declare(strict_types=1);
 namespace Tidings\Laravel;
 
 use Illuminate\Http\Request;
-use Illuminate\Support\Str;
-use Symfony\Component\HttpFoundation\Response;
-use Tidings\Laravel\Recording\Store;
+use Tidings\Recording\Store;
 
 /** Which routes can be live: those that are listed, and what their responses have shown so far. */
 final class Routes
 {
     /** The attribute of a request whose `Tidings-Refetch` has no effect. */
     public const IS_IGNORED = 'tidings.is_ignored';
-
-    private const DOCUMENT_START = '~^(?:\xEF\xBB\xBF|\s|<!--.*?-->)*+<(?:!doctype\s+)?html\b~is';
-    // An application can write the tag by hand, and a minifier can rewrite it.
-    private const META = '~<meta\s[^<>]*tidings-recording~i';
 
     public function __construct(private readonly Store $store)
     {
@@ -47,19 +41,8 @@ final class Routes
         if (Livewire::isUpdate($request)) {
             return null;
         }
-        $path = mb_scrub(rawurldecode($request->getBaseUrl() . $request->getPathInfo()));
-        if ($request->getRealMethod() === 'POST' && !Str::is(Settings::postReads(), $path)) {
-            return 'post_reads';
-        }
-        $routes = Settings::routes();
-        return $routes === null || Str::is($routes, $path) ? null : 'routes';
-    }
-
-    /** True for a whole HTML document without the tag. */
-    public static function isDocument(Response $response): bool
-    {
-        $html = (string) $response->getContent();
-        return preg_match(self::DOCUMENT_START, $html) && !preg_match(self::META, $html);
+        $path = rawurldecode($request->getBaseUrl() . $request->getPathInfo());
+        return Settings::current()->excluding($request->getRealMethod(), $path);
     }
 
     public function kind(?string $route): ?RouteKind

@@ -7,34 +7,25 @@ namespace Tidings\Laravel;
 use Illuminate\Http\Request;
 use Illuminate\Http\Response as LaravelResponse;
 use Symfony\Component\HttpFoundation\Response;
+use Tidings\Http\Asset;
+use Tidings\Http\Html;
 
-/**
- * The HTML that makes a page live, and the scripts that it refers to.
- *
- * The application serves them, so a page that opens while Tidings is down still has code that
- * retries.
- */
+/** Renders the tag, corrects it in a response, and serves the scripts that it refers to. */
 final class Script
 {
     private const LOADER_PATH = '/_tidings/loader';
     private const LIVEWIRE_PATH = '/_tidings/livewire';
-    private const TAG = '~<meta name="tidings-recording" content="[\w-]+"><script [^>]*></script>'
+    private const TAG = '~' . Html::TAG
         . '(?:<script src="[^"]*/_tidings/livewire[^>]*></script>)?~';
     private const USER = '~ data-tidings-user="[0-9a-f]{16}"~';
 
     public static function tag(string $id, string $baseUrl, ?string $nonce, ?string $user): string
     {
-        $script = static fn (string $path, string $attributes): string => sprintf(
-            '<script src="%s?v=%s" %s%s></script>',
-            e($baseUrl . $path),
-            self::digest(self::source($path)),
-            $attributes,
-            $nonce ? ' nonce="' . e($nonce) . '"' : '',
-        );
-        $userAttribute = $user ? " data-tidings-user=\"$user\"" : '';
-        return "<meta name=\"tidings-recording\" content=\"$id\">"
-            . $script(self::LOADER_PATH, "data-tidings-recorder$userAttribute")
-            . (Livewire::isInstalled() ? $script(self::LIVEWIRE_PATH, 'defer') : '');
+        $url = static fn (string $path): string => "$baseUrl$path?v=" . self::asset($path)->version;
+        $tag = Html::tag($id, $url(self::LOADER_PATH), $nonce, $user);
+        return Livewire::isInstalled()
+            ? $tag . Html::script($url(self::LIVEWIRE_PATH), 'defer', $nonce)
+            : $tag;
     }
 
     public static function isRequested(Request $request): bool
@@ -44,7 +35,7 @@ final class Script
 
     public static function containsTag(Response $response): bool
     {
-        return preg_match(self::TAG, (string) $response->getContent()) === 1;
+        return Html::containsTag((string) $response->getContent());
     }
 
     /** Keeps an error page from subscribing. Its status was not known when it was rendered. */
@@ -84,31 +75,18 @@ final class Script
         }
     }
 
-    /** A script's URL has a digest of its content, so browsers can keep it. */
     public static function response(Request $request): Response
     {
-        $source = self::source($request->getPathInfo());
-        $isCurrent = $request->query('v') === self::digest($source);
-        return new LaravelResponse($source, 200, [
-            'Cache-Control' => $isCurrent ? 'public, max-age=31536000, immutable' : 'no-cache',
-            'Content-Type' => 'text/javascript; charset=utf-8',
-            'X-Content-Type-Options' => 'nosniff',
-        ]);
+        $asset = self::asset($request->getPathInfo());
+        return new LaravelResponse($asset->source, 200, $asset->headers($request->query('v')));
     }
 
-    private static function source(string $path): string
+    private static function asset(string $path): Asset
     {
-        [$file, $placeholder, $url] = match ($path) {
-            self::LOADER_PATH => ['loader.js', '"SCRIPT_URL"', '/v1/recordings/script.js'],
-            self::LIVEWIRE_PATH => ['livewire.js', '"SERVER_URL"', '/'],
+        $serverUrl = Settings::current()->browserUrl();
+        return match ($path) {
+            self::LOADER_PATH => Asset::loader($serverUrl),
+            self::LIVEWIRE_PATH => new Asset('livewire.js', 'SERVER_URL', "$serverUrl/"),
         };
-        $flags = JSON_UNESCAPED_SLASHES | JSON_INVALID_UTF8_SUBSTITUTE;
-        $literal = json_encode(Settings::publicUrl() . $url, $flags);
-        return str_replace($placeholder, $literal, file_get_contents(__DIR__ . "/$file"));
-    }
-
-    private static function digest(string $source): string
-    {
-        return hash('xxh64', $source);
     }
 }

@@ -8,8 +8,8 @@ use Illuminate\Database\Eloquent\Model;
 use Illuminate\Foundation\Vite;
 use Illuminate\Http\Request;
 use Illuminate\Support\HtmlString;
-use InvalidArgumentException;
 use Tidings\Laravel\Recording\Visit;
+use Tidings\Live;
 
 /** What an application can call. */
 final class Tidings
@@ -43,10 +43,19 @@ final class Tidings
      */
     public static function follow(string|array $tables = [], ?int $maxAgeS = null): void
     {
-        if ($maxAgeS !== null && $maxAgeS < 1) {
-            throw new InvalidArgumentException("maxAgeS must be positive, found $maxAgeS");
+        Live::follow(array_map(self::tableName(...), (array) $tables), $maxAgeS);
+    }
+
+    /**
+     * Adds a statement that has bypassed Laravel's connections, as one on `getPdo()` does.
+     *
+     * It must have run on the default connection's database. `$rows` is the count of a write.
+     */
+    public static function record(string $sql, array $params = [], ?int $rows = null): void
+    {
+        if (Visit::active() !== null) {
+            Live::record($sql, $params, $rows, app('db')->connection()->getDriverName());
         }
-        Visit::current()?->gaps->follow(array_map(self::tableName(...), (array) $tables), $maxAgeS);
     }
 
     /** Returns the HTML of `@tidingsScript`, which is empty unless the page can be live. */

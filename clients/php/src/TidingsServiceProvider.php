@@ -7,18 +7,22 @@ namespace Tidings\Laravel;
 use Illuminate\Cache\Events\CacheHit;
 use Illuminate\Concurrency\ConcurrencyManager;
 use Illuminate\Contracts\Http\Kernel;
+use Illuminate\Database\Connectors\MariaDbConnector;
+use Illuminate\Database\Connectors\MySqlConnector;
 use Illuminate\Database\Connectors\PostgresConnector;
 use Illuminate\Database\Connectors\SQLiteConnector;
 use Illuminate\Database\Events\SchemaDumped;
 use Illuminate\Foundation\Http\Events\RequestHandled;
 use Illuminate\Routing\Events\RouteMatched;
+use Illuminate\Support\Facades\Log;
 use Illuminate\Support\ServiceProvider;
 use Illuminate\View\Compilers\BladeCompiler;
 use Tidings\Laravel\Database\CountingConnector;
 use Tidings\Laravel\Database\Listener;
-use Tidings\Laravel\Recording\Recorder;
-use Tidings\Laravel\Recording\Store;
 use Tidings\Laravel\Recording\Visit;
+use Tidings\Recording\Recorder;
+use Tidings\Recording\Recording;
+use Tidings\Recording\Store;
 
 /** Adds the middleware, the listeners and `@tidingsScript`. Tests record only with TIDINGS_URL. */
 final class TidingsServiceProvider extends ServiceProvider
@@ -29,14 +33,12 @@ final class TidingsServiceProvider extends ServiceProvider
         if (Settings::isEnabled()) {
             $this->wrapDrivers();
         }
-        $store = new Store($this->app->storagePath() . '/framework/cache');
+        $log = static fn (string $level, string $message): mixed => Log::log($level, $message);
+        $store = new Store($this->app->storagePath() . '/framework/cache', $log);
         $this->app->instance(Store::class, $store);
-        $this->app->singleton(Recorder::class, static fn (): Recorder => new Recorder(
-            $store,
-            Settings::urls(),
-            Settings::token(),
-            Settings::timeoutS(),
-        ));
+        $this->app->singleton(Recorder::class, static fn (): Recorder
+            => new Recorder($store, Settings::current()));
+        Recording::resolveWith(Visit::current(...));
 
         $events = $this->app->make('events');
         (new Listener($store))->subscribe($events);
@@ -70,7 +72,13 @@ final class TidingsServiceProvider extends ServiceProvider
     /** The application's own connectors take precedence. */
     private function wrapDrivers(): void
     {
-        $connectors = ['pgsql' => PostgresConnector::class, 'sqlite' => SQLiteConnector::class];
+        $connectors = [
+            'mysql' => MySqlConnector::class,
+            'pgsql' => PostgresConnector::class,
+            'sqlite' => SQLiteConnector::class,
+            // Before Laravel 11, only a package can have added this driver.
+            ...class_exists(MariaDbConnector::class) ? ['mariadb' => MariaDbConnector::class] : [],
+        ];
         foreach ($connectors as $driver => $class) {
             $this->app->bindIf("db.connector.$driver", static fn (): CountingConnector
                 => new CountingConnector(new $class()));

@@ -6,6 +6,7 @@ namespace Tidings\Laravel;
 
 use Illuminate\Auth\SessionGuard;
 use Illuminate\Http\Request;
+use Tidings\Http\Html;
 
 /** The signed-in user, whose change or loss the page takes as a sign-out. */
 final class User
@@ -14,9 +15,7 @@ final class User
     public static function digest(Request $request): ?string
     {
         $id = self::id($request);
-        return $id === null
-            ? null
-            : substr(hash_hmac('sha256', "tidings.user:$id", (string) config('app.key')), 0, 16);
+        return $id === null ? null : Html::userDigest((string) $id, (string) config('app.key'));
     }
 
     /** The guard's own `id` would load the user. */

@@ -24,7 +24,7 @@ final class Writes
             ...array_column($stores, 'lock_table'),
         ];
         $prefix = preg_quote($tablePrefix, '~');
-        $target = "~^(?:insert (?:or ignore )?into|update|delete from) \"$prefix(.+?)\"~";
+        $target = "~^(?:insert [a-z ]*into|update|delete from) [\"`]$prefix(.+?)[\"`]~";
         return preg_match($target, $query, $match) && in_array($match[1], $tables, true);
     }
 

@@ -2,22 +2,30 @@
 
 declare(strict_types=1);
 
-// Prints how the recorder treats each statement and script of the shared vectors.
+// Prints how the recorder treats each statement, script and variable of the shared vectors.
 
-use Tidings\Laravel\Database\Lexer;
-use Tidings\Laravel\Database\Session;
-use Tidings\Laravel\Database\Sql;
+use Tidings\Database\Dialect;
+use Tidings\Database\Lexer;
+use Tidings\Database\Session;
+use Tidings\Database\Sql;
+use Tidings\Settings;
 
-foreach (['Lexer', 'Session', 'Sql'] as $class) {
-    require __DIR__ . "/../src/Database/$class.php";
-}
+require __DIR__ . '/../autoload.php';
 
-$vectors = json_decode(file_get_contents(__DIR__ . '/../../sql-vectors.json'));
-$lexers = ['postgres' => Lexer::Postgres, 'sqlite' => Lexer::Sqlite];
+$read = static fn (string $name): object
+    => json_decode(file_get_contents(__DIR__ . "/../../$name"));
+$dialects = [
+    'mysql' => Dialect::Mysql,
+    'postgres' => Dialect::Postgres,
+    'sqlite' => Dialect::Sqlite,
+];
+$lexer = static fn (object $vector): Lexer
+    => Lexer::of($dialects[$vector->dialect], $vector->sql_mode ?? '');
+
+$vectors = $read('sql-vectors.json');
 $results = [];
-foreach ($vectors->statements as $vector) {
-    $lexer = $lexers[$vector->dialect];
-    $sql = new Sql($vector->text, $lexer);
+foreach ([...$vectors->statements, ...$vectors->mysql->statements] as $vector) {
+    $sql = new Sql($vector->text, $lexer($vector));
     $results['statements'][] = [
         'kind' => $sql->isControl() ? 'control' : ($sql->isRead() ? 'read' : 'write'),
         'effect' => match (true) {
@@ -28,7 +36,26 @@ foreach ($vectors->statements as $vector) {
         'outline' => $sql->writeOutline()->text,
     ];
 }
-foreach ($vectors->scripts as $vector) {
-    $results['scripts'][] = array_map(trim(...), $lexers[$vector->dialect]->split($vector->text));
+foreach ([...$vectors->scripts, ...$vectors->mysql->scripts] as $vector) {
+    $results['scripts'][] = array_map(trim(...), $lexer($vector)->split($vector->text));
+}
+
+$properties = [
+    'TIDINGS_URL' => 'urls',
+    'TIDINGS_PUBLIC_URL' => 'publicUrl',
+    'TIDINGS_TOKEN' => 'token',
+    'TIDINGS_TIMEOUT_S' => 'timeoutS',
+    'TIDINGS_ROUTES' => 'routes',
+];
+foreach ($read('settings-vectors.json')->variables as $name => $cases) {
+    foreach ($cases as $vector) {
+        putenv("$name=$vector->text");
+        $settings = Settings::fromEnvironment();
+        $results['variables'][$name][] = [
+            'value' => $settings->{$properties[$name]},
+            'warnings' => array_values($settings->warnings),
+        ];
+        putenv($name);
+    }
 }
 echo json_encode($results);

@@ -13,29 +13,30 @@ use Illuminate\Database\Events\StatementPrepared;
 use Illuminate\Database\Events\TransactionBeginning;
 use Illuminate\Database\Events\TransactionCommitted;
 use Illuminate\Database\Events\TransactionRolledBack;
-use PDO;
-use Throwable;
+use Tidings\Database\Dialect;
+use Tidings\Database\Lexer;
+use Tidings\Database\Session;
+use Tidings\Database\Sql;
 use Tidings\Laravel\Caches;
-use Tidings\Laravel\Recording\Store;
 use Tidings\Laravel\Recording\Visit;
 use Tidings\Laravel\Settings;
 use Tidings\Laravel\Writes;
+use Tidings\Recording\Store;
 use WeakMap;
 
 /** Notes the statements of all connections. It lives as long as the application does. */
 final class Listener
 {
-    /** @var WeakMap<PDO, Session> */
-    private WeakMap $sessions;
-    /** @var WeakMap<Connection, true> Those whose read `beforeSqlite` has just noted. */
+    private readonly Sessions $sessions;
+    /** @var WeakMap<Connection, true> Those whose read `beforeExecuting` has just noted. */
     private WeakMap $announced;
     /** @var array{string, Lexer}|null The arguments that `$lastSql` was converted from. */
     private ?array $lastQuery = null;
     private Sql $lastSql;
 
-    public function __construct(private readonly Store $store)
+    public function __construct(Store $store)
     {
-        $this->sessions = new WeakMap();
+        $this->sessions = new Sessions($store);
         $this->announced = new WeakMap();
     }
 
@@ -49,41 +50,40 @@ final class Listener
             $this->guarded($this->onTransaction(...)),
         );
         if (Settings::isEnabled()) {
-            app()->afterResolving('db', $this->observeSqlite(...));
+            app()->afterResolving('db', $this->observeConnections(...));
         }
     }
 
     /** Laravel 8 has no event for a new connection. */
-    private function observeSqlite(DatabaseManager $manager): void
+    private function observeConnections(DatabaseManager $manager): void
     {
-        $listener = $this->guarded($this->beforeSqlite(...));
-        $manager->extend('sqlite', static fn (array $config, ?string $name): Connection
-            => app('db.factory')->make($config, $name)->beforeExecuting($listener));
+        $listener = $this->guarded($this->beforeExecuting(...));
+        foreach (['mariadb', 'mysql', 'sqlite'] as $driver) {
+            // Newer versions of the manager rebind this closure, which therefore cannot be static.
+            $manager->extend($driver, fn (array $config, ?string $name): Connection
+                => app('db.factory')->make($config, $name)->beforeExecuting($listener));
+        }
     }
 
     private function guarded(Closure $listener): Closure
     {
-        return function (mixed ...$arguments) use ($listener): void {
-            try {
-                $listener(...$arguments);
-            } catch (Throwable $error) {
-                // Its message could quote a parameter.
-                Visit::current()?->gaps->noteMissing('of ' . $error::class);
-            }
+        return static function (mixed ...$arguments) use ($listener): void {
+            Visit::observe(static fn (): mixed => $listener(...$arguments));
         };
     }
 
-    /** SQLite refuses a missing table or column in `prepare`, and so before any event. */
-    private function beforeSqlite(string $query, array $bindings, Connection $connection): void
+    /** MySQL and SQLite refuse a missing table or column in `prepare`, and so before any event. */
+    private function beforeExecuting(string $query, array $bindings, Connection $connection): void
     {
         unset($this->announced[$connection]);
-        if (Visit::current()?->start() !== true || $connection->pretending()) {
+        $visit = Visit::current();
+        if ($visit?->start() !== true || $connection->pretending()) {
             return;
         }
-        $parts = Lexer::Sqlite->split($query);
-        if (count($parts) === 1 && $this->convert($connection, $parts[0])->isRead()) {
-            // This connects, so that the connection can be described.
-            $connection->getReadPdo();
+        $parts = $this->sessions->lexer($connection)->split($query);
+        $isRead = count($parts) === 1 && $this->convert($connection, $parts[0])->isRead();
+        $this->sessions->prepare($visit, $connection, $isRead);
+        if ($isRead) {
             $this->noteAttempts($connection, $query);
             $this->announced[$connection] = true;
         }
@@ -100,16 +100,16 @@ final class Listener
     private function noteAttempts(Connection $connection, string $query): void
     {
         $visit = Visit::current();
-        if (!$visit?->start() || Caches::isRateLimiting($query)) {
+        if (!$visit?->start() || self::isRateLimiting($query)) {
             return;
         }
-        foreach (self::lexer($connection)->split($query) as $part) {
+        foreach ($this->sessions->lexer($connection)->split($query) as $part) {
             $sql = $this->convert($connection, $part);
             if ($sql->isControl() || (!$sql->isRead() && !self::isSupported($connection))) {
                 continue;
             }
-            $pdos = self::candidates($connection, $sql->isRead() ? null : 'write');
-            $visit->statements->noteAttempt($sql, $this->describe($connection, $pdos));
+            $type = $sql->isRead() ? null : 'write';
+            $visit->statements->noteAttempt($sql, $this->sessions->describe($connection, $type));
         }
     }
 
@@ -120,11 +120,12 @@ final class Listener
             return;
         }
         $visit = Visit::current();
-        foreach (self::lexer($connection)->split($event->sql) as $query) {
+        $type = $event->readWriteType ?? null;
+        foreach ($this->sessions->lexer($connection)->split($event->sql) as $query) {
             $sql = $this->convert($connection, $query);
             if ($sql->endsTransaction() || Session::isChangedBy($sql)) {
-                foreach (self::candidates($connection, $event->readWriteType ?? null) as $pdo) {
-                    $this->session($connection, $pdo)->note($sql, $event->bindings);
+                foreach ($this->sessions->of($connection, $type) as $session) {
+                    $session->note($sql, $event->bindings);
                 }
             }
             if ($sql->endsTransaction()) {
@@ -141,13 +142,16 @@ final class Listener
 
     private function onTransaction(TransactionBeginning|TransactionRolledBack $event): void
     {
-        Visit::current()?->start();
+        $visit = Visit::current();
+        if ($visit?->start() && $event instanceof TransactionBeginning) {
+            $this->sessions->prepare($visit, $event->connection, isRead: false);
+        }
         // A commit that fails has no event, so the next transaction ends it.
         if ($event instanceof TransactionRolledBack || $event->connection->transactionLevel() < 2) {
             self::endTransaction($event->connection, isCommitted: false);
         }
-        foreach (self::candidates($event->connection, 'write') as $pdo) {
-            $this->session($event->connection, $pdo)->noteTransaction();
+        foreach ($this->sessions->of($event->connection, 'write') as $session) {
+            $session->noteTransaction();
         }
     }
 
@@ -166,13 +170,15 @@ final class Listener
 
     private function recordRead(Visit $visit, QueryExecuted $event, Sql $sql): void
     {
-        if (Caches::isRateLimiting($event->sql)) {
+        if (self::isRateLimiting($event->sql)) {
             return;
         }
         $connection = $event->connection;
-        $params = $sql->params($connection->prepareBindings($event->bindings));
-        $pdos = self::candidates($connection, $event->readWriteType ?? null);
-        foreach ($this->describe($connection, $pdos) as $description) {
+        // Laravel binds a float as text.
+        $bind = static fn (mixed $value): mixed => is_float($value) ? (string) $value : $value;
+        $params = $sql->params(array_map($bind, $connection->prepareBindings($event->bindings)));
+        $type = $event->readWriteType ?? null;
+        foreach ($this->sessions->describe($connection, $type) as $description) {
             $visit->statements->add($sql, $params, $description);
         }
     }
@@ -183,10 +189,9 @@ final class Listener
         if (!Writes::isRoutine($sql->text, $connection->getTablePrefix())) {
             $visit->hasWritten = true;
         }
-        if (self::isSupported($connection)) {
-            $rows = $sql->countsRows() ? CountingStatement::takeRows($event->sql) : null;
-            $rows ??= $sql->isPlainInsert() ? 1 : null;
-            [$description] = $this->describe($connection, self::candidates($connection, 'write'));
+        $description = $this->sessions->describeAfterWrite($connection);
+        if ($description !== null) {
+            $rows = $sql->changedRows(CountingStatement::takeRows($event->sql));
             $isOpen = $connection->transactionLevel() > 0 || $connection->getPdo()->inTransaction();
             $transaction = $isOpen ? spl_object_id($connection) : null;
             $visit->statements->addWrite($sql, $rows, $description, $transaction);
@@ -196,58 +201,22 @@ final class Listener
     /** Another kind of database quotes differently, so a write's outline could keep a value. */
     private static function isSupported(Connection $connection): bool
     {
-        return in_array($connection->getDriverName(), ['pgsql', 'sqlite'], true);
+        return Dialect::ofDriver($connection->getDriverName()) !== null;
     }
 
-    private static function lexer(Connection $connection): Lexer
+    private static function isRateLimiting(string $query): bool
     {
-        return $connection->getDriverName() === 'pgsql' ? Lexer::Postgres : Lexer::Sqlite;
+        return Caches::isRateLimiting(strtr($query, '`', '"'));
     }
 
     /** Both events of a statement need its SQL, and so does each further turn of a loop. */
     private function convert(Connection $connection, string $query): Sql
     {
-        $arguments = [$query, self::lexer($connection)];
+        $arguments = [$query, $this->sessions->lexer($connection)];
         if ($arguments !== $this->lastQuery) {
             $this->lastSql = Sql::fromPdo(...$arguments);
             $this->lastQuery = $arguments;
         }
         return $this->lastSql;
-    }
-
-    /**
-     * Returns the open connections that can have run a statement. With separate ones for reads and
-     * writes, only the latest versions of Laravel report which it was.
-     *
-     * @return list<PDO>
-     */
-    private static function candidates(Connection $connection, ?string $type): array
-    {
-        $write = $connection->getRawPdo();
-        $read = $connection->getRawReadPdo();
-        $pdos = match (true) {
-            !$read instanceof PDO, $read === $write => [$write],
-            $type === 'write', $connection->transactionLevel() > 0 => [$write],
-            $type === 'read' => [$read],
-            default => [$read, $write],
-        };
-        return array_values(array_filter($pdos, static fn (mixed $pdo): bool
-            => $pdo instanceof PDO));
-    }
-
-    /**
-     * @param list<PDO> $pdos
-     * @return non-empty-list<array>
-     */
-    private function describe(Connection $connection, array $pdos): array
-    {
-        $describe = fn (PDO $pdo): array => $this->session($connection, $pdo)->describe($pdo);
-        // A driver without PDO, such as MongoDB's, has another database.
-        return array_map($describe, $pdos) ?: [['id' => (string) $connection->getDriverName()]];
-    }
-
-    private function session(Connection $connection, PDO $pdo): Session
-    {
-        return $this->sessions[$pdo] ??= new Session($this->store, $connection, $pdo);
     }
 }

@@ -4,66 +4,8 @@ declare(strict_types=1);
 
 namespace Tidings\Laravel\Recording;
 
-/** What a response depends on besides its recorded statements. */
-final class Gaps
+/** Its warnings name Laravel's way to follow tables. */
+final class Gaps extends \Tidings\Recording\Gaps
 {
-    /** Bounds how long a page stays stale if something that it read is not followed. */
-    public const MAX_AGE_S = 60;
-
-    // The server's limits.
-    private const WARNINGS_MAX = 20;
-    private const WARNING_BYTES_MAX = 300;
-
-    /** Those of the application's own page and fragment caches. */
-    public int $cacheHits = 0;
-
-    /** @var list<string> */
-    private array $tables = [];
-    private ?int $maxAgeS = null;
-    private ?int $cacheExpiresS = null;
-    /** @var array<string, bool> Each warning, and whether the application's log gets it too. */
-    private array $warnings = [];
-
-    /** @param list<string> $tables */
-    public function follow(array $tables, ?int $maxAgeS): void
-    {
-        $this->tables = array_values(array_unique([...$this->tables, ...$tables]));
-        $this->maxAgeS = min($this->maxAgeS ?? $maxAgeS, $maxAgeS ?? $this->maxAgeS);
-    }
-
-    /** @param string $cause Completes "because". */
-    public function noteMissing(
-        string $cause,
-        string $fix = 'name their tables with Tidings::follow()',
-    ): void {
-        $this->follow([], self::MAX_AGE_S);
-        $effect = 'the page also refetches every ' . self::MAX_AGE_S . ' s';
-        $this->warnings["statements can be missing because $cause, so $effect; $fix"] = true;
-    }
-
-    public function noteCachedValue(int $ttlS): void
-    {
-        $this->cacheExpiresS = max(1, min($ttlS, $this->cacheExpiresS ?? $ttlS));
-        $warning = 'a value came from the cache, so the page shows its changes only after the '
-            . 'entry expires; read it without the cache to have them at once';
-        $this->warnings[$warning] = false;
-    }
-
-    /** Logs what is missing, and returns members of the PUT. */
-    public function report(Store $store, string $route): array
-    {
-        foreach (array_keys(array_filter($this->warnings)) as $warning) {
-            $store->warnOnce("in $route, $warning");
-        }
-        return [
-            'tables' => $this->tables,
-            'max_age_s' => $this->maxAgeS,
-            'cache_expires_s' => $this->cacheExpiresS,
-            'cache_hits' => $this->cacheHits,
-            'warnings' => array_map(
-                static fn (string $text): string => mb_strcut($text, 0, self::WARNING_BYTES_MAX),
-                array_slice(array_keys($this->warnings), 0, self::WARNINGS_MAX),
-            ),
-        ];
-    }
+    protected const FOLLOW = 'Tidings::follow()';
 }

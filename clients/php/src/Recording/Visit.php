@@ -4,17 +4,19 @@ declare(strict_types=1);
 
 namespace Tidings\Laravel\Recording;
 
-use Closure;
 use Illuminate\Container\Container;
 use Illuminate\Database\Events\QueryExecuted;
 use Illuminate\Http\Request;
 use Symfony\Component\HttpFoundation\Response;
-use Throwable;
+use Tidings\Http\Html;
 use Tidings\Laravel\Reload;
 use Tidings\Laravel\RouteKind;
 use Tidings\Laravel\Routes;
 use Tidings\Laravel\Settings;
 use Tidings\Laravel\Tidings;
+use Tidings\Recording\Recorder;
+use Tidings\Recording\Recording;
+use Tidings\Recording\Store;
 
 /**
  * One read, from its start to its recording.
@@ -26,29 +28,19 @@ use Tidings\Laravel\Tidings;
  *
  * The current visit is kept in the container, which Octane discards after each request.
  */
-final class Visit
+final class Visit extends Recording
 {
-    public bool $hasTag = false;
-    public bool $hasWritten = false;
-    public readonly Statements $statements;
-    public readonly Gaps $gaps;
-
     private readonly Routes $routes;
-    private readonly bool $isRefetch;
     private readonly bool $isRequested;
     private ?string $route = null;
     private bool $isDecided = false;
     private ?string $routeAtStart = null;
-    private ?string $id = null;
-    private bool $hasPermit = false;
     private bool $isDocument = false;
 
-    private function __construct(public readonly Request $request, private readonly Store $store)
+    private function __construct(public readonly Request $request, Store $store)
     {
-        $this->statements = new Statements();
+        parent::__construct($store, new Gaps(), Tidings::isRefetch($request));
         $this->routes = new Routes($store);
-        $this->isRefetch = Tidings::isRefetch($request);
-        $this->gaps = new Gaps();
         $this->isRequested = $this->isRefetch || $request->headers->get('Tidings-Record') === '1';
     }
 
@@ -98,7 +90,8 @@ final class Visit
 
     public function noteResponse(Response $response): void
     {
-        $this->isDocument = !$this->hasTag && !$this->isFragment() && Routes::isDocument($response);
+        $this->isDocument = !$this->hasTag && !$this->isFragment()
+            && Html::isPlainDocument((string) $response->getContent());
         if ($this->isDocument && $this->isRequested && !$this->isRefetch) {
             $this->store->warnOnce(
                 'a request with Tidings-Record was not recorded, because its HTML document lacks '
@@ -110,11 +103,6 @@ final class Visit
     public function isHtmx(): bool
     {
         return $this->request->headers->has('HX-Request');
-    }
-
-    public function id(): string
-    {
-        return $this->id ?? Recorder::PLACEHOLDER;
     }
 
     /** Starts before the controller reads a cache, or begins a transaction. */
@@ -136,7 +124,8 @@ final class Visit
             $this->routeAtStart = $this->route;
             $kind = $this->routes->kind($this->route) ?? RouteKind::Page;
             if (Settings::isEnabled() && ($this->isLive() || $kind === RouteKind::Page)) {
-                $this->guarded($this->post(...));
+                $replaced = $this->request->headers->get('Tidings-Record');
+                $this->guarded(fn () => $this->post(app(Recorder::class), $this->route, $replaced));
             }
         }
         return $this->id() !== Recorder::PLACEHOLDER;
@@ -153,36 +142,18 @@ final class Visit
             if ($this->id === Recorder::PLACEHOLDER) {
                 app(Recorder::class)->probe();
             } elseif ($this->id !== null && $isSuccessful && $this->isLive()) {
-                app(Recorder::class)->finish($this->id, $this->route, $this->body());
+                $this->noteMissingEvents();
+                $startedAt = (float) $this->request->server('REQUEST_TIME_FLOAT', microtime(true));
+                $body = $this->body($this->route, $startedAt);
+                app(Recorder::class)->finish($this->id, $this->route, $body);
             }
         });
-    }
-
-    private function guarded(Closure $work): void
-    {
-        try {
-            $work();
-        } catch (Throwable $error) {
-            // Its message could quote a parameter.
-            $this->store->warnOnce('a request was not recorded because of ' . $error::class);
-        }
     }
 
     /** htmx and Turbo can take a fragment from a whole document. */
     private function isFragment(): bool
     {
         return $this->isHtmx() || $this->request->headers->has('Turbo-Frame');
-    }
-
-    private function post(): void
-    {
-        $replaced = (string) $this->request->headers->get('Tidings-Record');
-        $isNamed = $this->isRefetch && preg_match('/^[A-Za-z0-9_-]{2,128}$/D', $replaced);
-        [$this->id, $this->hasPermit] = app(Recorder::class)->start([
-            'name' => $this->route,
-            'refetch' => $this->isRefetch,
-            'replaces' => $isNamed ? $replaced : null,
-        ]);
     }
 
     private function rememberRoute(): void
@@ -205,22 +176,5 @@ final class Visit
         if (config($setting) === false) {
             $this->gaps->noteMissing('the cache reports no hits', "set $setting to true");
         }
-    }
-
-    private function body(): string
-    {
-        $this->statements->addFailedAttempts();
-        if (!$this->statements->isComplete) {
-            $this->gaps->noteMissing('of the limits of a recording');
-        }
-        $this->noteMissingEvents();
-        $now = microtime(true);
-        $durationS = $now - (float) $this->request->server('REQUEST_TIME_FLOAT', $now);
-        return $this->statements->encode(array_filter([
-            'name' => $this->route,
-            'duration_ms' => max(1, (int) round($durationS * 1000)),
-            'refetch' => $this->isRefetch,
-            ...$this->gaps->report($this->store, $this->route ?? 'a request'),
-        ]));
     }
 }

@@ -9,6 +9,7 @@ use Illuminate\Session\Store;
 use Illuminate\Support\Arr;
 use Tidings\Laravel\Reload;
 use Tidings\Laravel\Tidings;
+use Tidings\Session\Times;
 
 /**
  * A session as a refetch has loaded it. It saves the changes, but nothing for the mere visit.

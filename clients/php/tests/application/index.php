@@ -24,6 +24,7 @@ require 'Illuminate/autoload.php';
 if (is_dir(__DIR__ . '/vendor')) {
     require __DIR__ . '/vendor/autoload.php';
 } else {
+    require __DIR__ . '/../../autoload.php';
     spl_autoload_register(static function (string $class): void {
         if (str_starts_with($class, 'Tidings\\Laravel\\')) {
             require __DIR__ . '/../../src/' . strtr(substr($class, 16), '\\', '/') . '.php';

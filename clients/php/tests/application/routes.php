@@ -191,6 +191,15 @@ Route::get('silenced/{id}', static function (int $id) use ($readTeam): array {
     return $readTeam($id);
 });
 
+Route::get('inserted', static fn (): array => [DB::table('tickets')->insertGetId([])]);
+
+Route::get('raw/{id}', static function (int $id): array {
+    $statement = DB::getPdo()->prepare('select name from teams where id = ?');
+    $statement->execute([$id]);
+    Tidings::record($statement->queryString, [$id]);
+    return [$statement->fetchColumn()];
+});
+
 Route::get('concurrent', static fn (): array
     => class_exists(Concurrency::class) ? [Concurrency::run([])] : []);
 

@@ -28,7 +28,7 @@ $app->afterBootstrapping(LoadConfiguration::class, static function () use ($stor
     $url = getenv('DATABASE_URL');
     $database = str_starts_with($url, 'sqlite:')
         ? ['driver' => 'sqlite', 'database' => substr($url, strlen('sqlite:'))]
-        : ['driver' => 'pgsql', 'url' => $url];
+        : ['url' => $url];
     config([
         'auth.defaults.guard' => 'web',
         'auth.guards.web' => ['driver' => 'session', 'provider' => 'users'],
@@ -41,6 +41,7 @@ $app->afterBootstrapping(LoadConfiguration::class, static function () use ($stor
         ]],
         'database' => ['default' => 'main', 'connections' => [
             'main' => $database,
+            'manual' => $database + ['options' => [PDO::ATTR_AUTOCOMMIT => false]],
             'other' => ['driver' => 'sqlite', 'database' => ':memory:'],
             'persistent' => $database + ['options' => [PDO::ATTR_PERSISTENT => true]],
             'split' => $database + ['read' => ['timezone' => 'Asia/Tokyo'], 'write' => []],

@@ -2,7 +2,7 @@
 
 declare(strict_types=1);
 
-namespace Tidings\Laravel\Recording;
+namespace Tidings\Recording;
 
 use RuntimeException;
 

@@ -2,7 +2,7 @@
 
 declare(strict_types=1);
 
-namespace Tidings\Laravel\Session;
+namespace Tidings\Session;
 
 use DateTimeInterface;
 

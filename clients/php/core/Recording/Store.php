@@ -2,9 +2,9 @@
 
 declare(strict_types=1);
 
-namespace Tidings\Laravel\Recording;
+namespace Tidings\Recording;
 
-use Illuminate\Support\Facades\Log;
+use Closure;
 use Throwable;
 
 /**
@@ -17,21 +17,34 @@ final class Store
 {
     private const WARNING_INTERVAL_S = 3600;
 
-    public function __construct(private readonly string $directory)
+    /** @param Closure(string, string): mixed $log Takes a level of PSR-3, and a message. */
+    public function __construct(
+        private readonly string $directory,
+        private readonly Closure $log,
+        private readonly int $directoryMode = 0777,
+    ) {
+    }
+
+    /** Uses a private directory among the system's temporary files, and PHP's error log. */
+    public static function temporary(): self
     {
+        $user = function_exists('posix_geteuid') ? posix_geteuid() : PHP_SAPI;
+        $directory = sys_get_temp_dir() . '/tidings-' . hash('xxh64', __DIR__ . $user);
+        $log = static fn (string $level, string $message): bool => error_log($message);
+        return new self($directory, $log, 0700);
     }
 
     /** Returns null if the key has no value. */
     public function get(string $key): mixed
     {
         $path = $this->path($key);
-        return is_file($path) ? json_decode((string) @file_get_contents($path), true) : null;
+        return @is_file($path) ? json_decode((string) @file_get_contents($path), true) : null;
     }
 
     public function put(string $key, mixed $value): void
     {
-        if (!is_dir($this->directory)) {
-            @mkdir($this->directory, recursive: true);
+        if (!@is_dir($this->directory)) {
+            @mkdir($this->directory, $this->directoryMode, recursive: true);
         }
         // A reader must not see half of a value.
         $draft = $this->path(random_bytes(16));
@@ -46,14 +59,14 @@ final class Store
     {
         if (time() - ($this->get("warning $message") ?? 0) > self::WARNING_INTERVAL_S) {
             $this->put("warning $message", time());
-            self::log('warning', $message);
+            $this->log('warning', $message);
         }
     }
 
-    public static function log(string $level, string $message): void
+    public function log(string $level, string $message): void
     {
         try {
-            Log::log($level, "Tidings: $message");
+            ($this->log)($level, "Tidings: $message");
         } catch (Throwable) {
             // The application's log can be a table, and its transaction can have failed.
         }

@@ -2,7 +2,7 @@
 
 declare(strict_types=1);
 
-namespace Tidings\Laravel\Database;
+namespace Tidings\Database;
 
 use Stringable;
 
@@ -23,6 +23,10 @@ final class Sql
         'discard', 'end', 'fetch', 'listen', 'load', 'lock', 'move', 'notify', 'pragma', 'release',
         'reset', 'rollback', 'savepoint', 'set', 'show', 'start', 'unlisten', 'vacuum',
     ];
+    private const MYSQL_CONTROL_WORDS = [
+        '', 'analyze', 'begin', 'commit', 'deallocate', 'desc', 'describe', 'flush', 'lock',
+        'release', 'rollback', 'savepoint', 'set', 'show', 'start', 'unlock', 'use', 'xa',
+    ];
 
     /** The text without its strings, quoted names and comments. */
     public readonly string $code;
@@ -34,18 +38,19 @@ final class Sql
     /** @param list<int|string> $keys The binding of each placeholder. */
     public function __construct(
         public readonly string $text,
-        private readonly Lexer $lexer,
+        public readonly Lexer $lexer,
         private readonly array $keys = [],
     ) {
         $this->code = $lexer->code($text);
-        preg_match('~^[\s(]*+(\w*)~', $this->code, $match);
+        // In MariaDB, `set statement … for` precedes another statement.
+        preg_match('~^(?:\s*set\s+statement\s.*?\bfor\b)?[\s(]*+(\w*)~is', $this->code, $match);
         $this->verb = strtolower($match[1]);
     }
 
     /** Replaces PDO's placeholders, `?` and `:name`. */
     public static function fromPdo(string $query, Lexer $lexer): self
     {
-        $isPostgres = $lexer === Lexer::Postgres;
+        $isPostgres = $lexer->dialect === Dialect::Postgres;
         $keys = [];
         $position = 0;
         $replace = static function (array $token) use ($isPostgres, &$keys, &$position): string {
@@ -62,9 +67,22 @@ final class Sql
         return new self($text, $lexer, $keys);
     }
 
+    /** Takes a statement that has Postgres's own placeholders. */
+    public static function numbered(string $query, int $paramCount): self
+    {
+        $keys = array_keys(array_fill(0, $paramCount, null));
+        return new self($query, Lexer::of(Dialect::Postgres), $keys);
+    }
+
+    public function isMysql(): bool
+    {
+        return $this->lexer->dialect === Dialect::Mysql;
+    }
+
     public function isControl(): bool
     {
-        return in_array($this->verb, self::CONTROL_WORDS, true);
+        $words = $this->isMysql() ? self::MYSQL_CONTROL_WORDS : self::CONTROL_WORDS;
+        return in_array($this->verb, $words, true);
     }
 
     public function endsTransaction(): bool
@@ -72,16 +90,21 @@ final class Sql
         return in_array($this->verb, ['abort', 'commit', 'end', 'rollback'], true);
     }
 
-    /** True if the driver's row count is that of the changed rows. */
-    public function countsRows(): bool
+    /** Returns at most the rows that a successful write has changed, given the driver's count. */
+    public function changedRows(?int $count): ?int
     {
-        return in_array($this->verb, ['delete', 'insert', 'merge', 'replace', 'update'], true);
-    }
-
-    /** True if it affects at least one row, or else fails. */
-    public function isPlainInsert(): bool
-    {
-        return preg_match('~^\s*insert\s+into\b(?!.*\b(?:conflict|select)\b)~is', $this->code) > 0;
+        if (!in_array($this->verb, ['delete', 'insert', 'merge', 'replace', 'update'], true)) {
+            return null;
+        }
+        if ($count === null || $count < 0) {
+            // Such an insert affects at least one row, or else fails.
+            $plainInsert = '~^\s*insert\s+into\b(?!.*\b(?:conflict|duplicate|select)\b)~is';
+            return preg_match($plainInsert, $this->code) ? 1 : null;
+        }
+        // MySQL counts a row twice that an upsert has replaced.
+        $isUpsert = $this->isMysql()
+            && ($this->verb === 'replace' || preg_match('~\bduplicate\s+key\b~i', $this->code));
+        return $isUpsert ? intdiv($count + 1, 2) : $count;
     }
 
     /** A statement that is not recognised counts as a write, which is sent without its values. */
@@ -101,20 +124,21 @@ final class Sql
     /**
      * Returns the values as the database got them, or null if one of them is not certain.
      *
-     * Laravel binds an integer as such, and everything else as text, including a float.
-     *
-     * @param array<int|string, mixed> $bindings From `Connection::prepareBindings`.
-     * @return list<int|string|null>|null
+     * @param array<int|string, mixed> $bindings By position from 0, or by name.
+     * @return list<mixed>|null
      */
     public function params(array $bindings): ?array
     {
         $values = [];
         foreach ($bindings as $key => $value) {
-            $value = is_float($value) || $value instanceof Stringable ? (string) $value : $value;
+            $value = $value instanceof Stringable ? (string) $value : $value;
             // Postgres gets a string only up to its first NUL.
-            $isText = is_string($value) && !str_contains($value, "\0");
-            if (!$isText && !is_int($value) && $value !== null) {
+            $isCut = is_string($value) && !$this->isMysql() && str_contains($value, "\0");
+            if ($isCut || (!is_scalar($value) && $value !== null)) {
                 return null;
+            }
+            if (is_string($value) && $this->isMysql() && !preg_match('//u', $value)) {
+                $value = ['$bytes' => base64_encode($value)];
             }
             $values[is_int($key) ? $key : ':' . ltrim($key, ':')] = $value;
         }
@@ -141,8 +165,8 @@ final class Sql
     {
         $lexer = $this->lexer;
         // A placeholder cannot replace the string in `interval '1 day'`, or the 8 in `numeric(8)`.
-        $value = "~(?:{$lexer->quotedName()})(*SKIP)(*F)|(?<comment>{$lexer->comment()})"
-            . '|(?<lead>(?:[=<>]|\b(?:like|limit|offset))\s*+)?(?:' . $lexer->string()
+        $value = "~(?:$lexer->quotedName)(*SKIP)(*F)|(?<comment>$lexer->comment)"
+            . '|(?<lead>(?:[=<>]|\b(?:like|limit|offset))\s*+)?(?:' . $lexer->string
             . '|(?<placeholder>(?<!\w)\$\d+)|(?<!\w)-?\d[\d.]*+(?!\w))~isx';
         // No driver accepts NUL in SQL, so it can mark the place of a value.
         $flags = PREG_UNMATCHED_AS_NULL;
@@ -157,7 +181,7 @@ final class Sql
         $text = preg_replace($lexer->outside($rows), '', $text);
         $number = 0;
         return preg_replace_callback('~\x00~', function () use (&$number): string {
-            return $this->lexer === Lexer::Postgres ? '$' . ++$number : '?';
+            return $this->lexer->dialect === Dialect::Postgres ? '$' . ++$number : '?';
         }, $text);
     }
 }

@@ -2,7 +2,7 @@
 
 declare(strict_types=1);
 
-namespace Tidings\Laravel\Recording;
+namespace Tidings\Recording;
 
 /**
  * The rows that each write has affected, by its entry in the recording.

@@ -2,9 +2,10 @@
 
 declare(strict_types=1);
 
-namespace Tidings\Laravel\Recording;
+namespace Tidings\Recording;
 
 use CurlHandle;
+use Tidings\Settings;
 
 /**
  * The two calls of a recording, behind a circuit breaker that all processes share.
@@ -38,14 +39,9 @@ final class Recorder
     private ?CurlHandle $curl = null;
     private readonly string $key;
 
-    /** @param non-empty-list<string> $urls */
-    public function __construct(
-        private readonly Store $store,
-        private readonly array $urls,
-        private readonly string $token,
-        private readonly float $timeoutS,
-    ) {
-        $this->key = implode(' ', ['breaker', $token, ...$urls]);
+    public function __construct(private readonly Store $store, private readonly Settings $settings)
+    {
+        $this->key = implode(' ', ['breaker', $settings->token, ...$settings->urls]);
     }
 
     /**
@@ -56,7 +52,7 @@ final class Recorder
     public function start(array $members): array
     {
         $state = $this->state();
-        $isOpen = self::failureAgeS($state) < self::FAILURE_MAX_AGE_S;
+        $isOpen = self::failureAgeS($state) < self::FAILURE_MAX_AGE_S || !$this->settings->urls;
         return $isOpen ? [self::PLACEHOLDER, false] : $this->post($state, $members);
     }
 
@@ -74,7 +70,7 @@ final class Recorder
     public function finish(string $id, ?string $name, string $body): void
     {
         $state = $this->state();
-        $timeoutS = max($this->timeoutS, self::PUT_TIMEOUT_S);
+        $timeoutS = max($this->settings->timeoutS, self::PUT_TIMEOUT_S);
         try {
             $this->call($state['node'], 'PUT', "/v1/recordings/$id", $body, $timeoutS);
         } catch (CallFailed $failure) {
@@ -106,7 +102,8 @@ final class Recorder
         $node = $state['node'];
         $body = json_encode((object) array_filter($members), JSON_INVALID_UTF8_SUBSTITUTE);
         try {
-            $response = $this->call($node, 'POST', '/v1/recordings', $body, $this->timeoutS);
+            $timeoutS = $this->settings->timeoutS;
+            $response = $this->call($node, 'POST', '/v1/recordings', $body, $timeoutS);
             $id = $response['id'] ?? null;
             if (!is_string($id) || !preg_match('/^[\w-]{1,128}$/D', $id)) {
                 throw new CallFailed('the response is not from Tidings; check TIDINGS_URL', 200);
@@ -117,7 +114,7 @@ final class Recorder
         }
         if ($state['failedAt'] !== null) {
             $this->store->put($this->key, ['failedAt' => null, 'status' => null] + $state);
-            Store::log('info', 'pages are live again');
+            $this->store->log('info', 'pages are live again');
         }
         // An older server issues no permits.
         return [$id, ($response['bypass_cache'] ?? true) === true];
@@ -131,25 +128,25 @@ final class Recorder
             && $failure->getCode() !== $loggedStatus;
         $isNews = $loggedStatus === null || $needsOtherFix;
         $this->store->put($this->key, [
-            'node' => ($node + 1) % count($this->urls),
+            'node' => ($node + 1) % count($this->settings->urls),
             'failedAt' => microtime(true),
             'status' => $isNews ? $failure->getCode() : $loggedStatus,
         ]);
         if ($isNews) {
-            Store::log('warning', "pages are served, but are not live: {$failure->getMessage()}");
+            $cause = $failure->getMessage();
+            $this->store->log('warning', "pages are served, but are not live: $cause");
         }
     }
 
     /** Returns the JSON of a successful response. */
     private function call(int $node, string $verb, string $path, string $body, float $limitS): mixed
     {
-        $url = $this->urls[$node];
-        if (!preg_match('~^https?://[!-\~]+$~Di', $url) || preg_match('/[^!-~]/', $this->token)) {
-            throw new CallFailed(
-                'TIDINGS_URL must be an http:// or https:// URL, and TIDINGS_TOKEN one ASCII word',
-            );
+        $url = $this->settings->urls[$node];
+        if (!function_exists('curl_exec')) {
+            throw new CallFailed('PHP lacks `curl_exec`; install and enable its extension `curl`');
         }
-        $authorization = $this->token === '' ? [] : ["Authorization: Bearer $this->token"];
+        $token = $this->settings->token;
+        $authorization = $token === null ? [] : ["Authorization: Bearer $token"];
         $this->curl ??= curl_init();
         curl_setopt_array($this->curl, [
             CURLOPT_URL => $url . $path,

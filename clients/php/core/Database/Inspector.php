@@ -2,9 +2,11 @@
 
 declare(strict_types=1);
 
-namespace Tidings\Laravel\Database;
+namespace Tidings\Database;
 
 use PDO;
+use PDOStatement;
+use ReflectionMethod;
 use Throwable;
 
 /** Reads the state of a connection that a statement's meaning depends on. */
@@ -26,6 +28,10 @@ final class Inspector
                     'lc_time', 'pg_trgm.similarity_threshold', 'pg_trgm.word_similarity_threshold',
                     'pg_trgm.strict_word_similarity_threshold', 'timezone']) as name))
         SQL;
+    private const MYSQL = <<<'SQL'
+        select database(), concat(@@hostname, ':', @@port), @@read_only, @@sql_mode, @@time_zone,
+            @@collation_connection
+        SQL;
     private const SQLITE_LOCAL_TIME = <<<'SQL'
         select datetime('2026-01-01', 'localtime') || ' ' || datetime('2026-07-01', 'localtime')
         SQL;
@@ -34,41 +40,60 @@ final class Inspector
     public static function inspect(PDO $pdo): array
     {
         $driver = $pdo->getAttribute(PDO::ATTR_DRIVER_NAME);
-        return match ($driver) {
-            'pgsql' => self::inspectPostgres($pdo),
-            'sqlite' => self::inspectSqlite($pdo),
-            // Without an `id`, the server would take another kind of database for its own.
-            default => ['id' => $driver],
-        };
+        $errorMode = $pdo->getAttribute(PDO::ATTR_ERRMODE);
+        $pdo->setAttribute(PDO::ATTR_ERRMODE, PDO::ERRMODE_EXCEPTION);
+        try {
+            return match (Dialect::ofDriver($driver)) {
+                Dialect::Mysql => self::inspectMysql($pdo),
+                Dialect::Postgres => self::inspectPostgres($pdo),
+                Dialect::Sqlite => self::inspectSqlite($pdo),
+                // Without an `id`, the server would take another kind of database for its own.
+                null => ['id' => $driver],
+            };
+        } finally {
+            $pdo->setAttribute(PDO::ATTR_ERRMODE, $errorMode);
+        }
+    }
+
+    private static function inspectMysql(PDO $pdo): array
+    {
+        [[$database, $id, $readOnly, $sqlMode, $zone, $collation]] = self::rows($pdo, self::MYSQL);
+        return [
+            'id' => $id,
+            'search_path' => (string) $database === '' ? [] : [$database],
+            'replica' => !in_array((string) $readOnly, ['0', 'OFF'], true),
+            'settings' => [
+                'sql_mode' => (string) $sqlMode,
+                'time_zone' => $zone,
+                'collation_connection' => $collation,
+            ],
+        ];
     }
 
     private static function inspectPostgres(PDO $pdo): array
     {
         $needsSavepoint = $pdo->inTransaction();
         if ($needsSavepoint) {
-            $pdo->exec('savepoint tidings');
+            self::rows($pdo, 'savepoint tidings');
         }
         try {
-            // This takes one round trip, and leaves no prepared statement in a pooler.
-            $statement = $pdo->prepare(self::POSTGRES, [PDO::ATTR_EMULATE_PREPARES => true]);
-            $statement->execute();
-            return json_decode($statement->fetchColumn(), true, flags: JSON_THROW_ON_ERROR);
+            [[$json]] = self::rows($pdo, self::POSTGRES);
+            return json_decode($json, true, flags: JSON_THROW_ON_ERROR);
         } catch (Throwable $error) {
             if ($needsSavepoint) {
-                $pdo->exec('rollback to savepoint tidings');
+                self::rows($pdo, 'rollback to savepoint tidings');
             }
             throw $error;
         } finally {
             if ($needsSavepoint) {
-                $pdo->exec('release savepoint tidings');
+                self::rows($pdo, 'release savepoint tidings');
             }
         }
     }
 
     private static function inspectSqlite(PDO $pdo): array
     {
-        $column = static fn (string $query): array
-            => $pdo->query($query)->fetchAll(PDO::FETCH_COLUMN);
+        $column = static fn (string $query): array => array_column(self::rows($pdo, $query), 0);
         [$path] = $column("select file from pragma_database_list where name = 'main'");
         clearstatcache();
         $file = $path ? stat($path) : null;
@@ -83,5 +108,20 @@ final class Inspector
                 ['binary', 'nocase', 'rtrim'],
             )),
         ];
+    }
+
+    /** Runs a statement that neither our hooks nor the application's subclasses see. */
+    private static function rows(PDO $pdo, string $query): array
+    {
+        $prepare = $pdo instanceof \Tidings\PDO
+            ? (new ReflectionMethod(PDO::class, 'prepare'))->getClosure($pdo)
+            : $pdo->prepare(...);
+        $statement = $prepare($query, [
+            // On Postgres, this takes one round trip, and leaves no prepared statement in a pooler.
+            PDO::ATTR_EMULATE_PREPARES => true,
+            PDO::ATTR_STATEMENT_CLASS => [PDOStatement::class],
+        ]);
+        $statement->execute();
+        return $statement->fetchAll(PDO::FETCH_NUM);
     }
 }

@@ -2,9 +2,9 @@
 
 declare(strict_types=1);
 
-namespace Tidings\Laravel\Recording;
+namespace Tidings\Recording;
 
-use Tidings\Laravel\Database\Sql;
+use Tidings\Database\Sql;
 
 /**
  * Collects the statements of one request, without duplicates and within a recording's limits.
@@ -120,7 +120,7 @@ final class Statements
 
     private function connectionIndex(array $connection): int
     {
-        $json = self::json($connection);
+        $json = $connection === [] ? '{}' : self::json($connection);
         if (!isset($this->connections[$json])) {
             $this->connections[$json] = count($this->connections);
             $this->bytes += strlen($json) + 1;

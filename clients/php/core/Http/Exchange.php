@@ -1,0 +1,92 @@
+<?php
+
+declare(strict_types=1);
+
+namespace Tidings\Http;
+
+use Tidings\Recording\Recording;
+use Tidings\Recording\Store;
+use Tidings\Session\SpareCookie;
+use Tidings\Settings;
+
+/** Does for an application without a framework what a middleware would do around each request. */
+final class Exchange
+{
+    public const REQUEST_HEADERS = 'Tidings-Record, Tidings-Refetch';
+
+    /** Null unless the request is a read of a listed path. */
+    public ?Visit $visit = null;
+
+    public function __construct(
+        private readonly Request $request,
+        private readonly Settings $settings,
+        private readonly ?string $entryPath,
+    ) {
+    }
+
+    public function begin(): void
+    {
+        $request = $this->request;
+        if ($request->loaderVersion() !== null) {
+            $this->serveLoader();
+        }
+        $store = Store::temporary();
+        array_map($store->warnOnce(...), $this->settings->warnings);
+        $_COOKIE = array_replace($_COOKIE, SpareCookie::replacements($request->cookies));
+
+        $excluding = $this->settings->excluding($request->method, $request->path);
+        if ($excluding === null && ($request->method === 'GET' || $request->asksForRecording())) {
+            $this->visit = new Visit($request, $this->settings, $store);
+            Recording::resolveWith(fn (): ?Visit => $this->visit);
+            $this->visit->begin();
+        } elseif ($request->asksForRecording()) {
+            header_register_callback(static function () use ($excluding): void {
+                header("Tidings-Skipped: $excluding");
+                Headers::append('Access-Control-Expose-Headers', 'Tidings-Skipped');
+            });
+        } elseif ($request->method === 'OPTIONS') {
+            header_register_callback(self::allowHeaders(...));
+        }
+    }
+
+    public function tag(?string $nonce, ?string $user): string
+    {
+        if ($this->visit === null || !Headers::isSuccessful()) {
+            return '';
+        }
+        $this->visit->hasTag = true;
+        $path = $this->entryPath ?? $this->request->entryPath();
+        return Html::tag(
+            $this->visit->id(),
+            "$path?" . Request::LOADER_PARAMETER . "={$this->loader()->version}",
+            $nonce ?? Headers::nonce(),
+            $user === null ? null : Html::userDigest($user, (string) $this->settings->token),
+        );
+    }
+
+    private function loader(): Asset
+    {
+        return Asset::loader($this->settings->browserUrl());
+    }
+
+    private function serveLoader(): never
+    {
+        $loader = $this->loader();
+        Shutdown::endBuffers(ob_end_clean(...));
+        if (!headers_sent()) {
+            // Shared caches keep this response, so it must not have a session's cookie.
+            header_remove();
+            foreach ($loader->headers($this->request->loaderVersion()) as $name => $value) {
+                header("$name: $value", response_code: 200);
+            }
+        }
+        exit($loader->source);
+    }
+
+    private static function allowHeaders(): void
+    {
+        if (Headers::all('Access-Control-Allow-Origin') !== []) {
+            Headers::append('Access-Control-Allow-Headers', self::REQUEST_HEADERS);
+        }
+    }
+}

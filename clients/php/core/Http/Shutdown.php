@@ -1,0 +1,59 @@
+<?php
+
+declare(strict_types=1);
+
+namespace Tidings\Http;
+
+use Closure;
+
+/**
+ * Runs code after the application's shutdown functions and destructors, which can still read,
+ * print or set cookies.
+ *
+ * PHP destroys the remaining objects in the order of their handles, and reuses none meanwhile. So
+ * an object that a destructor creates is among the last.
+ */
+final class Shutdown
+{
+    /** @var list<self> */
+    private static array $pending = [];
+
+    private function __construct(private readonly Closure $work)
+    {
+    }
+
+    /** It also runs after `exit` and after a fatal error. */
+    public static function last(Closure $work): void
+    {
+        $defer = static fn (Closure $next): self => self::$pending[] = new self($next);
+        // A fatal error cancels the destructors of the objects that exist by then.
+        register_shutdown_function($defer, static fn (): self => $defer($work));
+    }
+
+    /** Ends the response, as far as the web server allows that before the script ends. */
+    public static function finishResponse(): void
+    {
+        foreach (['fastcgi_finish_request', 'litespeed_finish_request'] as $finish) {
+            if (function_exists($finish)) {
+                $finish();
+                return;
+            }
+        }
+        flush();
+    }
+
+    /** @param Closure(): bool $end `ob_end_flush` or `ob_end_clean` */
+    public static function endBuffers(Closure $end): void
+    {
+        foreach (array_reverse(ob_get_status(true)) as $buffer) {
+            if (!($buffer['flags'] & PHP_OUTPUT_HANDLER_REMOVABLE) || !$end()) {
+                return;
+            }
+        }
+    }
+
+    public function __destruct()
+    {
+        ($this->work)();
+    }
+}

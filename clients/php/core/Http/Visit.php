@@ -1,0 +1,200 @@
+<?php
+
+declare(strict_types=1);
+
+namespace Tidings\Http;
+
+use Closure;
+use SessionHandlerInterface;
+use Tidings\Database\Observer;
+use Tidings\Recording\Gaps;
+use Tidings\Recording\Recorder;
+use Tidings\Recording\Recording;
+use Tidings\Recording\Store;
+use Tidings\Session\NativeSession;
+use Tidings\Settings;
+
+/**
+ * One read of an application without a framework.
+ *
+ *     begin        POST, unless the request cannot be for a page
+ *     ...          the application runs, and can print or exit at any time
+ *     setHeaders   PHP is about to send the first byte
+ *     finish       the session is saved, the response ends, and then PUT
+ *
+ * An output buffer changes what `flush` and `ob_clean` do. So only a request that the page's script
+ * makes gets one, which lets its headers depend on the whole response.
+ */
+final class Visit extends Recording
+{
+    // A longer response, such as a download, is sent in pieces of this size.
+    private const BUFFER_BYTES = 1024 * 1024;
+
+    private readonly Recorder $recorder;
+    private readonly NativeSession $session;
+    /** The start of the body, if it was buffered. */
+    private string $head = '';
+    private bool $hasSetHeaders = false;
+    private bool $isFinishing = false;
+    private bool $isPaused = false;
+
+    public function __construct(private readonly Request $request, Settings $settings, Store $store)
+    {
+        parent::__construct($store, new Gaps(), $request->claimsRefetch());
+        $this->recorder = new Recorder($store, $settings);
+        $this->session = new NativeSession($this->isRefetch, $this->unrecorded(...));
+    }
+
+    public function begin(): void
+    {
+        $request = $this->request;
+        $isRequested = $request->asksForRecording();
+        if ($isRequested || $request->expectsPage()) {
+            $replaced = $request->header('Tidings-Record');
+            $this->guarded(fn () => $this->post($this->recorder, $request->route(), $replaced));
+        }
+        if (Observer::$hasMissedRead) {
+            $this->gaps->noteMissing('some ran before Tidings\Live::start()', 'call that earlier');
+        }
+        Shutdown::last(fn () => $this->guarded($this->finish(...)));
+        if ($this->isRefetch) {
+            $_SERVER['HTTP_TIDINGS_REFETCH'] = '1';
+            unset($_SERVER['HTTP_IF_NONE_MATCH'], $_SERVER['HTTP_IF_MODIFIED_SINCE']);
+        }
+        if (headers_sent($file, $line)) {
+            $this->gaps->warn("$file:$line prints before Tidings\Live::start(); call that earlier");
+            return;
+        }
+        header_register_callback($this->setHeaders(...));
+        if ($this->isRefetch || ($isRequested && $request->isHtmx())) {
+            $this->guarded($this->session->attach(...));
+        }
+        if ($this->isRefetch || ($isRequested && ($request->isHtmx() || $request->acceptsHtml()))) {
+            ob_start($this->noteOutput(...), self::BUFFER_BYTES);
+        }
+    }
+
+    public function start(): bool
+    {
+        return !$this->isPaused && $this->id() !== Recorder::PLACEHOLDER;
+    }
+
+    /** Takes a hit in a page or fragment cache. True if the entry must be ignored. */
+    public function bypassesCache(): bool
+    {
+        $bypasses = $this->isRefetch && $this->hasPermit;
+        $this->gaps->cacheHits += $bypasses ? 0 : 1;
+        return $bypasses;
+    }
+
+    public function wrapSessionHandler(SessionHandlerInterface $handler): SessionHandlerInterface
+    {
+        return $this->session->wrap($handler);
+    }
+
+    /** Each of the user's requests writes the session, which must not wake their other pages. */
+    private function unrecorded(Closure $work): mixed
+    {
+        $wasPaused = $this->isPaused;
+        $this->isPaused = true;
+        try {
+            return $work();
+        } finally {
+            $this->isPaused = $wasPaused;
+        }
+    }
+
+    private function noteOutput(string $output, int $phase): string
+    {
+        if ($this->head === '' && !($phase & PHP_OUTPUT_HANDLER_CLEAN)) {
+            $this->head = $output;
+        }
+        return $output;
+    }
+
+    private function isLive(): bool
+    {
+        $isDocument = !$this->request->isFragment() && Html::isPlainDocument($this->head);
+        return Headers::isSuccessful()
+            && ($this->hasTag || ($this->request->asksForRecording() && !$isDocument));
+    }
+
+    private function setHeaders(): void
+    {
+        if ($this->hasSetHeaders) {
+            return;
+        }
+        $this->hasSetHeaders = true;
+        if ($this->isRefetch) {
+            header('Tidings-Recorder: 1');
+            header('Cache-Control: no-store');
+            header_remove('Expires');
+            $this->session->filterCookies($this->request->cookies);
+        }
+        // Without a buffer, the doctype is sent before the tag is rendered.
+        $mayGetTag = !$this->isFinishing && !$this->request->asksForRecording() && $this->start()
+            && Headers::isSuccessful() && Headers::isHtml();
+        if ($mayGetTag || $this->isLive()) {
+            $this->nameRecording();
+        }
+    }
+
+    private function nameRecording(): void
+    {
+        $id = $this->id();
+        if (!$this->hasTag && $this->gaps->cacheHits === 0 && Html::containsTag($this->head)) {
+            // The cache has hidden the statements, so this recording would never signal.
+            $id = Recorder::PLACEHOLDER;
+            $this->store->warnOnce(
+                'a cache responded to a refetch, so the page is not live; bypass the cache if '
+                . 'Tidings\Live::shouldBypassCache() is true',
+            );
+        }
+        header("Tidings-Recording: $id");
+        // Without an ID, statements are not collected.
+        $mayHaveWritten = $this->hasWritten || $id === Recorder::PLACEHOLDER;
+        if ($this->request->isHtmx() && ($mayHaveWritten || $this->session->mayHaveChanged())) {
+            header('Tidings-Wrote: 1');
+        }
+        Headers::append('Access-Control-Expose-Headers', 'Tidings-Recording');
+        Headers::append('Vary', Exchange::REQUEST_HEADERS);
+    }
+
+    private function finish(): void
+    {
+        $this->isFinishing = true;
+        if ($this->id === null) {
+            return;
+        }
+        if ($this->isRefetch && $this->session->isUnwatched()) {
+            $this->gaps->warn(
+                'refetches renew the session, so an open page never signs out; pass your save '
+                . 'handler through Tidings\Live::sessionHandler()',
+            );
+        }
+        Shutdown::endBuffers(ob_end_flush(...));
+        // The application can have replaced the callback.
+        if (!headers_sent()) {
+            $this->setHeaders();
+        }
+        if ($this->id === Recorder::PLACEHOLDER) {
+            $this->release();
+            $this->recorder->probe();
+        } elseif ($this->hasTag || $this->isLive()) {
+            $route = $this->request->route();
+            // An error page whose tag was rendered earlier must rest, and reveal no changes.
+            $body = Headers::isSuccessful()
+                ? $this->body($route, $this->request->startedAt())
+                : '{"statements":[]}';
+            $this->release();
+            $this->recorder->finish($this->id, $route, $body);
+        }
+    }
+
+    /** Neither the browser nor the user's next request should wait for Tidings. */
+    private function release(): void
+    {
+        NativeSession::close();
+        Shutdown::finishResponse();
+    }
+}

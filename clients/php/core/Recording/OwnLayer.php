@@ -1,0 +1,98 @@
+<?php
+
+declare(strict_types=1);
+
+namespace Tidings\Recording;
+
+use Tidings\Database\Dialect;
+use Tidings\Database\Lexer;
+use Tidings\Database\Session;
+use Tidings\Database\Sql;
+
+/**
+ * Takes the statements of a database layer that has no hook, and often no known dialect.
+ *
+ * The server needs `$1` on Postgres and `?` elsewhere, but most values have the same literal in
+ * every database. So without a dialect, `id = ?` with 7 is sent as `id = 7`.
+ */
+final class OwnLayer
+{
+    // A database and its mode decide where such a string ends, so a guess could expose it.
+    private const AMBIGUOUS_STRING = '~\\\\[\'"]|(?<![\w$])\$[a-z_]*\$~i';
+
+    /** An item of `connections`. Without members, it equals that of Tidings. */
+    private array $connection = [];
+
+    /** @param int|null $rows The count of a single write. */
+    public function add(
+        Recording $recording,
+        string $query,
+        array $params,
+        ?int $rows,
+        ?Dialect $dialect,
+    ): void {
+        $isNumbered = ($dialect ?? Dialect::Postgres) === Dialect::Postgres
+            && preg_match('~(?<![\w$])\$1\b~', Lexer::of(Dialect::Sqlite)->code($query));
+        $lexer = Lexer::of($dialect ?? ($isNumbered ? Dialect::Postgres : self::guess($query)));
+        $isAmbiguous = !$isNumbered
+            && ($dialect ?? Dialect::Mysql) === Dialect::Mysql
+            && preg_match(self::AMBIGUOUS_STRING, $query);
+        $parts = $lexer->split($query);
+        foreach ($parts as $part) {
+            $sql = $isNumbered ? Sql::numbered($part, count($params)) : Sql::fromPdo($part, $lexer);
+            if (Session::isChangedBy($sql)) {
+                $this->connection = ['changed' => true];
+            }
+            if ($sql->isRead()) {
+                $this->addRead($recording, $sql, $params, $dialect === null && !$isNumbered);
+            } elseif (!$sql->isControl()) {
+                $recording->hasWritten = true;
+                if ($isAmbiguous) {
+                    return;
+                }
+                $count = count($parts) === 1 ? $sql->changedRows($rows) : null;
+                $recording->statements->addWrite($sql, $count, $this->connection, null);
+            }
+        }
+    }
+
+    private function addRead(Recording $recording, Sql $sql, array $params, bool $isGuess): void
+    {
+        $values = $sql->params($params);
+        if ($isGuess && $values && array_filter($values, self::isPortable(...)) === $values) {
+            $sql = self::inline($sql, $values);
+            $values = [];
+        }
+        $recording->statements->add($sql, $values, $this->connection);
+    }
+
+    /** Errs towards MySQL, whose rules take the most text for values. */
+    private static function guess(string $query): Dialect
+    {
+        $quotedTable = '~^[^\'"`#]*?\b(?:from|into|update)\s+(?:\w+\.)?"~i';
+        return preg_match($quotedTable, $query) ? Dialect::Sqlite : Dialect::Mysql;
+    }
+
+    private static function isPortable(mixed $value): bool
+    {
+        return is_string($value) ? strpbrk($value, "\\\0") === false : is_int($value ?? 0);
+    }
+
+    private static function inline(Sql $sql, array $values): Sql
+    {
+        $pieces = preg_split($sql->lexer->outside('\?'), $sql->text);
+        $text = $pieces[0];
+        foreach ($values as $index => $value) {
+            // MySQL accepts a string for the placeholder in `limit ?`, but not in its place.
+            $isCount = is_numeric($value)
+                && preg_match('~\b(?:limit|offset)\s*(?:\d+\s*,\s*)?$~i', substr($text, -40));
+            $literal = match (true) {
+                $value === null => 'NULL',
+                is_int($value), $isCount => $value,
+                default => "'" . str_replace("'", "''", $value) . "'",
+            };
+            $text = rtrim($text, ' ') . " $literal" . $pieces[$index + 1];
+        }
+        return new Sql($text, $sql->lexer);
+    }
+}

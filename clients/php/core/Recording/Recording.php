@@ -1,0 +1,100 @@
+<?php
+
+declare(strict_types=1);
+
+namespace Tidings\Recording;
+
+use Closure;
+use Throwable;
+
+/** What one request has read and written. A subclass connects it to the request and response. */
+abstract class Recording
+{
+    public bool $hasTag = false;
+    public bool $hasWritten = false;
+    public readonly Statements $statements;
+    public readonly OwnLayer $ownLayer;
+
+    protected ?string $id = null;
+    protected bool $hasPermit = false;
+
+    private static ?Closure $resolver = null;
+
+    protected function __construct(
+        protected readonly Store $store,
+        public readonly Gaps $gaps,
+        public readonly bool $isRefetch,
+    ) {
+        $this->statements = new Statements();
+        $this->ownLayer = new OwnLayer();
+    }
+
+    /** True if statements are wanted. The recording has started by the time that it returns. */
+    abstract public function start(): bool;
+
+    /** @param Closure(): ?self $resolver Returns the recording of the current request. */
+    public static function resolveWith(Closure $resolver): void
+    {
+        self::$resolver = $resolver;
+    }
+
+    /** Returns the current request's recording, if it wants statements. */
+    public static function active(): ?self
+    {
+        $recording = self::$resolver === null ? null : (self::$resolver)();
+        return $recording?->start() ? $recording : null;
+    }
+
+    /** Runs a hook on a statement. Its failure must not be the application's. */
+    public static function observe(Closure $hook): mixed
+    {
+        try {
+            return $hook();
+        } catch (Throwable $error) {
+            // Its message could quote a parameter.
+            self::active()?->gaps->noteMissing('of ' . $error::class);
+            return null;
+        }
+    }
+
+    public function id(): string
+    {
+        return $this->id ?? Recorder::PLACEHOLDER;
+    }
+
+    protected function guarded(Closure $work): void
+    {
+        try {
+            $work();
+        } catch (Throwable $error) {
+            // Its message could quote a parameter.
+            $this->store->warnOnce('a request was not recorded because of ' . $error::class);
+        }
+    }
+
+    /** @param string|null $replaced The request's `Tidings-Record`. */
+    protected function post(Recorder $recorder, ?string $route, ?string $replaced): void
+    {
+        $isNamed = $this->isRefetch && preg_match('/^[A-Za-z0-9_-]{2,128}$/D', (string) $replaced);
+        [$this->id, $this->hasPermit] = $recorder->start([
+            'name' => $route,
+            'refetch' => $this->isRefetch,
+            'replaces' => $isNamed ? $replaced : null,
+        ]);
+    }
+
+    /** Returns the body of the PUT. `$startedAt` is the request's Unix time. */
+    protected function body(?string $route, float $startedAt): string
+    {
+        $this->statements->addFailedAttempts();
+        if (!$this->statements->isComplete) {
+            $this->gaps->noteMissing('of the limits of a recording');
+        }
+        return $this->statements->encode(array_filter([
+            'name' => $route,
+            'duration_ms' => max(1, (int) round((microtime(true) - $startedAt) * 1000)),
+            'refetch' => $this->isRefetch,
+            ...$this->gaps->report($this->store, $route ?? 'a request'),
+        ]));
+    }
+}

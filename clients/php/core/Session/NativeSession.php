@@ -1,0 +1,102 @@
+<?php
+
+declare(strict_types=1);
+
+namespace Tidings\Session;
+
+use Closure;
+use SessionHandler;
+use SessionHandlerInterface;
+use Tidings\Http\Headers;
+
+/** Keeps a refetch from renewing PHP's own session, or from replacing a newer cookie. */
+final class NativeSession
+{
+    private ?SaveHandler $handler = null;
+
+    /** @param Closure(Closure): mixed $unrecorded Runs each call of a save handler. */
+    public function __construct(
+        private readonly bool $isRefetch,
+        private readonly Closure $unrecorded,
+    ) {
+    }
+
+    /** Releases the session's lock. */
+    public static function close(): void
+    {
+        if (self::isOpen()) {
+            session_write_close();
+        }
+    }
+
+    public function wrap(SessionHandlerInterface $handler): SaveHandler
+    {
+        return $this->handler = new SaveHandler($handler, $this->isRefetch, $this->unrecorded);
+    }
+
+    /** Wraps the handler that PHP is configured with, such as `files` or `redis`. */
+    public function attach(): void
+    {
+        if (!extension_loaded('session') || session_module_name() === 'user') {
+            return;
+        }
+        // The handler of an open session cannot be replaced.
+        $data = self::isOpen() ? $_SESSION : null;
+        if ($data !== null) {
+            session_abort();
+        }
+        session_set_save_handler($this->wrap(new SessionHandler()), false);
+        if ($data !== null) {
+            session_start();
+            $_SESSION = $data;
+        }
+    }
+
+    /** True if the application has opened a session with a handler that is not wrapped. */
+    public function isUnwatched(): bool
+    {
+        return isset($_SESSION) && self::id() !== '' && !$this->handler?->hasRead(self::id());
+    }
+
+    public function mayHaveChanged(): bool
+    {
+        if ($this->isUnwatched() || $this->handler?->hasWritten) {
+            return true;
+        }
+        return self::isOpen() && !$this->handler->isStored(self::id(), (string) session_encode());
+    }
+
+    /** @param array<string, string> $received The cookies as the browser has sent them. */
+    public function filterCookies(array $received): void
+    {
+        $current = SpareCookie::replacements($received) + $received;
+        Headers::editCookies(function (string $cookie) use ($received, $current): ?string {
+            [$name, $value] = explode('=', explode(';', $cookie)[0], 2) + ['', ''];
+            $isCleared = preg_match('~;\s*max-age=(?:0|-)~i', $cookie);
+            // It would be renewed, and could overwrite a newer one.
+            if (!$isCleared && rawurldecode($value) === ($current[$name] ?? null)) {
+                return null;
+            }
+            $isWatched = $this->handler !== null && !$this->isUnwatched();
+            if ($isCleared || !$isWatched || $name !== session_name()) {
+                return $cookie;
+            }
+            return match (true) {
+                $this->handler->hadData($current[$name] ?? '') => $cookie,
+                empty($_SESSION) => null,
+                isset($received[$name]) => SpareCookie::of($cookie, $received[$name]),
+                default => $cookie,
+            };
+        });
+    }
+
+    private static function isOpen(): bool
+    {
+        return extension_loaded('session') && session_status() === PHP_SESSION_ACTIVE;
+    }
+
+    private static function id(): string
+    {
+        return extension_loaded('session') ? (string) session_id() : '';
+    }
+}
