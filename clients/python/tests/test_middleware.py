@@ -360,3 +360,38 @@ def test_importing_the_middleware_needs_no_web_framework():
     code = """import sys, tidings.asgi, tidings.wsgi
 assert not {"django", "fastapi", "flask", "jinja2", "starlette"} & sys.modules.keys()"""
     subprocess.run([sys.executable, "-c", code], cwd=Path(asgi.__file__).parents[1], check=True)
+
+
+@pytest.mark.parametrize(
+    "sql, params, expected",
+    [
+        ("select a from t where id = ?", [7], ("select a from t where id = ?", [7])),
+        ("select a from t where id = $1", [7], ("select a from t where id = $1", [7])),
+        (
+            "select 7 %% 2-%s in %s",
+            [-1, ("it's", None)],
+            ("select 7 % 2- -1 in ('it''s', NULL)", []),
+        ),
+        ("select a from t where b = %(b)s", {"b": "\\"}, ("select a from t where b = ?", None)),
+        ("select a #> b from t where c = %s", [[1]], ("select a #> b from t where c = ?", None)),
+        ('update "t" set a = %s', ["hunter2"], ('update "t" set a = NULL', None)),
+        ('update t set a = "hunter2"', None, ("update t set a = NULL", None)),
+        ("update t set a = 'c:\\', b = 'hunter2'", None, ("update t set a =", None)),
+    ],
+)
+def test_the_application_can_record_a_statement_of_any_database(mock, sql, params, expected):
+    wsgi.record("select 'outside a recording'")
+    app = FastAPI()
+    app.add_middleware(asgi.LiveMiddleware)
+    app.get("/")(lambda: asgi.record(sql, params))
+    body = recording(mock, TestClient(app).get("/", headers=RECORD))
+    assert [(entry["sql"], entry.get("params")) for entry in body["statements"]] == [expected]
+    assert body["connections"] == [{}]
+
+
+def test_wrong_variables_are_named_and_the_application_keeps_running(monkeypatch, caplog):
+    wrong = {"TIDINGS_URL": "mark://a", "TIDINGS_TIMEOUT_S": "soon", "TIDINGS_ROUTES": "a,/*"}
+    for name, text in wrong.items():
+        monkeypatch.setenv(name, text)
+    assert page_id(TestClient(create_fastapi()).get("/stream")) == "unavailable"
+    assert {record.getMessage().split()[0] for record in caplog.records} >= wrong.keys()

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 from recordings_mock import RecordingsMock
-from tidings.recording import connection
+from tidings.recording import configuration, connection
 from tidings.recording.calls import classify
 from tidings.recording.recorder import PLACEHOLDER, Recorder
 from tidings.recording.renewal import InitialSession, is_resent
@@ -25,6 +25,8 @@ from waiting import PATIENCE_S, wait_for
 
 BODY_BYTES_MAX = 2 * 1024 * 1024
 VECTORS = json.loads((Path(__file__).parents[2] / "sql-vectors.json").read_text("utf-8"))
+STATEMENTS = VECTORS["statements"] + VECTORS["mysql"]["statements"]
+VARIABLES = json.loads((Path(__file__).parents[2] / "settings-vectors.json").read_text("utf-8"))
 
 
 def warnings(caplog):
@@ -35,17 +37,26 @@ def wait_until_live(recorder):
     return wait_for(lambda: (found := recorder.start("/").id) != PLACEHOLDER and found)
 
 
-@pytest.mark.parametrize("vector", VECTORS["statements"], ids=lambda vector: vector["text"])
+@pytest.mark.parametrize("vector", STATEMENTS, ids=lambda vector: vector["text"])
 def test_statements_are_classified_as_in_every_recorder(vector):
     [part] = classify(vector["text"], vector["dialect"])
     assert part.kind.name.lower() == vector["kind"]
     assert part.changes_session == (vector["effect"] == "changed")
     assert part.ends_transaction == (vector["effect"] == "transaction_end")
     if part.kind is Kind.WRITE:
-        assert write_outline(part.sql, vector["dialect"]).split() == vector["outline"].split()
+        sent = write_outline(part.sql, vector["dialect"], vector.get("sql_mode", ""))
+        assert sent.split() == vector["outline"].split()
 
 
-@pytest.mark.parametrize("script", VECTORS["scripts"])
+@pytest.mark.parametrize("name", VARIABLES["variables"])
+def test_variables_are_read_as_in_every_recorder(name):
+    for form in VARIABLES["variables"][name]:
+        value, problem = configuration.parse(name, form["text"])
+        assert value == form["value"], form
+        assert (problem and problem.split()[0]) == (name if form.get("is_wrong") else None), form
+
+
+@pytest.mark.parametrize("script", VECTORS["scripts"] + VECTORS["mysql"]["scripts"])
 def test_a_script_is_split_outside_of_strings_and_comments(script):
     parts = split(script["text"], script["dialect"])
     assert [part.strip() for part in parts] == script["statements"]

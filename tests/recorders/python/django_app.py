@@ -1,11 +1,13 @@
-"""Django on Postgres, under two of Gunicorn's threads, each with one connection."""
+"""Django on Postgres or MySQL, under two of Gunicorn's threads, each with one connection."""
 
 import json
 import os
 from datetime import UTC, datetime
 from functools import cache as memoize
+from urllib.parse import urlsplit
 
 import django
+import pymysql
 from django.conf import settings
 from django.contrib import auth
 from django.core.cache import cache
@@ -23,20 +25,21 @@ from psycopg.conninfo import conninfo_to_dict
 from texts import COMMITTED_WRITE, LITERAL_WRITES, REPORT, UNDONE_WRITES
 from tidings.django import script_tag
 
-OPTIONS = conninfo_to_dict(os.environ["DATABASE_URL"])
+URL = os.environ["DATABASE_URL"]
+if URL.startswith("mysql:"):
+    pymysql.install_as_MySQLdb()
+    url = urlsplit(URL)
+    OPTIONS = {"host": url.hostname, "port": url.port, "user": url.username}
+    DATABASE = {"ENGINE": "django.db.backends.mysql", "NAME": url.path[1:]}
+else:
+    OPTIONS = conninfo_to_dict(URL)
+    DATABASE = {"ENGINE": "django.db.backends.postgresql", "NAME": OPTIONS["dbname"]}
 settings.configure(
     ALLOWED_HOSTS=["127.0.0.1"],
     AUTHENTICATION_BACKENDS=[f"{__name__}.AnyUser"],
     CSRF_HEADER_NAME="HTTP_X_CSRF_TOKEN",
     CSRF_USE_SESSIONS=True,
-    DATABASES={
-        "default": {
-            "CONN_MAX_AGE": None,
-            "ENGINE": "django.db.backends.postgresql",
-            "NAME": OPTIONS["dbname"],
-            "OPTIONS": OPTIONS,
-        }
-    },
+    DATABASES={"default": {"CONN_MAX_AGE": None, "OPTIONS": OPTIONS, **DATABASE}},
     INSTALLED_APPS=["django.contrib.auth", "django.contrib.contenttypes", "tidings.django"],
     MIDDLEWARE=[
         "tidings.django.LiveMiddleware",

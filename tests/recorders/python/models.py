@@ -65,7 +65,8 @@ def database_url(driver):
     url = os.environ["DATABASE_URL"]
     if url.startswith("sqlite:"):
         return f"sqlite+{driver}:///{url.removeprefix('sqlite:')}"
-    return make_url(url).set(drivername=f"postgresql+{driver}")
+    vendor = "mysql" if url.startswith("mysql:") else "postgresql"
+    return make_url(url).set(drivername=f"{vendor}+{driver}")
 
 
 def titles_of(team_id, *conditions):

@@ -15,6 +15,7 @@ from .gateway.starlette import find_user, is_outermost, observe_sessions, reques
 from .gateway.visit import Headers, allow_our_headers, mark_skipped, without_our_headers
 from .recording.configuration import configured_recorder, is_off_for_tests, public_url
 from .recording.context import propagate_to_threads, working_for
+from .recording.manual import record
 from .recording.paths import Paths, is_read
 from .recording.recorder import OFFLINE, PLACEHOLDER, warn_once
 from .recording.reload import is_reload
@@ -23,7 +24,7 @@ from .recording.spare_cookie import with_spare_cookies
 from .recording.visit import has_our_headers
 from .recording.workers import observe_workers
 
-__all__ = ["LiveMiddleware", "follow", "is_refetch", "script_tag"]
+__all__ = ["LiveMiddleware", "follow", "is_refetch", "record", "script_tag"]
 
 _Scope = MutableMapping[str, Any]
 _Message = MutableMapping[str, Any]

@@ -15,6 +15,7 @@ from .gateway.routes import Routes
 from .gateway.visit import Headers, allow_our_headers, mark_skipped, without_our_headers
 from .recording.configuration import configured_recorder, is_off_for_tests, public_url
 from .recording.context import propagate_to_threads, working_for
+from .recording.manual import record
 from .recording.paths import Paths, is_read
 from .recording.recorder import OFFLINE
 from .recording.reload import mark_reload
@@ -23,7 +24,7 @@ from .recording.spare_cookie import use_spare_cookies
 from .recording.visit import has_our_headers, wsgi_header
 from .recording.workers import observe_workers
 
-__all__ = ["LiveMiddleware", "follow", "is_refetch", "script_tag"]
+__all__ = ["LiveMiddleware", "follow", "is_refetch", "record", "script_tag"]
 
 _PREFLIGHT_HEADER = "HTTP_ACCESS_CONTROL_REQUEST_HEADERS"
 _CONDITIONS = ("HTTP_IF_NONE_MATCH", "HTTP_IF_MODIFIED_SINCE")

@@ -15,6 +15,7 @@ from ..orm.connection import ConnectionState, IncompleteStateError, inspect_conn
 from ..orm.layout import arrange, paths
 from ..orm.parameters import from_psycopg, from_sqlite
 from ..orm.statement import Output, Statement
+from ..recording.manual import record
 from .columns import decoder
 from .middleware import LiveMiddleware
 from .pagination import with_full_page, with_orphans
@@ -22,7 +23,7 @@ from .rows import check_queryset, describe, read
 from .script import script_tag
 from .visit import exempt, follow, is_refetch
 
-__all__ = ["LiveMiddleware", "exempt", "follow", "is_refetch", "live", "script_tag"]
+__all__ = ["LiveMiddleware", "exempt", "follow", "is_refetch", "live", "record", "script_tag"]
 
 
 def live(

@@ -6,6 +6,7 @@ from django.apps import AppConfig
 from django.conf import settings
 from django.core import checks
 
+from ..recording.configuration import NAMES, parse, variable
 from .configuration import MIDDLEWARE, setting
 from .database import observe_statements
 
@@ -20,6 +21,7 @@ class TidingsConfig(AppConfig):  # type: ignore[misc]
         # A connection that is opened before the first request can run `SET` too.
         observe_statements()
         checks.register(_check_middleware)
+        checks.register(_check_settings)
         checks.register(_check_production, deploy=True)
 
 
@@ -31,6 +33,12 @@ def _check_middleware(**_options: Any) -> list[Any]:
         message = f"statements of {settings.MIDDLEWARE[0]} are not recorded"
         return [checks.Warning(message, hint=f"Put {MIDDLEWARE!r} first.", id="tidings.W002")]
     return []
+
+
+def _check_settings(**_options: Any) -> list[Any]:
+    values = {name: getattr(settings, name, None) or variable(name) for name in NAMES}
+    problems = [parse(name, text)[1] for name, text in values.items() if isinstance(text, str)]
+    return [checks.Warning(problem, id="tidings.W004") for problem in problems if problem]
 
 
 def _check_production(**_options: Any) -> list[Any]:

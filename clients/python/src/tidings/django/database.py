@@ -5,6 +5,7 @@ connections of every thread, and sees the SQL after the application's own wrappe
 """
 
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from typing import Any
 from weakref import WeakKeyDictionary
@@ -13,9 +14,19 @@ from django.db import InterfaceError, OperationalError
 from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.backends.utils import CursorWrapper
 
-from ..orm.connection import commits_each_statement, describe_connection
+from ..orm.connection import commits_each_statement
 from ..orm.parameters import from_psycopg, from_sqlite
-from ..recording.calls import Bind, affected_rows, classify, converter, is_in_transaction
+from ..recording import mysql, portable
+from ..recording.calls import (
+    Bind,
+    affected_rows,
+    classify,
+    converter,
+    describe_session,
+    is_in_transaction,
+    needs_description_ahead,
+)
+from ..recording.context import current
 from ..recording.hooks import hook
 from ..recording.sessions import Session, forget_descriptions
 from ..recording.text import Kind
@@ -43,11 +54,13 @@ def note_cached_read(visit: Visit, compiler: Any) -> None:
     sql, params = compiler.as_sql()
     # This connects, and lets a multi-tenant backend set its search path.
     with compiler.connection.cursor() as cursor:
+        _describe_ahead(compiler.connection, sql)
         _note(visit, compiler.connection, cursor, sql, params, has_values=True)
 
 
 def _end_transaction(end: Any, db: Any, *, is_commit: bool) -> None:
     end(db)
+    db._tidings_transaction = object()
     if visit := current_visit():
         visit.statements.rows.end_transaction(db, is_commit)
 
@@ -64,7 +77,8 @@ def _execute_many(execute: Any, cursor: Any, sql: Any, param_list: Any, *rest: A
 def _call_procedure(
     call: Any, cursor: Any, procname: Any, params: Any = None, kparams: Any = None
 ) -> Any:
-    sql = f"SELECT * FROM {procname}({', '.join(['%s'] * len(params or ()))})"
+    verb = "CALL" if cursor.db.vendor == "mysql" else "SELECT * FROM"
+    sql = f"{verb} {procname}({', '.join(['%s'] * len(params or ()))})"
     return _observe(cursor, sql, params, partial(call, cursor, procname, params, kparams))
 
 
@@ -74,6 +88,8 @@ def _observe(
     visit = current_visit()
     if visit and not visit.start():
         visit = None
+    if visit:
+        _describe_ahead(cursor.db, sql)
     has_succeeded = False
     try:
         result = run()
@@ -102,30 +118,39 @@ def _note(
     for part in parts:
         if part.changes_session:
             is_final = db.vendor != "postgresql" or commits_each_statement(db.connection)
-            _session(db).note_change(part.sql, params, is_committed=is_exact and is_final)
+            _session(db).note_change(part.sql, params, is_exact and is_final, part.is_described)
         elif part.ends_transaction:
             _session(db).note_end_of_transaction()
+        if part.kind is Kind.READ and _has_older_snapshot(db) and visit:
+            visit.note_older_snapshot()
         if visit is None:
             continue
         if part.ends_transaction or cursor is None:
             visit.statements.rows.end_transaction(db, part.is_commit and cursor is not None)
         if part.kind is Kind.READ:
             bind = _binder(db) if is_exact else None
-            describe = partial(_describe, db)
-            session = visit.describe_after_failure(describe) if cursor is None else describe()
-            visit.statements.add(converter(part.sql, params, bind), db.vendor, session)
+            executed = mysql.executed_text(cursor) if is_exact and db.vendor == "mysql" else None
+            convert = executed or converter(part.sql, params, bind)
+            visit.statements.add(convert, db.vendor, _description(visit, db, cursor is None))
         elif part.kind is Kind.WRITE:
             visit.has_written |= not is_routine(part.sql)
             text, _values = converter(part.sql, params, None)()
             rows = affected_rows(cursor, parts, db.vendor)
             transaction = db if is_in_transaction(db.connection, db.vendor) else None
-            visit.statements.add_write(text, db.vendor, _describe(db), rows, transaction)
+            visit.statements.add_write(text, db.vendor, _description(visit, db), rows, transaction)
 
 
 def _binder(db: Any) -> Bind | None:
     if db.vendor == "postgresql":
         return partial(from_psycopg, are_inlined=not db.features.uses_server_side_binding)
-    return from_sqlite if db.vendor == "sqlite" else None
+    return {"mysql": portable.bind, "sqlite": from_sqlite}.get(db.vendor)
+
+
+def _has_older_snapshot(db: Any) -> bool:
+    if db.vendor != "mysql" or db.autocommit or str(db.isolation_level).endswith("committed"):
+        return False
+    transaction = getattr(db, "_tidings_transaction", None)
+    return _session(db).note_snapshot_read(transaction, current.get())
 
 
 def _session(db: Any) -> Session:
@@ -139,6 +164,19 @@ def _session(db: Any) -> Session:
     return db._tidings_session  # type: ignore[no-any-return]
 
 
+def _describe_ahead(db: Any, sql: Any) -> None:
+    # If the connection is broken, the application's own statement reports that.
+    with suppress(Exception):
+        if needs_description_ahead(sql, db.vendor):
+            _describe(db)
+
+
+def _description(visit: Visit, db: Any, has_failed: bool = False) -> Json:
+    if db.vendor == "mysql":
+        return visit.describe_after_failure(_session(db).latest_description)
+    return visit.describe_after_failure(partial(_describe, db)) if has_failed else _describe(db)
+
+
 def _describe(db: Any) -> Json:
     session = _session(db)
     # Multi-tenant backends set the search path in `_cursor`, through the driver's own cursor.
@@ -146,6 +184,6 @@ def _describe(db: Any) -> Json:
     if schema is None and type(db)._cursor is not BaseDatabaseWrapper._cursor:
         session.note_hidden_change()
     options = (db.alias, schema, *(db.settings_dict.get(name) for name in _CONNECTION_OPTIONS))
-    inspect = partial(describe_connection, db.vendor, db.connection)
+    inspect = partial(describe_session, db.vendor, db.connection)
     # Django replaces this list at each commit and rollback, also to a savepoint.
     return session.describe(options, db.run_on_commit, inspect)

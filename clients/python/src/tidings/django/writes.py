@@ -8,7 +8,7 @@ from django.conf import settings
 from ..recording.visit import session_snapshot
 from .visit import Visit
 
-_TARGET = re.compile(r'(?:INSERT INTO|UPDATE|DELETE FROM) "(.+?)"')
+_TARGET = re.compile(r'(?:INSERT INTO|UPDATE|DELETE FROM) ["`](.+?)["`]')
 
 
 def is_routine(sql: str) -> bool:

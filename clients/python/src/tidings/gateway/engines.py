@@ -5,6 +5,7 @@ They are added on import, because a connection can run `SET` before the first re
 """
 
 from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
 from functools import partial
 from pathlib import PurePath
 from typing import Any
@@ -12,11 +13,19 @@ from weakref import ref
 
 from sqlalchemy import Engine, event
 
-from ..orm.connection import describe_connection
-from ..recording.calls import affected_rows, classify, converter, is_in_transaction
+from ..recording import mysql, portable
+from ..recording.calls import (
+    affected_rows,
+    classify,
+    converter,
+    describe_session,
+    is_in_transaction,
+    needs_description_ahead,
+)
 from ..recording.context import current
 from ..recording.sessions import Session, forget_descriptions
-from ..recording.text import Kind
+from ..recording.statements import Converted
+from ..recording.text import MYSQL, Kind
 from ..sqlalchemy.capture import StatementCaptured
 from ..sqlalchemy.parameters import positional
 from ..transport import Json
@@ -52,6 +61,17 @@ def _database(engine: Any) -> tuple[str, str]:
     vendor = engine.dialect.name
     name = engine.url.database or ""
     return vendor, PurePath(name).name if vendor == "sqlite" else name
+
+
+def _before_execute(_cursor: Any, sql: str, *arguments: Any) -> None:
+    """The last argument is the execution's context."""
+    # If the connection is broken, the application's own statement reports that.
+    with suppress(Exception):
+        connection = arguments[-1].root_connection
+        is_needed = needs_description_ahead(sql, connection.dialect.name) and _visit_of(connection)
+        # An engine's first statements have no listeners, and precede its `connect` handlers.
+        if is_needed and connection.dispatch.after_cursor_execute:
+            _describe(connection)
 
 
 def _after_execute(
@@ -114,30 +134,52 @@ def _note(
         if part.changes_session:
             # On Postgres, a rollback undoes it.
             is_committed = has_values and dialect.name != "postgresql"
-            _session(connection).note_change(part.sql, params, is_committed)
+            _session(connection).note_change(part.sql, params, is_committed, part.is_described)
         elif part.ends_transaction:
             _session(connection).note_end_of_transaction()
         if part.ends_transaction or cursor is None:
             _end_transaction(connection, is_commit=part.is_commit and cursor is not None)
+        if part.kind is Kind.READ and _has_older_snapshot(connection) and visit:
+            visit.note_older_snapshot()
         if visit and (is_write or part.kind is Kind.READ and not visit.is_over):
             is_exact = has_values and len(parts) == 1 and part.kind is Kind.READ
-            bind = partial(positional, dialect) if is_exact else None
-            convert = converter(part.sql, params, bind, dialect.paramstyle.endswith("format"))
+            convert = _converter(dialect, part.sql, params, cursor if is_exact else None)
             if is_write:
                 rows = affected_rows(cursor, parts, dialect.name, executions)
                 _add_write(visit, connection, convert()[0], rows)
             else:
-                describe = partial(_describe, connection)
-                session = visit.describe_after_failure(describe) if cursor is None else describe()
+                session = _description(visit, connection, has_failed=cursor is None)
                 visit.statements.add(convert, dialect.name, session)
             follow_objects_behind(visit, connection)
+
+
+def _converter(dialect: Any, sql: str, params: Any, cursor: Any) -> Callable[[], Converted]:
+    """Without a cursor, the values are omitted."""
+    is_percent_style = dialect.paramstyle.endswith("format")
+    if cursor is None:
+        return converter(sql, params, None, is_percent_style)
+    if dialect.name not in MYSQL:
+        return converter(sql, params, partial(positional, dialect), is_percent_style)
+    executed = mysql.executed_text(cursor) if is_percent_style else None
+    return executed or converter(sql, params, portable.bind, is_percent_style)
+
+
+def _has_older_snapshot(connection: Any) -> bool:
+    vendor = connection.dialect.name
+    if vendor not in MYSQL or not is_in_transaction(connection.connection.dbapi_connection, vendor):
+        return False
+    level = connection.get_execution_options().get("isolation_level")
+    transaction = connection.get_transaction()
+    if not transaction or str(level or connection.default_isolation_level).endswith("COMMITTED"):
+        return False
+    return _session(connection).note_snapshot_read(ref(transaction), current.get())
 
 
 def _add_write(visit: Visit, connection: Any, sql: str, rows: int | None) -> None:
     vendor = connection.dialect.name
     is_open = is_in_transaction(connection.connection.dbapi_connection, vendor)
     transaction = ref(connection) if is_open else None
-    visit.statements.add_write(sql, vendor, _describe(connection), rows, transaction)
+    visit.statements.add_write(sql, vendor, _description(visit, connection), rows, transaction)
 
 
 def _session(connection: Any) -> Session:
@@ -146,13 +188,20 @@ def _session(connection: Any) -> Session:
     return info.get(_SESSION_KEY) or info.setdefault(_SESSION_KEY, Session())
 
 
+def _description(visit: Visit, connection: Any, has_failed: bool = False) -> Json:
+    if connection.dialect.name in MYSQL:
+        return visit.describe_after_failure(_session(connection).latest_description)
+    describe = partial(_describe, connection)
+    return visit.describe_after_failure(describe) if has_failed else describe()
+
+
 def _describe(connection: Any) -> Json:
     session = _session(connection)
     vendor = connection.dialect.name
-    if vendor == "postgresql" and _has_listeners(connection):
+    if vendor in ("postgresql", *MYSQL) and _has_listeners(connection):
         session.stop_sharing()
     transaction = connection.get_transaction()
-    inspect = partial(describe_connection, vendor, connection.connection.dbapi_connection)
+    inspect = partial(describe_session, vendor, connection.connection.dbapi_connection)
     # Strong references would keep a leaked connection out of its pool, and a discarded pool open.
     pool = ref(connection.engine.pool)
     return session.describe(pool, ref(transaction) if transaction else object(), inspect)
@@ -169,6 +218,8 @@ def _has_listeners(connection: Any) -> bool:
     )
 
 
+for _name in ("do_execute", "do_execute_no_params", "do_executemany"):
+    event.listen(Engine, _name, _before_execute)
 event.listen(Engine, "after_cursor_execute", _after_execute)
 event.listen(Engine, "handle_error", _after_error)
 event.listen(Engine, "commit", partial(_end_transaction, is_commit=True))

@@ -10,11 +10,13 @@ from typing import Any, NamedTuple
 from uuid import UUID
 
 from ..errors import UnsupportedQuery
-from ..orm.connection import commits_each_statement
+from ..orm.connection import commits_each_statement, describe_connection
 from ..orm.parameters import replace_placeholders
+from ..transport import Json
+from . import mysql
 from .sessions import changes_session, ends_transaction
 from .statements import Converted
-from .text import Kind, first_word, keywords, kind, split
+from .text import MYSQL, Kind, first_word, keywords, kind, split
 
 Bind = Callable[[str, Any], Converted]
 """Converts a driver's placeholders and values to those of the server."""
@@ -32,6 +34,8 @@ class Part(NamedTuple):
     kind: Kind
     changes_session: bool
     ends_transaction: bool
+    is_described: bool
+    """True if a description of the session shows all that it changes."""
 
     @property
     def is_commit(self) -> bool:
@@ -41,6 +45,23 @@ class Part(NamedTuple):
 def classify(sql: str, vendor: str) -> list[Part]:
     """Returns the statements of a call."""
     return (_classify_cached if len(sql) <= _CACHED_SQL_CHARS_MAX else _classify)(sql, vendor)
+
+
+def describe_session(vendor: str, connection: Any) -> Json:
+    """Takes a DB-API connection, and returns an item of `connections`."""
+    return (
+        mysql.describe(connection) if vendor in MYSQL else describe_connection(vendor, connection)
+    )
+
+
+def needs_description_ahead(sql: object, vendor: str) -> bool:
+    """True if the connection must be described before this call.
+
+    On MySQL, an inspection after it would discard unread rows, and replace `FOUND_ROWS()`.
+    """
+    if vendor not in MYSQL or not isinstance(sql, str) or mysql.reads_previous_outcome(sql):
+        return False
+    return any(part.kind is not Kind.CONTROL for part in classify(sql, vendor))
 
 
 def affected_rows(cursor: Any, parts: list[Part], vendor: str, executions: int = 1) -> int | None:
@@ -53,7 +74,8 @@ def affected_rows(cursor: Any, parts: list[Part], vendor: str, executions: int =
     is_doubtful = vendor == "sqlite" or first_word(parts[0].sql) in ("with", "")
     if cursor.rowcount < 0 or is_doubtful and cursor.description:
         return executions if _PLAIN_INSERT.match(parts[0].sql) else None
-    return int(cursor.rowcount)
+    rows = int(cursor.rowcount)
+    return mysql.written_rows(parts[0].sql, rows) if vendor in MYSQL else rows
 
 
 def is_in_transaction(connection: Any, vendor: str) -> bool:
@@ -61,7 +83,8 @@ def is_in_transaction(connection: Any, vendor: str) -> bool:
     with suppress(AttributeError):
         if vendor == "postgresql":
             return not commits_each_statement(connection)
-        return bool(getattr(connection, "driver_connection", connection).in_transaction)
+        driver = getattr(connection, "driver_connection", connection)
+        return mysql.is_in_transaction(driver) if vendor in MYSQL else bool(driver.in_transaction)
     return True
 
 
@@ -98,7 +121,13 @@ def _classify(sql: str, vendor: str) -> list[Part]:
     parts = []
     for text in split(sql, vendor):
         words = keywords(text, vendor)
-        parts.append(Part(text, kind(words), changes_session(words), ends_transaction(words)))
+        is_change, is_described = (
+            mysql.session_effect(text, words)
+            if vendor in MYSQL
+            else (changes_session(words), False)
+        )
+        is_end = ends_transaction(words)
+        parts.append(Part(text, kind(words, vendor), is_change, is_end, is_described))
     return parts
 
 

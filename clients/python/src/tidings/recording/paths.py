@@ -4,7 +4,7 @@ import re
 from collections.abc import Callable, Iterable
 from fnmatch import fnmatchcase
 
-from .configuration import variable
+from .configuration import read, variable
 
 SKIPPED_HEADER = "Tidings-Skipped"
 """It needs no `Vary`, since it is true for every client that a cache gives it to."""
@@ -34,7 +34,8 @@ def _patterns(setting: str, paths: Iterable[str] | None, default: list[str]) -> 
     if paths is None:
         paths = variable(name)
     if isinstance(paths, str):
-        paths = [path.strip() for path in paths.split(",") if path.strip()] or default
+        listed: list[str] | None = read(name, paths)
+        paths = default if listed is None else listed
     patterns = []
     for path in paths:
         if not (isinstance(path, str) and path.startswith(("/", "*"))):

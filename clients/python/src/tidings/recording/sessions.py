@@ -13,7 +13,8 @@ Any other `SET` only marks the session as changed, which makes the server err to
 import re
 from collections.abc import Callable, Hashable
 from time import monotonic
-from typing import NamedTuple
+from typing import Any, NamedTuple
+from weakref import ref
 
 from ..transport import Json
 from .text import first_word, keywords
@@ -32,7 +33,11 @@ _HARMLESS = re.compile(
     r"|\s*pragma\s++(?!case_sensitive_like|reverse_unordered_selects)|\s*create\s++(?!temp)",
     re.IGNORECASE,
 )
-_IDENTITY = re.compile(r"role|schema|search_path|authorization|zone|\ball\b", re.IGNORECASE)
+_IDENTITY = re.compile(
+    r"role|schema|search_path|authorization|zone|sql_mode|collation|char(?:acter|set)"
+    r"|\b(?:all|names|use)\b",
+    re.IGNORECASE,
+)
 
 
 class _Description(NamedTuple):
@@ -70,14 +75,19 @@ class Session:
         self._history: tuple[str, ...] | None = ()
         self._last_assignment = ""
         self._own: dict[Hashable, _Description] = {}
+        self._latest: Json | None = None
+        self._snapshot: tuple[object, ref[Any] | None] | None = None
 
-    def note_change(self, sql: str, params: object, is_committed: bool) -> None:
+    def note_change(
+        self, sql: str, params: object, is_committed: bool, is_described: bool = False
+    ) -> None:
         """Takes a statement for which `changes_session` is true."""
-        self._is_changed = True
+        self._is_changed |= not is_described
         change = f"{sql} {params!r}"
         if not _IDENTITY.search(change):
             return
-        is_assignment = first_word(keywords(sql, "postgresql")) in ("set", "reset")
+        self._latest = None
+        is_assignment = first_word(keywords(sql, "postgresql")) in ("set", "reset", "use")
         if change != self._last_assignment:
             self._own.clear()
         self._last_assignment = change if is_assignment else ""
@@ -89,6 +99,13 @@ class Session:
     def note_end_of_transaction(self) -> None:
         """Takes a statement for which `ends_transaction` is true."""
         self._own.clear()
+
+    def note_snapshot_read(self, transaction: object, request: object) -> bool:
+        """Takes each read at REPEATABLE READ. True if its snapshot is older than its request."""
+        reader = ref(request) if request else None
+        if self._snapshot is None or self._snapshot[0] != transaction:
+            self._snapshot = transaction, reader
+        return self._snapshot[1] != reader
 
     def stop_sharing(self) -> None:
         """Makes `describe` inspect the connection once in each transaction."""
@@ -119,4 +136,11 @@ class Session:
             if len(descriptions) >= _DESCRIPTIONS_MAX:
                 descriptions.clear()
             descriptions[key] = known
-        return known.members | {"changed": True} if self._is_changed else known.members
+        self._latest = known.members
+        return self.latest_description()
+
+    def latest_description(self) -> Json:
+        """Runs no statement. Raises `LookupError` if the last description is outdated."""
+        if self._latest is None:
+            raise LookupError
+        return self._latest | {"changed": True} if self._is_changed else self._latest

@@ -65,7 +65,7 @@ class Statements:
         self.flush()
         if not self.is_complete and len(self._entries) >= STATEMENTS_MAX:
             return
-        sql = write_outline(sql, vendor)
+        sql = write_outline(sql, vendor, connection.get("settings", {}).get("sql_mode", ""))
         with self._lock:
             entry = self._insert_outline(_Text(sql, vendor, self._index(connection)))
             self.rows.add(entry, rows, transaction)

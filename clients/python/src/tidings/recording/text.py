@@ -5,7 +5,11 @@ A statement that is not recognised counts as a write, which is sent too, but wit
 
 import re
 from enum import Enum, auto
+from functools import lru_cache
 from itertools import count
+
+MYSQL = ("mysql", "mariadb")
+"""The vendors with MySQL's rules. SQLAlchemy has both names."""
 
 
 class Kind(Enum):
@@ -54,6 +58,11 @@ _SQLITE_TOKEN = re.compile(
     ),
     _FLAGS,
 )
+# Only the marks of an executable comment, as in `/*!50000 , b = 2 */`, count as comments.
+_MYSQL_COMMENT = r"(?:#|--(?!\S))[^\n]*|/\*M?!\d*|\*/(?!\*)|/\*.*?(?:\*/|\Z)"
+_MYSQL_PREFIX = r"(?:(?<![\w$])(?:[bnx]|(?:_\w+|date|time(?:stamp)?)\s*))?"
+_MYSQL_NUMBER = r"(?<![\w$])(?:0[bx][\da-f]+|[$.]?\d[\d.]*+(?:e[+-]?\d+)?|true|false)(?![\w$])"
+_MARIADB_OPTIONS = re.compile(r"^set statement .*? for ")
 _FIRST_WORD = re.compile(r"[\s(]*+(\w*)")
 _NESTED_WRITE = re.compile(r"(?<!\bfor )(?<!\bkey )\b(?:insert|update|delete|merge|replace into)\b")
 _REPEATED_ITEMS = re.compile(r"(\bin\s*\(\s*(NULL(?:::[\w ]+)?))(?:\s*,\s*\2)++(?=\s*\))", _FLAGS)
@@ -65,11 +74,18 @@ _CONTROL_WORDS = {
     *("analyze", "close", "deallocate", "fetch", "lock", "move", "vacuum"),
     *("", "listen", "notify", "unlisten"),
 }
+_MYSQL_CONTROL_WORDS = _CONTROL_WORDS - {"load"} | {"desc", "describe", "unlock", "use"}
 
 # A placeholder cannot replace the string in `interval '1 day'`, or a number in `numeric(8, 2)`.
 _BEFORE_STRING = r"(?:[=<>(,|\[]|\b(?:and|between|else|i?like|or|select|then|when))\s*"
 _VALUE = re.compile(
     rf"(?P<comment>{_COMMENT})|{_IDENTIFIER}|(?P<lead>{_BEFORE_STRING})?(?:{_STRING})"
+    r"|(?P<operator>[=<>]\s*)-?\d[\d.]*+(?!\w)|(?P<placeholder>(?<!\w)\$\d+)",
+    _FLAGS,
+)
+_MYSQL_VALUE = re.compile(
+    rf"""(?P<comment>{_MYSQL_COMMENT})|`[^`]*`|"(?:[^"\\]|\\.)*+"|(?P<lead>{_BEFORE_STRING})?"""
+    rf"{_MYSQL_PREFIX}(?:'(?:[^'\\]|\\.)*+')++"
     r"|(?P<operator>[=<>]\s*)-?\d[\d.]*+(?!\w)|(?P<placeholder>(?<!\w)\$\d+)",
     _FLAGS,
 )
@@ -81,7 +97,20 @@ _IN_LIST = re.compile(rf"\bin\s*(?:{_LIST}|{_HOLE})", _FLAGS)
 _ROWS = re.compile(rf"(\bvalues\s*{_LIST})(?:\s*,\s*{_LIST})++", _FLAGS)
 
 
-def _tokens(vendor: str) -> re.Pattern[str]:
+@lru_cache(maxsize=16)
+def _mysql_tokens(sql_mode: str) -> re.Pattern[str]:
+    has_quoted_names = "ANSI_QUOTES" in sql_mode
+    content = "[^{0}]*+" if "NO_BACKSLASH_ESCAPES" in sql_mode else r"(?:[^{0}\\]++|\\.?)*+"
+    quotes = "'" if has_quoted_names else "'\""
+    strings = "|".join(f"(?:{quote}{content.format(quote)}{quote}?)++" for quote in quotes)
+    names = [_SIZED_TYPE, "`[^`]*`", *[_IDENTIFIER] * has_quoted_names]
+    values = rf"{_MYSQL_PREFIX}(?:{strings})|{_MYSQL_NUMBER}|\?"
+    return re.compile(_TOKEN.format(_MYSQL_COMMENT, "|".join(names), values), _FLAGS)
+
+
+def _tokens(vendor: str, sql_mode: str = "") -> re.Pattern[str]:
+    if vendor in MYSQL:
+        return _mysql_tokens(sql_mode)
     return _SQLITE_TOKEN if vendor == "sqlite" else _POSTGRES_TOKEN
 
 
@@ -102,7 +131,8 @@ def keywords(sql: str, vendor: str) -> str:
         return word
     # Some query builders quote the name of a function.
     unquoted = sql.replace('"set_config"', "set_config")
-    return " ".join(_tokens(vendor).sub(" ", unquoted).lower().split())
+    words = " ".join(_tokens(vendor).sub(" ", unquoted).lower().split())
+    return _MARIADB_OPTIONS.sub("", words)
 
 
 def first_word(sql: str) -> str:
@@ -111,17 +141,18 @@ def first_word(sql: str) -> str:
     return match[1].lower() if match else ""
 
 
-def kind(words: str) -> Kind:
+def kind(words: str, vendor: str) -> Kind:
     """Takes the `keywords` of one statement."""
     word = first_word(words)
     if word == "with" and _NESTED_WRITE.search(words):
         return Kind.WRITE
     if word in _READ_WORDS:
         return Kind.READ
-    return Kind.CONTROL if word in _CONTROL_WORDS else Kind.WRITE
+    control_words = _MYSQL_CONTROL_WORDS if vendor in MYSQL else _CONTROL_WORDS
+    return Kind.CONTROL if word in control_words else Kind.WRITE
 
 
-def write_outline(sql: str, vendor: str) -> str:
+def write_outline(sql: str, vendor: str, sql_mode: str = "") -> str:
     """Keeps a write's tables and columns, and drops every literal, placeholder and comment.
 
     UPDATE users SET password = 'hunter2' WHERE id IN ($1, $2, 3)
@@ -136,7 +167,7 @@ def write_outline(sql: str, vendor: str) -> str:
         after = " " * sql[token.end() : token.end() + 1].isalnum()
         return f"{before}NULL{after}"
 
-    text = _tokens(vendor).sub(remove_value, sql)
+    text = _tokens(vendor, sql_mode).sub(remove_value, sql)
     return _REPEATED_ROWS.sub(r"\1", _REPEATED_ITEMS.sub(r"\1", text)).strip()
 
 
@@ -153,7 +184,8 @@ def outline(sql: str, vendor: str) -> str:
         lead = token["lead"] or token["operator"] or ""
         return lead + _HOLE if lead or token["placeholder"] else token[0]
 
-    sql = _VALUE.sub(remove_value, sql)
+    sql = (_MYSQL_VALUE if vendor in MYSQL else _VALUE).sub(remove_value, sql)
     sql = _ROWS.sub(r"\1", _IN_LIST.sub(f"IN ({_HOLE})", sql))
     numbers = count(1)
-    return re.sub(_HOLE, lambda _hole: "?" if vendor == "sqlite" else f"${next(numbers)}", sql)
+    is_numbered = vendor not in ("sqlite", *MYSQL)
+    return re.sub(_HOLE, lambda _hole: f"${next(numbers)}" if is_numbered else "?", sql)

@@ -142,6 +142,14 @@ class Visit:
             self.limit_age(_INCOMPLETE_MAX_AGE_S)
             return {"changed": True}
 
+    def note_older_snapshot(self) -> None:
+        message = (
+            "a connection keeps a snapshot from before the request, so a refetch can show old "
+            "rows; end its transaction after each request, or use READ COMMITTED"
+        )
+        self.warn(message)
+        warn_once(message)
+
     def note_lost_statement(self, error: Exception) -> None:
         """Takes an error of the recorder itself, whose message could quote a parameter."""
         self.statements.is_complete = False

@@ -1,0 +1,42 @@
+"""Takes the statements of a database layer that the recorder does not hook."""
+
+from collections.abc import Mapping, Sequence
+
+from . import portable
+from .calls import classify, converter
+from .context import current
+from .recorder import PLACEHOLDER
+from .text import Kind
+from .visit import Visit
+
+
+def record(sql: str, params: Sequence[object] | Mapping[str, object] | None = None) -> None:
+    """Adds a statement to the current request's recording. Outside one, it does nothing.
+
+    Pass what you pass to `cursor.execute`. The connection must have the database and the settings
+    of Tidings.
+    """
+    visit = current.get()
+    if not isinstance(visit, Visit) or visit.is_over or visit.id == PLACEHOLDER:
+        return
+    try:
+        _add(visit, sql, params)
+    except Exception as error:
+        visit.note_lost_statement(error)
+
+
+def _add(visit: Visit, sql: str, params: object) -> None:
+    vendor = portable.guess_vendor(sql)
+    parts = classify(sql, vendor)
+    is_percent_style = portable.has_percent_placeholders(sql)
+    for part in parts:
+        if part.kind is Kind.READ:
+            bind = portable.bind if len(parts) == 1 else None
+            # An outline must not take Postgres's operator `#>` for a comment.
+            read_vendor = "sqlite" if vendor == "mysql" and "`" not in sql else vendor
+            convert = converter(part.sql, params, bind, is_percent_style)
+            visit.statements.add(convert, read_vendor, {})
+        elif part.kind is Kind.WRITE:
+            visit.has_written = True
+            text, _values = converter(portable.unambiguous_part(part.sql), params, None)()
+            visit.statements.add_write(text, vendor, {}, rows=None)
