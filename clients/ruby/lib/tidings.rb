@@ -55,6 +55,23 @@ module Tidings
     visit.gaps.follow(names, max_age_s&.to_i)
     nil
   end
+
+  # Adds a statement to the current request's recording, for a database layer other than Active
+  # Record. Outside a recording, it does nothing.
+  #
+  # @param sql [String] with the placeholders `?`, or `$1` on Postgres
+  # @param params [Array]
+  # @return [nil]
+  def self.record(sql, params = [])
+    return unless (visit = Context.visit)
+
+    visit.start
+    Database::Manual.record(visit, sql, params) if visit.recording?
+    nil
+  rescue StandardError => e
+    visit.gaps.note_missing("of #{e.class}")
+    nil
+  end
 end
 
 require_relative "tidings/body"
@@ -62,8 +79,11 @@ require_relative "tidings/caches"
 require_relative "tidings/context"
 require_relative "tidings/database/description"
 require_relative "tidings/database/lexer"
+require_relative "tidings/database/manual"
+require_relative "tidings/database/mysql"
 require_relative "tidings/database/parameters"
 require_relative "tidings/database/session"
+require_relative "tidings/database/mysql_session"
 require_relative "tidings/database/subscriber"
 require_relative "tidings/database/text"
 require_relative "tidings/hooks"
@@ -83,5 +103,6 @@ require_relative "tidings/sessions/snapshot"
 require_relative "tidings/sessions/spare_cookie"
 require_relative "tidings/sessions/store"
 require_relative "tidings/sessions/times"
+require_relative "tidings/settings"
 require_relative "tidings/user"
 require_relative "tidings/visit"

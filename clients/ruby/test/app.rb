@@ -16,6 +16,7 @@ require "devise" if ARGV.include?("devise")
 ENV["BUNDLE_GEMFILE"] ? Bundler.require : require_relative("../lib/tidings")
 
 ENV["DATABASE_URL"] = ENV.fetch("DATABASE_URL").sub(/\Asqlite:/, "sqlite3:")
+ENV["DATABASE_URL"] = ENV.fetch("DATABASE_URL").sub(/\Amysql:/, "mysql2:")
 ENV["DATABASE_URL"] += "#{ENV["DATABASE_URL"].include?("?") ? "&" : "?"}pool=2&checkout_timeout=60"
 ENV["DATABASE_URL"] += "&prepared_statements=false" if ARGV.include?("inline")
 ENV["DATABASE_URL"] += "&timeout=60000" if ENV["DATABASE_URL"].start_with?("sqlite")
@@ -133,7 +134,7 @@ class TeamsController < ActionController::Base
 
   def undone
     run = Team.connection.method(:execute)
-    undo = ->(sql) { Team.transaction(requires_new: true) { run[sql] && raise(ROLLBACK) } }
+    undo = ->(sql) { Team.transaction(requires_new: true) { run[sql].then { raise ROLLBACK } } }
     Team.transaction { run["update counters set views = views where id <= 70002"] }
     undo["update counters set label = ''"]
     Team.transaction { Team.count && undo["delete from counters"] }
@@ -371,6 +372,17 @@ class RailsController < TeamsController
   end
 
   def document = render(inline: "<!doctype html><%= notice %> <%= Tidings.refetch?(request) %>")
+
+  # The SET outdates the connection's description just before a write.
+  def mysql
+    Team.connection.execute("SET time_zone = '+03:00'")
+    render json: [Counter.where(id: ..70_002).update_all(label: "it's hunter2")]
+  end
+
+  def manual
+    Tidings.record("select name from teams where id = ?", [params[:id].to_i])
+    head :ok
+  end
 
   def own_cache = render(json: [Tidings.bypass_cache?])
 

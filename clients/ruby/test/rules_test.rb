@@ -1,5 +1,6 @@
 # frozen_string_literal: true
 
+require "concurrent"
 require "json"
 require "minitest/autorun"
 require "rack"
@@ -7,9 +8,14 @@ require "set"
 require_relative "../lib/tidings/body"
 require_relative "../lib/tidings/context"
 require_relative "../lib/tidings/database/lexer"
+require_relative "../lib/tidings/database/manual"
+require_relative "../lib/tidings/database/mysql"
+require_relative "../lib/tidings/database/parameters"
 require_relative "../lib/tidings/database/text"
 require_relative "../lib/tidings/recording/row_counts"
 require_relative "../lib/tidings/recording/statements"
+require_relative "../lib/tidings/log"
+require_relative "../lib/tidings/settings"
 require_relative "../lib/tidings/user"
 
 # The classification of statements, the limits of a recording, and its end.
@@ -37,7 +43,7 @@ class RulesTest < Minitest::Test
 
   def test_the_shared_statements
     effects = { nil => "none", transaction_end: "transaction_end" }
-    VECTORS["statements"].each do |vector|
+    vectors("statements").each do |vector|
       split(vector) => [text]
       assert_equal vector["kind"], text.kind.to_s, text.sql
       assert_equal vector["effect"], effects.fetch(text.effect, "changed"), text.sql
@@ -46,9 +52,32 @@ class RulesTest < Minitest::Test
   end
 
   def test_the_shared_scripts
-    VECTORS["scripts"].each do |vector|
+    vectors("scripts").each do |vector|
       assert_equal vector["statements"], split(vector).map(&:sql).map(&:strip)
     end
+  end
+
+  def test_the_shared_settings
+    variables = JSON.parse(File.read("#{__dir__}/../../settings-vectors.json"))["variables"]
+    variables.each do |name, forms|
+      forms.each do |form|
+        ENV[name] = form["text"]
+        assert_equal [form["value"], form["is_wrong"] ? [name] : []], read(name), form["text"]
+      end
+    end
+  end
+
+  def test_the_application_can_record_a_statement_of_any_database
+    visit = Struct.new(:statements, :has_written).new(Tidings::Recording::Statements.new)
+    [["select a from t where id = ?", [7]], ["select a from t where b = $1", [Time.now]],
+     [%(update "t" set a = 'hunter2'), []], [%(update t set a = "hunter2"), []],
+     ["update u set a = 'c:\\', b = 'hunter2'", []]].each do |sql, params|
+      Tidings::Database::Manual.record(visit, sql, params)
+    end
+    sent = JSON.parse(visit.statements.encode({}))["statements"]
+    assert_equal([["select a from t where id = ?", [7]], ["select a from t where b = $1", nil],
+                  [%(update "t" set a = NULL), nil], ["update t set a = NULL", nil],
+                  ["update u set a =", nil]], sent.map { |entry| entry.values_at("sql", "params") })
   end
 
   def test_long_lists_become_one_outline_and_other_statements_keep_their_values
@@ -78,13 +107,26 @@ class RulesTest < Minitest::Test
 
   private
 
-  def split(vector) = Text.split(vector["text"], Lexer.const_get(vector["dialect"].upcase))
+  def vectors(name) = VECTORS[name] + VECTORS["mysql"][name]
+
+  def split(vector)
+    lexers = { "postgres" => Lexer::POSTGRES, "sqlite" => Lexer::SQLITE }
+    Text.split(vector["text"], lexers[vector["dialect"]] || Lexer.mysql(vector["sql_mode"]))
+  end
+
+  # Returns the value of a variable, and the first word of each warning.
+  def read(name)
+    warnings = []
+    Tidings::Log.stub(:warn_once, ->(message) { warnings << message[/\w+/] }) do
+      [Tidings::Settings[name.delete_prefix("TIDINGS_").downcase.to_sym], warnings]
+    end
+  end
 
   def squash(sql) = sql.downcase.gsub(/\s/, "")
 
   def record(*reads)
     statements = Tidings::Recording::Statements.new
-    reads.each { |sql| statements.add(sql, [], false, { id: "1" }) }
+    reads.each { |sql| statements.add(sql, [], :postgres, { id: "1" }) }
     [statements, JSON.parse(statements.encode({}))]
   end
 end

@@ -19,8 +19,8 @@ module Tidings
     def initialize(app)
       @app = app
       settings = Rails.configuration.tidings
-      @routes = Routes.new(settings.routes || ENV["TIDINGS_ROUTES"].presence || "*",
-                           settings.post_reads || ENV.fetch("TIDINGS_POST_READS", ""))
+      @routes = Routes.new(settings.routes || Settings[:routes] || "*",
+                           settings.post_reads || Settings[:post_reads] || [])
       @has_rack_cache = Rails.application.middleware.any? { |layer| layer.name == "Rack::Cache" }
     end
 

@@ -75,8 +75,8 @@ module Tidings
 
       def loader
         @loader ||= begin
-          server_url = ENV["TIDINGS_PUBLIC_URL"].presence || Recording::Recorder.urls.first
-          url = JSON.generate("#{server_url.strip.chomp("/")}/v1/recordings/script.js")
+          server_url = Settings[:public_url] || Settings[:url].first || Settings::DEFAULT_URL
+          url = JSON.generate("#{server_url}/v1/recordings/script.js")
           File.read(LOADER_FILE, encoding: "UTF-8").sub('"SCRIPT_URL"') { url }.freeze
         end
       end

@@ -16,12 +16,39 @@ module Tidings
       NULL_LIST = /\b(IN\s*\()\s*-?NULL(?:\s*,\s*-?NULL)*+\s*\)/i
       EQUAL_ROWS = /\b(VALUES\s*)(\([^()]*+\))(?:\s*,\s*\2)++/i
 
-      def initialize(comment:, name:, string:, placeholder:)
+      # Only the marks of an executable comment, as in `/*!50000 , b = 2 */`, count as comments.
+      MYSQL_COMMENT = %r{(?:\#|--(?!\S))[^\n]*+|/\*M?!\d*+|\*/(?!\*)|/\*.*?(?:\*/|\z)}m
+      MYSQL_PREFIX = /#{WORD_START}(?:[BNX]|(?:_\w+|DATE|TIME(?:STAMP)?)\s*)/i
+      # A name can begin with a digit.
+      MYSQL_NUMBER = /(?:0[BX]\h++|\.?\d[\d.]*+(?:E[+-]?\d++)?)(?![\w$])/i
+
+      # @param sql_mode [String, nil] that of the connection
+      # @return [Lexer]
+      def self.mysql(sql_mode = nil)
+        modes = %w[ANSI_QUOTES NO_BACKSLASH_ESCAPES].map { |mode| sql_mode.to_s.include?(mode) }
+        (@mysql ||= {})[modes] ||= build_mysql(*modes)
+      end
+
+      private_class_method def self.build_mysql(has_quoted_names, has_no_escapes)
+        strings = (has_quoted_names ? %w['] : %w[' "]).map do |quote|
+          content = has_no_escapes ? /[^#{quote}]/ : /[^#{quote}\\]++|\\.?/m
+          /(?:#{quote}#{content}*+#{quote}?)++/
+        end
+        new(:mysql, comment: MYSQL_COMMENT, string: Regexp.union(strings), placeholder: /\?/,
+                    name: has_quoted_names ? /`[^`]*+`|"[^"]*+"/ : /`[^`]*+`/)
+      end
+
+      # @return [Symbol] `:postgres`, `:sqlite` or `:mysql`
+      attr_reader :dialect
+
+      def initialize(dialect, comment:, name:, string:, placeholder:)
+        @dialect = dialect
+        prefix, number = dialect == :mysql ? [MYSQL_PREFIX, MYSQL_NUMBER] : [TYPE_PREFIX, NUMBER]
         @opaque = /#{comment}|#{name}|#{string}/
         @statement = /(?:#{@opaque}|[^;])++/
         @token = /
-          (?<comment>#{comment}) | (?<kept>#{name}|#{SIZED_TYPE}) | #{TYPE_PREFIX}?#{string}
-          | #{WORD_START}(?:#{NUMBER}|#{placeholder}|(?:TRUE|FALSE)\b)
+          (?<comment>#{comment}) | (?<kept>#{name}|#{SIZED_TYPE}) | #{prefix}?#{string}
+          | #{WORD_START}(?:#{number}|#{placeholder}|(?:TRUE|FALSE)\b)
         /ix
       end
 
@@ -49,6 +76,7 @@ module Tidings
       end
 
       POSTGRES = new(
+        :postgres,
         comment: %r{--[^\n]*+|(?<block>/\*(?:[^*/]++|\g<block>|/|\*(?!/))*+(?:\*/)?)},
         name: /"[^"]*+"/,
         string: /
@@ -58,6 +86,7 @@ module Tidings
         placeholder: /\$\d++/
       )
       SQLITE = new(
+        :sqlite,
         comment: %r{--[^\n]*+|/\*.*?(?:\*/|\z)}m,
         name: /"[^"]*+"|`[^`]*+`|\[[^\]]*+\]/,
         string: STRING,

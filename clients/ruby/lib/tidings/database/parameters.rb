@@ -8,10 +8,10 @@ module Tidings
 
       class << self
         # @param values [Array] a statement's `type_casted_binds`
-        # @param is_sqlite [Boolean]
+        # @param dialect [Symbol]
         # @return [Array, nil] nil if the meaning of a value is not certain
-        def encode(values, is_sqlite)
-          catch(:unknown) { values.map { |value| encode_value(value, is_sqlite) } }
+        def encode(values, dialect)
+          catch(:unknown) { values.map { |value| encode_value(value, dialect) } }
         end
 
         # @param string [String]
@@ -25,27 +25,35 @@ module Tidings
 
         private
 
-        def encode_value(value, is_sqlite)
+        def encode_value(value, dialect)
           case value
           when nil, true, false then value
           when Integer then EXACT_INTEGERS.cover?(value) ? value : { "$int": value.to_s }
-          when Float then encode_float(value, is_sqlite)
-          when String then encode_string(value, is_sqlite)
+          when Float then encode_float(value, dialect)
+          when String then encode_string(value, dialect)
           when Hash then encode_bytea(value)
-          else throw :unknown
+          else encode_time(value, dialect)
           end
         end
 
-        def encode_float(value, is_sqlite)
-          return value.to_s unless is_sqlite
+        def encode_float(value, dialect)
+          return value.to_s if dialect == :postgres
 
           value.finite? ? value : throw(:unknown)
         end
 
-        def encode_string(value, is_sqlite)
-          return bytes(value) if is_sqlite && (binary?(value) || value.is_a?(SQLite3::Blob))
+        def encode_string(value, dialect)
+          is_blob = binary?(value) || (defined?(SQLite3::Blob) && value.is_a?(SQLite3::Blob))
+          return bytes(value) if is_blob && dialect != :postgres
 
           text(value) || throw(:unknown)
+        end
+
+        # mysql2 binds the fields of a time, whatever its zone.
+        def encode_time(value, dialect)
+          throw :unknown unless dialect == :mysql && (value.is_a?(Time) || value.is_a?(Date))
+
+          value.strftime(value.instance_of?(Date) ? "%F" : "%F %T.%6N")
         end
 
         def encode_bytea(value)

@@ -19,8 +19,10 @@ module Tidings
       # @param adapter [ActiveRecord::ConnectionAdapters::AbstractAdapter]
       # @return [Session]
       def self.of(adapter)
-        adapter.instance_variable_get(:@tidings_session) ||
-          adapter.instance_variable_set(:@tidings_session, new(adapter))
+        adapter.instance_variable_get(:@tidings_session) || begin
+          kind = adapter.respond_to?(:mariadb?) ? MysqlSession : Session
+          adapter.instance_variable_set(:@tidings_session, kind.new(adapter))
+        end
       end
 
       def initialize(adapter)
@@ -45,10 +47,22 @@ module Tidings
       # @return [Lexer]
       def lexer = sqlite? ? Lexer::SQLITE : Lexer::POSTGRES
 
-      # @return [Integer, nil] the rows that the last write has affected
-      def affected_rows
+      # @param _text [Text] the write that has just run
+      # @param reported [Integer, nil] the count in its event
+      # @return [Integer, nil] the rows that it has affected
+      def affected_rows(_text, reported)
+        return reported if reported
+
         sqlite? ? driver.changes : @adapter.instance_variable_get(:@tidings_affected_rows)
       end
+
+      # @param _sql [String] what a recorded request is about to run
+      # @return [void]
+      def prepare(_sql) = nil
+
+      # @param _text [Text] a statement that has just run
+      # @return [Hash] its item of a recording's `connections`
+      def description_of(_text) = describe
 
       # @param text [Text] a statement that has just run
       # @param has_failed [Boolean]
@@ -65,7 +79,8 @@ module Tidings
         end
       end
 
-      # @return [Hash] an item of a recording's `connections`
+      private
+
       def describe
         note_reconnection
         now = Process.clock_gettime(Process::CLOCK_MONOTONIC)
@@ -81,8 +96,6 @@ module Tidings
         description
       end
 
-      private
-
       def note_reconnection
         backend_pid = driver.backend_pid if postgres?
         forget if backend_pid != @backend_pid
@@ -96,13 +109,15 @@ module Tidings
       end
 
       def inspect_connection
-        description = @adapter.lock.synchronize do
-          next Description.postgres(driver) if postgres?
-
-          # Without an `id`, the server would take another kind of database for its own.
-          sqlite? ? Description.sqlite(driver) : { id: @adapter.adapter_name }
-        end
+        description = @adapter.lock.synchronize { read_description }
         @is_changed ? description.merge(changed: true) : description
+      end
+
+      def read_description
+        return Description.postgres(driver) if postgres?
+
+        # Without an `id`, the server would take another kind of database for its own.
+        sqlite? ? Description.sqlite(driver) : { id: @adapter.adapter_name }
       end
 
       def transaction_status

@@ -24,9 +24,13 @@ module Tidings
 
         # Runs before each statement, and before BEGIN.
         #
+        # @param payload [Hash]
         # @return [void]
-        def start(_event, _id, _payload)
-          Context.visit&.start
+        def start(_event, _id, payload)
+          return unless (visit = Context.visit)
+
+          visit.start
+          prepare(payload) if visit.recording? && !SKIPPED_NAME.match?(payload[:name].to_s)
         end
 
         # Runs after each statement, in the thread that holds its connection.
@@ -49,6 +53,13 @@ module Tidings
 
         private
 
+        def prepare(payload)
+          Session.of(payload[:connection]).prepare(payload[:sql].scrub)
+        rescue StandardError
+          # If the connection is broken, the application's own statement reports that.
+          nil
+        end
+
         def note_missing(cause) = Context.visit&.gaps&.note_missing(cause)
 
         # An event's values and row count apply only to a single statement in a valid encoding.
@@ -67,7 +78,8 @@ module Tidings
 
           # An action can rescue an error that depends on the rows, so a failed read counts too.
           params = encode_parameters(payload, session) if is_exact && !payload.key?(:exception)
-          visit.statements.add(text.sql, params, session.sqlite?, session.describe)
+          description = session.description_of(text)
+          visit.statements.add(text.sql, params, session.lexer.dialect, description)
         end
 
         # After an error, Postgres takes COMMIT for ROLLBACK.
@@ -82,20 +94,21 @@ module Tidings
           # Another kind of database quotes differently, so an outline could keep a value.
           return unless visit.recording? && session.supported?
 
-          rows = affected_rows(session, payload, is_exact && text.counts_rows?)
+          rows = affected_rows(session, text, payload, is_exact)
           uncommitted = session if session.in_transaction?
-          visit.statements.add_write(text.outline, rows, session.describe, uncommitted)
+          visit.statements.add_write(text.outline, rows, session.description_of(text), uncommitted)
         end
 
-        def affected_rows(session, payload, is_counted)
+        def affected_rows(session, text, payload, is_exact)
           return 0 if payload.key?(:exception)
 
-          payload[:affected_rows] || session.affected_rows if is_counted
+          session.affected_rows(text, payload[:affected_rows]) if is_exact && text.counts_rows?
         end
 
         def encode_parameters(payload, session)
           values = payload[:type_casted_binds] || []
-          Parameters.encode(values.respond_to?(:call) ? values.call : values, session.sqlite?)
+          values = values.call if values.respond_to?(:call)
+          Parameters.encode(values, session.lexer.dialect)
         end
       end
 

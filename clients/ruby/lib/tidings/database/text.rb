@@ -12,6 +12,8 @@ module Tidings
           |LOAD|LOCK|MOVE|NOTIFY|PRAGMA|RELEASE|RESET|ROLLBACK|SAVEPOINT|SET|SHOW|START|UNLISTEN
           |VACUUM)\b
       /ix
+      MYSQL_CONTROL = /\A\s*+(?:DESC|DESCRIBE|UNLOCK|USE)\b|(?!\s*+LOAD)#{CONTROL}/i
+      MARIADB_OPTIONS = /\A\s*+SET\s+STATEMENT\s.*?\sFOR\s/im
 
       SET = /(?:RE)?SET\s+(?:LOCAL\s+|SESSION\s+)?/i
       HARMLESS = /
@@ -46,7 +48,7 @@ module Tidings
       #   anything else is a `:write`
       def kind
         return :read if PLAIN_READ.match?(sql)
-        return :control if CONTROL.match?(code)
+        return :control if (mysql? ? MYSQL_CONTROL : CONTROL).match?(code)
 
         READ.match?(code) && !WRITE.match?(code) ? :read : :write
       end
@@ -66,12 +68,14 @@ module Tidings
       def effect
         return if PLAIN_READ.match?(sql) && !sql.match?(/set_config/i)
 
-        EFFECTS.keys.find { |effect| EFFECTS[effect].match?(code) }
+        mysql? ? Mysql.effect(code) : EFFECTS.keys.find { |effect| EFFECTS[effect].match?(code) }
       end
 
       private
 
-      def code = @code ||= @lexer.code(sql)
+      def mysql? = @lexer.dialect == :mysql
+
+      def code = @code ||= @lexer.code(sql).sub(MARIADB_OPTIONS, "")
     end
   end
 end

@@ -11,8 +11,6 @@ module Tidings
     # and a thread repeats the call until it succeeds. The PUT is sent in the background; if it is
     # lost, the page's subscription expires, and the page refetches.
     class Recorder
-      DEFAULT_URL = "http://127.0.0.1:8080"
-      DEFAULT_TIMEOUT_S = 0.25
       PUT_TIMEOUT_S = 5
       # A page waits about a second before its first refetch, which should find the breaker closed.
       PROBE_INTERVAL_S = 0.5
@@ -21,11 +19,6 @@ module Tidings
       SENDERS = 8
       QUEUE_LEN_MAX = 128
       ID = /\A[A-Za-z0-9_-]{1,128}\z/
-
-      # @return [Array<String>] the nodes in TIDINGS_URL
-      def self.urls
-        ENV.fetch("TIDINGS_URL", "").split(",").map(&:strip).compact_blank.presence || [DEFAULT_URL]
-      end
 
       # @return [Recorder] that of this process. A fork cannot use its parent's threads or sockets.
       def self.current
@@ -38,10 +31,9 @@ module Tidings
 
       def initialize
         @pid = Process.pid
-        @nodes = Recorder.urls.map { |url| Node.new(url, ENV.fetch("TIDINGS_TOKEN", "").strip) }
-        timeout_s = ENV["TIDINGS_TIMEOUT_S"].to_f
-        @timeout_s = timeout_s.positive? ? timeout_s : DEFAULT_TIMEOUT_S
-        @is_down = Concurrent::AtomicBoolean.new
+        @nodes = Settings[:url].map { |url| Node.new(url, Settings[:token].to_s) }
+        @timeout_s = Settings[:timeout_s]
+        @is_down = Concurrent::AtomicBoolean.new(@nodes.empty?)
         @senders = Concurrent::ThreadPoolExecutor.new(
           max_threads: SENDERS, max_queue: QUEUE_LEN_MAX, fallback_policy: :discard
         )

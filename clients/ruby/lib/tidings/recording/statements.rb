@@ -22,7 +22,15 @@ module Tidings
         | #{STRING} | (?<lead>)(?<!\w)\$\d+
       }imx
 
-      Text = Struct.new(:sql, :is_sqlite, :connection)
+      MYSQL_STRING = /(?:\b[BNX])?(?:'(?:[^'\\]++|\\.)*+')++/im
+      MYSQL_ITEM = /#{MYSQL_STRING}|-?\d[\d.]*+(?!\w)|\?/
+      MYSQL_TOKEN = /
+        (?<comment>#{Database::Lexer::MYSQL_COMMENT}) | `[^`]*` | "(?:[^"\\]|\\.)*+"
+        | (?<lead>\bIN\s*\()\s*#{MYSQL_ITEM}(?:\s*,\s*#{MYSQL_ITEM})*+\s*(?=\))
+        | (?<lead>(?:[=<>]|\b(?:BETWEEN|LIKE|LIMIT|OFFSET)\b)\s*)#{MYSQL_ITEM} | #{MYSQL_STRING}
+      /imx
+
+      Text = Struct.new(:sql, :dialect, :connection)
 
       def initialize
         @lock = Mutex.new
@@ -42,12 +50,12 @@ module Tidings
 
       # @param sql [String]
       # @param params [Array, nil] in the protocol's forms
-      # @param is_sqlite [Boolean]
+      # @param dialect [Symbol]
       # @param description [Hash] of its connection
       # @return [void]
-      def add(sql, params, is_sqlite, description)
+      def add(sql, params, dialect, description)
         @lock.synchronize do
-          text = Text.new(sql, is_sqlite, connection_index(description))
+          text = Text.new(sql, dialect, connection_index(description))
           next if @outlines.any? && @outlines.include?(outline(text))
 
           insert(text, params)
@@ -134,13 +142,13 @@ module Tidings
 
       def outline(text)
         count = 0
-        sql = text.sql.gsub(TOKEN) do |token|
+        sql = text.sql.gsub(text.dialect == :mysql ? MYSQL_TOKEN : TOKEN) do |token|
           next " " if Regexp.last_match(:comment)
           next token unless (lead = Regexp.last_match(:lead))
 
-          text.is_sqlite ? "#{lead}?" : "#{lead}$#{count += 1}"
+          text.dialect == :postgres ? "#{lead}$#{count += 1}" : "#{lead}?"
         end
-        Text.new(sql, text.is_sqlite, text.connection)
+        Text.new(sql, text.dialect, text.connection)
       end
     end
   end

@@ -1,0 +1,63 @@
+# frozen_string_literal: true
+
+module Tidings
+  module Database
+    # What is particular to MySQL and MariaDB, through mysql2 or trilogy.
+    module Mysql
+      DESCRIPTION = "select database(), concat(@@hostname, ':', @@port), @@read_only, " \
+                    "@@sql_mode, @@time_zone, @@collation_connection"
+      # An inspection must not separate these from the statement before them.
+      ABOUT_PREVIOUS = /\b(?:FOUND_ROWS|ROW_COUNT)\s*\(|@@[\w.]*(?:error|warning)_count/i
+      UPSERT = /\A\s*REPLACE\b|\bON\s+DUPLICATE\s+KEY\b/i
+
+      VARIABLE = /(?<![\w@])(?:@@)?/
+      HARMLESS = /
+        #{VARIABLE}(?:autocommit|default_storage_engine|\w+_checks|\w+_timeout|max_\w+_time
+          |sql_notes|sql_safe_updates|(?:transaction|tx)_\w+)\s*:?=
+        | \bsql_auto_is_null\s*=\s*(?:0|OFF)\b
+      /ix
+      DESCRIBED = /
+        \b(?:NAMES|CHARSET|CHARACTER\s+SET)\b
+        | #{VARIABLE}(?:character_set_\w+|collation_connection|sql_mode|time_zone)\s*:?=
+      /ix
+
+      class << self
+        # It reads no table, and so takes no snapshot.
+        #
+        # @param driver [Mysql2::Client, Trilogy]
+        # @return [Hash] an item of a recording's `connections`
+        def describe(driver)
+          database, id, read_only, sql_mode, time_zone, collation_connection =
+            driver.query(DESCRIPTION).to_a.first
+          { id:, search_path: [*database], replica: !%w[0 OFF].include?(read_only.to_s),
+            settings: { sql_mode:, time_zone:, collation_connection: } }
+        end
+
+        # @param code [String] a statement without its strings and comments
+        # @return [Symbol, nil] as for `Text#effect`
+        def effect(code)
+          case code
+          when /\A\s*+(?:USE|SET\s+ROLE|CREATE\s+TEMPORARY)\b/i then :other
+          when /\A\s*+(?:COMMIT|ROLLBACK)\b/i then :transaction_end
+          when /\A\s*+SET\b/i then effect_of_assignments(code.gsub(HARMLESS, " "))
+          end
+        end
+
+        # An upsert reports each row that it replaces twice.
+        #
+        # @param sql [String]
+        # @param reported [Integer]
+        # @return [Integer]
+        def written_rows(sql, reported) = UPSERT.match?(sql) ? (reported + 1) / 2 : reported
+
+        private
+
+        def effect_of_assignments(code)
+          return :other if code.gsub(DESCRIBED, " ").include?("=")
+
+          :described if DESCRIBED.match?(code)
+        end
+      end
+    end
+  end
+end
