@@ -5,7 +5,7 @@ import { createElement, type ReactElement } from "react";
 import { Boundary, Subscriber } from "./next/components.js";
 import { currentRecording } from "./record/context.js";
 import { wholeServer } from "./record/handlers/node.js";
-import { publicUrl } from "./record/server.js";
+import { publicUrl } from "./record/settings.js";
 import { warnOnce } from "./record/warnings.js";
 
 /**

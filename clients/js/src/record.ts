@@ -10,7 +10,8 @@
  * | Tidings is called before and after it | `record/server` |
  */
 
-import { currentRecording } from "./record/context.js";
+import { currentRecording, currentScope } from "./record/context.js";
+import { recordManually } from "./record/drivers/manual.js";
 import { isFirstLayer } from "./record/handlers/express.js";
 import { recordFetch } from "./record/handlers/fetch.js";
 import { asksForRefetch, type RequestHead } from "./record/handlers/headers.js";
@@ -71,6 +72,15 @@ export function liveMiddleware(
 export function isRefetch(request?: RequestHead): boolean {
   if (!request) return currentRecording()?.isRefetch ?? false;
   return asksForRefetch(request) && !unlistedRequests().has(request);
+}
+
+/**
+ * Adds a statement to the current request's recording, for a database layer that `instrument` does
+ * not take. The placeholders are `?`, or `$1` on Postgres. Outside a recording, it does nothing.
+ */
+export function record(sql: string, params: readonly unknown[] = []): void {
+  const scope = currentScope();
+  scope?.recording.statements.defer(() => recordManually(scope, sql, params))();
 }
 
 /**

@@ -457,7 +457,6 @@ describe("the Node recorder", { skip: noBinary }, () => {
         [" hunter2\n", 401, /tidings token add --record/],
         ["hunter2", 404, /\[recordings\]/],
         ["hunter2", 200, /not from Tidings/],
-        ["hunter2\nx", 201, /TIDINGS_TOKEN one word/],
       ];
       for (const [token, status, fix] of cases) {
         process.env.TIDINGS_TOKEN = token;

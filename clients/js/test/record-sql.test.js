@@ -6,24 +6,50 @@ import { test } from "node:test";
 
 import { effectOf } from "../dist/record/sessions.js";
 import { kindOf, split, writeOutline } from "../dist/record/sql-text.js";
+import { record } from "../dist/record.js";
+import { recorded } from "./record/support.js";
 
 const vectors = JSON.parse(readFileSync(new URL("../../sql-vectors.json", import.meta.url)));
 
 test("each statement has the shared kind, effect and outline", () => {
   const normalise = (sql) => sql.replace(/\s/g, "").toLowerCase();
-  for (const { text, dialect, kind, effect, outline } of vectors.statements) {
+  const statements = [...vectors.statements, ...vectors.mysql.statements];
+  for (const { text, dialect, sql_mode, kind, effect, outline } of statements) {
     assert.deepEqual([kindOf(text, dialect), effectOf(text, dialect)], [kind, effect], text);
-    if (kind === "write") assert.equal(normalise(writeOutline(text, dialect)), normalise(outline));
+    if (kind !== "write") continue;
+    assert.equal(normalise(writeOutline(text, dialect, sql_mode)), normalise(outline));
   }
 });
 
 test("each script has the shared statements", () => {
-  for (const { text, dialect, statements } of vectors.scripts) {
+  for (const { text, dialect, statements } of [...vectors.scripts, ...vectors.mysql.scripts]) {
     assert.deepEqual(
       split(text, dialect).map((statement) => statement.trim()),
       statements,
     );
   }
+});
+
+test("the application can record a statement of any database", async () => {
+  record("select 'outside a recording'");
+  const { statements, connections } = await recorded(() => {
+    record("select a from t where id = ?", [7]);
+    record("select a from t where b = $1", [new Date()]);
+    record(`update "t" set a = 'hunter2'`);
+    record('update t set a = "hunter2"');
+    record("update u set a = 'c:\\', b = 'hunter2'");
+  });
+  assert.deepEqual(connections, [{}]);
+  assert.deepEqual(
+    statements.map(({ sql, params }) => [sql, params]),
+    [
+      ["select a from t where id = ?", [7]],
+      ["select a from t where b = $1", undefined],
+      ['update "t" set a = NULL', undefined],
+      ["update t set a = NULL", undefined],
+      ["update u set a =", undefined],
+    ],
+  );
 });
 
 test("a bulk insert has the outline of one row", () => {

@@ -7,6 +7,8 @@ import {
 } from "./drivers/better-sqlite3.js";
 import { hasMethods } from "./drivers/hooks.js";
 import { instrumentLibsql, type Libsql } from "./drivers/libsql.js";
+import { instrumentMariadbPool } from "./drivers/mariadb.js";
+import { instrumentMysql2 } from "./drivers/mysql2.js";
 import { instrumentNodeSqlite, type NodeSqlite } from "./drivers/node-sqlite.js";
 import {
   instrumentPgClient,
@@ -26,14 +28,15 @@ import { instrumentation } from "./statements.js";
  *     const pool = instrument(new Pool(config));
  *     const prisma = instrument(new PrismaClient({ adapter }));
  *
- * It also takes the `pg` module or one of its clients, Postgres.js, `node:sqlite`, better-sqlite3,
- * libSQL, and an instance of Drizzle, Knex, TypeORM or Sequelize. A second call changes nothing.
+ * It also takes the `pg` module or one of its clients, Postgres.js, mysql2, `node:sqlite`,
+ * better-sqlite3, libSQL, and an instance of Drizzle, Knex, TypeORM or Sequelize. A second call
+ * changes nothing.
  */
 export function instrument<Client extends object>(client: Client): Client {
   if (!instrumentDriver(client) && !instrumentOrm(client)) {
     throw new TypeError(
       "instrument() does not support this object; pass a PrismaClient, the `pg` module or its " +
-        "Pool or Client, a client of Postgres.js, node:sqlite, better-sqlite3 or " +
+        "Pool or Client, a client of Postgres.js, mysql2, node:sqlite, better-sqlite3 or " +
         "@libsql/client, or an instance of Drizzle, Knex, TypeORM or Sequelize that uses one of " +
         "those drivers. For Kysely, pass the pool or database of its dialect",
     );
@@ -61,7 +64,7 @@ function instrumentDriver(driver: unknown): boolean {
   } else if (protocol && hasMethods(driver, "execute", "executeMultiple", "transaction")) {
     instrumentLibsql(driver as Libsql);
   } else {
-    return false;
+    return instrumentMysql2(driver);
   }
   return true;
 }
@@ -78,14 +81,17 @@ function isBetterSqlite3(value: unknown): boolean {
 function instrumentOrm(value: unknown): boolean {
   const orm = Object(value);
   if (orm._requestHandler?.dataloader?.options) {
-    instrumentPrisma(orm as Prisma, instrumentDriver);
+    instrumentPrisma(
+      orm as Prisma,
+      (driver) => instrumentDriver(driver) || instrumentMariadbPool(driver),
+    );
     return true;
   }
   // Drizzle's `withReplicas`.
   if (orm.$primary) return [orm.$primary, orm.$replicas].flat().every(instrumentOrm);
   const drizzle = orm.$client ?? orm.session?.client;
   const knex = orm.client?.driver;
-  const typeOrm = orm.driver?.postgres ?? orm.driver?.sqlite;
+  const typeOrm = orm.driver?.postgres ?? orm.driver?.mysql ?? orm.driver?.sqlite;
   const sequelize = orm.connectionManager?.lib;
   return instrumentDriver(drizzle ?? knex ?? typeOrm ?? sequelize);
 }

@@ -10,12 +10,11 @@
  * Any successful POST closes the breaker. If a PUT is lost, its subscription expires.
  */
 
-import { DEFAULT_URL, environment } from "../adapters/http.js";
 import { runInScope, shared } from "./context.js";
 import { PLACEHOLDER } from "./recording.js";
+import { postTimeoutMs, serverUrls, token } from "./settings.js";
 import { warn, warnOnce } from "./warnings.js";
 
-const DEFAULT_TIMEOUT_S = 0.25;
 const PUT_TIMEOUT_MS = 5000;
 /** For a PUT that delays its response. */
 const BLOCKING_PUT_TIMEOUT_MS = 1000;
@@ -54,23 +53,6 @@ interface Outage {
   logged: Set<unknown>;
 }
 
-function nodeUrls(): string[] {
-  const urls = (environment("TIDINGS_URL") ?? DEFAULT_URL).split(",");
-  return urls.map((url) => url.trim().replace(/\/+$/, ""));
-}
-
-/** Where browsers reach Tidings. */
-export function publicUrl(): string {
-  return environment("TIDINGS_PUBLIC_URL") ?? nodeUrls()[0] ?? DEFAULT_URL;
-}
-
-function postTimeoutMs(): number {
-  const seconds = Number(environment("TIDINGS_TIMEOUT_S") ?? DEFAULT_TIMEOUT_S);
-  if (seconds > 0 && seconds <= 3600) return seconds * 1000;
-  warnOnce(`TIDINGS_TIMEOUT_S must be a number of seconds, so ${DEFAULT_TIMEOUT_S} is used`);
-  return DEFAULT_TIMEOUT_S * 1000;
-}
-
 export class Server {
   readonly #now: () => number;
   /** Counts the failures, each of which moves on to the next node of a cluster. */
@@ -89,6 +71,7 @@ export class Server {
     waitUntil?: WaitUntil,
     replaces?: string,
   ): Promise<string> {
+    if (serverUrls().length === 0) return PLACEHOLDER;
     const body = JSON.stringify(isRefetch ? { name, refetch: true, replaces } : { name });
     const outage = this.#outage;
     if (!outage || (isRefetch && !(outage.reason in FIXES))) return this.#post(body);
@@ -157,7 +140,7 @@ export class Server {
 
   /** Throws only `CallFailed`. */
   async #call(method: string, path: string, body: string, timeoutMs: number): Promise<Members> {
-    const urls = nodeUrls();
+    const urls = serverUrls();
     const timeout = startTimeout(timeoutMs);
     try {
       for (let attempt = 0; ; attempt += 1) {
@@ -209,20 +192,18 @@ async function exchange(
   call: { method: string; body: string },
   { ms, signal }: Timeout,
 ): Promise<Members> {
-  const token = environment("TIDINGS_TOKEN");
-  if (!/^https?:\/\/[^@]+$/i.test(url) || !URL.canParse(url) || /[^!-~]/.test(token ?? "")) {
-    const message = "TIDINGS_URL must be an HTTP URL without a user, and TIDINGS_TOKEN one word";
-    throw new CallFailed(message, 404);
-  }
-  const { origin } = new URL(url);
+  if (!URL.canParse(url)) throw new CallFailed("TIDINGS_URL must be an HTTP URL", 404);
+  // `fetch` refuses a URL with a user.
+  const { origin, pathname } = new URL(url + path);
   const headers: Record<string, string> = { "Content-Type": "application/json" };
-  if (token) headers.Authorization = `Bearer ${token}`;
+  const bearer = token();
+  if (bearer) headers.Authorization = `Bearer ${bearer}`;
   // Next.js passes an internal call on without caching, merging or logging it.
   const init = { ...call, headers, signal, redirect: "manual" as const, next: { internal: true } };
   let response: Response;
   let text: string;
   try {
-    response = await runInScope(undefined, () => fetch(url + path, init));
+    response = await runInScope(undefined, () => fetch(origin + pathname, init));
     text = await response.text();
   } catch (error) {
     if (!signal.aborted) {

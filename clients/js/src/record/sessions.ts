@@ -58,6 +58,19 @@ const TRANSACTION_END = /^(?:commit|end|abort|rollback|prepare\s+transaction)\b/
 /** These must precede the snapshot of their transaction, which an inspection would take. */
 const BEFORE_SNAPSHOT = /^(?:begin|lock|start|set\s+(?:local\s+|session\s+)?transaction)/i;
 
+const MYSQL_VARIABLE = String.raw`(?<![\w@])(?:@@)?`;
+const MYSQL_HARMLESS = new RegExp(
+  String.raw`${MYSQL_VARIABLE}(?:autocommit|default_storage_engine|\w+_checks|\w+_timeout|` +
+    String.raw`max_\w+_time|sql_notes|sql_safe_updates|(?:transaction|tx)_\w+)\s*:?=|` +
+    String.raw`\bsql_auto_is_null\s*=\s*(?:0|off)\b`,
+  "gi",
+);
+const MYSQL_DESCRIBED = new RegExp(
+  String.raw`\b(?:names|charset|character\s+set)\b|${MYSQL_VARIABLE}` +
+    String.raw`(?:character_set_\w+|collation_connection|sql_mode|time_zone)\s*:?=`,
+  "gi",
+);
+
 /** Keeps one description for a while. */
 export class DescriptionCache {
   #description: Promise<Description | undefined> | undefined;
@@ -186,12 +199,24 @@ export class Session {
 export function effectOf(sql: string, dialect: Dialect): "changed" | "transaction_end" | "none" {
   const text = fromKeyword(sql, dialect);
   if (TRANSACTION_END.test(text)) return "transaction_end";
+  if (dialect === "mysql") return mysqlEffectOf(text) === "none" ? "none" : "changed";
   if (dialect === "sqlite") return SQLITE_CHANGE.test(text) ? "changed" : "none";
   if (CHANGE.test(text)) return HARMLESS.test(text) ? "none" : "changed";
   if (!/set_config/i.test(text)) return "none";
   // The body of `DO` is a string.
   const isCall = /^do\b|"set_config"/i.test(text) || /set_config/i.test(keywordsOf(text, dialect));
   return isCall ? "changed" : "none";
+}
+
+/** After a change that is `described`, a new description shows all that differs. */
+export function mysqlEffectOf(sql: string): "changed" | "described" | "none" {
+  const text = fromKeyword(sql, "mysql");
+  if (/^(?:use|set\s+role|create\s+temporary)\b/i.test(text)) return "changed";
+  if (!/^set\b/i.test(text)) return "none";
+  const assignments = keywordsOf(text, "mysql").replace(MYSQL_HARMLESS, " ");
+  const undescribed = assignments.replace(MYSQL_DESCRIBED, " ");
+  if (undescribed.includes("=")) return "changed";
+  return undescribed === assignments ? "none" : "described";
 }
 
 /** True if a statement can change the role, search path or time zone. */

@@ -1,19 +1,26 @@
 /** The little that a recorder must know of a statement's text. The server does the analysis. */
 
-export type Dialect = "postgres" | "sqlite";
+export type Dialect = "mysql" | "postgres" | "sqlite";
 
 /** Postgres's comments nest. Beyond this depth, the rest of the text counts as a comment. */
 const COMMENT_DEPTH_MAX = 8;
 const COMMENT = {
+  // Only the marks of an executable comment, as in `/*!50000 , b = 2 */`, count as comments.
+  mysql: String.raw`(?:#|--(?!\S))[^\n]*|/\*M?!\d*|\*/(?!\*)|/\*[^]*?(?:\*/|$)`,
   postgres: String.raw`--[^\n\r]*|${nestedComment(COMMENT_DEPTH_MAX)}`,
   sqlite: String.raw`--[^\n]*|/\*[^]*?(?:\*/|$)`,
 };
-const IDENTIFIER = { postgres: '"[^"]*"', sqlite: '"[^"]*"|`[^`]*`|\\[[^\\]]*\\]' };
+const IDENTIFIER = {
+  mysql: "`[^`]*`",
+  postgres: '"[^"]*"',
+  sqlite: '"[^"]*"|`[^`]*`|\\[[^\\]]*\\]',
+};
 const WORD_START = String.raw`(?<![\w$\x80-\uffff])`;
 const QUOTED = "(?:'[^']*(?:'|$))+";
 const ESCAPED = String.raw`e'[^'\\]*(?:(?:\\[^]?|'')[^'\\]*)*(?:'|$)`;
 const DOLLAR_QUOTED = String.raw`\$(?!\d)(?<tag>[\w\x80-\uffff]*)\$[^]*?(?:\$\k<tag>\$|$)`;
 const STRING = {
+  mysql: `${mysqlString("'")}|${mysqlString('"')}`,
   postgres: `${QUOTED}|${WORD_START}(?:${ESCAPED}|(?:[bnx]|u&)${QUOTED}|${DOLLAR_QUOTED})`,
   sqlite: `(?:${WORD_START}x)?${QUOTED}`,
 };
@@ -21,6 +28,12 @@ const STRING = {
 function nestedComment(depth: number): string {
   if (depth === 0) return String.raw`/\*[^]*`;
   return String.raw`/\*(?:[^*/]+|${nestedComment(depth - 1)}|\*(?!/)|/)*(?:\*/|$)`;
+}
+
+function mysqlString(quote: string, hasEscapes = true): string {
+  const plain = hasEscapes ? String.raw`[^${quote}\\]*` : `[^${quote}]*`;
+  const escaped = hasEscapes ? String.raw`\\[^]?|${quote}${quote}` : quote + quote;
+  return `${quote}${plain}(?:(?:${escaped})${plain})*(?:${quote}|$)`;
 }
 
 /** Returns a pattern whose first group matches `code` outside comments, strings and names. */
@@ -32,7 +45,11 @@ export function codePattern(dialect: Dialect, code: string): RegExp {
 }
 
 function byDialect(code: string): Record<Dialect, RegExp> {
-  return { postgres: codePattern("postgres", code), sqlite: codePattern("sqlite", code) };
+  return {
+    mysql: codePattern("mysql", code),
+    postgres: codePattern("postgres", code),
+    sqlite: codePattern("sqlite", code),
+  };
 }
 
 const SEMICOLON = byDialect(";");
@@ -44,6 +61,11 @@ const VALUE_OR_TYPE = {
   postgres: codePattern("postgres", String.raw`${WORD_START}(?:${SIZED_TYPE}|\$\d+|${NUMBER})`),
   sqlite: codePattern("sqlite", String.raw`\?\d*|${WORD_START}(?:${SIZED_TYPE}|${NUMBER})`),
 };
+const MYSQL_PREFIX = String.raw`${WORD_START}(?:[bnx]|(?:_\w+|date|time(?:stamp)?)\s*)`;
+/** A name can begin with a digit. */
+const MYSQL_NUMBER = String.raw`${WORD_START}(?:${NUMBER})(?![\w$])`;
+/** By the two modes that change what a string is. */
+const mysqlTokens = new Map<string, RegExp>();
 const INTERVAL_UNIT = String.raw`\s+(?:to\s+)?(?:year|month|day|hour|minute|second)\b`;
 /** Further values in a text from `markValues`. A type or a unit cannot stand next to NULL. */
 const KEYWORD_VALUE = byDialect(
@@ -51,8 +73,12 @@ const KEYWORD_VALUE = byDialect(
     "(?:bytea|date|interval|jsonb?|numeric|text|uuid|time(?:stamp)?(?:tz)?)" +
     String.raw`(?:\s+with(?:out)?\s+time\s+zone)?\s*\0(?:${INTERVAL_UNIT})*)`,
 );
+/** MySQL's `interval NULL day` needs its unit. */
+KEYWORD_VALUE.mysql = codePattern("mysql", String.raw`${WORD_START}(?:true|false|null)(?![\w$])`);
 const WRITE_KEYWORD = String.raw`(?:insert|update|delete|merge|replace(?=\s+into))\b`;
 const LEADING = {
+  // MariaDB's `SET STATEMENT … FOR` only gives options to the statement after it.
+  mysql: new RegExp(String.raw`^(?:[\s(]|${COMMENT.mysql}|set\s+statement\s[^]*?\sfor\s)*`, "i"),
   postgres: new RegExp(String.raw`^(?:[\s(]|${COMMENT.postgres})*`),
   sqlite: new RegExp(String.raw`^(?:[\s(]|${COMMENT.sqlite})*`),
 };
@@ -64,6 +90,7 @@ const CONTROL = new RegExp(
     "move|notify|pragma|release|reset|rollback|savepoint|set|show|start|unlisten|vacuum)\\b",
   "i",
 );
+const MYSQL_CONTROL = /^(?:desc|describe|unlock|use)\b/i;
 
 /** Returns the statements of a script, without empty ones. */
 export function split(sql: string, dialect: Dialect): string[] {
@@ -97,7 +124,7 @@ export function keywordsOf(statement: string, dialect: Dialect): string {
 export function kindOf(statement: string, dialect: Dialect): "read" | "write" | "control" {
   const text = fromKeyword(statement, dialect);
   if (/^(?:select|table|values)\b/i.test(text)) return "read";
-  if (CONTROL.test(text)) return "control";
+  if (CONTROL.test(text) || (dialect === "mysql" && MYSQL_CONTROL.test(text))) return "control";
   return /^with\b/i.test(text) && !WRITE.test(keywordsOf(text, dialect)) ? "read" : "write";
 }
 
@@ -113,11 +140,32 @@ export function hasRowCount(statement: string, dialect: Dialect): boolean {
 }
 
 /** Drops comments, and replaces each value by NUL, which no driver accepts in SQL. */
-function markValues(sql: string, dialect: Dialect): string {
+function markValues(sql: string, dialect: Dialect, sqlMode: string): string {
+  if (dialect === "mysql") {
+    const mark = (_token: string, kept?: string, comment?: string) =>
+      kept ?? (comment ? " " : "\0");
+    return sql.replace(mysqlToken(sqlMode), mark);
+  }
   return sql.replace(VALUE_OR_TYPE[dialect], (token, code?: string) => {
     if (/^["`[]/.test(token) || code?.endsWith(")")) return token;
     return /^[-/]/.test(token) ? " " : "\0";
   });
+}
+
+/** Matches a name or type as its first group, a comment as its second, or a value. */
+function mysqlToken(sqlMode: string): RegExp {
+  const hasQuotedNames = sqlMode.includes("ANSI_QUOTES");
+  const hasEscapes = !sqlMode.includes("NO_BACKSLASH_ESCAPES");
+  const key = `${hasQuotedNames} ${hasEscapes}`;
+  const known = mysqlTokens.get(key);
+  if (known) return known;
+  const names = IDENTIFIER.mysql + (hasQuotedNames ? `|${IDENTIFIER.postgres}` : "");
+  const strings = [...(hasQuotedNames ? "'" : `'"`)].map((quote) => mysqlString(quote, hasEscapes));
+  const values = String.raw`(?:${MYSQL_PREFIX})?(?:${strings.join("|")})|${MYSQL_NUMBER}|\?`;
+  const source = `(${names}|${WORD_START}${SIZED_TYPE})|(${COMMENT.mysql})|${values}`;
+  const pattern = new RegExp(source, "gi");
+  mysqlTokens.set(key, pattern);
+  return pattern;
 }
 
 /**
@@ -126,8 +174,8 @@ function markValues(sql: string, dialect: Dialect): string {
  *     update users set token = 'secret' where id in (1, 2, $1)
  *     update users set token = NULL where id in (NULL)
  */
-export function writeOutline(sql: string, dialect: Dialect): string {
-  return markValues(sql, dialect)
+export function writeOutline(sql: string, dialect: Dialect, sqlMode = ""): string {
+  return markValues(sql, dialect, sqlMode)
     .replace(KEYWORD_VALUE[dialect], (token, value?: string) => (value ? "\0" : token))
     .replace(/\b(in\s*\()\s*\0[\s,\0]*\)/gi, "$1\0)")
     .replace(/\b(values\s*(\([^()]*\)))(?:\s*,\s*\2)+/gi, "$1")
@@ -145,8 +193,9 @@ export function writeOutline(sql: string, dialect: Dialect): string {
  */
 export function outline(sql: string, dialect: Dialect): string {
   let number = 0;
-  return markValues(sql, dialect)
+  // On MySQL, a text in double quotes can be a table.
+  return markValues(sql, dialect, "ANSI_QUOTES")
     .replace(/\0(?:\s*,\s*\0)+/g, "\0")
     .replace(/\(\0\)(?:\s*,\s*\(\0\))+/g, "(\0)")
-    .replaceAll("\0", () => (dialect === "sqlite" ? "?" : `$${++number}`));
+    .replaceAll("\0", () => (dialect === "postgres" ? `$${++number}` : "?"));
 }

@@ -34,7 +34,8 @@ export interface Description {
 
 export interface Statement {
   dialect: Dialect;
-  sql: string;
+  /** A function takes MySQL's `sql_mode`, on which the outline of a write depends. */
+  sql: string | ((sqlMode: string) => string);
   /** The JSON text of each value. Without them, a read is followed by its tables. */
   params?: string[] | undefined;
   part?: string | undefined;
@@ -44,7 +45,8 @@ export interface Statement {
   connection: Promise<Description | undefined>;
 }
 
-interface Entry extends Omit<Statement, "connection"> {
+interface Entry extends Omit<Statement, "connection" | "sql"> {
+  sql: string;
   connection: number;
 }
 
@@ -112,7 +114,13 @@ export class Statements {
         const cause = "a database connection could not be inspected";
         this.addWarning(incompleteWarning(cause, "see the application's log"));
       }
-      this.#insert({ ...statement, connection: this.#indexOf(description ?? { changed: true }) });
+      const { sql } = statement;
+      const text = typeof sql === "string" ? sql : sql(description?.settings?.sql_mode ?? "");
+      this.#insert({
+        ...statement,
+        sql: text,
+        connection: this.#indexOf(description ?? { changed: true }),
+      });
     });
     this.#undescribed.add(added);
   }

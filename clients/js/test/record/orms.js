@@ -14,8 +14,8 @@ const pathOf = (url) => url.replace("sqlite:", "");
 
 async function drizzleOver(db, core, transaction = (work) => db.transaction(work)) {
   const { and, eq, notInArray, or, sql } = await import("drizzle-orm");
-  const { integer, text } = core;
-  const table = core.pgTable ?? core.sqliteTable;
+  const { integer = core.int, text } = core;
+  const table = core.pgTable ?? core.mysqlTable ?? core.sqliteTable;
   const teams = table("teams", { id: integer(), name: text() });
   const visits = table("visits", { id: integer(), secret: text() });
   const notes = table("notes", {
@@ -35,8 +35,8 @@ async function drizzleOver(db, core, transaction = (work) => db.transaction(work
     setTenant: (tx) => tx.execute(sql.raw(TENANT)),
     async raw(text, tx = db) {
       const sqliteMethod = text.startsWith("select") ? "all" : "run";
-      const result = await tx[core.pgTable ? "execute" : sqliteMethod](sql.raw(text));
-      return result.rows ?? result;
+      const result = await tx[core.sqliteTable ? sqliteMethod : "execute"](sql.raw(text));
+      return core.mysqlTable ? result[0] : (result.rows ?? result);
     },
     queries: (db) => ({
       team: async (id) => (await db.select().from(teams).where(eq(teams.id, id)))[0],
@@ -103,6 +103,12 @@ export const ORMS = {
     const { drizzle } = await import("drizzle-orm/postgres-js");
     const db = drizzle(instrument(postgres(url, { max: 2 })));
     return drizzleOver(db, await import("drizzle-orm/pg-core"));
+  },
+
+  async "drizzle-mysql2"(uri) {
+    const { drizzle } = await import("drizzle-orm/mysql2");
+    const db = instrument(drizzle({ connection: { uri, connectionLimit: 2 } }));
+    return drizzleOver(db, await import("drizzle-orm/mysql-core"));
   },
 
   async "drizzle-bettersqlite3"(url) {
@@ -186,6 +192,11 @@ export const ORMS = {
   async "prisma-pg"(connectionString) {
     const { PrismaPg } = await import("@prisma/adapter-pg");
     return prismaOver("postgresql", new PrismaPg({ connectionString, max: 2 }));
+  },
+
+  async "prisma-mariadb"(url) {
+    const { PrismaMariaDb } = await import("@prisma/adapter-mariadb");
+    return prismaOver("mysql", new PrismaMariaDb(`${url}?connectionLimit=2&acquireTimeout=60000`));
   },
 
   async "prisma-libsql"(url) {

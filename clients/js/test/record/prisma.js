@@ -8,8 +8,10 @@ import { getPrismaClient } from "@prisma/client/runtime/client";
 
 export function prismaClass(provider, schema = "prisma-notes", previewFeatures = ["typedSql"]) {
   const compiler = `@prisma/client/runtime/query_compiler_fast_bg.${provider}`;
-  const fixture = new URL(`../fixtures/${schema}-${provider}.json`, import.meta.url);
-  const config = JSON.parse(readFileSync(fixture));
+  // That of MySQL differs from Postgres's only in its provider.
+  const name = `${schema}-${provider === "mysql" ? "postgresql" : provider}`;
+  const fixture = readFileSync(new URL(`../fixtures/${name}.json`, import.meta.url), "utf8");
+  const config = JSON.parse(fixture.replaceAll("postgresql", provider));
   return getPrismaClient({
     ...config,
     inlineSchema: config.inlineSchema.replace('["typedSql"]', JSON.stringify(previewFeatures)),

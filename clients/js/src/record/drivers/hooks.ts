@@ -105,7 +105,9 @@ export function record({ recording, part }: Scope, script: Script): EndWrite | u
       const sql = writeOutline(text, dialect);
       const affected = { rows: 1 };
       recording.hasWritten ||= !SESSION_WRITE.test(sql);
-      recording.statements.add({ dialect, sql, affected, part, connection });
+      const inMode = (sqlMode: string) =>
+        /QUOTES|ESCAPES/.test(sqlMode) ? writeOutline(text, dialect, sqlMode) : sql;
+      recording.statements.add({ dialect, sql: inMode, affected, part, connection });
       writes.push({ index, sql, affected });
       log?.add(affected);
     } else {

@@ -58,7 +58,9 @@ export function recordOperation(
   scope: Scope,
   connection: Statement["connection"],
 ): EndWrite | undefined {
-  const add = (sql: string, values: () => unknown[]) => {
+  const add = (text: string, values: () => unknown[]) => {
+    // The text for a model has no strings, only quoted names.
+    const sql = modelName && schema.dialect === "mysql" ? text.replaceAll('"', "`") : text;
     const params = () => values().map(encode);
     return record(scope, { dialect: schema.dialect, sql, params, describe: () => connection });
   };
@@ -99,7 +101,8 @@ export function rowsOf({ action }: Operation, result: unknown): unknown {
 /** Returns a statement with the table and the columns that an operation writes. */
 function writeOf(action: string, data: unknown, modelName: string, schema: Schema): string {
   const table = tableOf(modelName, schema);
-  if (action.startsWith("create")) return `insert into ${table} default values`;
+  const row = schema.dialect === "mysql" ? "values ()" : "default values";
+  if (action.startsWith("create")) return `insert into ${table} ${row}`;
   if (action.startsWith("delete")) return `delete from ${table}`;
   const fields = fieldsOf(modelName, schema).filter((field) => field.kind !== "object");
   const assigned = fields.filter(
@@ -120,7 +123,7 @@ function filterRows(all: Rows, where: unknown, modelName: string, schema: Schema
   const values: unknown[] = [];
   const placeholder = (value: unknown) => {
     values.push(value);
-    return schema.dialect === "sqlite" ? "?" : `$${values.length}`;
+    return schema.dialect === "postgres" ? `$${values.length}` : "?";
   };
   for (const [field, filter] of requiredFilters(where, fieldsOf(modelName, schema))) {
     const list = PLAIN_TYPES.has(field.type) ? allowedValues(filter).map(placeholder) : [];

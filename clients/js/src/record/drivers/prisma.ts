@@ -20,6 +20,7 @@ import { DescriptionCache, INSPECTION } from "../sessions.js";
 import { type Description, instrumentation } from "../statements.js";
 import { warnOnce } from "../warnings.js";
 import { type EndWrite, wrap } from "./hooks.js";
+import { describe as describeMysql, INSPECTION as MYSQL_INSPECTION } from "./mysql.js";
 import { type Operation, recordOperation, rowsOf } from "./prisma-models.js";
 import type { Schema } from "./prisma-schema.js";
 import { inspectSqlite, type Rows } from "./sqlite.js";
@@ -155,12 +156,14 @@ function recordModels(
   const run = (sql: string) => runInScope(undefined, async () => client.$queryRawUnsafe(sql));
   const inspect = async (): Promise<Description> => {
     if (provider === "sqlite") return inspectSqlite(run);
+    if (provider === "mysql")
+      return describeMysql(Object.values((await run(MYSQL_INSPECTION))[0] ?? {}));
     if (provider !== "postgresql") return { id: provider };
     const [row] = await run(INSPECTION);
     return JSON.parse(String(row?.description));
   };
   const schema: Schema = {
-    dialect: provider === "sqlite" ? "sqlite" : "postgres",
+    dialect: provider === "sqlite" || provider === "mysql" ? provider : "postgres",
     models: client._runtimeDataModel.models,
     source: client._engineConfig.inlineSchema ?? "",
   };

@@ -6,7 +6,7 @@
  */
 
 import { currentRecording, shared } from "../context.js";
-import { publicUrl } from "../server.js";
+import { publicUrl } from "../settings.js";
 import { warnOnce } from "../warnings.js";
 import { digest } from "./digest.js";
 import { LOADER } from "./loader.js";
@@ -63,7 +63,7 @@ function loaderUrl(): string {
 }
 
 function loaderSource(): string {
-  const scriptUrl = `${publicUrl().replace(/\/+$/, "")}/v1/recordings/script.js`;
+  const scriptUrl = `${publicUrl()}/v1/recordings/script.js`;
   return LOADER.replace('"SCRIPT_URL"', () => JSON.stringify(scriptUrl));
 }
 

@@ -1,7 +1,7 @@
 /** Restricts recording to the paths that the application lists. */
 
-import { environment } from "../../adapters/http.js";
 import { shared } from "../context.js";
+import { listedPaths } from "../settings.js";
 
 export interface Paths {
   /** Records only these paths, in which `*` matches any text. By default `TIDINGS_ROUTES`. */
@@ -22,10 +22,7 @@ export function unlistedRequests(): WeakSet<object> {
 export function excludingSetting(
   method: string | undefined,
   target: string,
-  {
-    routes = environment("TIDINGS_ROUTES")?.split(","),
-    postReads = environment("TIDINGS_POST_READS")?.split(","),
-  }: Paths,
+  { routes = listedPaths("TIDINGS_ROUTES"), postReads = listedPaths("TIDINGS_POST_READS") }: Paths,
 ): Setting | undefined {
   if (method === "POST" && !isListed(target, postReads)) return "post_reads";
   return isListed(target, routes) ? undefined : "routes";
