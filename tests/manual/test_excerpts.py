@@ -24,6 +24,7 @@ FIRST_PAGES = {
     "docs/guide/nextjs.md",
     "docs/guide/node.md",
     "docs/guide/orm-queries.md",
+    "docs/guide/php.md",
     "docs/guide/rails.md",
     "docs/guide/tanstack-query.md",
 }
