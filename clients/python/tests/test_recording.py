@@ -6,6 +6,7 @@ import os
 import socket
 import ssl
 import subprocess
+import sys
 import threading
 from contextlib import closing
 from functools import partial
@@ -326,3 +327,14 @@ def test_an_unexpected_error_and_a_failing_log_handler_do_not_reach_the_request(
         patch.setattr(logging.getLogger("tidings"), "handle", fail)
         assert recorder.start("/").id == PLACEHOLDER
     wait_until_live(recorder)
+
+
+def test_the_system_check_of_django_names_a_wrong_variable():
+    code = (
+        "import django; from django.conf import settings; from django.core import checks;"
+        "settings.configure(INSTALLED_APPS=['tidings.django'], TIDINGS_PUBLIC_URL='wss://a');"
+        "django.setup(); print(*checks.run_checks())"
+    )
+    source = Path(__file__).parents[1] / "src"
+    output = subprocess.check_output([sys.executable, "-c", code], cwd=source, text=True)
+    assert "(tidings.W004) TIDINGS_PUBLIC_URL" in output
