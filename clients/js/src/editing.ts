@@ -8,6 +8,7 @@
  *     the page empties or removes the field   there is nothing left to lose
  */
 
+import { forgetOrder, forgetPress, hasUnsentOrder, watchReordering } from "./reads/reordering.js";
 import { type Observation, observeRequests } from "./reads/requests.js";
 import { sleep } from "./refetch/failures.js";
 import { BUSY_INTERVAL_MS } from "./refetch/limits.js";
@@ -32,7 +33,14 @@ let isBusy = () => false;
 /** Hides a response that would overwrite an edit. The request is repeated afterwards. */
 const REFETCH: Observation = {
   headers: { "Tidings-Refetch": "1" },
-  end: (_status, _header, _body, isLast) => (!isLast && isBusy() ? waitForReader() : undefined),
+  end(status, _header, _body, isLast) {
+    // A refusal leads to another page, as Inertia's 409 does after a deployment.
+    const isRefused = status >= 400 && status < 500;
+    const wouldLoseInput = () => isBusy() || (isRefused && hasInput());
+    if (!isLast && wouldLoseInput()) return waitWhile(wouldLoseInput);
+    forgetPress();
+    return undefined;
+  },
 };
 
 if (globalThis.document) watch();
@@ -40,18 +48,22 @@ if (globalThis.document) watch();
 /** True while the page has input that the reader has not sent, except in a search field. */
 export function hasUnsentInput(): boolean {
   isBusy = hasUnsentInput;
+  return hasInput();
+}
+
+function hasInput(): boolean {
   for (const [field, text] of edits) {
     const isReplaced = text !== undefined && text !== textOf(field);
     if (!field.isConnected || isReplaced) edits.delete(field);
   }
-  return edits.size > 0;
+  return edits.size > 0 || hasUnsentOrder();
 }
 
-/** True while such input is in a form that the page had filled in. A new comment does not count. */
+/** True while such input is an order, or in a form that the page had filled in. */
 export function isEditing(): boolean {
-  const hasInput = hasUnsentInput();
   isBusy = isEditing;
-  if (!hasInput) return false;
+  if (!hasInput()) return false;
+  if (hasUnsentOrder()) return true;
   const forms = new Set([...edits.keys()].map(formOf));
   return textFields().some((field) => forms.has(formOf(field)) && filledText(field));
 }
@@ -73,15 +85,17 @@ function watch(): void {
   listen("input", noteEdit);
   listen("submit", forget);
   listen("reset", forget);
+  watchReordering();
   observeRequests((head, body) => {
+    if (head[0] !== "GET" && !head[2].has("Tidings-Record")) forgetOrder();
     noteRequest(head, body);
     return head[2].has("Tidings-Refetch") ? REFETCH : { end: () => undefined };
   });
 }
 
 /** The reader can start to edit while a refresh is in flight, or waits for an outage to end. */
-async function waitForReader(): Promise<void> {
-  while (isBusy()) await sleep(BUSY_INTERVAL_MS);
+async function waitWhile(condition: () => boolean): Promise<void> {
+  while (condition()) await sleep(BUSY_INTERVAL_MS);
 }
 
 function textFields(): Field[] {

@@ -1,6 +1,6 @@
 /** Keeps any front end live: follows the reads that it sends, and calls its own reload. */
 
-import { Connection } from "./reads/connection.js";
+import { Connection, connections } from "./reads/connection.js";
 import { FOLLOW_UP_MS, GET_WAIT_MS, QUIET_MAX_MS } from "./reads/limits.js";
 import { observeRead } from "./reads/observe.js";
 import type { PageOptions, PageRequest } from "./reads/options.js";
@@ -10,7 +10,6 @@ import type { RequestHead } from "./refetch/write-guard.js";
 
 export type { PageOptions, PageRequest };
 
-const connections = new Set<Connection>();
 let hasMissedRequest = false;
 
 // HTTP clients capture `fetch` when they are created, which can precede `connectPage`.

@@ -100,6 +100,12 @@ test("/page fits in 6 KB gzipped", async (t) => {
   assert.ok(bytes <= 6 * 1_024, String(bytes));
 });
 
+test("/page with /fallback fits in 14.5 KB gzipped", async (t) => {
+  const [{ bytes }] = await chunksOf('export * from "./fallback.js"; export * from "./page.js"');
+  t.diagnostic(`${bytes} bytes`);
+  assert.ok(bytes <= 14.5 * 1_024, String(bytes));
+});
+
 test("no package is needed at run time, and the lock names no registry", async () => {
   const read = (name) => readFile(new URL(`../${name}`, import.meta.url), "utf8");
   const manifest = JSON.parse(await read("package.json"));

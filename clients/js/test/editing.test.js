@@ -16,7 +16,9 @@ const PAGE = `<!doctype html>
   </form>
   <form><textarea id=comment></textarea><input aria-hidden=true value=10><input type=color></form>
   <input id=search type=search value=old><input id=toggle type=checkbox>
-  <div role=dialog><input id=name value=Ann><div id=bio contenteditable></div></div>`;
+  <div role=dialog><input id=name value=Ann><div id=bio contenteditable></div></div>
+  <h2 id=heading onclick="list.append(list.firstChild)">Sort</h2>
+  <ul id=list><li>One</li><li id=two onclick="list.insertBefore(this, this.previousSibling)">Two</li></ul>`;
 
 const NONE = [false, false];
 const DRAFT = [true, false];
@@ -85,13 +87,25 @@ describe("unsent input", { skip }, () => {
       [() => page.fill("#name", "A & B"), EDIT],
       [run("x = new XMLHttpRequest(); x.open('GET', '/?q=A+%26+B'); x.send()"), NONE],
     ],
+    "a row that the reader has moved counts until a write, or until it is back": [
+      [start, NONE],
+      [click("#two"), EDIT],
+      [run("fetch('/', { method: 'POST' }).then(String)"), NONE],
+      [click("#two"), EDIT],
+      [run("list.prepend(two)"), NONE],
+    ],
+    "sorting by a heading does not count": [
+      [start, NONE],
+      [click("#heading"), NONE],
+    ],
     "a value that a script has set does not count": [
       [() => page.evaluate("edit.notes.value = 'Hot'").then(start), NONE],
     ],
     "text that was typed before the script loaded counts": [[() => rename().then(start), EDIT]],
   };
 
-  test("a refresh that is in flight when an edit begins is repeated after it", async () => {
+  /** Refreshes, and lets `edit` run before the first response, which has `status`. */
+  async function refreshDuring(edit, status, finish) {
     await page.goto(url);
     await start();
     await state();
@@ -102,14 +116,25 @@ describe("unsent input", { skip }, () => {
       return response.text();
     });
     await until(() => held.length === 1);
-    await page.fill("#title", "Coffee");
+    await edit();
     const isAnswered = page.waitForEvent("requestfinished");
-    await held[0].fulfill({ body: "during the edit" });
+    await held[0].fulfill({ status, body: "during the edit" });
     await isAnswered;
-    await page.click("#save");
+    await finish();
     await until(() => held.length === 2);
     await held[1].fulfill({ body: "after the edit" });
-    assert.equal(await refreshing, "after the edit");
+    await page.unrouteAll();
+    return refreshing;
+  }
+
+  test("a refresh that is in flight when an edit begins is repeated after it", async () => {
+    const body = await refreshDuring(type("#title", "x"), 200, click("#save"));
+    assert.equal(body, "after the edit");
+  });
+
+  test("a refusal waits for any input, also a new comment", async () => {
+    const body = await refreshDuring(type("#comment", "Hi"), 409, () => page.fill("#comment", ""));
+    assert.equal(body, "after the edit");
   });
 
   for (const [name, steps] of Object.entries(STEPS)) {

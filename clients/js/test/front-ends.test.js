@@ -25,7 +25,8 @@ const FRONT_ENDS = [
   { name: "react-router", builder: "react-router", server: "react-router/server.js", reads: 1 },
   { name: "sveltekit", builder: "vite", server: "sveltekit/build/index.js", reads: 1 },
   { name: "nuxt", builder: "nuxt", server: "nuxt/.output/server/index.mjs", reads: 2 },
-  { name: "apollo", file: "apollo.jsx", reads: 1, hasCache: true },
+  { name: "apollo", file: "apollo.jsx", reads: 2, hasCache: true },
+  { name: "apollo-keys", file: "apollo-keys.jsx", reads: 1, hasCache: true },
   { name: "urql", file: "urql.jsx", reads: 2, hasCache: true },
   { name: "rtk-query", file: "rtk-query.jsx", reads: 2, hasCache: true },
   { name: "angular", file: "angular.js", reads: 2 },
@@ -271,6 +272,78 @@ step(
     },
   },
 );
+
+describe("withFallback", { skip, concurrency: true }, () => {
+  before(() => bundle("fallback.js"));
+
+  /** With `hasReload`, a refresh updates the heading, but not the form or the notes. */
+  async function openPage(team, hasReload = false) {
+    db.prepare("insert into teams values (?, 'Badgers')").run(team);
+    addNote(team, "first");
+    const tab = new Tab();
+    const globals = { TIDINGS_URL: tidings.url, hasReload };
+    await tab.open(browser, `${apiUrl}/fallback/teams/${team}`, globals);
+    await tab.shows("first");
+    await tab.rest();
+    const loads = () => tab.page.evaluate(() => sessionStorage.loads.length);
+    const notice = tab.page.locator("[data-tidings-notice]");
+    return { tab, page: tab.page, loads, notice };
+  }
+
+  const rename = (team) => db.prepare("update teams set name = 'Otters' where id = ?").run(team);
+
+  for (const hasReload of [false, true]) {
+    const team = hasReload ? 1000 : 2000;
+    const kind = hasReload ? "that its own reload leaves out" : "without a reload of its own";
+
+    test(`a page ${kind} is reloaded once, and rests`, async () => {
+      const { tab, page, loads } = await openPage(team, hasReload);
+      const isReloaded = page.waitForEvent("load");
+      addNote(team, "second");
+      await isReloaded;
+      await tab.shows("first,second");
+      await tab.rest();
+      assert.deepEqual([await loads(), tab.problems], [2, []]);
+    });
+
+    test(`a page ${kind} keeps a draft, and offers the reload`, async () => {
+      const { tab, page, loads, notice } = await openPage(team + 1, hasReload);
+      await page.fill("#draft", "Unsent");
+      addNote(team + 1, "second");
+      await notice.getByText("Reload").waitFor();
+      assert.deepEqual([await page.inputValue("#draft"), await loads()], ["Unsent", 1]);
+      page.on("dialog", (dialog) => dialog.accept());
+      await Promise.all([page.waitForEvent("load"), notice.getByText("Reload").click()]);
+      await tab.shows("first,second");
+    });
+
+    test(`a page ${kind} is left alone after its own write`, async () => {
+      const { tab, page, loads, notice } = await openPage(team + 2, hasReload);
+      await Promise.all([tab.nextSignal(), page.getByText("Add").click()]);
+      await tab.shows("first,added");
+      await tab.rest();
+      assert.deepEqual([await loads(), await notice.count(), tab.problems], [1, 0, []]);
+    });
+  }
+
+  test("a form that has copied its data catches up with the heading", async () => {
+    const { page, loads } = await openPage(3000, true);
+    const isReloaded = page.waitForEvent("load");
+    rename(3000);
+    await isReloaded;
+    await until(async () => (await page.inputValue("#name")) === "Otters");
+    assert.equal(await loads(), 2);
+  });
+
+  test("input from an earlier step, which is no longer shown, prevents the reload", async () => {
+    const { page, loads, notice } = await openPage(3001);
+    await page.locator("#draft").pressSequentially("Step one");
+    await page.evaluate(() => document.querySelector("#draft").remove());
+    rename(3001);
+    await notice.getByText("Reload").waitFor();
+    assert.equal(await loads(), 1);
+  });
+});
 
 describe("XMLHttpRequest", { skip, concurrency: true }, () => {
   before(() => bundle("xhr.js"));

@@ -37,6 +37,7 @@ const RULES: &[Rule] = &[
     ("clients/js/src/page-check", PAGE_CHECK),
     ("clients/js/src/page.ts", "js browser"),
     ("clients/js/src/editing.ts", "js browser"),
+    ("clients/js/src/fallback", "js browser"),
     ("clients/js/src/livewire/", "js browser:livewire.test.js"),
     ("clients/js/src/reads/", "js browser"),
     ("clients/js/src/persist", "js browser:offline.test.js"),

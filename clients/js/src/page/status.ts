@@ -47,6 +47,8 @@ export class Status {
 }
 
 function showNotice(reader: Reader, hazard: Hazard | undefined): HTMLElement {
+  // An application can load its entry twice.
+  for (const other of selectAll(document, "[data-tidings-notice]")) other.remove();
   const notice = document.createElement("div");
   notice.setAttribute("role", "status");
   notice.setAttribute("data-tidings-notice", "");

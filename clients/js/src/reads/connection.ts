@@ -16,6 +16,9 @@ import { ACK_MAX_MS, FOLLOW_UP_MS, NAVIGATION_MS } from "./limits.js";
 import type { PageOptions, PageRequest } from "./options.js";
 import { noteActivity, waitForRest } from "./quiet.js";
 
+/** Those that are connected. */
+export const connections = new Set<Connection>();
+
 export class Connection {
   readonly options: PageOptions;
   readonly reads: Reads = new Set();

@@ -19,8 +19,8 @@ export const fillers = new WeakMap<Node, Element>();
 /** The slot that has replaced a live element itself. */
 export const replacements = new WeakMap<Node, Element>();
 
-/** Loads no images and runs no custom elements. */
-const inert = document.implementation.createHTMLDocument();
+/** Loads no images and runs no custom elements. A server that renders a page can import this. */
+const inert = globalThis.document?.implementation.createHTMLDocument();
 
 export function link(base: Node, live: Node): void {
   const previous = bases.get(live);

@@ -63,8 +63,8 @@ export class Reader {
   }
 
   /** Call when the document shows a new page. */
-  reset(): void {
-    const presets = this.#isRestored ? [] : changedElements();
+  reset(isRestored = this.#isRestored): void {
+    const presets = isRestored ? [] : changedElements();
     this.#presets = new Map(presets.map((control) => [control, stateOf(control)]));
     this.#expected = undefined;
   }

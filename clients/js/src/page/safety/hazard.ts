@@ -12,6 +12,7 @@ const ADVICE = {
   htmx: "To update in place, assign the imported htmx to window.htmx.",
   script: `Updates run no scripts. ${OWN_SETUP} If it need not run, give it data-keep.`,
   data: "To update in place, request it again on the event tidings:updated.",
+  copy: "To update in place, make the refresh of connectPage reach that component.",
   layout: FORCE,
   framework: "To update in place, pass its own reload to connectPage of @tidings/client/page.",
   assets: "",

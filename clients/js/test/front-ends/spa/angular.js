@@ -5,7 +5,7 @@ import { Location } from "@angular/common";
 import { HttpClient, httpResource, provideHttpClient } from "@angular/common/http";
 import { Component, Injectable, inject, provideAppInitializer, signal } from "@angular/core";
 import { bootstrapApplication } from "@angular/platform-browser";
-import { isEditing } from "@tidings/client/editing";
+import { withFallback } from "@tidings/client/fallback";
 import { connectPage } from "@tidings/client/page";
 
 const url = globalThis.TIDINGS_URL;
@@ -55,7 +55,7 @@ Component({
 
 const live = provideAppInitializer(() => {
   const { team, notes } = inject(TeamService);
-  connectPage({ url, isBusy: isEditing, refresh: () => [team.reload(), notes.reload()] });
+  connectPage(withFallback({ url, refresh: () => [team.reload(), notes.reload()] }));
 });
 
 bootstrapApplication(Page, { providers: [provideHttpClient(), live] });

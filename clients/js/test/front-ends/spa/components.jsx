@@ -1,6 +1,6 @@
 /** Components that fetch into their own state. */
 
-import { isEditing } from "@tidings/client/editing";
+import { withFallback } from "@tidings/client/fallback";
 import { connectPage } from "@tidings/client/page";
 import { useEffect, useState } from "react";
 import { Page, render } from "./page.jsx";
@@ -9,7 +9,7 @@ const url = globalThis.TIDINGS_URL;
 
 const loaders = new Set();
 const refresh = () => Promise.all([...loaders].map((load) => load()));
-connectPage({ url, isBusy: isEditing, refresh });
+connectPage(withFallback({ url, refresh }));
 
 function useEntry(kind, id) {
   const [entry, setEntry] = useState({ isLoading: true });

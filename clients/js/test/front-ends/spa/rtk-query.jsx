@@ -1,6 +1,6 @@
 import { configureStore } from "@reduxjs/toolkit";
 import { createApi, fetchBaseQuery, setupListeners } from "@reduxjs/toolkit/query/react";
-import { isEditing } from "@tidings/client/editing";
+import { withFallback } from "@tidings/client/fallback";
 import { connectPage } from "@tidings/client/page";
 import { Provider } from "react-redux";
 import { Page, render } from "./page.jsx";
@@ -22,7 +22,7 @@ const store = configureStore({
 });
 
 setupListeners(store.dispatch, (dispatch, { onOnline }) =>
-  connectPage({ url, isBusy: isEditing, refresh: () => dispatch(onOnline()) }),
+  connectPage(withFallback({ url, refresh: () => dispatch(onOnline()) })),
 );
 
 const hooks = {

@@ -1,4 +1,4 @@
-import { isEditing } from "@tidings/client/editing";
+import { withFallback } from "@tidings/client/fallback";
 import { connectPage } from "@tidings/client/page";
 import {
   Client,
@@ -24,7 +24,7 @@ const client = new Client({ url: "/graphql", exchanges, requestPolicy: "cache-an
 const reload = (op) =>
   client.reexecuteOperation({ ...op, context: { ...op.context, requestPolicy: "network-only" } });
 const isRead = ({ url, body }) => url.includes("/graphql") && (url + body).includes("query");
-connectPage({ url, isRead, isBusy: isEditing, refresh: () => active.forEach(reload) });
+connectPage(withFallback({ url, isRead, refresh: () => active.forEach(reload) }));
 
 function useField(field, query, id) {
   const [{ data, fetching, error }] = useQuery({ query, variables: { id } });

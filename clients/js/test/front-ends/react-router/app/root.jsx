@@ -1,4 +1,4 @@
-import { isEditing } from "@tidings/client/editing";
+import { withFallback } from "@tidings/client/fallback";
 import { connectPage } from "@tidings/client/page";
 import { liveHandler } from "@tidings/client/record";
 import { Outlet, Scripts } from "react-router";
@@ -8,14 +8,15 @@ const url = globalThis.TIDINGS_URL;
 export const middleware = [liveHandler((_args, next) => next())];
 
 const router = () => globalThis.__reactRouterDataRouter;
-connectPage({
+const options = withFallback({
   url,
   refresh: () => router().revalidate(),
-  isBusy: () => router()?.state.navigation.state !== "idle" || isEditing(),
+  isBusy: () => router()?.state.navigation.state !== "idle",
   isRead: ({ method, url }) =>
     method === "GET" && url.startsWith(location.origin) && !url.includes("/__manifest"),
   isFailure: (body) => /^E\d+:/m.test(body),
 });
+connectPage(options);
 
 export default function Root() {
   return (

@@ -1,13 +1,14 @@
-import { isEditing } from "@tidings/client/editing";
+import { withFallback } from "@tidings/client/fallback";
 import { connectPage } from "@tidings/client/page";
 import { refreshAll } from "$app/navigation";
 import { navigating, page } from "$app/state";
 
 const url = globalThis.TIDINGS_URL;
 
-connectPage({
+const options = withFallback({
   url,
   refresh: refreshAll,
-  isBusy: () => !page.route.id || Boolean(navigating.to) || isEditing(),
+  isBusy: () => !page.route.id || Boolean(navigating.to),
   isFailure: (body) => /"error":[{[]/.test(body) && !/"status":4\d\d}/.test(body),
 });
+connectPage(options);

@@ -1,0 +1,124 @@
+/** Keeps the recorded responses that the page has received, so that they can be compared. */
+
+import { type Observation, observeRequests } from "../reads/requests.js";
+import { isTemporary } from "../refetch/failures.js";
+import { headersFor } from "../refetch/headers.js";
+import type { RequestHead } from "../refetch/write-guard.js";
+import { hasLastingChange } from "./members.js";
+import { type Texts, textsOf } from "./texts.js";
+
+/** The oldest are forgotten. A view with more requests than this is rare. */
+const RESPONSES_MAX = 200;
+/** A change within this time after the page's own write is probably in the page already. */
+const OWN_WRITE_MS = 5000;
+
+export interface Loaded {
+  method: string;
+  url: URL;
+  headers: Headers;
+  body: string | null;
+  /** The recording of the latest response. */
+  id: string | null;
+  /** The latest response. It is empty once the request is refused. */
+  text: string;
+  texts: Texts;
+  /** The texts of the last response that the page agreed with. */
+  agreed: Texts;
+  /** True if only we have seen a change, and the page's own writes cannot explain it. */
+  hasUnseenChange: boolean;
+  /** Set while a request is in flight, to its sender. */
+  sender?: "page" | "fallback" | undefined;
+}
+
+/** By method, URL and body. The one that the page has received last comes last. */
+export const responses = new Map<string, Loaded>();
+/** Called when a request has ended. */
+export const listeners = new Set<() => void>();
+export const activity = {
+  /** When the page's last write ended. */
+  wroteAt: -Infinity,
+  /** True during a refresh, whose response a component may ignore. */
+  isRefreshing: false,
+};
+
+export function watchResponses(): void {
+  observeRequests(observe);
+}
+
+function observe([method, href, ownHeaders]: RequestHead, sent: unknown): Observation {
+  const url = new URL(href, document.baseURI);
+  const headers = new Headers([...ownHeaders].filter(([name]) => !name.startsWith("tidings-")));
+  const body = typeof sent === "string" ? sent : null;
+  const target = `${[method, url, body]}`;
+  const previous = responses.get(target);
+  if (previous?.sender === "fallback") return { end: () => undefined };
+  if (previous) previous.sender = "page";
+  const { isRefreshing } = activity;
+  return {
+    end(status, header, text) {
+      const id = header("Tidings-Recording");
+      if (previous) previous.sender = undefined;
+      if (!id && method !== "GET" && isApplications(url)) activity.wroteAt = performance.now();
+      const isRepeatable = body !== null || !sent;
+      if (id && text && status === 200 && isRepeatable) {
+        const texts = textsOf(text);
+        const agreed = isRefreshing && previous ? previous.agreed : texts;
+        const request = { method, url, headers, body };
+        remember(target, { ...request, id, text, texts, agreed, hasUnseenChange: false });
+      }
+      for (const listener of listeners) listener();
+      return undefined;
+    },
+  };
+}
+
+/** False for analytics and other third parties. */
+function isApplications({ origin }: URL): boolean {
+  return [...responses.values()].some(({ url }) => url.origin === origin);
+}
+
+function remember(target: string, loaded: Loaded): void {
+  responses.delete(target);
+  responses.set(target, loaded);
+  const [oldest = ""] = responses.keys();
+  if (responses.size > RESPONSES_MAX) responses.delete(oldest);
+}
+
+/**
+ * Repeats a read as part of a refresh, so that `connectPage` follows it and retries it. With
+ * `isAnyChangeShown`, a change counts even if no text in the page proves it.
+ */
+export async function repeat(loaded: Loaded, isAnyChangeShown: boolean): Promise<void> {
+  const { id, text } = await send(loaded, {});
+  const before = loaded.text;
+  Object.assign(loaded, { id, text, texts: textsOf(text) });
+  const mayBeOwn = performance.now() - activity.wroteAt < OWN_WRITE_MS;
+  if (!isAnyChangeShown || mayBeOwn || loaded.hasUnseenChange) return;
+  if (!hasLastingChange(before, text)) return;
+  const again = await probe(loaded).catch(() => text);
+  loaded.hasUnseenChange = hasLastingChange(before, text, again);
+}
+
+/** Repeats a read without following it. */
+export async function probe(loaded: Loaded): Promise<string> {
+  const { text } = await send(loaded, headersFor(true));
+  return text;
+}
+
+/** Throws during an outage. */
+async function send(
+  loaded: Loaded,
+  added: Record<string, string>,
+): Promise<Pick<Loaded, "id" | "text">> {
+  const { method, url, body } = loaded;
+  const headers = [...loaded.headers, ...Object.entries(added)];
+  loaded.sender = "fallback";
+  try {
+    const response = await fetch(url, { method, headers, body, cache: "no-store" });
+    if (isTemporary(response.status)) throw new Error(`${url.pathname}: ${response.status}`);
+    const text = response.ok ? await response.text() : "";
+    return { id: response.headers.get("Tidings-Recording"), text };
+  } finally {
+    loaded.sender = undefined;
+  }
+}

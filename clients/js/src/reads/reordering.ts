@@ -1,0 +1,83 @@
+/**
+ * Finds a list that the reader has reordered and not saved, by dragging or with a row's buttons.
+ *
+ *     the reader presses inside B     the list of each ancestor is noted, such as A B C
+ *     soon afterwards it is B A C     B has moved among the same rows, so the order is unsent
+ *     the page sends a write          it was saved
+ *
+ * Sorting by a column's heading does not count, since the heading does not move.
+ */
+
+/** The time for a dropped row to settle. */
+const SETTLE_MS = 600;
+
+interface Order {
+  list: Element;
+  /** The texts of its rows. Libraries replace a row's element while it is dragged. */
+  rows: string[];
+  /** The index of the row that the reader has pressed. */
+  index: number;
+}
+
+/** The lists around the reader's latest press, until it has settled. */
+let pressed: Order[] = [];
+/** The order before the reader's first move. */
+let original: Order | undefined;
+
+export function hasUnsentOrder(): boolean {
+  if (original && !isPermuted(original)) original = undefined;
+  return Boolean(original) || pressed.some(hasMoved);
+}
+
+/** Call before a refresh is shown, since that can move the pressed row too. */
+export function forgetPress(): void {
+  pressed = [];
+}
+
+/** Call for each write. */
+export function forgetOrder(): void {
+  forgetPress();
+  original = undefined;
+}
+
+export function watchReordering(): void {
+  let timer = 0;
+  const settle = () => {
+    original ??= pressed.find(hasMoved);
+    forgetPress();
+  };
+  const onPress = (event: Event & { key?: string }) => {
+    if (event.key && !/^(Enter| |Arrow)/.test(event.key)) return;
+    clearTimeout(timer);
+    settle();
+    pressed = event.composedPath().flatMap(orderAround);
+  };
+  const onRelease = () => {
+    clearTimeout(timer);
+    timer = setTimeout(settle, SETTLE_MS);
+  };
+  for (const type of ["pointerdown", "keydown"]) addEventListener(type, onPress, true);
+  for (const type of ["pointerup", "touchend", "dragend", "keyup"]) {
+    addEventListener(type, onRelease, true);
+  }
+}
+
+function orderAround(row: EventTarget): Order[] {
+  const list = row instanceof Element && row.parentElement;
+  if (!list || list.childElementCount < 2 || list.contains(document.body)) return [];
+  return [{ list, rows: rowsOf(list), index: [...list.children].indexOf(row) }];
+}
+
+function rowsOf(list: Element): string[] {
+  return [...list.children].map((row) => row.textContent ?? "");
+}
+
+function hasMoved(order: Order): boolean {
+  return isPermuted(order) && rowsOf(order.list)[order.index] !== order.rows[order.index];
+}
+
+function isPermuted({ list, rows }: Order): boolean {
+  const now = rowsOf(list);
+  const hasSameRows = `${[...now].sort()}` === `${[...rows].sort()}`;
+  return list.isConnected && hasSameRows && `${now}` !== `${rows}`;
+}

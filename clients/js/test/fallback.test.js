@@ -1,0 +1,51 @@
+/** When a page counts as showing an old response. */
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+
+import { hasLastingChange } from "../dist/fallback/members.js";
+import { allOf, normalize, showsOlder, textsOf } from "../dist/fallback/texts.js";
+
+const tasks = (...titles) => ({ tasks: titles.map((title) => ({ title, id: "a9f3" })) });
+
+/** Before, after, the page's text, and whether that is out of date. */
+const PAGES = {
+  "a renamed row": [tasks("Milk"), tasks("Tea"), "MILK", true],
+  "a renamed row that is shown": [tasks("Milk"), tasks("Tea"), "Tea", false],
+  "a name that has grown": [tasks("Milk"), tasks("Milk tea"), "Milk tea", false],
+  "a name that has grown unseen": [tasks("Milk"), tasks("Milk tea"), "Milk", true],
+  "a deleted row": [tasks("Milk", "Tea"), tasks("Tea"), "Milk Tea", true],
+  "a deleted row that is gone": [tasks("Milk", "Tea"), tasks("Tea"), "Tea", false],
+  "a new row": [tasks("Milk"), tasks("Milk", "Tea"), "Milk", true],
+  "a new row beyond the page": [tasks("Milk", "Jam"), tasks("Milk", "Jam", "Tea"), "Milk", false],
+  "a state that is also a tab": [{ state: "open" }, { state: "done" }, "Open Done", false],
+  "a member that is not shown": [{ token: "abc" }, { token: "xyz" }, "Milk", false],
+  "text in markup": [{ html: "<b>Milk</b>" }, { html: "<b>Tea</b>" }, "Milk", true],
+};
+
+for (const [name, [before, after, text, expected]] of Object.entries(PAGES)) {
+  test(`${name} is ${expected ? "" : "not "}out of date`, () => {
+    const old = textsOf(JSON.stringify(before));
+    const now = textsOf(JSON.stringify(after));
+    const shown = { text: normalize(text), fields: [] };
+    assert.equal(showsOlder(shown, old, now, allOf(now)), expected);
+  });
+}
+
+test("a text that another response explains is not out of date", () => {
+  const shown = { text: "signed in as ann", fields: [] };
+  assert.equal(showsOlder(shown, textsOf('["Ann"]'), textsOf("[]"), ["ann"]), false);
+  assert.equal(showsOlder(shown, textsOf('["Ann"]'), textsOf("[]"), []), true);
+});
+
+test("the lines of a router's stream are read", () => {
+  assert.deepEqual(allOf(textsOf('["Milk"]\nP5:["Tea"]\n')), ["milk", "tea"]);
+});
+
+test("a member that differs in every response is no change", () => {
+  const response = (at, isDone) => JSON.stringify({ at, rows: [{ isDone }] });
+  assert.equal(hasLastingChange(response(1, false), response(2, false), response(3, false)), false);
+  assert.equal(hasLastingChange(response(1, false), response(2, true), response(3, true)), true);
+  assert.equal(hasLastingChange('{"rows": [1]}', '{"rows":[]}'), true);
+  assert.equal(hasLastingChange('{"rows": [1]}', '{"rows":[1]}'), false);
+});

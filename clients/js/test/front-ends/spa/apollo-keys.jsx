@@ -1,0 +1,24 @@
+import { ApolloClient, HttpLink, InMemoryCache } from "@apollo/client";
+import { withFallback } from "@tidings/client/fallback";
+import { connectPage } from "@tidings/client/page";
+import { renderWith } from "./apollo-page.jsx";
+
+const url = globalThis.TIDINGS_URL;
+const link = new HttpLink({ uri: "/graphql" });
+const cache = new InMemoryCache();
+
+const watchQuery = { fetchPolicy: "network-only", notifyOnNetworkStatusChange: false };
+const client = new ApolloClient({ link, cache, defaultOptions: { watchQuery } });
+const options = withFallback({
+  url,
+  isRead: ({ url, body }) => url.endsWith("/graphql") && body.includes('"query"'),
+  key: ({ body }) => JSON.parse(body).operationName ?? "*",
+  refresh(names) {
+    const isAll = !names.length || names.includes("*");
+    const onQueryUpdated = (query) => isAll || names.includes(query.queryName);
+    return client.refetchQueries({ include: "active", onQueryUpdated });
+  },
+});
+connectPage(options);
+
+renderWith(client);
