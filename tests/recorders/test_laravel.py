@@ -274,7 +274,7 @@ def test_a_connection_without_events_warns_and_bounds_the_age(site):
 
 def test_a_statement_on_raw_pdo_is_followed_once_it_is_recorded(site):
     _, page = site.open(f"/raw/{TEAM}")
-    site.backend.change("teams", "name", TEAM)
+    site.backend.change("tenant.notes", "title", TEAM)
     assert page.last_reason() == "changed"
 
 

@@ -8,6 +8,8 @@ use Illuminate\Database\Eloquent\Model;
 use Illuminate\Foundation\Vite;
 use Illuminate\Http\Request;
 use Illuminate\Support\HtmlString;
+use PDO;
+use Tidings\Laravel\Database\Sessions;
 use Tidings\Laravel\Recording\Visit;
 use Tidings\Live;
 
@@ -49,13 +51,21 @@ final class Tidings
     /**
      * Adds a statement that has bypassed Laravel's connections, as one on `getPdo()` does.
      *
-     * It must have run on the default connection's database. `$rows` is the count of a write.
+     * It counts as one of the default connection. `$rows` is the count of a write.
      */
     public static function record(string $sql, array $params = [], ?int $rows = null): void
     {
-        if (Visit::active() !== null) {
-            Live::record($sql, $params, $rows, app('db')->connection()->getDriverName());
+        $visit = Visit::active();
+        if ($visit === null) {
+            return;
         }
+        $connection = app('db')->connection();
+        if ($connection->getRawPdo() instanceof PDO) {
+            $description = Visit::observe(static fn (): ?array
+                => app(Sessions::class)->describeAfterStatement($connection));
+            $visit->ownLayer->connection = ($description ?? []) + $visit->ownLayer->connection;
+        }
+        Live::record($sql, $params, $rows, $connection->getDriverName());
     }
 
     /** Returns the HTML of `@tidingsScript`, which is empty unless the page can be live. */

@@ -19,6 +19,7 @@ use Illuminate\Support\ServiceProvider;
 use Illuminate\View\Compilers\BladeCompiler;
 use Tidings\Laravel\Database\CountingConnector;
 use Tidings\Laravel\Database\Listener;
+use Tidings\Laravel\Database\Sessions;
 use Tidings\Laravel\Recording\Visit;
 use Tidings\Recording\Recorder;
 use Tidings\Recording\Recording;
@@ -41,7 +42,8 @@ final class TidingsServiceProvider extends ServiceProvider
         Recording::resolveWith(Visit::current(...));
 
         $events = $this->app->make('events');
-        (new Listener($store))->subscribe($events);
+        $sessions = $this->app->instance(Sessions::class, new Sessions($store));
+        (new Listener($sessions))->subscribe($events);
         $events->listen(CacheHit::class, Caches::onHit(...));
         $events->listen(SchemaDumped::class, SchemaDump::filter(...));
         $events->listen(RequestHandled::class, LiveMiddleware::markRefetch(...));

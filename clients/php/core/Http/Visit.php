@@ -65,7 +65,7 @@ final class Visit extends Recording
             $this->gaps->warn("$file:$line prints before Tidings\Live::start(); call that earlier");
             return;
         }
-        header_register_callback($this->setHeaders(...));
+        header_register_callback(fn () => $this->guarded($this->setHeaders(...)));
         if ($this->isRefetch || ($isRequested && $request->isHtmx())) {
             $this->guarded($this->session->attach(...));
         }
@@ -177,8 +177,10 @@ final class Visit extends Recording
         if (!headers_sent()) {
             $this->setHeaders();
         }
+        // A save handler can run statements, and the user's next request should not wait for us.
+        NativeSession::close();
         if ($this->id === Recorder::PLACEHOLDER) {
-            $this->release();
+            Shutdown::finishResponse();
             $this->recorder->probe();
         } elseif ($this->hasTag || $this->isLive()) {
             $route = $this->request->route();
@@ -186,15 +188,8 @@ final class Visit extends Recording
             $body = Headers::isSuccessful()
                 ? $this->body($route, $this->request->startedAt())
                 : '{"statements":[]}';
-            $this->release();
+            Shutdown::finishResponse();
             $this->recorder->finish($this->id, $route, $body);
         }
-    }
-
-    /** Neither the browser nor the user's next request should wait for Tidings. */
-    private function release(): void
-    {
-        NativeSession::close();
-        Shutdown::finishResponse();
     }
 }

@@ -21,7 +21,7 @@ final class OwnLayer
     private const AMBIGUOUS_STRING = '~\\\\[\'"]|(?<![\w$])\$[a-z_]*\$~i';
 
     /** An item of `connections`. Without members, it equals that of Tidings. */
-    private array $connection = [];
+    public array $connection = [];
 
     /** @param int|null $rows The count of a single write. */
     public function add(
@@ -41,7 +41,7 @@ final class OwnLayer
         foreach ($parts as $part) {
             $sql = $isNumbered ? Sql::numbered($part, count($params)) : Sql::fromPdo($part, $lexer);
             if (Session::isChangedBy($sql)) {
-                $this->connection = ['changed' => true];
+                $this->connection['changed'] = true;
             }
             if ($sql->isRead()) {
                 $this->addRead($recording, $sql, $params, $dialect === null && !$isNumbered);

@@ -21,22 +21,19 @@ use Tidings\Laravel\Caches;
 use Tidings\Laravel\Recording\Visit;
 use Tidings\Laravel\Settings;
 use Tidings\Laravel\Writes;
-use Tidings\Recording\Store;
 use WeakMap;
 
 /** Notes the statements of all connections. It lives as long as the application does. */
 final class Listener
 {
-    private readonly Sessions $sessions;
     /** @var WeakMap<Connection, true> Those whose read `beforeExecuting` has just noted. */
     private WeakMap $announced;
     /** @var array{string, Lexer}|null The arguments that `$lastSql` was converted from. */
     private ?array $lastQuery = null;
     private Sql $lastSql;
 
-    public function __construct(Store $store)
+    public function __construct(private readonly Sessions $sessions)
     {
-        $this->sessions = new Sessions($store);
         $this->announced = new WeakMap();
     }
 
@@ -189,7 +186,7 @@ final class Listener
         if (!Writes::isRoutine($sql->text, $connection->getTablePrefix())) {
             $visit->hasWritten = true;
         }
-        $description = $this->sessions->describeAfterWrite($connection);
+        $description = $this->sessions->describeAfterStatement($connection);
         if ($description !== null) {
             $rows = $sql->changedRows(CountingStatement::takeRows($event->sql));
             $isOpen = $connection->transactionLevel() > 0 || $connection->getPdo()->inTransaction();

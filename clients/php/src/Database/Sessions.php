@@ -86,8 +86,8 @@ final class Sessions
         return $descriptions ?: [['id' => (string) $connection->getDriverName()]];
     }
 
-    /** Returns null if the write cannot be sent. An inspection must not reset `lastInsertId()`. */
-    public function describeAfterWrite(Connection $connection): ?array
+    /** Describes the connection for writes, unless that would reset MySQL's `lastInsertId()`. */
+    public function describeAfterStatement(Connection $connection): ?array
     {
         return match (Dialect::ofDriver($connection->getDriverName())) {
             Dialect::Mysql => ($this->of($connection, 'write')[0] ?? null)?->lastDescription(),

@@ -194,7 +194,8 @@ Route::get('silenced/{id}', static function (int $id) use ($readTeam): array {
 Route::get('inserted', static fn (): array => [DB::table('tickets')->insertGetId([])]);
 
 Route::get('raw/{id}', static function (int $id): array {
-    $statement = DB::getPdo()->prepare('select name from teams where id = ?');
+    DB::statement('set search_path = tenant');
+    $statement = DB::getPdo()->prepare('select title from notes where id = ?');
     $statement->execute([$id]);
     Tidings::record($statement->queryString, [$id]);
     return [$statement->fetchColumn()];

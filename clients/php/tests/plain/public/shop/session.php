@@ -27,7 +27,7 @@ $handler = new class ($db) extends SessionHandler {
 };
 match ($kind) {
     'wrapped' => session_set_save_handler(Live::sessionHandler($handler)),
-    'unwrapped' => session_set_save_handler($handler),
+    'unwrapped' => session_set_save_handler($handler, false),
     default => null,
 };
 if ($kind !== 'open') {
