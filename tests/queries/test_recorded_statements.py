@@ -209,6 +209,26 @@ def test_unknown_names_in_the_lists_are_reported(app):
         assert output.count("recordings.ignore") == 2
 
 
+def test_patterns_that_match_nothing_are_reported(app):
+    app.expected_warnings += ["live.tables", "recordings.tables", "recordings.ignore"]
+    routes = ["reports/*", "/reports/*/", "/reports/**"]
+    valid = [f"tasks.title in {route}" for route in ["/reports/*", "/files/*path", "board.all"]]
+    ignore = ["audit_*", "audit.*", "*.visit", *(f"users.name in {route}" for route in routes)]
+    Site(
+        app,
+        f'tables = ["*.tasks", "pubilc.*", "two words"]\nignore = {ignore + valid}\n'
+        '[live]\ntables = ["*.task"]',
+    )
+    for output in [app.log(), app.run("check")[1]]:
+        assert "live.tables: `*.task` matches nothing; write `TABLE`, `SCHEMA.TABLE`" in output
+        assert "recordings.tables: `pubilc.*` matches nothing (the schemas with tables" in output
+        assert "recordings.tables: `two words` matches nothing" in output
+        assert "`audit_*` matches nothing, because `*` stands only for a whole name" in output
+        assert output.count("`TABLE.COLUMN in ROUTE`") == 3
+        assert all(f"`{route}` is unlikely to match a route" in output for route in routes)
+        assert output.count("recordings.ignore") == len(ignore)
+
+
 def test_what_cannot_be_planned_goes_by_its_tables(site):
     many = [site.statement(TEAM, team) for team in range(201)]
     for statements, words in [

@@ -8,6 +8,12 @@ use sql::Ignored;
 
 use crate::config::Config;
 
+const TABLE_FORMS: &str = "`TABLE`, `SCHEMA.TABLE`, `SCHEMA.*`, `*.TABLE` or `*`";
+const COLUMN_FORMS: &str = "`TABLE.COLUMN`, `*.COLUMN` or `TABLE.COLUMN in ROUTE`";
+
+/// The schemas that a warning lists. A database can have one for each tenant.
+const LISTED_SCHEMAS_MAX: usize = 5;
+
 /// The tables that any of `patterns` names.
 pub(crate) fn allowed(patterns: &[String], catalog: &Catalog) -> BTreeSet<TableId> {
     patterns
@@ -50,16 +56,33 @@ fn split_route(entry: &str) -> Option<(&str, &str)> {
 
 /// Why an entry of `recordings.ignore` has no effect.
 fn ignore_problem(entry: &str, catalog: &Catalog) -> Option<String> {
-    let Some((pattern, _)) = split_route(entry) else {
-        return find_ignored(entry, catalog).err();
+    let forms = format!("{TABLE_FORMS}, or for a column {COLUMN_FORMS}");
+    let Some((pattern, routes)) = split_route(entry) else {
+        let unknown = find_ignored(entry, catalog).err()?;
+        return Some(with_forms(unknown, entry, &forms));
     };
     match find_ignored(pattern, catalog) {
-        Ok(found) if found.iter().all(|(_, column)| column.is_some()) => None,
+        Ok(found) if found.iter().all(|(_, column)| column.is_some()) => route_problem(routes),
         Ok(_) => Some(format!(
             "`{pattern}` is a table, but a route can ignore only columns; write `TABLE.COLUMN`"
         )),
-        Err(unknown) => Some(unknown),
+        Err(unknown) => Some(with_forms(unknown, pattern, &forms)),
     }
+}
+
+/// Only recordings name routes, so this judges the form. A route such as `/files/*path` has a `*`.
+fn route_problem(routes: &str) -> Option<String> {
+    let cause = if routes.contains("*/") || routes.contains("**") {
+        "only its last character can be a wildcard"
+    } else if routes.contains('/') && routes.starts_with(char::is_alphanumeric) {
+        "our recorders start a path with `/`"
+    } else {
+        return None;
+    };
+    Some(format!(
+        "`{routes}` is unlikely to match a route, because {cause}; write the route as the console \
+         names it, or its start and then `*`, as in `/reports/*`"
+    ))
 }
 
 /// A warning for each name in the lists of `config` that has no effect.
@@ -96,6 +119,9 @@ fn find_ignored(pattern: &str, catalog: &Catalog) -> Result<Vec<(TableId, Option
                 .into_iter()
                 .filter_map(|id| Some((id, Some(position(id)?))));
             let columns = Vec::from_iter(columns);
+            if columns.is_empty() && pattern.contains('*') {
+                return Err(no_match(pattern, catalog));
+            }
             if columns.is_empty() {
                 return Err(format!(
                     "`{tables}` has no column `{name}`; correct the name, or remove it"
@@ -114,7 +140,7 @@ fn find_ignored(pattern: &str, catalog: &Catalog) -> Result<Vec<(TableId, Option
 /// Why the table that `pattern` names cannot be read. A wildcard may cover such tables.
 pub(crate) fn problem(pattern: &str, catalog: &Catalog) -> Option<String> {
     match find(pattern, catalog).as_deref() {
-        Err(unknown) => Some(unknown.clone()),
+        Err(unknown) => Some(with_forms(unknown.clone(), pattern, TABLE_FORMS)),
         Ok([id]) if !pattern.contains('*') && !catalog.tables[*id].can_be_polled => {
             catalog.tables[*id].problem.clone()
         }
@@ -122,21 +148,56 @@ pub(crate) fn problem(pattern: &str, catalog: &Catalog) -> Option<String> {
     }
 }
 
-/// Resolves `TABLE`, `SCHEMA.TABLE`, `SCHEMA.*`, `*.TABLE` or `*`.
+/// Resolves one of the [`TABLE_FORMS`]. Only `*` can match nothing, as before the first migration.
 fn find(pattern: &str, catalog: &Catalog) -> Result<Vec<TableId>, String> {
     let pattern = pattern.trim();
     let (schema, name) = pattern.split_once('.').unwrap_or((pattern, pattern));
     if schema != "*" && name != "*" {
         let found = sql::find_table(catalog, pattern);
-        return Ok(vec![found.map_err(|error| {
-            outside_search_path(pattern, catalog).unwrap_or(error)
-        })?]);
+        let explain = |error: String| match outside_search_path(pattern, catalog) {
+            Some(advice) => advice,
+            None if is_name(pattern) => error,
+            None => no_match(pattern, catalog),
+        };
+        return Ok(vec![found.map_err(explain)?]);
     }
     let is_match = |id: &TableId| {
         let table = &catalog.tables[*id];
         ["*", &table.schema].contains(&schema) && ["*", &table.name].contains(&name)
     };
-    Ok((0..catalog.tables.len()).filter(is_match).collect())
+    let ids = Vec::from_iter((0..catalog.tables.len()).filter(is_match));
+    match ids.is_empty() && pattern != "*" {
+        true => Err(no_match(pattern, catalog)),
+        false => Ok(ids),
+    }
+}
+
+fn no_match(pattern: &str, catalog: &Catalog) -> String {
+    let is_partial = |name: &str| name != "*" && name.contains('*');
+    let schemas = BTreeSet::from_iter(catalog.tables.iter().map(|table| &*table.schema));
+    let schemas = Vec::from_iter(schemas.into_iter().filter(|schema| !schema.is_empty()));
+    let cause = if pattern.split('.').any(is_partial) {
+        ", because `*` stands only for a whole name".to_owned()
+    } else if pattern.ends_with(".*") && (1..=LISTED_SCHEMAS_MAX).contains(&schemas.len()) {
+        format!(" (the schemas with tables are: {})", schemas.join(", "))
+    } else {
+        String::new()
+    };
+    format!("`{pattern}` matches nothing{cause}")
+}
+
+/// The error for a misspelt name has its own fix. Any other pattern gets the allowed `forms`.
+fn with_forms(error: String, pattern: &str, forms: &str) -> String {
+    match is_name(pattern.trim()) {
+        true => error,
+        false => format!("{error}; write {forms}"),
+    }
+}
+
+fn is_name(pattern: &str) -> bool {
+    let is_plain = |character: char| character.is_alphanumeric() || "_$\"".contains(character);
+    let mut parts = pattern.split('.');
+    parts.all(|part| !part.is_empty() && part.chars().all(is_plain))
 }
 
 /// The error for an unknown `name`, if a schema outside the search path has such a table.
