@@ -24,8 +24,11 @@ const PARAMETERS: &[(&str, &str)] = &[
     ("keepalives_idle", ""),
     // Prisma's name for the first schema of the search path.
     ("schema", ""),
+    ("search_path", ""),
     ("channel_binding", "PGCHANNELBINDING"),
     ("gssencmode", "PGGSSENCMODE"),
+    // Prisma's way to ask for verification.
+    ("sslaccept", ""),
     ("sslmode", "PGSSLMODE"),
     ("sslnegotiation", "PGSSLNEGOTIATION"),
     ("sslrootcert", "PGSSLROOTCERT"),
@@ -33,17 +36,43 @@ const PARAMETERS: &[(&str, &str)] = &[
     ("sslkey", "PGSSLKEY"),
 ];
 
-/// Parameters of libpq, other drivers and hosting providers that are safe to ignore.
-const IGNORED: &str = "client_encoding connection_limit fallback_application_name keepalives \
-    keepalives_count keepalives_interval keepalives_retries load_balance_hosts pgbouncer \
-    pool_timeout replication sslcompression sslsni supa target_session_attrs \
-    tcp_user_timeout";
+/// Parameters that only tune a driver, its pool or its own statements, in lower case.
+const IGNORED: &[&str] = &[
+    // libpq, and hosting providers
+    "client_encoding fallback_application_name keepalives keepalives_count keepalives_interval \
+     keepalives_retries load_balance_hosts replication sslcompression sslsni supa \
+     target_session_attrs tcp_user_timeout",
+    // Prisma
+    "connection_limit max_connection_lifetime max_idle_connection_lifetime pgbouncer pool_timeout \
+     socket_timeout statement_cache_size",
+    // node-postgres and Postgres.js
+    "idle_in_transaction_session_timeout lock_timeout max max_lifetime prepare query_timeout \
+     statement_timeout uselibpqcompat",
+    // Rails
+    "adapter advisory_locks checkout_timeout encoding idle_timeout insert_returning max_age \
+     max_connections min_connections min_messages pool prepared_statements reaping_frequency \
+     reconnect statement_limit timeout",
+    // Django, SQLAlchemy, psycopg and asyncpg
+    "async_fallback atomic_requests autocommit command_timeout conn_health_checks conn_max_age \
+     disable_server_side_cursors prepare_threshold prepared_statement_cache_size \
+     server_side_binding",
+    // Laravel and Doctrine
+    "charset serverversion",
+    // JDBC
+    "autosave binarytransfer defaultrowfetchsize loadbalancehosts logintimeout \
+     preparedstatementcachequeries preparethreshold rewritebatchedinserts sockettimeout \
+     stringtype targetservertype tcpkeepalive",
+    // pgx and Ecto
+    "default_query_exec_mode pool_max_conn_idle_time pool_max_conn_lifetime pool_max_conns \
+     pool_min_conns pool_size statement_cache_capacity",
+];
 
 const CHOICES: &[(&str, &str)] = &[
     (
         "sslmode",
         "disable, allow, prefer, require, verify-ca, verify-full",
     ),
+    ("sslaccept", "strict, accept_invalid_certs"),
     ("sslnegotiation", "postgres, direct"),
     ("channel_binding", "disable, prefer, require"),
     ("gssencmode", "disable, prefer"),
@@ -96,14 +125,8 @@ impl Address {
                 parse_pairs(text).ok_or("expected postgres://USER@HOST/NAME or key=value pairs")?
             }
         };
-        parameters
-            .retain(|key, value| !value.is_empty() && !IGNORED.split(' ').any(|it| it == key));
-        if let Some(key) = parameters
-            .keys()
-            .find(|key| PARAMETERS.iter().all(|it| it.0 != *key))
-        {
-            return Err(format!("the parameter {key:?} is not supported; remove it"));
-        }
+        parameters.retain(|key, value| !value.is_empty() && !is_ignored(key));
+        check_names(&parameters)?;
         for &(key, variable) in PARAMETERS {
             if let Some(value) = environment(variable).filter(|it| !it.is_empty()) {
                 parameters.entry(key.to_owned()).or_insert(value);
@@ -155,7 +178,10 @@ impl Address {
 
     /// The schemas that precede the role's search path, if the URL selects one.
     pub(crate) fn first_schemas(&self) -> Option<String> {
-        Some(format!("{}, public", database::quote(self.get("schema")?)))
+        match self.get("search_path") {
+            Some(schemas) => Some(schemas.to_owned()),
+            None => Some(format!("{}, public", database::quote(self.get("schema")?))),
+        }
     }
 
     pub(crate) fn user(&self) -> &str {
@@ -164,10 +190,52 @@ impl Address {
 
     pub(crate) fn sslmode(&self) -> &str {
         match (self.get("sslmode"), self.get("sslrootcert")) {
+            (None | Some("prefer" | "require"), _) if self.get("sslaccept") == Some("strict") => {
+                "verify-full"
+            }
             (Some(mode), _) => mode,
             (None, Some("system")) => "verify-full",
             (None, _) => "prefer",
         }
+    }
+}
+
+fn is_ignored(key: &str) -> bool {
+    let mut names = IGNORED.iter().flat_map(|names| names.split(' '));
+    names.any(|name| name.eq_ignore_ascii_case(key))
+}
+
+/// Returns our equivalent of another driver's parameter.
+fn translate<'a>(key: &'a str, value: &'a str) -> (&'a str, &'a str) {
+    match (key, &*value.to_ascii_lowercase()) {
+        ("ssl", "true" | "1") | ("ssl" | "sslmode", "no-verify") => ("sslmode", "require"),
+        ("ssl", "false" | "0") => ("sslmode", "disable"),
+        // asyncpg takes libpq's modes.
+        ("ssl", _) => ("sslmode", value),
+        ("currentSchema" | "schema_search_path", _) => ("search_path", value),
+        ("ApplicationName", _) => ("application_name", value),
+        ("channelBinding", _) => ("channel_binding", value),
+        ("connectTimeout", _) => ("connect_timeout", value),
+        ("database", _) => ("dbname", value),
+        ("username", _) => ("user", value),
+        _ => (key, value),
+    }
+}
+
+/// Names all unknown parameters at once. Ignoring one could hide a misspelt `sslmode`.
+fn check_names(parameters: &Parameters) -> Result<(), String> {
+    let is_unknown = |key: &&String| PARAMETERS.iter().all(|(known, _)| known != key);
+    let problem = |key: &String| {
+        let fix = match &*key.to_ascii_lowercase() {
+            "timezone" => "set `database.time_zone` instead",
+            _ => "correct its name, or remove it if it only tunes your driver",
+        };
+        format!("the parameter {key:?} is not supported; {fix}")
+    };
+    let problems = Vec::from_iter(parameters.keys().filter(is_unknown).map(problem));
+    match problems.is_empty() {
+        true => Ok(()),
+        false => Err(problems.join("; ")),
     }
 }
 
@@ -213,16 +281,13 @@ fn parse_url(text: &str) -> Result<Parameters, &'static str> {
     let mut pairs = vec![("user", user), ("password", password), ("dbname", name)];
     pairs.extend([("host", &*hosts), ("port", &*ports)]);
     for pair in query.split('&').filter(|it| !it.is_empty()) {
-        let pair = if pair == "ssl=true" {
-            "sslmode=require"
-        } else {
-            pair
-        };
-        pairs.push(
-            pair.split_once('=')
-                .filter(|it| is_key(it.0))
-                .ok_or(ESCAPE)?,
-        );
+        // JDBC allows `ssl` without a value.
+        let pair = if pair == "ssl" { "ssl=true" } else { pair };
+        let (key, value) = pair
+            .split_once('=')
+            .filter(|(key, _)| is_key(key))
+            .ok_or(ESCAPE)?;
+        pairs.push(translate(key, value));
     }
     let decode = |(key, value): (&str, &str)| {
         let value = percent_decode_str(value)
@@ -280,6 +345,22 @@ mod tests {
             assert_eq!(hosts, [("::1", 1), ("/run", 5432)]);
             let values = ["user", "password", "dbname", "sslmode"].map(|it| address.get(it));
             assert_eq!(values, ["u", "a '@", "d", "require"].map(Some));
+        }
+    }
+
+    #[test]
+    fn the_tls_options_of_other_drivers_are_translated() {
+        for (query, mode) in [
+            ("ssl", "require"),
+            ("ssl=0", "disable"),
+            ("ssl=verify-ca", "verify-ca"),
+            ("sslmode=no-verify", "require"),
+            ("ssl=true&sslmode=verify-full", "verify-full"),
+            ("sslaccept=strict&sslmode=require", "verify-full"),
+            ("sslaccept=accept_invalid_certs", "prefer"),
+        ] {
+            let address = Address::parse(&format!("postgres://h/d?{query}"), |_| None);
+            assert_eq!(address.unwrap().sslmode(), mode, "{query}");
         }
     }
 
