@@ -118,7 +118,9 @@ class Tab:
             awaited.discard(json.loads(self.devtools.recv(PATIENCE_S)).get("method", "response"))
 
     def text(self):
-        return self.read("document.body?.innerText ?? ''")
+        """The text of the page, and of its frames of the same origin."""
+        frames = "Array.from(document.querySelectorAll('iframe'), (frame) => frame.contentDocument)"
+        return self.read(f"[document, ...{frames}].map((page) => page?.body?.innerText).join('')")
 
     def running(self):
         return True

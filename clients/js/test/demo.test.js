@@ -1,9 +1,9 @@
-/** `tidings demo`: its page in Chromium, and the database of an earlier release. */
+/** `tidings demo`: its two tabs in Chromium, and the database of an earlier release. */
 
 import assert from "node:assert/strict";
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
-import { access, mkdir, mkdtemp, readFile, rm } from "node:fs/promises";
+import { mkdir, mkdtemp, readFile, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { test } from "node:test";
@@ -57,7 +57,8 @@ async function createProject(t) {
   };
 }
 
-test("a click or an outside write changes both panes of the demo", { skip }, async (t) => {
+/** Starts the demo, and opens `path` in a window as narrow as a phone's. */
+async function openDemo(t, path) {
   const project = await createProject(t);
   const [browser] = await Promise.all([launch(), project.start("demo")]);
   t.after(() => browser.close());
@@ -66,11 +67,85 @@ test("a click or an outside write changes both panes of the demo", { skip }, asy
   page.setDefaultTimeout(60_000);
   page.on("pageerror", (error) => errors.push(error));
   page.on("console", (line) => /Content Security/.test(line.text()) && errors.push(line.text()));
+  await page.goto(project.url + path);
+  return { project, page, errors };
+}
+
+function shows(scope, selector, hasText) {
+  return scope.locator(selector, { hasText }).waitFor();
+}
+
+test("the demo's two pages are live endpoints, and it says why each refetched", {
+  skip,
+}, async (t) => {
+  const { project, page, errors } = await openDemo(t, "/demo");
+  const [ann, bob] = ["ann", "bob"].map((user) => page.frameLocator(`.${user} iframe`));
+  const bothShow = (...args) => Promise.all([ann, bob].map((pane) => shows(pane, ...args)));
+  const bothAreLive = () =>
+    Promise.all(["ann", "bob"].map((user) => shows(page, `.${user} .state`, "live")));
+
+  await bothShow(".mine", /^3$/);
+  await bothAreLive();
+  await bob.getByLabel("Add a task").fill("<b>Half");
+  await ann.getByRole("button", { name: /Write the release notes/ }).click();
+  await bothShow("li:first-child .chip", "Bob");
+  await shows(ann, ".mine", /^2$/);
+  await shows(bob, ".mine", /^4$/);
+  await shows(page, "#refetches", /Ann reassigned a task.*from click to update/);
+  await shows(page, "#refetches tr", /^Bob’s.*A write.*list, mine$/);
+  await shows(page, "#code-mine.read", "assignee = ?");
+  assert.equal(await bob.getByLabel("Add a task").inputValue(), "<b>Half");
+
+  const command = await page.locator(".command code").first().textContent();
+  assert.ok(project.log.text.includes(`  ${project.url}/demo\n`), project.log.text);
+  assert.ok(project.log.text.includes(`  ${command}\n`), project.log.text);
+  await run("sh", ["-c", command]);
+  await bothShow("li:first-child", "Hello from SQL");
+  // A write that precedes a page's subscription can be signalled without its columns.
+  let edits = 0;
+  await until(async () => {
+    if (/from outside this page.*tasks\.title/.test(await page.textContent("#refetches")))
+      return true;
+    await project.sql(`update tasks set title = 'Edit ${++edits}' where id = '1'`);
+    await bothShow("li:first-child", `Edit ${edits}`);
+    return false;
+  }, "the demo names the column");
+
+  await bob.getByLabel("Add a task").press("Enter");
+  await bothShow("li:first-child .check", "<b>Half");
+  await bothAreLive();
+  await ann.getByRole("checkbox", { name: "Export invoices as CSV" }).press("Space");
+  await bothShow(".progress", "4 of 10");
+  assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 390);
+
+  await bothAreLive();
+  await project.stop();
+  await shows(page, "#outage", "Not live");
+  await project.sql("delete from tasks");
+  await project.start("demo");
+  await bothShow(".progress", "0 of 0");
+  await page.locator("#outage").waitFor({ state: "hidden" });
+
+  await page.locator("#frameworks").getByText("Rails").click();
+  await shows(page, "#additions pre", 'gem "tidings"');
+  for (const guide of await page
+    .locator(".guides a")
+    .evaluateAll((all) => all.map((a) => a.href))) {
+    assert.match(await (await fetch(guide)).text(), /<h1/, guide);
+  }
+  await page.getByRole("link", { name: /^Django/ }).click();
+  await page.getByRole("link", { name: "check your scripts" }).click();
+  await page.locator("#check-your-scripts").waitFor({ state: "attached" });
+  await page.goto(`${project.url}/console/pages`);
+  await shows(page, "main a", "/demo/tasks/bob");
+  assert.deepEqual(errors, []);
+});
+
+test("a click or an outside write changes both panes of live queries", { skip }, async (t) => {
+  const { project, page, errors } = await openDemo(t, "/demo/queries");
   const [ann, bob] = ["Ann", "Bob"].map((name) => page.getByRole("region", { name }));
-  const shows = (scope, selector, hasText) => scope.locator(selector, { hasText }).waitFor();
   const bothShow = (...args) => Promise.all([ann, bob].map((pane) => shows(pane, ...args)));
 
-  await page.goto(`${project.url}/demo`);
   await shows(ann, ".mine", /^3$/);
   await shows(bob, ".mine", /^3$/);
   await ann.getByRole("button", { name: /Write the release notes/ }).click();
@@ -87,8 +162,6 @@ test("a click or an outside write changes both panes of the demo", { skip }, asy
   await shows(page, "#reads", "Bob finished a task");
 
   const command = await page.locator(".command code").first().textContent();
-  assert.ok(project.log.text.includes(`  ${project.url}/demo\n`), project.log.text);
-  assert.ok(project.log.text.includes(`  ${command}\n`), project.log.text);
   await run("sh", ["-c", command]);
   await bothShow("li:first-child", "Hello from SQL");
   await shows(page, "#reads", "A write from outside this page");
@@ -106,10 +179,6 @@ test("a click or an outside write changes both panes of the demo", { skip }, asy
   await ann.getByRole("button", { name: "Add", exact: true }).click();
   await bothShow("li", "Start againAnn");
   await page.locator("#outage").waitFor({ state: "hidden" });
-
-  const guides = await page.locator(".guides code").allTextContents();
-  assert.ok(guides.length > 0);
-  for (const guide of guides) await access(join(ROOT, guide));
   assert.deepEqual(errors, []);
 });
 

@@ -8,6 +8,7 @@
 #![deny(clippy::print_stderr, reason = "it panics if stderr is a closed pipe")]
 
 pub mod append;
+pub mod application;
 pub mod archive;
 mod connect;
 pub mod edit;

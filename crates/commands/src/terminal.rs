@@ -18,6 +18,15 @@ pub fn printable_json(json: &str) -> String {
     escape(json, is_layout, |c| format!("\\u{:04x}", u32::from(c)))
 }
 
+/// Quotes `text` as one argument for a shell, if it needs that.
+pub fn shell_word(text: &str) -> String {
+    let is_plain = |character: char| character.is_alphanumeric() || "/:._-@".contains(character);
+    match text.chars().all(is_plain) {
+        true => text.to_owned(),
+        false => format!("'{}'", text.replace('\'', r"'\''")),
+    }
+}
+
 fn escape(text: &str, is_layout: fn(&str) -> bool, escaped: fn(char) -> String) -> String {
     let mut shown = String::with_capacity(text.len());
     for (at, character) in text.char_indices() {

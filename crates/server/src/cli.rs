@@ -21,9 +21,17 @@ use crate::token::TokenCommand;
 /// What `--version` prints after the program's name.
 const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (", env!("TIDINGS_COMMIT"), ")");
 
-/// A realtime server for live SQL queries, event logs, documents, channels and held streams.
+const ABOUT: &str = "\
+Tidings makes a web application's pages live: each updates when a write changes what it has read.
+It also serves live SQL queries, event logs, documents, channels and held streams.
+
+Start here:
+  tidings demo    See live pages in a sample application
+  tidings dev     In your application's directory: find its database, and show the lines to add";
+
+/// The command line.
 #[derive(Debug, Parser)]
-#[command(name = "tidings", version = VERSION)]
+#[command(name = "tidings", version = VERSION, about = ABOUT, long_about = None)]
 pub(crate) struct Cli {
     /// What to do.
     #[command(subcommand)]
@@ -42,18 +50,18 @@ impl Cli {
 /// What to do.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
+    /// Serve the live pages of a sample application, in dev mode.
+    Demo(DemoArgs),
+    /// Make your application's pages live in dev mode, and reload the configuration when saved.
+    Dev(Box<DevArgs>),
     /// Run the server (the default without arguments).
     Serve(Box<ServeArgs>),
-    /// Run the server in dev mode, and reload the configuration whenever it is saved.
-    Dev(Box<DevArgs>),
     /// Apply changed queries, mutations, entities and channels to the server on this machine.
     Reload(ReloadArgs),
     /// Run the server as a reverse proxy that holds streams open for a backend.
     Proxy(Box<ProxyArgs>),
     /// Serve another server's documents to many watchers, over one upstream watch.
     Relay(Box<RelayArgs>),
-    /// Serve live queries on a sample database, in dev mode.
-    Demo(DemoArgs),
     /// Manage access tokens and protected paths.
     Token(TokenCommand),
     /// Diagnose problems with a server's setup and suggest fixes.

@@ -98,7 +98,7 @@ pub(crate) struct Settings {
     pub(crate) deployment: DeploymentSettings,
     pub(crate) dev: Option<bool>,
     /// Only `tidings demo` sets it.
-    pub(crate) demo: Option<web::DemoCommands>,
+    pub(crate) demo: Option<web::Demo>,
     pub(crate) certificate: Option<PathBuf>,
     pub(crate) certificate_key: Option<PathBuf>,
     pub(crate) log: String,
@@ -297,6 +297,7 @@ impl Settings {
                 self.set(key, value, flag)?;
             }
         }
+        self.adopt_database_urls()?;
         self.expand_embedded_paths();
         self.check().map_err(|error| self.locate_invalid(error))?;
         Ok(self)

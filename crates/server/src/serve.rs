@@ -18,6 +18,7 @@ mod faces;
 mod holds;
 mod issuer;
 mod memory;
+mod next_steps;
 mod notify;
 mod queries;
 mod recordings;
@@ -72,7 +73,7 @@ use reload::Reloaded;
 pub(crate) struct ServeArgs {
     #[command(flatten)]
     files: FileFlags,
-    /// Database for live queries, such as sqlite:app.db or postgres://USER@HOST/NAME.
+    /// The application's database, such as sqlite:app.db or postgres://USER@HOST/NAME.
     #[arg(long, value_name = "URL")]
     database: Option<String>,
     /// Listen address for the Mark protocol (UDP) [default: 127.0.0.1:6309].
@@ -196,9 +197,9 @@ pub(crate) fn run(args: &ServeArgs) -> anyhow::Result<()> {
 pub(crate) fn run_demo(args: &DemoArgs) -> anyhow::Result<()> {
     let mut settings = demo::prepare(args)?;
     adapt(&mut settings)?;
-    let commands = demo::commands(&settings)?;
-    let command = commands.tidings.clone();
-    settings.demo = Some(commands);
+    let demo = demo::describe(&settings)?;
+    let command = demo.commands.tidings.clone();
+    settings.demo = Some(demo);
     let announce = |addresses| banner::print_demo(&settings, addresses, &command);
     let launch = Launch {
         take_over: false,
@@ -248,7 +249,10 @@ fn run_with<'a>(
         if is_dev_command {
             dev::ignore_in_git(&settings);
         }
-        banner::print(&settings, &access, addresses, &fallback);
+        let next_steps = is_dev_command
+            .then(|| next_steps::text(&settings))
+            .flatten();
+        banner::print(&settings, &access, addresses, next_steps, &fallback);
     };
     let launch = Launch {
         take_over: args.take_over,
@@ -259,6 +263,10 @@ fn run_with<'a>(
     let outcome = start(&settings, &access, launch);
     if is_dev_command && outcome.is_err() {
         dev::ignore_in_git(&settings);
+        let lacks_database = settings.uses_database() && settings.database_url.is_none();
+        if let Some(found) = lacks_database.then(next_steps::found_databases).flatten() {
+            say!("{}", found.trim_end());
+        }
     }
     outcome.map_err(|error| settings.locate(error))
 }

@@ -1,5 +1,6 @@
 //! The state that the API's handlers use.
 
+use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
 use channels::ChannelSource;
@@ -21,6 +22,30 @@ use crate::webtransport::WebTransport;
 pub(crate) type Call = tidings_http::call::Call<App>;
 pub(crate) type Route = tidings_http::route::Route<App>;
 
+/// What the pages of `tidings demo` need.
+#[derive(Clone, Debug)]
+pub struct Demo {
+    /// The SQLite file.
+    pub database: PathBuf,
+    /// Commands that write to it.
+    pub commands: DemoCommands,
+    /// The frameworks whose lines and guides it shows.
+    pub frameworks: Vec<DemoFramework>,
+    /// Pages of the manual, each as its path in the repository and its Markdown.
+    pub manual: &'static [(&'static str, &'static str)],
+}
+
+/// How the applications of one framework become live.
+#[derive(Clone, Debug)]
+pub struct DemoFramework {
+    /// Its name.
+    pub name: &'static str,
+    /// The path of a page in [`Demo::manual`].
+    pub guide: &'static str,
+    /// What to add, each as its place and its code.
+    pub additions: &'static [(&'static str, &'static str)],
+}
+
 /// The shell commands that the demo's page offers. Each changes a row of its database.
 #[derive(Clone, Debug, Serialize)]
 pub struct DemoCommands {
@@ -36,7 +61,7 @@ pub(crate) struct App {
     pub(crate) actions: OnceLock<HttpClient>,
     pub(crate) channels: Option<ChannelSource>,
     pub(crate) context: Arc<Context>,
-    pub(crate) demo: Option<DemoCommands>,
+    pub(crate) demo: Option<Demo>,
     pub(crate) documents: documents::Service,
     pub(crate) events: Option<events::EventLog>,
     pub(crate) fanout: Arc<Fanout>,

@@ -36,7 +36,7 @@ mod watch;
 mod webtransport;
 mod whoami;
 
-pub use app::DemoCommands;
+pub use app::{Demo, DemoCommands, DemoFramework};
 pub use hold_proxy::{Front, SignedUrls};
 pub use idempotency::KeysError;
 pub use login::{LoginConfig, Logins};

@@ -43,7 +43,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
-use crate::app::{App, DemoCommands};
+use crate::app::{App, Demo};
 use crate::auth_client::ChannelEnvironment;
 use crate::handshake_queue::HandshakeQueue;
 use crate::webtransport::{WebTransport, WebTransportConfig};
@@ -100,7 +100,7 @@ pub struct StreamConfig {
 #[derive(Clone, Debug, Default)]
 pub struct OptionalSources {
     /// If set, the listener serves the demo's page.
-    pub demo: Option<DemoCommands>,
+    pub demo: Option<Demo>,
     /// The event log.
     pub events: Option<EventLog>,
     /// Live queries and mutations.

@@ -35,6 +35,12 @@ pub(crate) enum ConfigError {
          for example to sqlite:app.db"
     )]
     NoDatabase,
+    /// `database.url` names a `.env` file without a database.
+    #[error(
+        "{0} cannot be read, or sets neither DATABASE_URL nor DB_CONNECTION; pass the database's \
+         URL instead"
+    )]
+    EnvFile(String),
     /// A command needs declarations.
     #[error("no tidings.toml in this directory; create one with `tidings init`, or pass --config")]
     NoFile,

@@ -4,6 +4,7 @@ use std::ffi::{OsStr, OsString};
 use std::io;
 use std::path::{Path, PathBuf};
 
+use commands::application;
 use commands::stderr::say;
 
 use super::key::Key;
@@ -170,6 +171,24 @@ impl Settings {
         self.configured.insert(key.full_name());
         self.values.insert(key.full_name(), Secret::shared(&plain));
         self.locations.insert(key.full_name(), location);
+        Ok(())
+    }
+
+    /// Rewrites the URLs of databases as Tidings writes them. `database.url` can name a `.env` file.
+    pub(super) fn adopt_database_urls(&mut self) -> Result<(), ConfigError> {
+        if let Some(file) = self.database_url.as_ref().map(Secret::as_str)
+            && application::is_env_file(file)
+        {
+            let url = application::url_in_env_file(Path::new(file));
+            let url = url.ok_or_else(|| ConfigError::EnvFile(file.to_owned()))?;
+            self.database_url = Secret::shared(&url);
+        }
+        let urls = [&mut self.database_url, &mut self.replication_url];
+        for url in urls.into_iter().flatten().chain(&mut self.replicas) {
+            if let Some(normal) = Secret::shared(&application::normalize_url(url.as_str())) {
+                *url = normal;
+            }
+        }
         Ok(())
     }
 

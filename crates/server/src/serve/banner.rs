@@ -22,18 +22,26 @@ pub(super) struct Addresses {
 }
 
 /// Says on stderr where the server is and how to begin. `notice` comes last, where it is seen.
-pub(super) fn print(settings: &Settings, access: &Access, addresses: Addresses, notice: &str) {
+/// `next_steps` replaces the commands to try.
+pub(super) fn print(
+    settings: &Settings,
+    access: &Access,
+    addresses: Addresses,
+    next_steps: Option<String>,
+    notice: &str,
+) {
     let text = text(settings, access, addresses);
-    stderr::write(format_args!("{text}{notice}"));
+    let next_steps = next_steps.unwrap_or_else(|| commands(settings, access, addresses));
+    stderr::write(format_args!("{text}{next_steps}{notice}"));
 }
 
 /// Prints the demo's page, and `command`, which changes what it shows.
 pub(super) fn print_demo(settings: &Settings, addresses: Addresses, command: &str) {
     let page = page_url(settings, addresses, "/demo").unwrap_or_default();
-    let queries = page_url(settings, addresses, "/queries").unwrap_or_default();
+    let console = page_url(settings, addresses, "/console/pages").unwrap_or_default();
     stderr::write(format_args!(
-        "\nTidings is serving a sample application in dev mode. Open it:\n\n  {page}\n\n\
-         The console shows the same database as live tables:\n\n  {queries}\n\n\
+        "\nTidings is serving the live pages of a sample application. Open them:\n\n  {page}\n\n\
+         The console shows why each page refetches:\n\n  {console}\n\n\
          Then change a row from another terminal:\n\n  {command}\n\n"
     ));
 }
@@ -43,12 +51,25 @@ fn page_url(settings: &Settings, addresses: Addresses, path: &str) -> Option<Str
     Some(format!("{scheme}://{}{path}", reachable(addresses.web?)))
 }
 
+fn live_page_lines(settings: &Settings, access: &Access, addresses: Addresses) -> Option<String> {
+    settings.recordings()?;
+    let url = page_url(settings, addresses, "")?;
+    let token = match access {
+        Access::Dev | Access::Unconfigured(_) => "",
+        Access::Tokens(_) => ", and TIDINGS_TOKEN from `tidings token add --record`",
+    };
+    Some(format!(
+        "  live pages give the application TIDINGS_URL={url}{token}\n  \
+         refetches  {url}/console/pages\n"
+    ))
+}
+
 fn database_lines(settings: &Settings, addresses: Addresses) -> Option<String> {
     let (page, url) = (
         page_url(settings, addresses, "/queries")?,
         settings.database().ok()?,
     );
-    let mut lines = format!("  queries    {page}\n  database   {url}\n");
+    let mut lines = format!("  database   {url}\n  queries    {page}\n");
     let polling = settings.polling();
     lines.extend(polling.map(|polling| format!("  results    {polling}\n")));
     Some(lines)
@@ -71,6 +92,9 @@ fn text(settings: &Settings, access: &Access, addresses: Addresses) -> String {
     } = addresses;
     let data = match settings.upstream() {
         Some(upstream) => format!("{upstream} as a relay"),
+        None if settings.recordings().is_some() => {
+            format!("live pages, with its data in {}", settings.data.display())
+        }
         None => settings.data.display().to_string(),
     };
     let rights = match access {
@@ -85,22 +109,12 @@ fn text(settings: &Settings, access: &Access, addresses: Addresses) -> String {
     let url = format!("mark://{mark}");
     let scheme = if settings.tls { "https" } else { "http" };
     let web = web.map(reachable);
-    let page = web.map(|web| format!("  HTTP API   {scheme}://{web}/ (and status page)\n"));
-    let mut page = page.unwrap_or_default();
+    let mut page = live_page_lines(settings, access, addresses).unwrap_or_default();
+    page.extend(database_lines(settings, addresses));
+    page.extend(web.map(|web| format!("  HTTP API   {scheme}://{web}/ (and status page)\n")));
     page.extend(web.map(|web| format!("  console    {scheme}://{web}/console\n")));
     page.extend(web.map(|web| format!("  library    {scheme}://{web}/library/\n")));
     page.extend(web.map(|web| format!("  MCP        {scheme}://{web}/mcp\n")));
-    page.extend(database_lines(settings, addresses));
-    if let Some(web) = web.filter(|_| settings.recordings().is_some()) {
-        let token = match access {
-            Access::Dev | Access::Unconfigured(_) => "",
-            Access::Tokens(_) => ", and TIDINGS_TOKEN from `tidings token add --record`",
-        };
-        let _ = writeln!(
-            page,
-            "  live pages give the application TIDINGS_URL={scheme}://{web}{token}"
-        );
-    }
     if let Some(front) = front {
         let scheme = if settings.front.tls { "https" } else { "http" };
         let of = match &settings.front.to[..] {
@@ -113,21 +127,23 @@ fn text(settings: &Settings, access: &Access, addresses: Addresses) -> String {
     if let Some(publish) = publish {
         let _ = writeln!(page, "  publish    http://{publish}/publish/");
     }
-    let mut lines = format!(
+    format!(
         "\nTidings is serving {data}\n\
          \n\
          {page}\
          \x20 documents  {url}\n\
          \x20 health     http://{admin}/readyz\n\
          \x20 access     {rights}\n\
-         \n\
-         Try these in other terminals:\n\
          \n"
-    );
-    if let Some(web) = web.filter(|_| settings.uses_database()) {
-        let _ = writeln!(lines, "  tidings query list --url {scheme}://{web}");
+    )
+}
+
+fn commands(settings: &Settings, access: &Access, addresses: Addresses) -> String {
+    let mut lines = "Try these in other terminals:\n\n".to_owned();
+    if let Some(url) = page_url(settings, addresses, "").filter(|_| settings.uses_database()) {
+        let _ = writeln!(lines, "  tidings query list --url {url}");
     }
-    lines + &document_commands(settings, access, mark)
+    lines + &document_commands(settings, access, addresses.mark)
 }
 
 fn document_commands(settings: &Settings, access: &Access, mark: SocketAddr) -> String {
@@ -172,6 +188,10 @@ fn reachable(address: SocketAddr) -> SocketAddr {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn text(settings: &Settings, access: &Access, addresses: Addresses) -> String {
+        super::text(settings, access, addresses) + &commands(settings, access, addresses)
+    }
 
     fn addresses(settings: &Settings) -> Addresses {
         Addresses {

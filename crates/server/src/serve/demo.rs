@@ -1,8 +1,10 @@
 //! `tidings demo`: the task board example's settings and database, and what the page `/demo` adds.
 
 use clap::Args;
+use commands::application::FRAMEWORKS;
+use commands::terminal::shell_word;
 use database::Database;
-use web::DemoCommands;
+use web::{Demo, DemoCommands, DemoFramework};
 
 use crate::config::{DatabaseUrl, Flag, Settings};
 use crate::engine;
@@ -19,6 +21,30 @@ const ADD_PEOPLE: &str = "
     create table if not exists people (id text not null primary key, name text not null);
     insert or ignore into people (id, name) values ('ann', 'Ann'), ('bob', 'Bob');";
 const UPDATE: &str = "update tasks set title = 'Hello from SQL' where id = '1'";
+
+macro_rules! pages {
+    ($($path:literal),* $(,)?) => {
+        &[$(($path, include_str!(concat!("../../../../", $path)))),*]
+    };
+}
+
+/// The guides that the demo links to, and the pages that those need most.
+const MANUAL: &[(&str, &str)] = pages![
+    "docs/guide/add-tidings.md",
+    "docs/guide/django.md",
+    "docs/guide/fastapi.md",
+    "docs/guide/flask.md",
+    "docs/guide/front-ends.md",
+    "docs/guide/installing.md",
+    "docs/guide/laravel.md",
+    "docs/guide/live-pages.md",
+    "docs/guide/nextjs.md",
+    "docs/guide/node.md",
+    "docs/guide/php.md",
+    "docs/guide/rails.md",
+    "docs/guide/tanstack-query.md",
+    "docs/operations/databases.md",
+];
 
 /// Arguments of `tidings demo`.
 #[derive(Args, Debug)]
@@ -73,8 +99,8 @@ async fn migrate(database: &dyn Database) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Shell commands that change a row. They work in any directory, without `tidings` in `PATH`.
-pub(super) fn commands(settings: &Settings) -> anyhow::Result<DemoCommands> {
+/// What the demo's pages need. Their commands work in any directory, without `tidings` in `PATH`.
+pub(super) fn describe(settings: &Settings) -> anyhow::Result<Demo> {
     let database = settings.database()?;
     let DatabaseUrl::Sqlite(path) = &database else {
         anyhow::bail!("the demo needs SQLite");
@@ -82,18 +108,18 @@ pub(super) fn commands(settings: &Settings) -> anyhow::Result<DemoCommands> {
     let program = shell_word(&std::env::current_exe()?.to_string_lossy());
     let url = shell_word(&database.to_string());
     let file = shell_word(&path.to_string_lossy());
-    Ok(DemoCommands {
-        tidings: format!("{program} sql --database {url} \"{UPDATE}\""),
-        sqlite3: format!("sqlite3 {file} \"{UPDATE}\""),
+    let frameworks = FRAMEWORKS.iter().map(|framework| DemoFramework {
+        name: framework.name,
+        guide: framework.guide,
+        additions: framework.additions,
+    });
+    Ok(Demo {
+        database: path.into(),
+        commands: DemoCommands {
+            tidings: format!("{program} sql --database {url} \"{UPDATE}\""),
+            sqlite3: format!("sqlite3 {file} \"{UPDATE}\""),
+        },
+        frameworks: frameworks.collect(),
+        manual: MANUAL,
     })
-}
-
-fn shell_word(text: &str) -> String {
-    match text
-        .chars()
-        .all(|it| it.is_alphanumeric() || "/:._-".contains(it))
-    {
-        true => text.to_owned(),
-        false => format!("'{}'", text.replace('\'', r"'\''")),
-    }
 }

@@ -97,7 +97,7 @@ export class Pane {
       pattern: ".*\\S.*",
       maxLength: 200,
     });
-    const form = element("form", "", input, element("button", "", "Add"));
+    const form = element("form", "add", input, element("button", "", "Add"));
     form.onsubmit = (event) => {
       event.preventDefault();
       const task = { id: crypto.randomUUID(), title: input.value.trim() };

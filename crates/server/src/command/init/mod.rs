@@ -3,11 +3,12 @@
 mod template;
 
 use std::fs::{self, File};
-use std::io::{Read, Write};
-use std::path::{Path, PathBuf};
+use std::io::Write;
+use std::path::PathBuf;
 
 use anyhow::bail;
 use clap::Args;
+use commands::application::is_sqlite_file;
 use commands::stderr::say;
 use commands::terminal::printable;
 use commands::{Failure, Output};
@@ -115,20 +116,11 @@ fn find_sqlite() -> Result<PathBuf, Failure> {
     let names = fs::read_dir(".")?
         .flatten()
         .map(|entry| PathBuf::from(entry.file_name()));
-    let mut found: Vec<PathBuf> = names.filter(|path| is_sqlite(path)).collect();
+    let mut found: Vec<PathBuf> = names.filter(|path| is_sqlite_file(path)).collect();
     if found.len() > 1 {
         found.sort();
         let failure = Failure::usage(format!("found several SQLite databases: {found:?}"));
         return Err(failure.fix("choose one with --database"));
     }
     Ok(found.pop().unwrap_or_else(|| "app.db".into()))
-}
-
-fn is_sqlite(path: &Path) -> bool {
-    let mut header = [0; 16];
-    path.is_file()
-        && File::open(path)
-            .and_then(|mut file| file.read_exact(&mut header))
-            .is_ok()
-        && header == *b"SQLite format 3\0"
 }

@@ -176,7 +176,7 @@ fn the_command_that_the_demo_prints_changes_its_database_for_good() {
         let banner = project.read("stderr");
         let url = banner
             .lines()
-            .find_map(|line| line.trim().strip_suffix("/queries"));
+            .find_map(|line| line.trim().strip_suffix("/demo"));
         project.url = url.unwrap().to_owned();
         assert_eq!(project.ok("query get tasks").contains("Hello"), is_changed);
         let command = banner.lines().find(|line| line.contains(" sql ")).unwrap();

@@ -1,7 +1,7 @@
-/** Assembles the demo's page, and follows the state of the server. */
+/** Assembles the demo's tab for `live()`, and follows the state of the server. */
 
-import { describe, request, urlOf } from "../console/api.js";
-import { element, update } from "../console/dom.js";
+import { describe } from "../console/api.js";
+import { update } from "../console/dom.js";
 import { codeBlocks } from "./code.js";
 import { Pane } from "./pane.js";
 import { Reads } from "./reads.js";
@@ -25,30 +25,8 @@ function showState(problem) {
   if (problem) reads.reset();
 }
 
-/**
- * @param {string} program
- * @param {string} command
- */
-function commandLine(program, command) {
-  const text = element("code", "", command);
-  const button = element("button", { ariaLabel: `Copy the ${program} command` }, "Copy");
-  button.onclick = async () => {
-    // If the browser refuses, the selection can be copied with the keyboard.
-    getSelection()?.selectAllChildren(text);
-    const copying = navigator.clipboard.writeText(command);
-    update(button, await copying.then(() => "Copied").catch(() => "Selected"));
-  };
-  button.onblur = () => update(button, "Copy");
-  return element("div", "command", text, button);
-}
-
 async function load() {
-  const [blocks, commands] = await Promise.all([codeBlocks(), request(urlOf("demo/commands"))]);
-  part("code").replaceChildren(...blocks);
-  part("commands").replaceChildren(
-    commandLine("tidings", commands.tidings),
-    commandLine("sqlite3", commands.sqlite3),
-  );
+  part("code").replaceChildren(...(await codeBlocks()));
   for (const pane of panes) await pane.load();
 }
 

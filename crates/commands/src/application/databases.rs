@@ -1,0 +1,154 @@
+//! Finds the databases that the application in the working directory names. It connects to none.
+
+use std::fs::{self, File};
+use std::io::Read;
+use std::path::{Path, PathBuf};
+
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+
+use super::dotenv::Variables;
+use super::url::normalize_url;
+
+const VARIABLE: &str = "DATABASE_URL";
+
+/// The most specific first, as Next.js, Vite and dotenv-rails read them.
+const ENV_FILES: &[&str] = &[
+    ".env.development.local",
+    ".env.local",
+    ".env.development",
+    ".env",
+];
+
+/// The general name, and those of Laravel, Flask-SQLAlchemy and Vercel.
+const URL_VARIABLES: &[&str] = &[
+    VARIABLE,
+    "DB_URL",
+    "SQLALCHEMY_DATABASE_URI",
+    "POSTGRES_URL",
+];
+
+/// Where Django, Flask, Rails before and after 7.1, Laravel and Prisma keep SQLite files.
+const SQLITE_DIRECTORIES: &[&str] = &["", "instance", "db", "storage", "database", "prisma"];
+
+/// Rails keeps the databases of its other environments beside that for development.
+const OTHER_ENVIRONMENTS: &[&str] = &["test", "production", "development_"];
+
+/// A database that the application may use.
+#[expect(missing_debug_implementations, reason = "it can hold a password")]
+pub struct FoundDatabase {
+    /// Where it is named.
+    pub origin: Origin,
+    /// Its URL, with any password.
+    pub url: String,
+}
+
+/// Where a database is named.
+#[derive(Clone, Copy, Debug)]
+pub enum Origin {
+    /// In this variable of the environment.
+    Variable(&'static str),
+    /// In this `.env` file.
+    EnvFile(&'static str),
+    /// Nowhere, but its file is in a usual place.
+    SqliteFile,
+}
+
+/// Each database once, the likeliest first.
+pub fn find_databases() -> Vec<FoundDatabase> {
+    let inherited = std::env::var(VARIABLE).ok();
+    let inherited = inherited.filter(|url| !url.trim().is_empty());
+    let mut named = Vec::from_iter(inherited.map(|url| (Origin::Variable(VARIABLE), url)));
+    for file in ENV_FILES {
+        named.extend(url_in_env_file(Path::new(file)).map(|url| (Origin::EnvFile(file), url)));
+    }
+    for path in sqlite_files() {
+        named.push((Origin::SqliteFile, format!("sqlite:{}", path.display())));
+    }
+    let mut found: Vec<FoundDatabase> = Vec::new();
+    for (origin, url) in named {
+        let url = normalize_url(&url);
+        if !found.iter().any(|other| is_same(&other.url, &url)) {
+            found.push(FoundDatabase { origin, url });
+        }
+    }
+    found
+}
+
+fn is_same(url: &str, other: &str) -> bool {
+    let file = |url: &str| fs::canonicalize(url.strip_prefix("sqlite:")?).ok();
+    url == other || file(url).is_some_and(|path| file(other) == Some(path))
+}
+
+/// True for a name such as `.env.local`, unless that file is a SQLite database. It must be in the
+/// working directory, from which the paths in it start.
+pub fn is_env_file(path: &str) -> bool {
+    let name = path.strip_prefix("./").unwrap_or(path);
+    (name == ".env" || name.starts_with(".env.")) && !is_sqlite_file(Path::new(path))
+}
+
+/// The URL of the database that a `.env` file names.
+pub fn url_in_env_file(path: &Path) -> Option<String> {
+    let variables = Variables::read(path)?;
+    let url = URL_VARIABLES.iter().find_map(|name| variables.get(name));
+    url.map(str::to_owned).or_else(|| laravel_url(&variables))
+}
+
+/// Applies the defaults of Laravel's `config/database.php`.
+fn laravel_url(variables: &Variables) -> Option<String> {
+    let get = |name| variables.get(name).filter(|value| *value != "null");
+    let encode = |text: &str| {
+        let encoded = utf8_percent_encode(text, NON_ALPHANUMERIC).to_string();
+        let unreserved = [("%2D", "-"), ("%2E", "."), ("%5F", "_")].into_iter();
+        unreserved.fold(encoded, |text, (code, plain)| text.replace(code, plain))
+    };
+    let scheme = get("DB_CONNECTION")?;
+    if scheme == "sqlite" {
+        let path = get("DB_DATABASE").unwrap_or("database/database.sqlite");
+        return Some(format!("sqlite:{path}"));
+    }
+    let user = encode(get("DB_USERNAME").unwrap_or("root"));
+    let password = get("DB_PASSWORD").map(|password| format!(":{}", encode(password)));
+    let password = password.unwrap_or_default();
+    let host = match get("DB_HOST").unwrap_or("127.0.0.1") {
+        ipv6 if ipv6.contains(':') => format!("[{}]", ipv6.trim_matches(['[', ']'])),
+        host => encode(host),
+    };
+    let port = get("DB_PORT").map(|port| format!(":{port}"));
+    let port = port.unwrap_or_default();
+    let name = encode(get("DB_DATABASE").unwrap_or("laravel"));
+    let parameter = match scheme {
+        "pgsql" => get("DB_SSLMODE").map(|mode| format!("?sslmode={mode}")),
+        _ => get("DB_SOCKET").map(|socket| format!("?socket={}", encode(socket))),
+    };
+    let parameter = parameter.unwrap_or_default();
+    Some(format!(
+        "{scheme}://{user}{password}@{host}{port}/{name}{parameter}"
+    ))
+}
+
+fn sqlite_files() -> Vec<PathBuf> {
+    let mut files = Vec::new();
+    for directory in SQLITE_DIRECTORIES {
+        let entries = fs::read_dir(Path::new(".").join(directory));
+        let entries = entries.into_iter().flatten().flatten();
+        let mut names = Vec::from_iter(entries.flat_map(|entry| entry.file_name().into_string()));
+        names.retain(|name| {
+            let is_other = |prefix: &&str| name.starts_with(prefix) && name.ends_with(".sqlite3");
+            [".db", ".sqlite", ".sqlite3"]
+                .iter()
+                .any(|extension| name.ends_with(extension))
+                && !OTHER_ENVIRONMENTS.iter().any(is_other)
+        });
+        names.sort();
+        files.extend(names.iter().map(|name| Path::new(directory).join(name)));
+    }
+    files.retain(|path| is_sqlite_file(path));
+    files
+}
+
+/// True if the file starts as a SQLite database does.
+pub fn is_sqlite_file(path: &Path) -> bool {
+    let mut header = [0; 16];
+    let read = |mut file: File| file.read_exact(&mut header);
+    path.is_file() && File::open(path).and_then(read).is_ok() && header == *b"SQLite format 3\0"
+}

@@ -1,0 +1,118 @@
+//! Reads `.env` files, in the syntax that the dotenv libraries of Node, PHP, Python and Ruby share.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::Path;
+
+/// The variables of one file.
+#[derive(Default)]
+pub(super) struct Variables(BTreeMap<String, String>);
+
+impl Variables {
+    /// Returns `None` for anything but a readable file. Reading a named pipe could block.
+    pub(super) fn read(path: &Path) -> Option<Self> {
+        let bytes = path.is_file().then(|| fs::read(path).ok())??;
+        Some(Self::parse(&decode(&bytes)))
+    }
+
+    /// The value of `name`, unless it is empty.
+    pub(super) fn get(&self, name: &str) -> Option<&str> {
+        let value = self.0.get(name).map(String::as_str);
+        value.filter(|value| !value.is_empty())
+    }
+
+    fn parse(text: &str) -> Self {
+        let mut variables = Self::default();
+        let mut rest = text;
+        while !rest.is_empty() {
+            let (line, next_lines) = split_line(rest);
+            let assignment = line.split_once('=');
+            let Some((name, _)) = assignment.filter(|(name, _)| !name.contains('#')) else {
+                rest = next_lines;
+                continue;
+            };
+            let (value, after) = variables.value(&rest[name.len() + 1..]);
+            let name = name.trim();
+            let name = name.strip_prefix("export ").unwrap_or(name).trim();
+            variables.0.insert(name.to_owned(), value);
+            rest = after;
+        }
+        variables
+    }
+
+    /// Returns the value at the start of `text`, and the lines after it. A quoted one can span lines.
+    fn value<'a>(&self, text: &'a str) -> (String, &'a str) {
+        let start = text.trim_start_matches(|blank: char| blank.is_whitespace() && blank != '\n');
+        let quote = start.chars().next().filter(|first| "\"'`".contains(*first));
+        if let Some(quote) = quote
+            && let Some((value, after)) = self.quoted(&start[1..], quote)
+        {
+            return (value, split_line(after).1);
+        }
+        let (line, next_lines) = split_line(text);
+        let comments = line.match_indices('#').map(|(at, _)| at);
+        let mut comments = comments.filter(|at| line[..*at].ends_with([' ', '\t']));
+        let value = &line[..comments.next().unwrap_or(line.len())];
+        (self.expand(value.trim()), next_lines)
+    }
+
+    /// Returns the value up to the closing `quote`, and the text after that.
+    fn quoted<'a>(&self, text: &'a str, quote: char) -> Option<(String, &'a str)> {
+        if quote != '"' {
+            let (value, after) = text.split_once(quote)?;
+            return Some((value.to_owned(), after));
+        }
+        let mut value = String::new();
+        let mut rest = text;
+        loop {
+            let (plain, special) = rest.split_at(rest.find(['"', '\\'])?);
+            value += &self.expand(plain);
+            rest = &special[1..];
+            if special.starts_with('"') {
+                return Some((value, rest));
+            }
+            if rest.starts_with(['"', '\\', '$']) {
+                value += &rest[..1];
+                rest = &rest[1..];
+            } else {
+                value.push('\\');
+            }
+        }
+    }
+
+    /// Replaces `${NAME}` and `${NAME:-DEFAULT}`. As in those libraries, the environment wins.
+    fn expand(&self, text: &str) -> String {
+        let mut expanded = String::new();
+        let mut rest = text;
+        while let Some((before, reference)) = rest.split_once("${")
+            && let Some((reference, after)) = reference.split_once('}')
+        {
+            let (name, default) = reference.split_once(":-").unwrap_or((reference, ""));
+            let inherited = std::env::var(name).ok();
+            let own = self.get(name);
+            expanded += before;
+            expanded += inherited.as_deref().or(own).unwrap_or(default);
+            rest = after;
+        }
+        expanded + rest
+    }
+}
+
+fn split_line(text: &str) -> (&str, &str) {
+    text.split_once('\n').unwrap_or((text, ""))
+}
+
+/// Returns the text with `\n` as its line ending. Windows PowerShell saves UTF-16.
+fn decode(bytes: &[u8]) -> String {
+    let utf16 = |unit: fn([u8; 2]) -> u16| {
+        let units = bytes.as_chunks().0.iter().copied().map(unit);
+        String::from_utf16_lossy(&Vec::from_iter(units))
+    };
+    let text = match bytes {
+        [0xff, 0xfe, ..] => utf16(u16::from_le_bytes),
+        [0xfe, 0xff, ..] => utf16(u16::from_be_bytes),
+        _ => String::from_utf8_lossy(bytes).into_owned(),
+    };
+    let text = text.replace("\r\n", "\n").replace('\r', "\n");
+    text.replace('\u{feff}', "")
+}

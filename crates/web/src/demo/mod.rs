@@ -1,0 +1,128 @@
+//! The pages of `tidings demo`. No other command serves them.
+//!
+//! `/demo` shows a small server-rendered application, `tasks`, in one frame for each user.
+//! `recorder` makes it live, as a framework's middleware would. `/demo/queries` shows the same
+//! data with `live()`, and `guides` renders the manual's pages that both link to.
+
+mod guides;
+mod recorder;
+mod tasks;
+
+use askama::Template;
+use hyper::header::{CONTENT_SECURITY_POLICY, HeaderValue};
+use hyper::{Method, StatusCode};
+use source::{Code, Fault};
+use tidings_http::answer::{self, Answer};
+
+use crate::app::{Call, Demo, Route};
+use crate::console::{embed, embedded_file};
+use crate::navigation;
+
+/// As for the console, but a page can have frames, and be in one.
+const POLICY: HeaderValue = HeaderValue::from_static(
+    "default-src 'self'; base-uri 'none'; form-action 'self'; frame-ancestors 'self'",
+);
+
+const FILES: &[(&str, &str)] = embed!["../../assets/demo/":
+    "app.js",
+    "code.js",
+    "commands.js",
+    "demo.css",
+    "frame.js",
+    "live.js",
+    "pages.js",
+    "pane.js",
+    "queries.js",
+    "reads.js",
+    "refetches.js",
+];
+
+pub(crate) const ROUTES: &[Route] = &[
+    Route {
+        template: "/demo",
+        id: "demoPage",
+        handler: |call| Box::pin(async move { Ok(page(&call, &PagesTab { demo: demo(&call)? })) }),
+        ..Route::BLANK
+    },
+    Route {
+        template: "/demo/queries",
+        id: "demoQueries",
+        handler: |call| {
+            Box::pin(async move { Ok(page(&call, &QueriesTab { demo: demo(&call)? })) })
+        },
+        ..Route::BLANK
+    },
+    Route {
+        template: "/demo/tasks/{user}",
+        id: "demoTasks",
+        handler: |call| {
+            Box::pin(async move { tasks::show(&call, demo(&call)?).await.map(allow_frames) })
+        },
+        ..Route::BLANK
+    },
+    Route {
+        method: Method::POST,
+        template: "/demo/tasks/{user}",
+        id: "demoTaskForm",
+        handler: |mut call| {
+            Box::pin(async move {
+                let database = demo(&call)?.database.clone();
+                tasks::submit(&mut call, database).await
+            })
+        },
+        ..Route::BLANK
+    },
+    Route {
+        template: "/demo/docs/{path*}",
+        id: "demoGuide",
+        handler: |call| Box::pin(async move { guides::page(&call, demo(&call)?) }),
+        ..Route::BLANK
+    },
+    Route {
+        template: "/assets/demo/{file}",
+        id: "demoAsset",
+        handler: |call| Box::pin(async move { embedded_file(&call, FILES) }),
+        ..Route::BLANK
+    },
+    Route {
+        template: "/demo/commands",
+        id: "demoCommands",
+        handler: |call| {
+            Box::pin(async move { Ok(answer::json(StatusCode::OK, &demo(&call)?.commands).into()) })
+        },
+        ..Route::BLANK
+    },
+];
+
+#[derive(Template)]
+#[template(path = "demo/pages.html")]
+struct PagesTab<'a> {
+    demo: &'a Demo,
+}
+
+#[derive(Template)]
+#[template(path = "demo/queries.html")]
+struct QueriesTab<'a> {
+    demo: &'a Demo,
+}
+
+fn demo(call: &Call) -> Result<&Demo, Fault> {
+    Ok(call.app.demo.as_ref().ok_or(Code::NotFound)?)
+}
+
+fn page(call: &Call, body: &impl Template) -> Answer {
+    allow_frames(navigation::page(call, "/demo", "Demo", &render(body)))
+}
+
+fn render(template: &impl Template) -> String {
+    let html = template.render();
+    html.expect("templates format only strings and numbers")
+}
+
+fn allow_frames(mut answer: Answer) -> Answer {
+    if let Answer::Reply(response) = &mut answer {
+        let headers = response.headers_mut();
+        headers.insert(CONTENT_SECURITY_POLICY, POLICY);
+    }
+    answer
+}

@@ -1,0 +1,212 @@
+"""`tidings dev` finds an application's database, and reads its URL as its framework does."""
+
+import os
+import socket
+import sqlite3
+import subprocess
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+from live import only
+
+SECRET = "s3cret"
+PORTS = [f"--{name}=127.0.0.1:0" for name in ("http", "mark", "admin")]
+TIDINGS = Path(os.environ["TIDINGS_BIN"]).resolve()
+
+
+def tidings(folder: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
+    command = [TIDINGS, *arguments]
+    return subprocess.run(command, cwd=folder, env={}, capture_output=True, text=True)
+
+
+def create(folder: Path, files: dict[str, str | bytes | None]) -> None:
+    """Writes the files. `None` stands for a SQLite database with the table `notes`."""
+    for name, content in files.items():
+        path = folder / name
+        path.parent.mkdir(parents=True, exist_ok=True)
+        if content is None:
+            with closing(sqlite3.connect(path)) as db:
+                db.execute("create table notes (id int primary key)")
+        else:
+            path.write_bytes(content.encode() if isinstance(content, str) else content)
+
+
+def banner(folder: Path, *flags: str, **variables: str) -> str:
+    """Everything that `tidings dev` prints, if it is stopped once it has started."""
+    command = [TIDINGS, "dev", *PORTS, *flags]
+    with subprocess.Popen(
+        command, cwd=folder, env=variables, stderr=subprocess.PIPE, text=True
+    ) as server:
+        text = ""
+        for line in server.stderr:
+            text += line
+            if line.startswith("Tidings is serving"):
+                server.terminate()
+    assert server.returncode == 0, text
+    return text
+
+
+def suggestions(text: str) -> list[str]:
+    lines = (line.partition("tidings dev --database ") for line in text.splitlines())
+    return [argument for _, found, argument in lines if found]
+
+
+@pytest.mark.parametrize(
+    ("url", "files"),
+    [
+        ("sqlite:///{folder}/srv/app.db", ["srv/app.db"]),
+        ("sqlite+aiosqlite:///./app.db", ["app.db"]),
+        ("sqlite:///app.db", ["instance/app.db"]),
+        ("sqlite:///app.db", ["app.db", "instance/app.db"]),
+        ("sqlite:///my%20app.db", ["my app.db"]),
+        ("sqlite:///%kernel.project_dir%/var/data.db", ["var/data.db"]),
+        ("sqlite3:dev.db?timeout=5000", ["dev.db"]),
+        ("file:./dev.db?connection_limit=1", ["prisma/dev.db"]),
+        ("file:./dev.db", ["dev.db", "prisma/dev.db"]),
+        ("file:odd.db?a=b", ["odd.db?a=b", "odd.db"]),
+        ("jdbc:sqlite:app.db", ["app.db"]),
+        (' "sqlite:app.db"\r\n', ["app.db"]),
+    ],
+)
+def test_a_sqlite_url_opens_the_file_that_its_framework_would(tmp_path, url, files):
+    create(tmp_path, dict.fromkeys(files))
+    url = url.format(folder=tmp_path)
+    result = tidings(tmp_path, "sql", "--create", "--database", url, "insert into notes values (1)")
+    assert result.returncode == 0, result.stderr
+    with closing(sqlite3.connect(tmp_path / files[0])) as db:
+        assert db.execute("select * from notes").fetchall() == [(1,)]
+
+
+def test_parameters_are_no_part_of_a_new_file_s_name(tmp_path):
+    url = "file:./dev.db?connection_limit=1"
+    tidings(tmp_path, "sql", "--create", "--database", url, "create table notes (id int)")
+    assert [path.name for path in tmp_path.glob("*.db*")] == ["dev.db"]
+
+
+def test_an_absolute_path_is_not_taken_for_a_relative_one(tmp_path):
+    absolute = tmp_path / "new.db"
+    create(tmp_path, {str(absolute.relative_to("/")): None})
+    tidings(tmp_path, "sql", "--create", "--database", f"sqlite:{absolute}", "create table a (b)")
+    assert absolute.exists()
+
+
+@only("postgres")
+def test_a_postgres_url_needs_no_editing(app):
+    app.sql("create schema shop; create table shop.notes (id int); create table notes (id int)")
+    address = app.database.split("://")[1]
+    tuning = "pool=5&encoding=utf8&prepared_statements=false&socket_timeout=9&charset=utf8"
+    for url, schema in [
+        (f"postgis://{address}", "public"),
+        (f"pgsql://{address}", "public"),
+        (f" 'postgres://{address}'", "public"),
+        (f"postgres://{address}?{tuning}&ssl=false", "public"),
+        (f"jdbc:postgresql://{address}?currentSchema=shop", "shop"),
+        (f"postgres://{address}?search_path=shop,public", "shop"),
+    ]:
+        result = tidings(app.folder, "sql", "--database", url, "insert into notes values (1)")
+        assert result.returncode == 0, result.stderr
+        assert app.select(f"delete from {schema}.notes returning id") == [{"id": 1}], url
+    for parameters, words in [
+        ("sslmod=require&other=1", ['"sslmod"', '"other"']),
+        ("TimeZone=UTC", ["database.time_zone"]),
+        ("ssl=verify-full", ["TLS"]),
+    ]:
+        url = f"postgres://{address}?{parameters}"
+        error = tidings(app.folder, "sql", "--database", url, "select 1").stderr
+        assert all(word in error for word in words), error
+
+
+@pytest.mark.parametrize(
+    ("files", "database", "line"),
+    [
+        ({"manage.py": "import django", "db.sqlite3": None}, "db.sqlite3", "tidings.django"),
+        (
+            {
+                "app.py": "import flask",
+                ".env": "DATABASE_URL=sqlite:///a.db",
+                "instance/a.db": None,
+            },
+            "instance/a.db",
+            "tidings.wsgi",
+        ),
+        (
+            {"config/application.rb": "require 'rails/all'", "package.json": "{}"}
+            | {f"storage/{name}.sqlite3": None for name in ["development", "test"]},
+            "storage/development.sqlite3",
+            'gem "tidings"',
+        ),
+        (
+            {"artisan": "", ".env": "DB_CONNECTION=sqlite", "database/database.sqlite": None},
+            "database/database.sqlite",
+            "@tidingsScript",
+        ),
+        (
+            {"package.json": '{"next": "16"}', "prisma/dev.db": None, "Thumbs.db": "other"}
+            | {".env": 'DATABASE_URL="file:./dev.db"'},
+            "prisma/dev.db",
+            "<Live />",
+        ),
+    ],
+    ids=["django", "flask", "rails", "laravel", "next"],
+)
+def test_dev_prints_the_command_and_the_lines_for_an_application(tmp_path, files, database, line):
+    create(tmp_path, files)
+    before = (tmp_path / database).read_bytes()
+    text = banner(tmp_path)
+    [url] = suggestions(text)
+    assert line in text
+    assert (tmp_path / database).read_bytes() == before
+
+    text = banner(tmp_path, "--database", url)
+    assert "Tidings is serving live pages" in text
+    assert f"database   sqlite:{database}\n" in text
+    assert line in text
+    assert "tidings publish" not in text
+
+
+@pytest.mark.parametrize(
+    ("content", "encoding"),
+    [
+        ("DATABASE_URL={url}", "utf-8"),
+        ("DATABASE_URL={url}\r\nOTHER=1\r\n", "utf-8-sig"),
+        ("DATABASE_URL={url}\r\n", "utf-16"),
+        ('# café\n# DATABASE_URL=sqlite:old.db\nexport DATABASE_URL = "{url}" # ours', "cp1252"),
+        ("DATABASE_URL='{url}'\nKEY=\"a\nDATABASE_URL=sqlite:b.db\"", "utf-8"),
+        ("NAME=shop\nDATABASE_URL=postgres://app:{secret}@{host}:{port}/${{NAME}} # ours", "utf-8"),
+        (
+            "DB_CONNECTION=pgsql\nDB_HOST={host}\nDB_PORT={port}\nDB_DATABASE=shop\n"
+            'DB_USERNAME=app\nDB_PASSWORD="{secret}@/#\\"?"',
+            "utf-8",
+        ),
+    ],
+)
+def test_dev_neither_connects_to_what_it_finds_nor_prints_a_password(tmp_path, content, encoding):
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        host, port = listener.getsockname()
+        url = f"postgres://app:{SECRET}@{host}:{port}/shop"
+        content = content.format(url=url, secret=SECRET, host=host, port=port)
+        create(tmp_path, {".env": content.encode(encoding)})
+        text = banner(tmp_path, DATABASE_URL=f"postgres://{host}:{port}/other?password={SECRET}")
+        listener.setblocking(False)
+        with pytest.raises(BlockingIOError):
+            listener.accept()
+    assert suggestions(text) == ['"$DATABASE_URL"', ".env"]
+    assert f"From .env (postgres://app@{host}:{port}/shop)" in text
+    assert SECRET not in text
+
+
+def test_dev_also_finds_the_database_that_a_configuration_lacks(tmp_path):
+    create(tmp_path, {"tidings.toml": "[recordings]", "app.db": None})
+    result = tidings(tmp_path, "dev", *PORTS)
+    assert result.returncode != 0
+    assert suggestions(result.stderr) == ["sqlite:app.db"]
+
+
+def test_the_database_can_be_chosen_by_its_env_file(app):
+    app.sql("create table notes (id int)")
+    insert = ["sql", "--database", ".env", "insert into notes values (1)"]
+    create(app.folder, {".env": "OTHER=1"})
+    assert "sets neither DATABASE_URL nor DB_CONNECTION" in tidings(app.folder, *insert).stderr
+    create(app.folder, {".env": f'DATABASE_URL="{app.database}"'})
+    assert tidings(app.folder, *insert).stdout == "1 row changed\n"
