@@ -40,12 +40,12 @@ final class Exchange
             Recording::resolveWith(fn (): ?Visit => $this->visit);
             $this->visit->begin();
         } elseif ($request->asksForRecording()) {
-            header_register_callback(static function () use ($excluding): void {
+            Headers::beforeSending(static function () use ($excluding): void {
                 header("Tidings-Skipped: $excluding");
                 Headers::append('Access-Control-Expose-Headers', 'Tidings-Skipped');
             });
         } elseif ($request->method === 'OPTIONS') {
-            header_register_callback(self::allowHeaders(...));
+            Headers::beforeSending(self::allowHeaders(...));
         }
     }
 

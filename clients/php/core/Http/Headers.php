@@ -9,6 +9,12 @@ use Closure;
 /** The headers that PHP has yet to send. */
 final class Headers
 {
+    /** Without a body, PHP runs `$edit` so late that it can use only classes that are loaded. */
+    public static function beforeSending(Closure $edit): void
+    {
+        header_register_callback($edit);
+    }
+
     /** @return list<string> */
     public static function all(string $name): array
     {

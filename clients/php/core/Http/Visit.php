@@ -65,7 +65,7 @@ final class Visit extends Recording
             $this->gaps->warn("$file:$line prints before Tidings\Live::start(); call that earlier");
             return;
         }
-        header_register_callback(fn () => $this->guarded($this->setHeaders(...)));
+        Headers::beforeSending(fn () => $this->guarded($this->setHeaders(...)));
         if ($this->isRefetch || ($isRequested && $request->isHtmx())) {
             $this->guarded($this->session->attach(...));
         }
@@ -163,7 +163,8 @@ final class Visit extends Recording
     private function finish(): void
     {
         $this->isFinishing = true;
-        if ($this->id === null) {
+        if ($this->id === null && !$this->hasTag) {
+            $this->hasSetHeaders = true;
             return;
         }
         if ($this->isRefetch && $this->session->isUnwatched()) {
@@ -179,7 +180,7 @@ final class Visit extends Recording
         }
         // A save handler can run statements, and the user's next request should not wait for us.
         NativeSession::close();
-        if ($this->id === Recorder::PLACEHOLDER) {
+        if ($this->id() === Recorder::PLACEHOLDER) {
             Shutdown::finishResponse();
             $this->recorder->probe();
         } elseif ($this->hasTag || $this->isLive()) {

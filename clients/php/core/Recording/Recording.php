@@ -51,8 +51,7 @@ abstract class Recording
         try {
             return $hook();
         } catch (Throwable $error) {
-            // Its message could quote a parameter.
-            self::active()?->gaps->noteMissing('of ' . $error::class);
+            self::active()?->gaps->noteMissing('of ' . self::describe($error));
             return null;
         }
     }
@@ -67,8 +66,8 @@ abstract class Recording
         try {
             $work();
         } catch (Throwable $error) {
-            // Its message could quote a parameter.
-            $this->store->warnOnce('a request was not recorded because of ' . $error::class);
+            $cause = self::describe($error);
+            $this->store->warnOnce("a request was not recorded because of $cause");
         }
     }
 
@@ -96,5 +95,11 @@ abstract class Recording
             'refetch' => $this->isRefetch,
             ...$this->gaps->report($this->store, $route ?? 'a request'),
         ]));
+    }
+
+    /** Omits the message, which could quote a parameter. */
+    private static function describe(Throwable $error): string
+    {
+        return $error::class . ' at ' . basename($error->getFile()) . ":{$error->getLine()}";
     }
 }

@@ -54,6 +54,10 @@ switch ($case) {
         header_register_callback(static fn () => header('X-Own: 1'));
         $show();
         break;
+    case 'empty':
+        header('Access-Control-Allow-Origin: *');
+        header('Access-Control-Allow-Headers: X-Own');
+        break;
     case 'nonce':
         header("Content-Security-Policy: style-src 'nonce-a'; script-src 'self' 'nonce-b+c='");
         $show();
