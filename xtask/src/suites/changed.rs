@@ -50,7 +50,7 @@ const RULES: &[Rule] = &[
     ("clients/js/test/gallery/", PAGE_CHECK),
     ("clients/js/test/record/", "js browser recorders"),
     ("clients/js/", "js browser"),
-    ("clients/php/", "recorders:laravel"),
+    ("clients/php/", "recorders:laravel recorders:php"),
     ("clients/python/src/tidings/django/", PYTHON_RECORDERS),
     ("clients/python/src/tidings/gateway/", PYTHON_RECORDERS),
     ("clients/python/src/tidings/orm/", PYTHON_RECORDERS),
