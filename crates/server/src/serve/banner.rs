@@ -38,10 +38,12 @@ pub(super) fn print(
 /// Prints the demo's page, and `command`, which changes what it shows.
 pub(super) fn print_demo(settings: &Settings, addresses: Addresses, command: &str) {
     let page = page_url(settings, addresses, "/demo").unwrap_or_default();
-    let console = page_url(settings, addresses, "/console/pages").unwrap_or_default();
+    let pages = page_url(settings, addresses, "/console/pages").unwrap_or_default();
+    let queries = page_url(settings, addresses, "/queries").unwrap_or_default();
     stderr::write(format_args!(
         "\nTidings is serving the live pages of a sample application. Open them:\n\n  {page}\n\n\
-         The console shows why each page refetches:\n\n  {console}\n\n\
+         The console shows why each page refetches, and the database as live tables:\n\n  \
+         {pages}\n  {queries}\n\n\
          Then change a row from another terminal:\n\n  {command}\n\n"
     ));
 }
