@@ -19,7 +19,8 @@ const FIRST_USE = "Tidings has only now begun to follow its tables";
 const PACING =
   "After five refetches in quick succession, a page refetches every 3 s, to spare your application.";
 
-/** An update that takes longer than this has waited for its turn. */
+/** An update has waited for its turn if it follows this many refetches, and takes this long. */
+const BURST = 5;
 const WAITED_MS = 1000;
 
 /** @param {Cause} cause */
@@ -36,6 +37,9 @@ export class Refetches {
   #click;
   #title = "Tick a task, or click a name to reassign it.";
   #elapsedMs = Number.NaN;
+  /** @type {Map<Page, number>} The refetches of each page since it was loaded. */
+  #counts = new Map();
+  #isPaced = false;
   #card;
 
   /** @param {HTMLElement} card */
@@ -68,6 +72,7 @@ export class Refetches {
    * @param {string[]} queries Those whose results differ.
    */
   showLoad(page, queries) {
+    this.#counts.delete(page);
     this.#set(page, { signal: "", why: "Its own form redirected to it", queries });
   }
 
@@ -77,6 +82,7 @@ export class Refetches {
    * @param {Promise<Cause[]>} causes
    */
   async showSignal(page, signal, causes) {
+    this.#counts.set(page, (this.#counts.get(page) ?? 0) + 1);
     const fetch = { signal, why: REASONS[signal] ?? signal, queries: [] };
     if (!this.#click && signal === "changed") {
       this.#title = "A write from outside this page";
@@ -100,6 +106,7 @@ export class Refetches {
     Object.assign(this.#fetches.get(page) ?? {}, { queries });
     if (this.#click && this.#click.page !== page) {
       this.#elapsedMs = performance.now() - this.#click.at;
+      this.#isPaced = this.#elapsedMs > WAITED_MS && (this.#counts.get(page) ?? 0) > BURST;
       this.#click = undefined;
     }
     for (const block of document.querySelectorAll("#code pre")) {
@@ -131,7 +138,7 @@ export class Refetches {
       this.#card,
       element("header", "", element("h2", "", "Why each page refetched"), summary),
       table([["Page"], ["Signal"], ["Cause"], ["New results"]], rows),
-      this.#elapsedMs > WAITED_MS && prose(PACING, "soft"),
+      this.#isPaced && prose(PACING, "soft"),
     );
   }
 }
