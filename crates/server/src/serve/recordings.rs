@@ -5,7 +5,7 @@
 //! C ── find ID ───────────────▶ all nodes     repeated until C has the statements, or gives up
 //! C ◀── piece, piece ────────── B             as many as `max_payload` requires
 //! C ── refetches 120 ms ──────▶ all nodes     each charges its own budget
-//! C ── notice ────────────────▶ all nodes     a refetch is due, has started, or has written
+//! C ── notice ────────────────▶ all nodes     a PUT came; a refetch is due, runs, or has written
 //! ```
 //!
 //! Nothing is stored or acknowledged. A recording that is not found is `expired`, and its page

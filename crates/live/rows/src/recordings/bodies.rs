@@ -8,6 +8,7 @@ use source::{Code, Fault};
 use tokio::sync::oneshot;
 
 use super::id::RecordingId;
+use super::lifetime::BODY_WAIT;
 
 /// How long a page has to subscribe.
 const AGE_MAX: Duration = Duration::from_secs(60);
@@ -25,6 +26,9 @@ const ENTRY_BYTES: usize = 200;
 /// seldom waits long, so the oldest gives way.
 const AWAITED_MAX: usize = 10_000;
 
+/// The bodies on other nodes that are remembered. It covers 6,000 requests a second.
+const ON_PEERS_MAX: usize = 200_000;
+
 /// The body of a `PUT`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Body {
@@ -41,6 +45,8 @@ pub(super) struct Bodies {
     bytes: usize,
     /// Oldest first.
     awaited: VecDeque<(RecordingId, oneshot::Sender<Body>)>,
+    /// When another node has received one, by [`RecordingId::key`].
+    on_peers: HashMap<u64, Instant>,
 }
 
 impl Bodies {
@@ -92,9 +98,22 @@ impl Bodies {
         body
     }
 
+    pub(super) fn note_on_peer(&mut self, key: u64, now: Instant) {
+        if self.on_peers.len() < ON_PEERS_MAX {
+            self.on_peers.insert(key, now);
+        }
+    }
+
+    /// True if another node has recently received that body. It may have been lost since.
+    pub(super) fn is_on_peer(&self, key: u64) -> bool {
+        self.on_peers.contains_key(&key)
+    }
+
     /// Forgets what has expired.
     pub(super) fn sweep(&mut self, now: Instant) {
         self.trim(now);
+        self.on_peers
+            .retain(|_, received| now - *received < BODY_WAIT);
         self.awaited.retain(|(_, waiter)| !waiter.is_closed());
     }
 

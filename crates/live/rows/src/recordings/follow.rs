@@ -1,7 +1,7 @@
 //! The task that follows one recording, from its first subscriber until a minute after its last.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::Instant;
 
 use auth::Identity;
 use futures_util::StreamExt;
@@ -12,34 +12,20 @@ use matcher::{
 use mutex::lock;
 use source::{Code, Fault, RETRY_SOON};
 use tokio::task::AbortHandle;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::sleep_until;
 
 use super::Recordings;
 use super::bodies::Body;
+use super::follower::{Follower, Stop};
 use super::id::RecordingId;
+use super::lifetime::{Limits, cache_wait, expiry};
 use super::page::{Page, Subscriber};
 use super::request::RecordingRequest;
-use super::signals::{Started, cache_wait, expiry, with_replica_doubt};
+use super::signals::{Started, with_replica_doubt};
 use super::statements::{self, Resolved};
 use super::subscribe::{PREFIX, parse};
 use crate::fault;
 use crate::shared::Shared;
-
-/// How long after its start a request can send its statements to a page that waits for them.
-const BODY_WAIT: Duration = Duration::from_secs(30);
-
-/// The pauses between two requests to the other nodes of a cluster.
-const PEER_PAUSE_MIN: Duration = Duration::from_millis(50);
-const PEER_PAUSE_MAX: Duration = Duration::from_secs(1);
-
-/// How long planning is tried again while the database is busy or unreachable.
-const PLANNING_WAIT: Duration = Duration::from_secs(30);
-
-/// How long a recording outlives its last subscriber, which may reconnect.
-const IDLE_MAX: Duration = Duration::from_secs(60);
-
-/// How long the results of a signalled page are kept for the recording of its refetch.
-const REFETCH_WAIT: Duration = Duration::from_secs(10);
 
 /// The parts of one recording that can be followed. A page can name any, and each has a task.
 const PARTS_MAX: usize = 256;
@@ -100,73 +86,63 @@ pub(super) fn is_current(recordings: &Recordings, id: &str) -> bool {
 /// Forgets the recordings that have no subscriber.
 fn evict_idle(shared: &Shared) {
     let mut following = lock(&shared.recordings.following);
-    for (_, idle) in following.extract_if(.., |_, known| known.page.is_ready.is_closed()) {
+    for (_, idle) in following.extract_if(.., |_, known| known.page.has_no_subscribers()) {
         idle.task.abort();
     }
 }
 
 async fn run(shared: Arc<Shared>, scope: Arc<str>, id: RecordingId, page: Arc<Page>) {
-    let following = &shared.recordings.following;
-    let Some(body) = Box::pin(wait_for_body(&shared, id, &page)).await else {
-        lock(following).remove(&scope);
-        return end(&shared, &page, expiry(Trigger::Unknown));
-    };
-    // Subscribers join under the same lock, so none is left with a page that nobody follows.
-    let forget_when_idle = async {
-        loop {
-            idle_for(&page, IDLE_MAX).await;
-            let mut following = lock(following);
-            if page.is_ready.is_closed() {
-                break drop(following.remove(&scope));
-            }
-        }
-    };
-    let part = parse(&scope).ok().and_then(|(_, part)| part);
-    let follow_to_end = async {
-        let mut results = Vec::new();
-        let signal = follow(&shared, id, part, body, &page, &mut results).await;
-        end(&shared, &page, signal);
-        idle_for(&page, REFETCH_WAIT).await;
-        drop(results);
-        std::future::pending().await
-    };
-    tokio::select! {
-        () = forget_when_idle => {}
-        () = follow_to_end => {}
-    }
-}
-
-/// Returns the last signal of a recording, and leaves its results in `results`.
-async fn follow(
-    shared: &Arc<Shared>,
-    id: RecordingId,
-    part: Option<&str>,
-    body: Body,
-    page: &Page,
-    results: &mut Vec<OutputGuard>,
-) -> Signal {
-    match Box::pin(start(shared, id, part, body, page, results)).await {
-        Ok(started) => started.run(shared, id, page).await,
-        Err(fault) if matches!(fault.code, Code::SubscriptionLimit | Code::Busy) => {
-            evict_idle(shared);
+    let mut follower = Follower::new(&shared, &scope, id, &page);
+    let signal = match follow(&mut follower).await {
+        Ok(signal) | Err(Stop::Expired(signal)) => signal,
+        Err(Stop::Failed(fault)) if matches!(fault.code, Code::SubscriptionLimit | Code::Busy) => {
+            evict_idle(&shared);
             expiry(Trigger::Limit)
         }
-        Err(_) => expiry(Trigger::Failure),
+        Err(Stop::Failed(_)) => expiry(Trigger::Failure),
+        Err(Stop::Abandoned) => {
+            lock(&shared.recordings.following).remove(&scope);
+            return end(&shared, &page, expiry(Trigger::Unknown));
+        }
+        Err(Stop::Forgotten) => return,
+    };
+    end(&shared, &page, signal);
+    follower.lifetime.end(Instant::now());
+    follower.until_stop().await;
+}
+
+/// Returns the signal of the change that ends a recording.
+async fn follow(follower: &mut Follower<'_>) -> Result<Signal, Stop> {
+    // These are boxed, because each open page has this future.
+    let body = Box::pin(wait_for_body(follower)).await?;
+    follower.lifetime.start_planning();
+    let started = Box::pin(start(follower, body)).await?;
+    started.run(follower).await
+}
+
+/// Waits for the statements, which can still be on their way, or on another node.
+async fn wait_for_body(follower: &mut Follower<'_>) -> Result<Body, Stop> {
+    let recordings = &follower.shared.recordings;
+    let mut body = lock(&recordings.bodies).wait_for(follower.id);
+    if let Ok(known) = body.try_recv() {
+        return Ok(known);
     }
+    if recordings.peers.get().is_none() {
+        follower.page.acknowledge();
+    }
+    follower.run(body).await?.map_err(|_| Stop::Abandoned)
 }
 
 /// Plans the statements, and has the matcher follow them.
-async fn start(
-    shared: &Arc<Shared>,
-    id: RecordingId,
-    part: Option<&str>,
-    body: Body,
-    page: &Page,
-    results: &mut Vec<OutputGuard>,
-) -> Result<Started, Fault> {
+async fn start(follower: &mut Follower<'_>, body: Body) -> Result<Started, Stop> {
+    let Follower {
+        shared, id, page, ..
+    } = *follower;
+    let (_, part) = parse(follower.scope)?;
     let config = shared.recordings_config()?;
     let planning_bytes = &shared.recordings.planning_bytes;
-    let _room = planning_bytes.acquire_many(body.json.len() as u32).await;
+    let room = planning_bytes.acquire_many(body.json.len() as u32);
+    let _room = follower.run(room).await?;
     let request = RecordingRequest::parse(&body.json)?;
     let route = request.route_of(part);
     let stats = shared.recordings.stats.route(route);
@@ -177,7 +153,7 @@ async fn start(
         subject: Some(route.to_owned()),
         tenant: None,
     });
-    let _awake = shared.sleep.wake().await?;
+    let _awake = follower.run(shared.sleep.wake()).await??;
     let attempt = async || {
         let stream_number = shared.matcher(|matcher| matcher.stream_number());
         let resolved = statements::resolve(shared, &config, &request, part, id).await?;
@@ -188,16 +164,18 @@ async fn start(
         let (guards, events) = watch(shared, id, &resolved, &writes, caller, stream_number)?;
         Ok::<_, Fault>((guards, events, resolved))
     };
-    let deadline = Instant::now() + PLANNING_WAIT;
     let (guards, events, resolved) = loop {
-        match attempt().await {
-            Err(fault) if Instant::now() < deadline && fault.retry_after.is_some() => {
-                sleep(PEER_PAUSE_MAX / 4).await;
-            }
-            outcome => break outcome?,
-        }
+        let fault = match follower.run(Box::pin(attempt())).await? {
+            Ok(watched) => break watched,
+            Err(fault) => fault,
+        };
+        let retry_at = fault
+            .retry_after
+            .and_then(|_| follower.lifetime.retry_at(Instant::now()));
+        let retry_at = retry_at.ok_or(fault)?;
+        follower.run(sleep_until(retry_at.into())).await?;
     };
-    *results = guards;
+    follower.results = guards;
     let page_stats = stats.record_followed(&resolved);
     let findings = resolved.findings.iter();
     let noticeable = findings.filter(|finding| finding.is_unfollowed() || finding.is_polled());
@@ -209,11 +187,17 @@ async fn start(
             &shared.recordings,
         );
     }
-    let max_age = request.max_age().unwrap_or(Duration::MAX);
-    Ok(Started {
-        events,
+    let max_age = request.max_age().unwrap_or(config.max_age);
+    let limits = Limits {
         max_age: max_age.min(config.max_age),
         cache_wait: cache_wait(&request, id.idle_repeats),
+        jitter: id.jitter(),
+    };
+    follower
+        .lifetime
+        .start_following(limits, id.age(), Instant::now());
+    Ok(Started {
+        events,
         stats: page_stats,
         reads_replica: resolved.reads_replica,
         obstructing_catalog: resolved.obstructing_catalog,
@@ -243,7 +227,7 @@ fn own_writes(
         };
         if is_refetch {
             // The report that follows its PUT can still be on its way.
-            matcher.finish_refetch(id.key(), writes, Instant::now().into());
+            matcher.finish_refetch(id.key(), writes, Instant::now());
         } else {
             own.first_view = Some(writes.into());
         }
@@ -264,7 +248,7 @@ fn watch(
     let results = results.map(|(query, inputs)| (query, inputs, resume_id(&query.name, inputs)));
     let results = Vec::from_iter(results);
     // If the clock moves between its two readings, this errs towards an earlier start.
-    let started_at = std::time::Instant::now().checked_sub(id.age());
+    let started_at = Instant::now().checked_sub(id.age());
     let started_at = started_at.ok_or(Code::NotFound)?;
     shared.matcher(|matcher| {
         if matcher.stream_number() != stream_number {
@@ -296,48 +280,7 @@ fn watch(
     })
 }
 
-/// Waits for the statements, which can still be on their way, or on another node.
-async fn wait_for_body(shared: &Shared, id: RecordingId, page: &Page) -> Option<Body> {
-    let recordings = &shared.recordings;
-    let body = lock(&recordings.bodies).wait_for(id);
-    let remaining = BODY_WAIT.saturating_sub(id.age());
-    let ask_peers = async {
-        let Some(peers) = recordings.peers.get() else {
-            page.is_ready.send_replace(true);
-            // A request that has outlasted a restart is rare, but all open pages are that old.
-            let is_from_this_run = id.issued_at.as_millisecond() >= recordings.started_at_ms;
-            return sleep(remaining * is_from_this_run.into()).await;
-        };
-        let deadline = Instant::now() + remaining.max(PEER_PAUSE_MAX);
-        let mut pause = PEER_PAUSE_MIN;
-        while Instant::now() < deadline {
-            peers.request(&id.to_string());
-            sleep(pause).await;
-            page.is_ready.send_replace(true);
-            pause = PEER_PAUSE_MAX.min(2 * pause);
-        }
-    };
-    tokio::select! {
-        biased;
-        body = body => body.ok(),
-        () = ask_peers => None,
-    }
-}
-
-/// Completes once `page` has had no subscriber for `duration`.
-async fn idle_for(page: &Page, duration: Duration) {
-    loop {
-        page.is_ready.closed().await;
-        if timeout(duration, page.has_new_subscriber.notified())
-            .await
-            .is_err()
-        {
-            return;
-        }
-    }
-}
-
 fn end(shared: &Shared, page: &Page, signal: Signal) {
     page.signal(signal, &shared.recordings);
-    page.is_ready.send_replace(true);
+    page.acknowledge();
 }

@@ -8,8 +8,9 @@
 //! page ◀── subscribe ◀─── pacer ◀── page           keeps refetches within the budget
 //! ```
 //!
-//! `signals` delays a signal for an echo or for the `replicas`. `refetches` reports what a refetch
-//! has written, and `permits` decides whether it bypasses caches.
+//! `lifetime` decides when a recording expires or is forgotten, and `follower` runs that on the
+//! clock. `signals` delays a signal for the `replicas`. `refetches` reports what a refetch has
+//! written, and `permits` decides whether it bypasses caches.
 //!
 //! Everything is in memory. An ID that the server does not know is `expired`, and its page makes a
 //! new recording, so a restart loses nothing.
@@ -17,8 +18,10 @@
 mod bodies;
 mod costs;
 mod follow;
+mod follower;
 pub(crate) mod fuzz;
 mod id;
+mod lifetime;
 mod pacer;
 mod page;
 mod permits;
@@ -50,7 +53,7 @@ use self::id::RecordingId;
 use self::pacer::Pacer;
 use self::page::Delivery;
 use self::permits::Permits;
-use self::refetches::Notice;
+use self::refetches::{Notice, Step};
 use self::replicas::Replicas;
 use self::request::{NewRecording, RecordingRequest, StartedRecording};
 use self::statements::StatementCache;
@@ -175,6 +178,9 @@ impl Rows {
         // A copy, because an upload's buffer can be much larger than its contents.
         let body = Bytes::copy_from_slice(body);
         if lock(&recordings.bodies).insert(id, body, Instant::now())? {
+            if let Some(peers) = recordings.peers.get() {
+                peers.announce(Notice(Step::Received { key: id.key() }));
+            }
             let duration = request.duration().unwrap_or_else(|| id.age());
             lock(&recordings.costs).record(costs::route_digest(request.route()), duration);
             let route = recordings.stats.route(request.route());

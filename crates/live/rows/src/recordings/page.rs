@@ -22,8 +22,8 @@ const CLAIMED_COST_MAX: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(super) struct Page {
     /// True once subscriptions can be acknowledged. Each subscriber holds a receiver.
-    pub(super) is_ready: watch::Sender<bool>,
-    pub(super) has_new_subscriber: Notify,
+    is_ready: watch::Sender<bool>,
+    has_new_subscriber: Notify,
     /// The [key](RecordingId::key) and the `idle_repeats` of its ID.
     key: u64,
     idle_repeats: u8,
@@ -94,6 +94,24 @@ impl Page {
         }
     }
 
+    /// Lets its subscriptions be acknowledged.
+    pub(super) fn acknowledge(&self) {
+        self.is_ready.send_replace(true);
+    }
+
+    pub(super) fn has_no_subscribers(&self) -> bool {
+        self.is_ready.is_closed()
+    }
+
+    pub(super) async fn wait_for_no_subscribers(&self) {
+        self.is_ready.closed().await;
+    }
+
+    /// It can also complete for an earlier subscriber.
+    pub(super) async fn wait_for_new_subscriber(&self) {
+        self.has_new_subscriber.notified().await;
+    }
+
     pub(super) fn has_signal(&self) -> bool {
         lock(&self.state).signal.is_some()
     }
@@ -118,7 +136,7 @@ impl Page {
         });
         state.subscribers.retain(|other| other.strong_count() > 0);
         state.subscribers.push(Arc::downgrade(&subscriber));
-        self.has_new_subscriber.notify_waiters();
+        self.has_new_subscriber.notify_one();
         if state.signal.is_some() {
             state.enqueue(&subscriber, recordings);
         }

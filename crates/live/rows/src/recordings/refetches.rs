@@ -21,6 +21,8 @@ pub struct Notice(pub(super) Step);
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Step {
+    /// The sender has the statements of a recording, so no node needs to wait for its request.
+    Received { key: u64 },
     /// A subscriber has been asked to refetch.
     Signalled { key: u64, idle_repeats: u8 },
     /// A refetch of a route that writes has started.
@@ -44,6 +46,7 @@ pub(super) fn apply(shared: &Shared, step: Step) {
     let recordings = &shared.recordings;
     let now = Instant::now();
     match step {
+        Step::Received { key } => lock(&recordings.bodies).note_on_peer(key, now),
         Step::Signalled { key, idle_repeats } => {
             lock(&recordings.permits).grant(key, idle_repeats, now)
         }

@@ -106,10 +106,19 @@ fn a_page_is_signalled_whichever_nodes_its_calls_reach() {
     let id = post(&issuer);
     put(&holder, &id, &reading_task(1));
     let _page = Page::open(&watcher, &id);
+    let unfinished = post(&issuer);
+    let lost = post(&issuer);
+    put(&watcher, &lost, &reading_task(2));
+    let _page = Page::open(&watcher, &lost);
     expect_failover([&issuer, &holder]);
     watcher.kill();
     write_task(&postgres, 1);
     assert_ne!(Page::open(&issuer, &id).reason(), "expired");
+
+    // Statements that only that node had are not awaited like those of a request that still runs.
+    let mut waiting = Page::open(&issuer, &unfinished);
+    assert_eq!(Page::open(&issuer, &lost).reason(), "expired");
+    assert_eq!(waiting.poll(), None);
 }
 
 #[test]
