@@ -247,6 +247,27 @@ def test_a_write_to_rows_that_cannot_be_compared_names_the_statement(app):
     assert console.route("/unbound")["statements"][0]["precision"] == "tables"
 
 
+@only("sqlite")
+def test_causes_are_ranked_by_the_refetches_that_have_changed_nothing(app):
+    console = Console(app)
+    console.follow(console.recorder.statement(USER, 1))
+    for change, count in [("name = 'bo'", 6), ("visits = 1", 4)]:
+        pages = [console.recorder.view(USER, 1, name="/me", duration_ms=1) for _ in range(count)]
+        app.sql(f"update users set {change}")
+        assert {page.reason() for page in pages} == {"changed"}
+    idle = console.recorder.view(USER, 1, name="/me")
+    for page in [*pages[:3], pages[0], idle]:
+        report = Page(app, page.scope.replace("recording:", "unchanged/"))
+        assert report.reasons() == []
+
+    causes = console.route("/me")["causes"]
+    counts = [(c["columns"], c["refetches"]["total"], c["unchanged"]["total"]) for c in causes]
+    assert counts == [(["visits"], 4, 3), (["name"], 6, 0)]
+    assert console.advice("/me")["Needless refetches"]["fix"] == 'ignore = ["users.visits in /me"]'
+    app.sql("update users set visits = 2")
+    assert idle.reason() == "changed"
+
+
 def test_delays_by_the_budget_and_cache_hits_have_advice(app):
     console = Console(app, "refetch_budget = 0.5")
     console.follow(console.recorder.statement(TASKS, 2))

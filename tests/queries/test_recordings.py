@@ -315,6 +315,29 @@ def test_signals_wait_for_the_budget(app):
     assert sum(len(page.reasons()) for page in pages) == 1
 
 
+@only("sqlite")
+def test_a_sign_out_and_another_result_pass_a_crowd_of_their_route(app):
+    app.sql(
+        "create table django_session (session_key text primary key, session_data text, "
+        "expire_date timestamp); insert into django_session values ('k', '', '2100-01-01')"
+    )
+    recorder = start(app, "[recordings]\nrefetch_budget = 0.1")
+    session = recorder.statement("select * from django_session where session_key = ?", "k")
+    Page(app, recorder.record(session, duration_ms=0))
+    socket = Socket(app)
+
+    def view(statement):
+        return Page(app, recorder.record(statement, name="/board", duration_ms=30), socket)
+
+    crowd = [view(recorder.statement(BY_KEY, 1)) for _ in range(50)]
+    single, signed_in = view(recorder.statement(BY_KEY, 2)), view(session)
+    rename(app, 1, "B")
+    wait_for(lambda: app.metric("recordings_waiting_signals"))
+    app.sql("begin; update tasks set title = 'B' where id = 2; delete from django_session; commit")
+    assert [single.reason(), signed_in.reason()] == ["changed"] * 2
+    assert sum(len(page.reasons()) for page in crowd) < 50
+
+
 def test_the_limit_drops_recordings_without_a_subscriber_first(app):
     app.sql(SCHEMA)
     recorder = Recorder.start(app, CONFIG + "[limits.queries]\nrecordings = 2")

@@ -40,8 +40,8 @@ pub use self::observer::{Event, Lag, Observer, Role, Subscriber};
 pub use self::origin::RecordOrigin;
 pub use self::query::{Query, QueryKind};
 pub use self::recordings::{
-    OwnWrites, Reason, RequestWrites, Signal, StartPosition, StatementWrite, Trigger, WatchEvent,
-    WatchEvents,
+    Origin, OwnWrites, Reason, RequestWrites, Signal, StartPosition, StatementWrite, Trigger,
+    WatchEvent, WatchEvents,
 };
 pub use self::results::change_log::{ChangeLog, Mark, RowChange, Transaction};
 pub use self::results::guard::OutputGuard;

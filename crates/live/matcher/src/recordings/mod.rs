@@ -47,6 +47,6 @@ pub(crate) use self::echoes::Echoes;
 pub use self::echoes::{RequestWrites, StatementWrite};
 pub(crate) use self::fingerprint::Fingerprint;
 pub(crate) use self::result::RecordedResult;
-pub use self::signal::{Reason, Signal, Trigger};
+pub use self::signal::{Origin, Reason, Signal, Trigger};
 pub(crate) use self::watches::Watches;
 pub use self::watches::{OwnWrites, WatchEvent, WatchEvents};

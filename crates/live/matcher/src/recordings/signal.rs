@@ -69,6 +69,15 @@ pub enum Trigger {
     Unknown,
 }
 
+/// The change of a result that has caused a signal. Pages that share one wait in one queue.
+#[derive(Clone, Copy, Debug)]
+pub struct Origin {
+    /// The position at which it was found.
+    pub seq: u64,
+    /// Identifies the result.
+    pub result: u64,
+}
+
 /// A reason to refetch, and its cause.
 #[derive(Clone, Debug)]
 pub struct Signal {
@@ -83,6 +92,8 @@ pub struct Signal {
     /// The columns of that table that have changed. Empty if rows were added or removed, or if the
     /// columns are unknown.
     pub columns: Vec<usize>,
+    /// `None` unless a result has caused it.
+    pub origin: Option<Origin>,
 }
 
 impl Signal {
@@ -94,12 +105,25 @@ impl Signal {
             query: None,
             table_id: None,
             columns: Vec::new(),
+            origin: None,
         }
     }
 
     /// The table that was written.
     pub fn table(&self) -> Option<&Arc<Table>> {
         self.query.as_ref()?.catalog.tables.get(self.table_id?)
+    }
+
+    /// True if a session's row has changed, which only counts if that ends the session.
+    pub fn is_sign_out(&self) -> bool {
+        let plan = self
+            .query
+            .as_ref()
+            .and_then(|query| query.plan.recorded.as_ref());
+        let mut reaches = plan.iter().flat_map(|plan| &plan.unbounded.reaches);
+        self.reason == Reason::Changed
+            && reaches
+                .any(|reach| Some(reach.id) == self.table_id && !reach.session_columns.is_empty())
     }
 
     pub(crate) fn on_table(self, table_id: Option<TableId>) -> Self {

@@ -9,7 +9,7 @@ use futures_channel::mpsc::{UnboundedReceiver, UnboundedSender, unbounded};
 
 use super::commit_log::StartPosition;
 use super::echoes::{REPORT_WAIT, RequestWrites, ResultChange, Span, Verdict};
-use super::signal::{Reason, Signal, Trigger};
+use super::signal::{Origin, Reason, Signal, Trigger};
 use crate::routing::Id;
 
 type WatchId = u64;
@@ -163,6 +163,10 @@ impl Watches {
         change: Option<ResultChange>,
         seq: u64,
     ) {
+        let signal = Signal {
+            origin: Some(Origin { seq, result }),
+            ..signal.clone()
+        };
         let must_wait = |id: &WatchId| change.is_some() && self.all[id].writes.ignores_echoes;
         let (writers, readers): (Vec<_>, Vec<_>) = watches.into_iter().partition(must_wait);
         for id in readers {
@@ -171,7 +175,7 @@ impl Watches {
         if let Some(change) = change.filter(|_| !writers.is_empty()) {
             self.undecided.entry(result).or_default().push(Undecided {
                 watches: writers,
-                signal: signal.clone(),
+                signal,
                 seq,
                 change,
                 waiting_since: None,

@@ -1,7 +1,7 @@
 //! The task that follows one recording, from its first subscriber until a minute after its last.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use auth::Identity;
 use futures_util::StreamExt;
@@ -43,10 +43,10 @@ pub(super) struct Following {
 /// Adds a subscriber to a recording, and follows that if nobody does yet.
 pub(super) fn subscribe(shared: &Arc<Shared>, scope: &Arc<str>) -> Result<Arc<Subscriber>, Fault> {
     let recordings = &shared.recordings;
-    let (id_text, _) = parse(scope)?;
+    let (id_text, part) = parse(scope)?;
     let id = RecordingId::parse(id_text);
-    let usual_cost = lock(&recordings.costs).estimate(0);
-    let page = Page::new(id.as_ref(), usual_cost);
+    let usual_cost = lock(&recordings.pacer).estimate(None);
+    let page = Page::new(id.as_ref(), part, usual_cost);
     let Some(id) = id else {
         end(shared, &page, expiry(Trigger::Unknown));
         return Ok(page.subscribe(recordings));
@@ -74,6 +74,16 @@ pub(super) fn subscribe(shared: &Arc<Shared>, scope: &Arc<str>) -> Result<Arc<Su
     let task = tokio::spawn(run(shared.clone(), scope.clone(), id, page.clone())).abort_handle();
     following.insert(scope.clone(), Following { page, task });
     Ok(subscriber)
+}
+
+/// Counts a needless refetch of `ID` or `ID/PART`. Returns a subscriber that is never signalled.
+pub(super) fn report_unchanged(recordings: &Recordings, target: &str) -> Arc<Subscriber> {
+    if let Some(known) = lock(&recordings.following).get(format!("{PREFIX}{target}").as_str()) {
+        known.page.note_unchanged();
+    }
+    let page = Page::new(None, None, Duration::ZERO);
+    page.acknowledge();
+    page.subscribe(recordings)
 }
 
 /// True if this node follows the recording `id`, and has found no reason to refetch.
@@ -148,6 +158,7 @@ async fn start(follower: &mut Follower<'_>, body: Body) -> Result<Started, Stop>
     let stats = shared.recordings.stats.route(route);
     let sharing_parts = part.map_or(1, |_| request.part_count());
     let cost = request.duration().unwrap_or(body.delay) / sharing_parts;
+    shared.recordings.measure(route, id, &request, cost);
     page.describe(route, cost, &stats);
     let caller = Caller::user(&Identity {
         subject: Some(route.to_owned()),

@@ -112,6 +112,11 @@ impl RecordingId {
     }
 }
 
+/// Never 0. Two routes that collide only share their turns after a restart.
+pub(super) fn route_digest(name: &str) -> u8 {
+    (Digest::new().string(name).finish() % 255) as u8 + 1
+}
+
 pub(super) fn checksum(fields: &[u8]) -> [u8; CHECKSUM_LEN] {
     let hash = ContentHash::of(fields);
     std::array::from_fn(|index| hash.as_bytes()[index])

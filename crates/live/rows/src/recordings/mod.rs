@@ -5,7 +5,7 @@
 //!             ── PUT ───▶ bodies                   the statements, for a minute; nothing is read
 //! page ── subscribe ────▶ follow ──▶ statements    plans them
 //!                           │    ──▶ matcher       judges the window, and compares later reads
-//! page ◀── subscribe ◀─── pacer ◀── page           keeps refetches within the budget
+//! page ◀── subscribe ◀─── pacing ◀── page          keeps refetches within the budget
 //! ```
 //!
 //! `lifetime` decides when a recording expires or is forgotten, and `follower` runs that on the
@@ -16,13 +16,12 @@
 //! new recording, so a restart loses nothing.
 
 mod bodies;
-mod costs;
 mod follow;
 mod follower;
 pub(crate) mod fuzz;
 mod id;
 mod lifetime;
-mod pacer;
+mod pacing;
 mod page;
 mod permits;
 pub(crate) mod refetches;
@@ -47,10 +46,9 @@ use source::{Code, Fault};
 use tokio::sync::{Notify, Semaphore};
 
 use self::bodies::Bodies;
-use self::costs::Costs;
 use self::follow::Following;
-use self::id::RecordingId;
-use self::pacer::Pacer;
+use self::id::{RecordingId, route_digest};
+use self::pacing::{Pacer, Sample};
 use self::page::Delivery;
 use self::permits::Permits;
 use self::refetches::{Notice, Step};
@@ -86,7 +84,6 @@ pub(crate) struct Recordings {
     /// Notified when the stream has a commit that is not known to be visible.
     pub(crate) has_unconfirmed: Notify,
     bodies: Mutex<Bodies>,
-    costs: Mutex<Costs>,
     statements: StatementCache,
     permits: Mutex<Permits>,
     /// The digests of the routes whose requests have written.
@@ -109,7 +106,6 @@ impl Recordings {
             stats: RecordingStats::register(registry),
             has_unconfirmed: Notify::new(),
             bodies: Mutex::default(),
-            costs: Mutex::default(),
             statements: StatementCache::default(),
             permits: Mutex::default(),
             writing_routes: Mutex::default(),
@@ -121,6 +117,18 @@ impl Recordings {
             has_deliveries: Notify::new(),
             peers: OnceLock::new(),
             started_at_ms: Timestamp::now().as_millisecond(),
+        }
+    }
+
+    /// Counts what a request has cost towards the price of `route`. A refetch bypasses caches, so a
+    /// request that one has answered does not count.
+    fn measure(&self, route: &str, id: RecordingId, request: &RecordingRequest, cost: Duration) {
+        if request.cache_hits == 0 {
+            let sample = Sample {
+                started_at: id.issued_at.as_duration().unsigned_abs(),
+                duration: cost,
+            };
+            lock(&self.pacer).record(route, sample);
         }
     }
 
@@ -150,9 +158,15 @@ impl Rows {
     /// authorised to record.
     pub fn start_recording(&self, request: &NewRecording) -> Result<StartedRecording, Fault> {
         self.require_recordings()?;
+        if let Some(cached) = refetches::accept_cached(&self.0, request) {
+            return Ok(StartedRecording {
+                id: cached.to_string(),
+                bypass_cache: None,
+            });
+        }
         let start = self.0.matcher(|matcher| matcher.start_position());
-        let route = request.name.as_deref().map_or(0, costs::route_digest);
-        let cost = lock(&self.0.recordings.costs).estimate(route);
+        let route = request.name.as_deref().map_or(0, route_digest);
+        let cost = lock(&self.0.recordings.pacer).estimate(request.name.as_deref());
         let mut id = RecordingId::new(start, Timestamp::now(), route, cost);
         id.replayed = self.0.recordings.replicas.replayed();
         let replaces = request.replaces.as_deref();
@@ -182,7 +196,12 @@ impl Rows {
                 peers.announce(Notice(Step::Received { key: id.key() }));
             }
             let duration = request.duration().unwrap_or_else(|| id.age());
-            lock(&recordings.costs).record(costs::route_digest(request.route()), duration);
+            recordings.measure(
+                request.route(),
+                id,
+                &request,
+                duration / request.part_count(),
+            );
             let route = recordings.stats.route(request.route());
             route.record_request(&request, duration);
             refetches::finish(&self.0, id, request);

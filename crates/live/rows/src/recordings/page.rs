@@ -4,19 +4,16 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
 use feed::Notifier;
-use matcher::{Reason, Signal, Trigger};
+use matcher::{Origin, Reason, Signal, Trigger};
 use mutex::lock;
 use tokio::sync::{Notify, watch};
 
 use super::Recordings;
 use super::id::RecordingId;
-use super::pacer::Route;
+use super::pacing::{Due, Refetch, Route, Urgency};
 use super::refetches::{self, Step};
 use super::stats::{OpenPage, RouteStats};
 use crate::shared::Shared;
-
-/// Anyone can make up an ID, so the cost that it claims counts only up to this.
-const CLAIMED_COST_MAX: Duration = Duration::from_secs(1);
 
 /// One recording, or one part of it.
 #[derive(Debug)]
@@ -27,6 +24,8 @@ pub(super) struct Page {
     /// The [key](RecordingId::key) and the `idle_repeats` of its ID.
     key: u64,
     idle_repeats: u8,
+    /// True if its subscribers can be the viewers of one cached response.
+    is_shareable: bool,
     state: Mutex<PageState>,
 }
 
@@ -39,6 +38,8 @@ struct PageState {
     /// The statements that are not followed.
     warnings: Vec<String>,
     signal: Option<Signal>,
+    /// The deliveries of a signal whose refetch can still be reported as unchanged.
+    unreported: u32,
     subscribers: Vec<Weak<Subscriber>>,
 }
 
@@ -54,24 +55,32 @@ pub(super) struct Subscriber {
 struct SubscriberState {
     /// The last reason whose turn has come.
     due: Option<Reason>,
-    is_queued: bool,
+    /// Its place in the pacer, which is void once this ticket is dropped.
+    queued: Option<(Urgency, Arc<Ticket>)>,
     readers: Vec<Weak<Notifier>>,
     open_page: Option<OpenPage>,
 }
 
 /// A subscriber that waits in the pacer.
 #[derive(Debug)]
-pub(super) struct Delivery(Weak<Subscriber>);
+pub(super) struct Delivery {
+    subscriber: Weak<Subscriber>,
+    ticket: Weak<Ticket>,
+}
+
+#[derive(Debug)]
+struct Ticket;
 
 impl Page {
     /// Until its statements arrive, its refetch is paced by what its ID claims, or as `cost`.
-    pub(super) fn new(id: Option<&RecordingId>, cost: Duration) -> Arc<Self> {
+    pub(super) fn new(id: Option<&RecordingId>, part: Option<&str>, cost: Duration) -> Arc<Self> {
         let state = PageState {
             route: Route::Claimed(id.map_or(0, |id| id.route)),
-            cost: id.map_or(cost, RecordingId::cost).min(CLAIMED_COST_MAX),
+            cost: id.map_or(cost, RecordingId::cost),
             stats: None,
             warnings: Vec::new(),
             signal: None,
+            unreported: 0,
             subscribers: Vec::new(),
         };
         Arc::new(Self {
@@ -79,6 +88,7 @@ impl Page {
             has_new_subscriber: Notify::new(),
             key: id.map_or(0, RecordingId::key),
             idle_repeats: id.map_or(0, |id| id.idle_repeats),
+            is_shareable: id.is_some() && part.is_none(),
             state: Mutex::new(state),
         })
     }
@@ -116,6 +126,15 @@ impl Page {
         lock(&self.state).signal.is_some()
     }
 
+    /// Counts a refetch that has changed nothing. Anyone can claim one, but only once for a signal.
+    pub(super) fn note_unchanged(&self) {
+        let state = &mut *lock(&self.state);
+        if let (Some(stats), Some(signal), 1..) = (&state.stats, &state.signal, state.unreported) {
+            stats.record_unchanged(signal);
+            state.unreported -= 1;
+        }
+    }
+
     pub(super) fn set_warnings(&self, warnings: Vec<String>) {
         lock(&self.state).warnings = warnings;
     }
@@ -137,9 +156,7 @@ impl Page {
         state.subscribers.retain(|other| other.strong_count() > 0);
         state.subscribers.push(Arc::downgrade(&subscriber));
         self.has_new_subscriber.notify_one();
-        if state.signal.is_some() {
-            state.enqueue(&subscriber, recordings);
-        }
+        self.enqueue(&state, &subscriber, recordings);
         subscriber
     }
 
@@ -151,19 +168,45 @@ impl Page {
         }
         state.signal = Some(signal);
         for subscriber in state.subscribers.iter().filter_map(Weak::upgrade) {
-            state.enqueue(&subscriber, recordings);
+            self.enqueue(&state, &subscriber, recordings);
         }
     }
-}
 
-impl PageState {
-    /// A subscriber that is queued already keeps its place, and gets the latest signal.
-    fn enqueue(&self, subscriber: &Arc<Subscriber>, recordings: &Recordings) {
-        if !std::mem::replace(&mut lock(&subscriber.state).is_queued, true) {
-            let delivery = Delivery(Arc::downgrade(subscriber));
-            lock(&recordings.pacer).push(self.route.clone(), self.cost, delivery, Instant::now());
-            recordings.has_deliveries.notify_one();
+    /// A subscriber that is queued already gets the latest signal, and moves if that is more urgent.
+    fn enqueue(&self, state: &PageState, subscriber: &Arc<Subscriber>, recordings: &Recordings) {
+        let Some(signal) = &state.signal else { return };
+        let urgency = match signal.reason {
+            Reason::Changed if signal.is_sign_out() => Urgency::SignOut,
+            Reason::Changed => Urgency::Change,
+            Reason::Unsure | Reason::Expired => Urgency::Doubt,
+        };
+        let mut own = lock(&subscriber.state);
+        if own
+            .queued
+            .as_ref()
+            .is_some_and(|(queued, _)| *queued >= urgency)
+        {
+            return;
         }
+        let (_, ticket) = own.queued.insert((urgency, Arc::new(Ticket)));
+        let item = Delivery {
+            subscriber: Arc::downgrade(subscriber),
+            ticket: Arc::downgrade(ticket),
+        };
+        let is_first_signal = own.due.is_none();
+        lock(&recordings.pacer).push(Refetch {
+            route: state.route.clone(),
+            cost: state.cost,
+            urgency,
+            origin: signal.origin.unwrap_or(Origin {
+                seq: 0,
+                result: self.key,
+            }),
+            crowd: (self.is_shareable && is_first_signal).then_some(self.key),
+            queued_at: Instant::now(),
+            item,
+        });
+        recordings.has_deliveries.notify_one();
     }
 }
 
@@ -183,18 +226,19 @@ impl Subscriber {
 
 impl Delivery {
     pub(super) fn is_wanted(&self) -> bool {
-        self.0.strong_count() > 0
+        self.ticket.strong_count() > 0
     }
 
-    /// Releases the page's signal to the subscriber, which has `waited` for its turn.
-    pub(super) fn deliver(self, waited: Duration, shared: &Shared) {
-        let Some(subscriber) = self.0.upgrade() else {
+    /// Releases the page's signal to the subscriber whose turn has come.
+    pub(super) fn deliver(due: &Due<Self>, shared: &Shared) {
+        let Some(subscriber) = due.item.subscriber.upgrade() else {
             return;
         };
-        let page = lock(&subscriber.page.state);
+        let mut page = lock(&subscriber.page.state);
+        page.unreported = page.unreported.saturating_add(1);
         let Some(signal) = &page.signal else { return };
         // Anyone can make up an ID, so only one with statements gets a permit.
-        if page.stats.is_some() {
+        if due.may_render && page.stats.is_some() {
             let idle_repeats = match (signal.reason, signal.trigger) {
                 (Reason::Expired, Trigger::Echo | Trigger::Cache) => {
                     subscriber.page.idle_repeats.saturating_add(1)
@@ -207,9 +251,9 @@ impl Delivery {
         shared
             .recordings
             .stats
-            .record_refetch(page.stats.as_deref(), signal, waited);
+            .record_refetch(page.stats.as_deref(), signal, due.waited);
         let mut state = lock(&subscriber.state);
-        state.is_queued = false;
+        state.queued = None;
         state.due = Some(signal.reason);
         for reader in state.readers.iter().filter_map(Weak::upgrade) {
             reader.notify();

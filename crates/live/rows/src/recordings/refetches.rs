@@ -1,7 +1,7 @@
 //! Follows a refetch from its signal to its writes. In a cluster, each step can reach another node.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use matcher::{RequestWrites, StartPosition};
 use mutex::lock;
@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use source::Fault;
 
 use super::id::RecordingId;
-use super::request::RecordingRequest;
+use super::request::{NewRecording, RecordingRequest};
 use super::{follow, statements};
 use crate::shared::Shared;
 
@@ -25,6 +25,8 @@ pub(super) enum Step {
     Received { key: u64 },
     /// A subscriber has been asked to refetch.
     Signalled { key: u64, idle_repeats: u8 },
+    /// A page cache has given a newer response to a refetch that replaces this recording.
+    Hit { key: u64, cost_us: u64 },
     /// A refetch of a route that writes has started.
     Started { key: u64, start: StartPosition },
     Finished {
@@ -49,6 +51,10 @@ pub(super) fn apply(shared: &Shared, step: Step) {
         Step::Received { key } => lock(&recordings.bodies).note_on_peer(key, now),
         Step::Signalled { key, idle_repeats } => {
             lock(&recordings.permits).grant(key, idle_repeats, now)
+        }
+        Step::Hit { key, cost_us } => {
+            lock(&recordings.pacer).note_hit(key, Duration::from_micros(cost_us));
+            recordings.has_deliveries.notify_one();
         }
         Step::Started { key, start } => {
             shared.matcher(|matcher| matcher.start_refetch(key, start, now))
@@ -80,6 +86,28 @@ pub(super) fn start(shared: &Shared, id: &mut RecordingId, replaces: Option<&str
     }
     let is_current = replaces.is_some_and(|old| follow::is_current(recordings, old));
     permit.is_some() || !is_current && lock(&recordings.permits).admit(id.route, Instant::now())
+}
+
+/// Returns the recording of a cached response, if a refetch may be served that.
+///
+/// The page then follows that recording, which signals if the response is out of date. So a wrong
+/// answer cannot hide a change. It must only be newer than what the page has, or be current.
+pub(super) fn accept_cached(shared: &Shared, request: &NewRecording) -> Option<RecordingId> {
+    let recordings = &shared.recordings;
+    let cached_text = request.cached.as_deref()?;
+    let cached = RecordingId::parse(cached_text)?;
+    let replaced = request.replaces.as_deref().and_then(RecordingId::parse);
+    let Some(replaced) = replaced.filter(|replaced| replaced.issued_at < cached.issued_at) else {
+        // In a cluster, the page's own node may not know it, and would signal it again and again.
+        let is_alone = recordings.peers.get().is_none();
+        return (is_alone && follow::is_current(recordings, cached_text)).then_some(cached);
+    };
+    if let Some(cost) = request.duration() {
+        let key = replaced.key();
+        let cost_us = cost.as_micros() as u64;
+        announce(shared, Step::Hit { key, cost_us });
+    }
+    Some(cached)
 }
 
 /// Reports the writes of a refetch. Other pages wait for that, even if its own never subscribes.

@@ -39,6 +39,11 @@ pub struct NewRecording {
     pub refetch: bool,
     /// The recording that a refetch names in `Tidings-Record`.
     pub replaces: Option<String>,
+    /// The recording of a response that a page cache has for that refetch. If it may be served,
+    /// this ID is returned instead of a new one.
+    pub cached: Option<String>,
+    /// With `cached`, how long the request has taken so far.
+    pub duration_ms: Option<f64>,
 }
 
 /// The response to a [`NewRecording`].
@@ -130,6 +135,10 @@ impl NewRecording {
         let request: Self = decode(json)?;
         check_name(request.name.as_deref()).map(|()| request)
     }
+
+    pub(super) fn duration(&self) -> Option<Duration> {
+        duration_of(self.duration_ms?)
+    }
 }
 
 impl RecordingRequest {
@@ -194,9 +203,8 @@ impl RecordingRequest {
         named.map_or_else(|| self.route(), |(name, _)| name)
     }
 
-    /// At most an hour.
     pub(super) fn duration(&self) -> Option<Duration> {
-        Duration::try_from_secs_f64(self.duration_ms?.min(3_600_000.0) / 1000.0).ok()
+        duration_of(self.duration_ms?)
     }
 
     pub(super) fn max_age(&self) -> Option<Duration> {
@@ -242,6 +250,11 @@ impl RecordedStatement {
 /// True if `text` can name a part of a recording.
 pub(super) fn is_part(text: &str) -> bool {
     (1..=PART_LEN_MAX).contains(&text.len()) && !text.contains(char::is_control)
+}
+
+/// At most an hour.
+fn duration_of(millis: f64) -> Option<Duration> {
+    Duration::try_from_secs_f64(millis.min(3_600_000.0) / 1000.0).ok()
 }
 
 fn check_name(name: Option<&str>) -> Result<(), Fault> {

@@ -2,6 +2,9 @@
 //!
 //! The ID is the whole capability, so they need no token. Their position is 0 at first, 1 after
 //! `unsure`, and 2 after the last item.
+//!
+//! `recording:unchanged/ID` reports that the refetch for a signal of `ID` has changed nothing. It is
+//! acknowledged, and has no item.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -23,6 +26,8 @@ use super::request::is_part;
 use crate::service::Rows;
 
 pub(crate) const PREFIX: &str = "recording:";
+
+const UNCHANGED_PREFIX: &str = "recording:unchanged/";
 
 const ID_LEN_MAX: usize = 128;
 
@@ -57,8 +62,11 @@ pub(crate) fn authorize(
     static NEXT_NUMBER: AtomicU64 = AtomicU64::new(0);
 
     rows.require_recordings()?;
-    let scope = Arc::from(scope);
-    let subscriber = follow::subscribe(&rows.0, &scope)?;
+    let scope = Arc::<str>::from(scope);
+    let subscriber = match scope.strip_prefix(UNCHANGED_PREFIX) {
+        Some(target) => follow::report_unchanged(&rows.0.recordings, target),
+        None => follow::subscribe(&rows.0, &scope)?,
+    };
     let is_dev = access.grants.is_dev();
     Ok(Box::pin(async move {
         let mut is_ready = subscriber.is_ready.clone();

@@ -39,8 +39,8 @@ async fn deliver_signals(shared: &Shared) {
         let mut cost = Duration::ZERO;
         for turn in std::iter::from_fn(next) {
             cost += turn.cost;
-            if let Some((delivery, waited)) = turn.due {
-                delivery.deliver(waited, shared);
+            if let Some(due) = turn.due {
+                Delivery::deliver(&due, shared);
             }
         }
         if let Some(peers) = recordings.peers.get().filter(|_| !cost.is_zero()) {

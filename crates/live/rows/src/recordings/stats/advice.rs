@@ -4,6 +4,7 @@
 //! |---|---|
 //! | the route's own writes to `users.last_seen` woke it | `ignore = ["users.last_seen"]` |
 //! | 12 pages were unsure about an update of `issues` | `ALTER TABLE … REPLICA IDENTITY FULL` |
+//! | 15 of 19 refetches for `users.last_login` changed nothing | ignore it in this route |
 //! | writes to `issues.title` changed 3 pages | none: that is what the pages are for |
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,6 +20,9 @@ const FREQUENT_REFETCHES_MIN: u64 = 10;
 
 /// The same for each open page, before a column is proposed for `ignore`.
 const REPEATS_PER_PAGE: u64 = 3;
+
+/// From this many recent refetches that have changed nothing, their cause is named.
+const UNCHANGED_REFETCHES_MIN: u64 = 3;
 
 /// After this many, a route's own writes of unknown columns are taken for inserts or deletes.
 const OWN_TABLE_REFETCHES_MIN: u64 = 4;
@@ -58,7 +62,8 @@ pub(super) fn for_route(report: &RouteReport, config: &RecordingsConfig) -> Vec<
     let summary = &report.summary;
     let own_writes = refetch_writes(summary).or_else(|| own_writes(&recent, config));
     let mut advice = Vec::from_iter(own_writes);
-    advice.extend(frequent_writes(&recent, summary, config));
+    let wasteful = wasteful_writes(&recent, summary, config);
+    advice.extend(wasteful.or_else(|| frequent_writes(&recent, summary, config)));
     for cause in recent {
         advice.extend(for_cause(cause, summary.is_restless));
     }
@@ -206,6 +211,33 @@ fn coarse_writes(report: &CauseReport, count: &str) -> String {
     )
 }
 
+/// Names the columns whose refetches have mostly changed nothing. That is the word of the pages, and
+/// another page of the route can show them, so the operator decides.
+fn wasteful_writes(
+    recent: &[&CauseReport],
+    summary: &RouteSummary,
+    config: &RecordingsConfig,
+) -> Option<Advice> {
+    let report = recent.iter().find(|report| {
+        let unchanged = report.unchanged.recent;
+        (report.cause.trigger == Trigger::Write && !report.cause.columns.is_empty())
+            && unchanged >= UNCHANGED_REFETCHES_MIN
+            && 2 * unchanged > report.refetches.recent
+    })?;
+    let columns = ignore_entries(report.cause.table.as_deref()?, &report.cause.columns);
+    let text = format!(
+        "Changes to {} have caused {}, and pages report that {} changed nothing. If no page of \
+         this route shows them, ignore them here. {IGNORE_EFFECT}",
+        code_list(&columns),
+        plural(report.refetches.total, "refetch", "refetches"),
+        report.unchanged.total,
+    );
+    Some(Advice {
+        fix: Some(ignore_in_route(&columns, summary, config)?),
+        ..Advice::new("Needless refetches", text)
+    })
+}
+
 /// Names the columns that cause most of a route's refetches. We cannot know whether a page shows
 /// them, so it names nothing for rows that come and go, or for one write that signals many pages.
 fn frequent_writes(
@@ -227,10 +259,8 @@ fn frequent_writes(
         code_list(&columns),
         plural(report.refetches.total, "refetch", "refetches"),
     );
-    let in_route = |column: &String| format!("{column} in {}", summary.name);
-    let entries = Vec::from_iter(columns.iter().map(in_route));
     Some(Advice {
-        fix: Some(ignore_line(&entries, config)?),
+        fix: Some(ignore_in_route(&columns, summary, config)?),
         ..Advice::new("Frequent writes", text)
     })
 }
@@ -267,6 +297,15 @@ fn ignore_entries<'a>(table: &str, columns: impl IntoIterator<Item = &'a String>
         entries.push(table.to_owned());
     }
     entries
+}
+
+fn ignore_in_route(
+    columns: &[String],
+    summary: &RouteSummary,
+    config: &RecordingsConfig,
+) -> Option<String> {
+    let in_route = |column: &String| format!("{column} in {}", summary.name);
+    ignore_line(&Vec::from_iter(columns.iter().map(in_route)), config)
 }
 
 /// The present setting with `entries` added, or `None` if it has them all.

@@ -72,10 +72,17 @@ struct State {
     expired: Counter,
     delayed: Counter,
     delay_sum_ms: Counter,
-    /// Each with the text of its `query`.
-    causes: BTreeMap<Cause, (Counter, Option<String>)>,
+    causes: BTreeMap<Cause, CauseStats>,
     /// Each with the last time that a recording had it.
     findings: BTreeMap<Finding, Instant>,
+}
+
+#[derive(Debug, Default)]
+struct CauseStats {
+    refetches: Counter,
+    unchanged: Counter,
+    /// The text of its `query`.
+    statement: Option<String>,
 }
 
 /// Why a page was signalled.
@@ -122,7 +129,7 @@ pub(super) struct RouteSummary {
 pub(super) struct RouteReport {
     #[serde(flatten)]
     pub(super) summary: RouteSummary,
-    /// The most frequent first.
+    /// The most wasteful first, and then the most frequent.
     pub(super) causes: Vec<CauseReport>,
     /// The worst first.
     statements: Vec<StatementReport>,
@@ -135,6 +142,8 @@ pub(super) struct CauseReport {
     pub(super) cause: Cause,
     pub(super) statement: Option<String>,
     pub(super) refetches: Count,
+    /// Those that have changed nothing, as their pages report.
+    pub(super) unchanged: Count,
 }
 
 #[derive(Debug, Serialize)]
@@ -255,19 +264,31 @@ impl RouteStats {
             if causes.len() >= CAUSES_MAX && !causes.contains_key(&cause) {
                 let rarest = causes
                     .iter()
-                    .min_by_key(|(_, (count, _))| count.get(minute));
+                    .min_by_key(|(_, stats)| stats.refetches.get(minute));
                 if let Some(rarest) = rarest.map(|(cause, _)| cause.clone()) {
                     causes.remove(&rarest);
                 }
             }
             let query = signal.query.as_deref().filter(|_| cause.query.is_some());
-            let create = || (Counter::default(), query.and_then(statement_text));
-            let (count, _) = causes.entry(cause).or_insert_with(create);
-            count.add(1, minute);
+            let stats = causes.entry(cause).or_insert_with(|| CauseStats {
+                statement: query.and_then(statement_text),
+                ..CauseStats::default()
+            });
+            stats.refetches.add(1, minute);
         });
         if signal.trigger == Trigger::OwnWrite {
             self.count_own_write();
         }
+    }
+
+    /// Counts a refetch for `signal` that has changed nothing.
+    pub(crate) fn record_unchanged(&self, signal: &Signal) {
+        let cause = Cause::of(signal);
+        self.update(|state, minute| {
+            if let Some(stats) = state.causes.get_mut(&cause) {
+                stats.unchanged.add(1, minute);
+            }
+        });
     }
 
     fn count_own_write(&self) {
@@ -335,12 +356,13 @@ impl RouteStats {
         let minute = Minute::between(self.created_at, now);
         let state = lock(&self.state);
         let causes = state.causes.iter();
-        let mut causes = Vec::from_iter(causes.map(|(cause, (count, statement))| CauseReport {
+        let mut causes = Vec::from_iter(causes.map(|(cause, stats)| CauseReport {
             cause: cause.clone(),
-            statement: statement.clone(),
-            refetches: count.get(minute),
+            statement: stats.statement.clone(),
+            refetches: stats.refetches.get(minute),
+            unchanged: stats.unchanged.get(minute),
         }));
-        causes.sort_by_key(|cause| Reverse(cause.refetches));
+        causes.sort_by_key(|cause| Reverse((cause.unchanged, cause.refetches)));
         let findings = state.findings.iter();
         let statements = findings.map(|(finding, seen_at)| StatementReport {
             precision: match finding.precision {

@@ -1,0 +1,280 @@
+//! Spaces signals so that their refetches stay within a budget, fairly among routes.
+//!
+//! The budget is 1 s per second. A write changes 1,000 boards, which take 100 ms each, and then
+//! another changes an inbox, which takes 20 ms:
+//!
+//! ```text
+//! 0.0 s   boards 1 to 11      an idle budget allows a burst of one second's worth
+//! 0.1 s   the inbox           its route has had less of the application's time
+//! 0.12 s  board 12, and then one every 100 ms
+//! ```
+//!
+//! A refetch that takes seconds is paid for over many turns, so that other routes can pass.
+//!
+//! `queue` orders the refetches of a route, `costs` prices them, and `crowds` holds the viewers of
+//! a cached page until one has renewed it. None has a clock or I/O.
+
+mod costs;
+mod crowds;
+mod queue;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use matcher::Origin;
+
+pub(super) use self::costs::Sample;
+use self::costs::{Costs, UNCONFIRMED_COST_MAX};
+use self::crowds::{Admission, Crowds};
+use self::queue::Queue;
+pub(super) use self::queue::Urgency;
+
+/// How far refetches can run ahead of the budget, and a route's sign-outs ahead of its share.
+const BURST: Duration = Duration::from_secs(1);
+
+/// How much of the budget's time one turn can use.
+const TURN_MAX: Duration = Duration::from_millis(100);
+
+/// No refetch delays its route for longer, whatever its request or a peer has reported.
+const DELAY_MAX: Duration = Duration::from_secs(60);
+
+/// The time from a signal to its request. After a doubt, a page first waits for up to a second.
+const REACTION: Duration = Duration::from_millis(250);
+const REACTION_TO_DOUBT: Duration = Duration::from_millis(1_250);
+
+/// No wave of a crowd waits longer for the one before it.
+const RENEWAL_MAX: Duration = Duration::from_secs(5);
+
+/// Whose turns a refetch takes.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Route {
+    Named(Arc<str>),
+    /// What the ID of an unknown recording claims. Anyone can make those up, so together they get
+    /// the time of one route.
+    Claimed(u8),
+}
+
+/// A refetch that waits for its turn.
+#[derive(Debug)]
+pub(super) struct Refetch<T> {
+    pub(super) route: Route,
+    /// What it costs if its route has no price.
+    pub(super) cost: Duration,
+    pub(super) urgency: Urgency,
+    pub(super) origin: Origin,
+    /// The key of its recording, if other viewers can have the same response.
+    pub(super) crowd: Option<u64>,
+    pub(super) queued_at: Instant,
+    pub(super) item: T,
+}
+
+#[derive(Debug)]
+pub(super) struct Pacer<T> {
+    accounts: BTreeMap<Route, Account<T>>,
+    costs: Costs,
+    crowds: Crowds<Refetch<T>>,
+    /// When the budget has paid for all refetches so far.
+    paid_at: Instant,
+    /// The least time that a waiting route has had. One that begins to wait starts there.
+    served_min: Duration,
+}
+
+/// The refetches of one route, and the time that they have had.
+#[derive(Debug)]
+struct Account<T> {
+    waiting: Queue<Refetch<T>>,
+    served: Duration,
+    /// The cost of its last refetch that further turns must pay.
+    debt: Duration,
+}
+
+impl<T> Account<T> {
+    fn needs_turn(&self) -> bool {
+        !self.waiting.is_empty() || !self.debt.is_zero()
+    }
+
+    /// The least goes next.
+    fn rank(&self) -> Duration {
+        self.served + BURST * u32::from(!self.waiting.has_sign_out())
+    }
+}
+
+/// One use of the budget.
+#[derive(Debug)]
+pub(super) struct Turn<T> {
+    /// `None` if it only pays a debt.
+    pub(super) due: Option<Due<T>>,
+    pub(super) cost: Duration,
+}
+
+#[derive(Debug)]
+pub(super) struct Due<T> {
+    pub(super) item: T,
+    pub(super) waited: Duration,
+    /// False if it has paid only for a cache hit.
+    pub(super) may_render: bool,
+}
+
+impl<T> Pacer<T> {
+    pub(super) fn new(now: Instant) -> Self {
+        Self {
+            accounts: BTreeMap::new(),
+            costs: Costs::default(),
+            crowds: Crowds::new(),
+            paid_at: now,
+            served_min: Duration::ZERO,
+        }
+    }
+
+    /// Takes a request that no cache has answered.
+    pub(super) fn record(&mut self, route: &str, sample: Sample) {
+        self.costs.record(route, sample);
+        if let Some(account) = self.accounts.get_mut(&Route::Named(route.into())) {
+            account.debt = account.debt.min(self.costs.estimate(Some(route)));
+        }
+    }
+
+    /// What a request to `route` usually takes.
+    pub(super) fn estimate(&self, route: Option<&str>) -> Duration {
+        self.costs.estimate(route)
+    }
+
+    /// Notes that a cache has given a newer response to a viewer of the recording `key`.
+    pub(super) fn note_hit(&mut self, key: u64, cost: Duration) {
+        for refetch in self.crowds.note_hit(key, cost) {
+            self.push(refetch);
+        }
+    }
+
+    pub(super) fn push(&mut self, refetch: Refetch<T>) {
+        let entry = self.accounts.entry(refetch.route.clone());
+        let account = entry.or_insert_with(|| Account {
+            waiting: Queue::new(),
+            served: Duration::ZERO,
+            debt: Duration::ZERO,
+        });
+        account.served = account.served.max(self.served_min);
+        account
+            .waiting
+            .push(refetch.urgency, refetch.origin, refetch);
+    }
+
+    /// Takes the next turn, if the budget allows one. An item costs nothing unless it `is_wanted`.
+    pub(super) fn pop(
+        &mut self,
+        budget: f64,
+        now: Instant,
+        is_wanted: impl Fn(&T) -> bool,
+    ) -> Option<Turn<T>> {
+        let cost_of = |time: Duration| {
+            let cost = Duration::try_from_secs_f64(time.as_secs_f64() * budget);
+            cost.unwrap_or(Duration::MAX)
+        };
+        while let Some(wave) = self.crowds.take_wave(now) {
+            wave.into_iter().for_each(|refetch| self.push(refetch));
+        }
+        while self.paid_at <= now + BURST {
+            let accounts = self.accounts.iter_mut();
+            let mut waiting = Vec::from_iter(accounts.filter(|(_, account)| account.needs_turn()));
+            let is_claimed = |route: &Route| matches!(route, Route::Claimed(_));
+            let claimed = waiting.iter().filter(|(route, _)| is_claimed(route));
+            let claimed_count = claimed.count() as u32;
+            self.served_min = waiting.iter().map(|(_, account)| account.served).min()?;
+            let (route, account) = waiting
+                .iter_mut()
+                .min_by_key(|(_, account)| account.rank())?;
+            let mut due = None;
+            if account.debt.is_zero() || account.waiting.has_sign_out() {
+                let refetch = account.waiting.pop().filter(|next| is_wanted(&next.item));
+                let admit = |refetch| admit(refetch, &self.costs, &mut self.crowds, now);
+                let Some((admitted, cost)) = refetch.and_then(admit) else {
+                    continue;
+                };
+                account.debt = (account.debt + cost).min(cost_of(DELAY_MAX));
+                due = Some(admitted);
+            }
+            let turn_max = cost_of(TURN_MAX).max(Duration::from_nanos(1));
+            let cost = account.debt.min(turn_max);
+            account.debt -= cost;
+            account.served += cost * if is_claimed(route) { claimed_count } else { 1 };
+            self.charge(cost, budget, now);
+            return Some(Turn { due, cost });
+        }
+        None
+    }
+
+    /// Uses `cost` of the budget.
+    pub(super) fn charge(&mut self, cost: Duration, budget: f64, now: Instant) {
+        let delay = Duration::try_from_secs_f64(cost.as_secs_f64() / budget);
+        let paid_at = self.paid_at.max(now) + delay.unwrap_or(DELAY_MAX).min(DELAY_MAX);
+        self.paid_at = paid_at.min(now + BURST + DELAY_MAX);
+    }
+
+    /// When [`pop`](Self::pop) next has work.
+    pub(super) fn next_due(&self) -> Option<Instant> {
+        let is_needed = self.accounts.values().any(Account::needs_turn);
+        let turn_at = is_needed.then(|| self.paid_at.checked_sub(BURST).unwrap_or(self.paid_at));
+        turn_at.into_iter().chain(self.crowds.next_wave_at()).min()
+    }
+
+    /// Drops the items that are no longer wanted. Returns the number of the others, and how long
+    /// the oldest has waited.
+    pub(super) fn sweep(
+        &mut self,
+        now: Instant,
+        is_wanted: impl Fn(&T) -> bool,
+    ) -> (usize, Duration) {
+        self.crowds.sweep(now);
+        for account in self.accounts.values_mut() {
+            account.waiting.retain(|refetch| is_wanted(&refetch.item));
+        }
+        if !self.accounts.values().any(Account::needs_turn) {
+            self.accounts.clear();
+        }
+        self.accounts
+            .retain(|_, account| account.needs_turn() || account.served > self.served_min);
+        let queues = self.accounts.values().map(|account| &account.waiting);
+        let waiting = queues.flat_map(Queue::items).chain(self.crowds.held());
+        waiting.fold((0, Duration::ZERO), |(count, longest), refetch| {
+            (count + 1, longest.max(now - refetch.queued_at))
+        })
+    }
+}
+
+/// Returns a refetch with its cost, unless its crowd holds it.
+fn admit<T>(
+    refetch: Refetch<T>,
+    costs: &Costs,
+    crowds: &mut Crowds<Refetch<T>>,
+    now: Instant,
+) -> Option<(Due<T>, Duration)> {
+    let price = match &refetch.route {
+        Route::Named(name) => costs.price(name),
+        Route::Claimed(_) => None,
+    };
+    let price = price.unwrap_or_else(|| refetch.cost.min(UNCONFIRMED_COST_MAX));
+    let reaction = match refetch.urgency {
+        Urgency::Doubt => REACTION_TO_DOUBT,
+        Urgency::Change | Urgency::SignOut => REACTION,
+    };
+    // Half of all renders take longer than their price.
+    let renewal = RENEWAL_MAX.min(reaction + 2 * price);
+    let admission = match refetch.crowd {
+        Some(key) => crowds.admit(key, refetch, renewal, now),
+        None => Admission::Render(refetch),
+    };
+    let (refetch, hit_cost) = match admission {
+        Admission::Render(refetch) => (refetch, None),
+        Admission::Hit(refetch, cost) => (refetch, Some(cost.min(price))),
+        Admission::Held => return None,
+    };
+    let due = Due {
+        item: refetch.item,
+        waited: now - refetch.queued_at,
+        may_render: hit_cost.is_none(),
+    };
+    Some((due, hit_cost.unwrap_or(price)))
+}
