@@ -134,6 +134,21 @@ def test_a_cached_endpoint_is_renewed_only_for_a_recorded_refetch_with_a_permit(
     assert client.get("/").json() == "b"
 
 
+def test_a_cached_page_is_served_with_its_recording_if_the_server_accepts_that(mock):
+    app = create_flask()
+    cache = Cache(app, config={"CACHE_TYPE": "SimpleCache"})
+    client = serve(app, cache.cached()(lambda: read("page") + wsgi.script_tag()))
+    first = client.get("/").headers[HEADER]
+    headers = REFETCH | {"Tidings-Record": first, "Cookie": "_ga=GA1.1"}
+    renewed = client.get("/", headers=headers).headers[HEADER]
+    assert renewed != first
+
+    issue = mock.start
+    mock.start = lambda members: {"id": members["cached"]} if "cached" in members else issue({})
+    assert client.get("/", headers=headers).headers[HEADER] == renewed
+    assert (mock.starts[-1]["cached"], mock.starts[-1]["replaces"]) == (renewed, first)
+
+
 @pytest.mark.parametrize("timeout, ages", [(8, [8, 8]), (None, [300, 300]), (0, [None, None])])
 def test_a_cached_function_reports_its_expiry(mock, monkeypatch, timeout, ages):
     monkeypatch.setattr("cachelib.simple.time", lambda: 1000)

@@ -2,6 +2,7 @@
 
 A cached page keeps the ID of the request that rendered it. That recording has exactly the page's
 statements, so it signals if the page is stale, or else has expired; either way the page refetches.
+The first viewer's refetch renews the entry, and those of the others get that.
 """
 
 from collections.abc import Callable, Iterator
@@ -16,21 +17,25 @@ from django.core.cache import caches
 from django.core.cache.backends.base import DEFAULT_TIMEOUT, BaseCache
 from django.core.cache.utils import make_template_fragment_key
 from django.db.models import QuerySet
-from django.middleware.cache import FetchFromCacheMiddleware
+from django.middleware.cache import FetchFromCacheMiddleware, UpdateCacheMiddleware
 from django.templatetags.cache import CacheNode
 from django.utils.cache import has_vary_header
 
+from ..recording.content import Content
 from ..recording.hooks import hook, hook_if_imported, imported, report_missing
+from ..recording.page_cache import recording_of
+from ..recording.recorder import PLACEHOLDER
 from .database import note_cached_read
-from .script import renew_tag, response_content
-from .visit import current_visit
+from .script import plain_content, renew_tag, response_content
+from .visit import Visit, current_visit
 
 _Original = Callable[..., Any]
 
 
 def observe_caches() -> None:
-    # `cache_page` and the cache middleware share this method.
+    # `cache_page` and the cache middleware share these methods.
     hook(FetchFromCacheMiddleware, "process_request", _fetch_page)
+    hook(UpdateCacheMiddleware, "process_response", _store_page)
     hook(CacheNode, "render", _render_fragment)
     hook(BaseCache, "get_or_set", _get_or_set)
     hook(BaseCache, "aget_or_set", _aget_or_set)
@@ -56,17 +61,55 @@ class _Computation:
     render = __call__
 
 
+class _MayRenew:
+    """A response that can be personal must not replace an entry that other users get.
+
+    Django tests this after the view, when it is known what that has used.
+    """
+
+    def __init__(self, visit: Visit, entry: Any) -> None:
+        self._visit = visit
+        self._entry = entry
+
+    def __bool__(self) -> bool:
+        return all(has_vary_header(self._entry, name) for name in _used_credentials(self._visit))
+
+
 def _fetch_page(fetch: _Original, middleware: Any, request: Any) -> Any:
-    response = fetch(middleware, request)
+    entry = fetch(middleware, request)
+    if entry is None or (visit := current_visit()) is None:
+        return entry
+    content = response_content(entry)
+    recording = getattr(entry, "_tidings_recording", None)
+    if content is Content.PAGE:
+        recording = recording_of(plain_content(entry))
+    if not visit.rejects_cached_page(content, recording, bool(_used_credentials(visit))):
+        return entry
+    visit.has_bypassed_page_cache = True
+    request._cache_update_cache = _MayRenew(visit, entry)
+    return None
+
+
+def _store_page(store: _Original, middleware: Any, request: Any, response: Any) -> Any:
+    """Data has no tag, so its recording is pickled with it."""
     visit = current_visit()
-    if visit and response is not None and visit.rejects_cached_page(response_content(response)):
-        visit.has_bypassed_page_cache = True
-        # A response that can be personal must not replace an entry that other users get.
-        request._cache_update_cache = all(
-            has_vary_header(response, name) for name in visit.credentials
-        )
-        return None
-    return response
+    is_recorded = visit and visit.is_requested and visit.id != PLACEHOLDER
+    if visit and is_recorded and not visit.is_from_page_cache:
+        is_rendered = getattr(response, "is_rendered", True)
+        is_data = is_rendered and response_content(response) is Content.DATA
+        response._tidings_recording = visit.id if is_data else None
+    return store(middleware, request, response)
+
+
+def _used_credentials(visit: Visit) -> list[str]:
+    """Django notes the use of its own two cookies. Any other one may have been read."""
+    request = visit.request
+    cookies = set(visit.cookie_names)
+    if not getattr(getattr(request, "session", None), "accessed", True):
+        cookies.discard(settings.SESSION_COOKIE_NAME)
+    if "CSRF_COOKIE_NEEDS_UPDATE" not in request.META:
+        cookies.discard(settings.CSRF_COOKIE_NAME)
+    return [name for name in visit.credentials if name != "cookie" or cookies]
 
 
 def _render_fragment(render: _Original, node: Any, context: Any) -> Any:

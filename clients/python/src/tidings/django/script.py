@@ -42,7 +42,7 @@ def renew_tag(fragment: Any) -> Any:
 def response_content(response: Any) -> Content:
     """A stream counts as data."""
     is_html = "html" in response.get("Content-Type", "")
-    return content_of(_plain_content(response)) if is_html else Content.DATA
+    return content_of(plain_content(response)) if is_html else Content.DATA
 
 
 def remove_tag(response: Any) -> None:
@@ -78,13 +78,13 @@ def _nonce(request: Any) -> str:
 
 
 def _remove(pattern: re.Pattern[bytes], response: Any) -> None:
-    content, count = pattern.subn(b"", _plain_content(response))
+    content, count = pattern.subn(b"", plain_content(response))
     if count:
         response.content = content
         response["Content-Length"] = len(content)
         del response["Content-Encoding"]
 
 
-def _plain_content(response: Any) -> bytes:
+def plain_content(response: Any) -> bytes:
     content = b"" if response.streaming else response.content
     return decompress(content, response.get("Content-Encoding"))

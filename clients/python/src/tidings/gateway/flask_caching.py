@@ -12,8 +12,9 @@ from itertools import islice
 from traceback import walk_stack
 from typing import Any
 
-from ..recording.content import TAG, Content, content_of
+from ..recording.content import TAG, content_of
 from ..recording.hooks import hook, hook_if_imported, imported, report_missing
+from ..recording.page_cache import recording_of
 from .helpers import script_tag
 from .visit import Visit, current_visit
 
@@ -96,7 +97,9 @@ def _is_rejected(visit: Visit, variables: dict[str, Any], backend: Any, value: A
     if (decorated := _decorated(variables)) is None:
         return False
     if _is_view(decorated):
-        return visit.rejects_cached_page(_content(value))
+        html = _html(value)
+        has_login = bool(visit.credentials)
+        return visit.rejects_cached_page(content_of(html), recording_of(html), has_login)
     timeout = decorated.cache_timeout
     timeout = getattr(backend, "default_timeout", None) if timeout is None else timeout
     timeout_s = timeout.total_seconds() if isinstance(timeout, timedelta) else timeout
@@ -132,9 +135,9 @@ def _is_view(decorated: Any) -> bool:
     return any(handler and inspect.unwrap(handler) is function for handler in handlers)
 
 
-def _content(value: Any) -> Content:
-    """Takes what a view has returned."""
+def _html(value: Any) -> str | bytes:
+    """Takes what a view has returned. Anything but HTML is empty."""
     body = value[0] if isinstance(value, tuple) and value else value
     if getattr(body, "is_sequence", False) and "html" in (body.content_type or ""):
         body = body.get_data()
-    return content_of(body) if isinstance(body, str | bytes) else Content.DATA
+    return body if isinstance(body, str | bytes) else ""

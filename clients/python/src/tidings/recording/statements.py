@@ -48,6 +48,10 @@ class Statements:
         self._outlines: dict[_Text, _Text] = {}
         self._coarse: set[_Text] = set()
 
+    @property
+    def is_empty(self) -> bool:
+        return self.is_complete and not (self._deferred or self._entries)
+
     def add(self, convert: Callable[[], Converted], vendor: str, connection: Json) -> None:
         """Notes a statement. The work is left to `flush`, which need not delay the response.
 

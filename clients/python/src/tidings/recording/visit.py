@@ -11,6 +11,7 @@ from ..transport import Json
 from . import hooks
 from .content import TAG, Content, content_of
 from .context import current, working_for
+from .page_cache import personal_cookies
 from .recorder import PLACEHOLDER, Recorder, Started, warn_once
 from .sessions import forget_descriptions
 from .statements import Statements
@@ -39,7 +40,9 @@ class Visit:
         self.is_htmx = bool(header("hx-request"))
         # These libraries can select their fragment from a whole document.
         self._wants_fragment = self.is_htmx or bool(header("turbo-frame"))
-        self.credentials = [name for name in ("authorization", "cookie") if header(name)]
+        self.cookie_names = personal_cookies(header("cookie"))
+        sent = {"authorization": header("authorization"), "cookie": self.cookie_names}
+        self.credentials = [name for name in sent if sent[name]]
         """The request's headers that can make its response personal."""
         self.has_tag = False
         """True if this request has rendered the tag."""
@@ -57,6 +60,7 @@ class Visit:
         self._cache_expiries_s: set[int] = set()
         self._recorder = recorder
         self._id: str | None = None
+        self._cached_id: str | None = None
         self._has_permit = False
         self._warnings: set[str] = set()
 
@@ -78,7 +82,9 @@ class Visit:
 
     @property
     def response_id(self) -> str:
-        """The statements of a cached response are unknown, so its client must refetch."""
+        """A cached response has its own recording, or else its client must refetch."""
+        if self._cached_id:
+            return self._cached_id
         return PLACEHOLDER if self.is_from_page_cache and not self.is_refetch else self.id
 
     @property
@@ -109,9 +115,14 @@ class Visit:
         is_wanted = content is Content.PAGE or bool(self._record_header) and self._accepts(content)
         return self._has_permit and is_wanted
 
-    def rejects_cached_page(self, content: Content) -> bool:
-        """Takes a hit. True if the entry must be renewed instead."""
-        if self.bypasses_caches(content):
+    def rejects_cached_page(self, content: Content, recording: str | None, has_login: bool) -> bool:
+        """Takes a hit, and the entry's recording. True if the entry must be renewed instead."""
+        may_bypass = self.bypasses_caches(content)
+        # The entry's recording lacks the statements that have checked this user's access.
+        is_shared = not has_login or self.statements.is_empty
+        if recording and is_shared and (not self.is_refetch or self._may_serve(recording)):
+            self._cached_id = recording
+        elif may_bypass:
             return True
         self.cache_hits += 1
         self.is_from_page_cache = True
@@ -189,6 +200,15 @@ class Visit:
     def _accepts(self, content: Content | None) -> bool:
         return self._wants_fragment or content is not Content.DOCUMENT
 
+    def _may_serve(self, recording: str) -> bool:
+        """Asks whether this refetch may get a cached response. Earlier servers return a new ID."""
+        replaces = self._start_members()["replaces"]
+        members = {"cached": recording, "replaces": replaces, "duration_ms": self._duration_ms()}
+        return self.id != PLACEHOLDER and self._recorder.start(None, **members).id == recording
+
+    def _duration_ms(self) -> int:
+        return max(1, round((monotonic() - self._started_at) * 1000))
+
     def _start_members(self) -> dict[str, object]:
         is_named = self.is_refetch and _RECORDING_ID.fullmatch(self._record_header)
         return {"refetch": self.is_refetch, "replaces": self._record_header if is_named else None}
@@ -201,8 +221,7 @@ class Visit:
 
     def _sender(self, name: str | None) -> Callable[[], None]:
         """Ends the request's duration, and returns the function that sends its recording."""
-        duration_ms = max(1, round((monotonic() - self._started_at) * 1000))
-        body = partial(self._body, name, duration_ms)
+        body = partial(self._body, name, self._duration_ms())
         return partial(self._recorder.finish, self._id, name, body)
 
     def _body(self, name: str | None, duration_ms: int) -> bytes:
