@@ -39,6 +39,17 @@ describe("the page's script", { skip }, () => {
     assert.equal(site.refetches[0].headers["tidings-record"], site.requests[0].id);
   });
 
+  test("only a refetch that has changed nothing is reported", async (t) => {
+    let text = "old";
+    const { site, tidings, latest, change } = await open(t, () => live(text));
+    text = "new";
+    await change();
+    const needless = latest();
+    await change();
+    await until(() => tidings.unchanged.length);
+    assert.deepEqual([tidings.unchanged, site.requests.length], [[needless], 3]);
+  });
+
   test("the old subscription is held until the new one is acknowledged", async (t) => {
     const { tidings, latest } = await open(t, () => live(""));
     const first = latest();

@@ -36,6 +36,7 @@ import { type Hazard, hazard } from "./safety/hazard.js";
 import { renewTokens, takeTurn } from "./session.js";
 import { Status } from "./status.js";
 import { currentTrace, traceSetup } from "./trace.js";
+import { reportUnchanged } from "./unchanged.js";
 import type { Host, View } from "./view.js";
 import { Visits } from "./visits.js";
 
@@ -345,6 +346,7 @@ export class LivePage implements Host {
     const isChanged = this.#view.showPage(next);
     if (mayRebase) this.#view = this.#view.rebase(this, next) ?? this.#view;
     this.#follow(id);
+    if (!isChanged) reportUnchanged(this.#serverUrl, replaces);
     if (!id) {
       console.warn(`Tidings: the response from ${this.#url} has no recording; polling for one`);
       this.#scheduler.signal("expired", performance.now());

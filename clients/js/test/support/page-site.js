@@ -117,6 +117,8 @@ export class ScriptedTidings {
   sockets = [];
   /** The recordings that the latest connection is subscribed to. */
   subscribed = new Set();
+  /** The recordings whose refetch the page has reported as unchanged. */
+  unchanged = [];
   /** Set to false to acknowledge with `ack`. */
   isAcknowledging = true;
   #count = 0;
@@ -171,6 +173,10 @@ export class ScriptedTidings {
   #receive({ t, scope }, subscribed) {
     const id = scope?.replace("recording:", "");
     if (t === "hello") this.send({ t, v: 1, heartbeat_ms: 3_600_000 });
+    if (t === "subscribe" && id.startsWith("unchanged/")) {
+      this.unchanged.push(id.replace("unchanged/", ""));
+      return this.ack(id);
+    }
     if (t === "unsubscribe") subscribed.delete(id);
     if (t === "subscribe") subscribed.add(id);
     if (t === "subscribe" && this.isAcknowledging) this.ack(id);

@@ -110,7 +110,7 @@
  */
 
 /**
- * @typedef {{ cause: string, table: string | null, columns: string[], refetches: Count }} Cause
+ * @typedef {{ cause: string, table: string | null, columns: string[], refetches: Count, unchanged: Count }} Cause
  * @typedef {{ precision: string, sql: string, cause: string, fix: string, seen_seconds_ago: number }} Statement
  * @typedef {{ title: string, text: string, fix: string | null, statement: string | null }} Advice
  * @typedef {RouteActivity & { causes: Cause[], statements: Statement[], advice: Advice[] }} RouteReport

@@ -112,15 +112,23 @@ function figures(route) {
 
 /** @param {RouteReport} route */
 function causes({ causes }) {
-  const rows = causes.map(({ cause, table, columns, refetches }) => [
+  const rows = causes.map(({ cause, table, columns, refetches, unchanged }) => [
     CAUSES[cause] ?? cause,
     table && element("code", "", table),
     element("code", "excerpt", columns.join(", ")),
     count(refetches.recent),
     count(refetches.total),
+    count(unchanged.total),
   ]);
   const list = table(
-    [["Cause", "excerpt"], ["Table"], ["Columns"], ["5 min", "number"], ["In all", "number"]],
+    [
+      ["Cause", "excerpt"],
+      ["Table"],
+      ["Columns"],
+      ["5 min", "number"],
+      ["In all", "number"],
+      ["Changed nothing", "number"],
+    ],
     rows,
   );
   const none = prose("None of its pages has had to refetch.", "empty");

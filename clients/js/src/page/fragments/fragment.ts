@@ -10,6 +10,7 @@ import { alignRandomIds } from "../morph/random-ids.js";
 import { fetchAgain, type Result, reportFailure } from "../response.js";
 import { findNewAsset } from "../safety/document.js";
 import { hazard } from "../safety/hazard.js";
+import { reportUnchanged } from "../unchanged.js";
 import { type Host, View } from "../view.js";
 import { type Piece, piecesOf, type Swap } from "./swap.js";
 
@@ -18,6 +19,7 @@ export class Fragment {
   /** By the keys of the pieces that they show. */
   slots: Map<string, Element>;
   isFailing = false;
+  #serverUrl: string;
   #host: Host;
   /** With the latest response. */
   swap: Swap;
@@ -32,6 +34,7 @@ export class Fragment {
   constructor(serverUrl: string, host: Host, swap: Swap, slots: Map<string, Element>) {
     this.view = new View(host);
     this.slots = slots;
+    this.#serverUrl = serverUrl;
     this.#host = host;
     this.swap = swap;
     this.#follower = new Follower(serverUrl, (reason) => this.#signal(reason));
@@ -92,7 +95,8 @@ export class Fragment {
   async #load(reason: Reason): Promise<Result> {
     const { url, headers, kind } = this.swap;
     this.#request = new AbortController();
-    const [replaces = "1"] = this.#follower.signalled;
+    const [signalled] = this.#follower.signalled;
+    const replaces = signalled ?? "1";
     const { response, text, failure } = await fetchAgain(url, this.#request, replaces, headers);
     if (!this.#isIdle()) return { outcome: "failed" };
     if (failure) return failure;
@@ -106,6 +110,7 @@ export class Fragment {
     const recording = response.headers.get("Tidings-Recording") ?? "";
     this.#follow(recording);
     const isChanged = pieces !== undefined && this.#show(pieces);
+    if (!isChanged) reportUnchanged(this.#serverUrl, signalled);
     this.swap = { ...this.swap, recording, html: text };
     // Nothing would update it, so the page's own changes must not pass it by.
     if (!this.#isRecorded) for (const slot of this.slots.values()) unlink(slot);
