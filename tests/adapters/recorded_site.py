@@ -114,7 +114,7 @@ class UnusedNonce(SimpleLazyObject):
 POOL = ThreadPoolExecutor(1)
 MEETING = threading.Barrier(2, timeout=60)
 INSPECTIONS = []
-describe_connection = recorder_hooks.describe_connection
+describe_connection = recorder_hooks.describe_session
 
 
 def count_inspection(vendor, raw):
@@ -122,7 +122,7 @@ def count_inspection(vendor, raw):
     return describe_connection(vendor, raw)
 
 
-recorder_hooks.describe_connection = count_inspection
+recorder_hooks.describe_session = count_inspection
 recorder_sessions.DESCRIPTION_MAX_AGE_S = 3600
 
 
