@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 import tools
 from applications import ROOT, Application
-from harness import RECORD, TEAMS, running
+from harness import RECORD, TEAMS, replacing, running
 
 TEAM = TEAMS[0]
 HEADER = "Tidings-Recording"
@@ -139,6 +139,22 @@ def test_a_refetch_bypasses_caches_and_a_cached_tag_is_renewed(site):
     renewed = site.http.get(f"/collection/{TEAM}").text
     assert name in renewed
     assert title in renewed
+
+
+def test_a_whole_cached_page_is_rendered_once_for_all_its_viewers(site):
+    path = f"/whole/{TEAM}"
+    _, first_id = site.record(path, {})
+    assert tag_ids(site.http.get(path)) == [first_id]
+    page = site.backend.subscribe(first_id)
+    name = site.backend.change("teams", "name", TEAM)
+    assert page.last_reason() == "changed"
+
+    refetches = [site.record(path, replacing(first_id)) for _viewer in range(3)]
+    renewed_id = refetches[0][1]
+    assert renewed_id != first_id
+    for response, recording_id in refetches:
+        assert name in response.text
+        assert tag_ids(response) == [recording_id] == [renewed_id]
 
 
 @pytest.mark.parametrize("method", ["single", "multi"])

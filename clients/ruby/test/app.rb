@@ -79,6 +79,11 @@ class TeamsController < ActionController::Base
       <%= action_name == "report" ? raw("<!doctype html><html><body>") : tidings_script %>
       <% cache action_name, expires_in: 600 do %><%= Team.find(params[:id]).name %><% end %>
     ERB
+    "whole.html.erb" => <<~ERB,
+      <% cache action_name do %>
+        <head><%= tidings_script %></head><body><%= Team.find(params[:id]).name %></body>
+      <% end %>
+    ERB
     "_note.html.erb" => "<%= Note.find(note).title %>"
   }.freeze
   TEMPLATES.each do |name, source|
@@ -347,6 +352,8 @@ class RailsController < TeamsController
   end
 
   def collection = render("/cached", layout: false)
+
+  def whole = render("/whole", layout: false)
 
   def fresh = stale?(etag: "same", last_modified: Time.utc(2020)) && page
 

@@ -5,6 +5,8 @@ module Tidings
   # collection caches, and so renews their entries. Other values can be tokens or limits, so a hit
   # on those only makes the page refetch when the entry expires.
   module Caches
+    RECORDING = /(?<=<meta name="tidings-recording" content=")[\w-]+/
+
     class << self
       # @return [void]
       def install
@@ -19,6 +21,20 @@ module Tidings
 
       # @return [Boolean, nil]
       def bypass? = Context.visit&.bypass_cache?
+
+      # @return [Boolean] true if a fragment has the tag, and hides every statement of its page
+      def whole_page?(fragment) = tagged?(fragment) && fragment.include?("</body>")
+
+      # @return [Boolean]
+      def tagged?(fragment)
+        fragment.is_a?(String) && fragment.valid_encoding? && Script::TAG.match?(fragment)
+      end
+
+      # @return [Object] truthy if a whole page is served with the recording that has rendered it
+      def share(fragment)
+        recording = fragment[RECORDING] if whole_page?(fragment)
+        recording && recording != Recording::PLACEHOLDER && Context.visit&.share(recording)
+      end
 
       # @param count [Integer]
       # @return [void]
@@ -72,19 +88,23 @@ module Tidings
       #
       # @return [Object] the block's value
       def instrument_fragment_cache(operation, *)
-        return if %i[read_fragment exist_fragment?].include?(operation) && Caches.bypass?
+        return if operation == :exist_fragment? && Caches.bypass?
 
-        super.tap { |fragment| Caches.note_hits(1) if fragment && operation == :read_fragment }
+        result = super
+        return result unless result && operation == :read_fragment
+        return if !Caches.share(result) && Caches.bypass?
+
+        Caches.note_hits(1)
+        result
       end
 
       # @return [Object, nil] the fragment, in which a tag no longer has the ID of another page
       def read_fragment(...)
         fragment = super
-        return fragment unless fragment.is_a?(String) && fragment.valid_encoding?
-        return fragment unless Script::TAG.match?(fragment)
+        return fragment unless Caches.tagged?(fragment)
 
-        # A cache of the whole page hides every statement, so that page must refetch.
-        id = Recording::PLACEHOLDER if fragment.include?("</body>")
+        # Without its own recording, a whole page must refetch.
+        id = Context.visit&.cached_id || Recording::PLACEHOLDER if Caches.whole_page?(fragment)
         fragment.to_str.gsub(Script::TAG) { Script.tag(self, id) }.html_safe
       end
     end

@@ -116,7 +116,7 @@ module Tidings
 
     def announce(headers, visit, request)
       headers["Tidings-Wrote"] = "1" if visit.has_written && request.has_header?("HTTP_HX_REQUEST")
-      headers[RESPONSE_HEADER] = visit.start
+      headers[RESPONSE_HEADER] = visit.cached_id || visit.start
       append(headers, "Access-Control-Expose-Headers", RESPONSE_HEADER)
       append(headers, "Vary", REQUEST_HEADERS)
       # After `fresh_when`, a 304 would revive this page when its recording is over.

@@ -17,6 +17,8 @@ module Tidings
     attr_reader :statements
     # @return [String] the path at which the application is mounted
     attr_reader :root_path
+    # @return [String, nil] the recording of the cached page that is served
+    attr_reader :cached_id
     # @return [Boolean, nil] true once a statement has written
     attr_accessor :has_written
 
@@ -57,6 +59,17 @@ module Tidings
     #
     # @return [Boolean, nil]
     def bypass_cache? = @can_be_live && permitted?
+
+    # Serves a cached page with its `recording`, unless that is out of date for a refetch, or lacks
+    # the statements that have checked this user's access.
+    #
+    # @return [String, nil] that recording, if so
+    def share(recording)
+      has_login = @request.env.values_at("HTTP_COOKIE", "HTTP_AUTHORIZATION").any?
+      return if has_login && !statements.empty?
+
+      @cached_id = recording if !refetch? || (recording? && accepted?(recording))
+    end
 
     # @return [Boolean] true if statements are wanted
     def recording? = id != Recording::PLACEHOLDER
@@ -134,10 +147,18 @@ module Tidings
       return Recording::PLACEHOLDER unless requested? || page? || page_expected?
 
       members = { name: @name }
-      members.update(refetch: true, replaces: @record_header.to_s[REPLACED_ID]) if refetch?
+      members.update(refetch: true, replaces: replaced_id) if refetch?
       id, @has_permit = Recording::Recorder.current.start(members.compact)
       id
     end
+
+    # Earlier servers return a new ID.
+    def accepted?(recording)
+      members = { cached: recording, replaces: replaced_id, duration_ms: now_ms - @started_at_ms }
+      Recording::Recorder.current.start(members.compact).first == recording
+    end
+
+    def replaced_id = @record_header.to_s[REPLACED_ID]
 
     def page_expected?
       kind = @routes.kind(@name)

@@ -43,6 +43,9 @@ module Tidings
         @is_complete = true
       end
 
+      # @return [Boolean]
+      def empty? = @is_complete && @entries.empty?
+
       # @return [Boolean] false if a statement did not fit
       def complete?
         @is_complete
