@@ -309,7 +309,8 @@ def test_signals_wait_for_the_budget(app):
     recorder = start(app, "[recordings]\nrefetch_budget = 0.01")
     socket = Socket(app)
     statement = recorder.statement(BY_KEY, 1)
-    pages = [Page(app, recorder.record(statement, duration_ms=5000), socket) for _ in range(10)]
+    slow = {"name": "/slow", "duration_ms": 5000}
+    pages = [Page(app, recorder.record(statement, **slow), socket) for _ in range(10)]
     rename(app, 1, "B")
     wait_for(lambda: app.metric("recordings_waiting_signals") == 9)
     assert sum(len(page.reasons()) for page in pages) == 1
