@@ -124,8 +124,10 @@ impl Recordings {
     /// request that one has answered does not count.
     fn measure(&self, route: &str, id: RecordingId, request: &RecordingRequest, cost: Duration) {
         if request.cache_hits == 0 {
+            let issued_at = id.issued_at.as_duration().unsigned_abs();
             let sample = Sample {
-                started_at: id.issued_at.as_duration().unsigned_abs(),
+                // A sample that ended in the future would hide all until then.
+                started_at: issued_at.saturating_sub(cost.saturating_sub(id.age())),
                 duration: cost,
             };
             lock(&self.pacer).record(route, sample);
