@@ -124,8 +124,10 @@ pub(crate) fn sqlite_path(settings: &Settings) -> Option<&Path> {
 
 fn external_stores(settings: &Settings) -> impl Iterator<Item = &'static str> {
     let is_postgres = matches!(settings.database(), Ok(DatabaseUrl::Postgres(_)));
+    let is_mysql = matches!(settings.database(), Ok(DatabaseUrl::Mysql(_)));
     let is_set = |key| settings.configured.contains(key);
     [
+        is_mysql.then_some("MySQL"),
         is_postgres.then_some("Postgres"),
         is_set("documents.store").then_some("the bucket"),
     ]

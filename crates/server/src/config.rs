@@ -474,11 +474,11 @@ impl Settings {
         self.front.signed_urls()?;
         self.holds.database()?;
         if self.database_url.is_some() {
-            let is_sqlite = matches!(self.database()?, DatabaseUrl::Sqlite(_));
-            if is_sqlite && self.replication_url.is_some() {
+            let is_postgres = matches!(self.database()?, DatabaseUrl::Postgres(_));
+            if !is_postgres && self.replication_url.is_some() {
                 return Err(ConfigError::ReplicationUrl);
             }
-            if is_sqlite && !self.replicas.is_empty() {
+            if !is_postgres && !self.replicas.is_empty() {
                 return Err(ConfigError::Replicas);
             }
             if self.http.is_none() {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use clap::Args;
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use database::{Capture, CaptureMode, Database};
+use mysql::Mysql;
 use postgres::Postgres;
 use rows::{Problem, Schema};
 use sqlite::Sqlite;
@@ -45,15 +46,25 @@ pub(crate) fn open(settings: &Settings) -> anyhow::Result<Arc<dyn Database>> {
     Ok(match settings.database()? {
         DatabaseUrl::Sqlite(path) => Arc::new(Sqlite::open(path, options)?),
         DatabaseUrl::Postgres(_) => Arc::new(open_postgres(settings)?),
+        DatabaseUrl::Mysql(url) => Arc::new(Mysql::new(url, options)?),
     })
 }
 
 /// Opens the database of a cluster, which must be Postgres.
 pub(crate) fn open_postgres(settings: &Settings) -> anyhow::Result<Postgres> {
-    let DatabaseUrl::Postgres(url) = settings.database()? else {
-        let problem = "`bus.url` cannot be combined with SQLite, because the other nodes cannot \
-            read a file on this one; set `database.url` to Postgres, or remove [bus]";
-        return Err(ConfigError::Problems(vec![problem.to_owned()]).into());
+    let refusal = |cause: &str| {
+        let fix = "set `database.url` to Postgres, or remove [bus]";
+        let problem = format!("`bus.url` cannot be combined with {cause}; {fix}");
+        Err(ConfigError::Problems(vec![problem]).into())
+    };
+    let url = match settings.database()? {
+        DatabaseUrl::Postgres(url) => url,
+        DatabaseUrl::Sqlite(_) => {
+            return refusal("SQLite, because the other nodes cannot read a file on this one");
+        }
+        DatabaseUrl::Mysql(_) => {
+            return refusal("MySQL or MariaDB, because the nodes cannot share its binary log");
+        }
     };
     let mut postgres = Postgres::in_time_zone(
         url,
@@ -82,7 +93,7 @@ pub(crate) fn create(settings: &Settings) -> anyhow::Result<Arc<dyn Database>> {
             path,
             settings.query_limits.database,
         )?)),
-        DatabaseUrl::Postgres(_) => open(settings),
+        DatabaseUrl::Mysql(_) | DatabaseUrl::Postgres(_) => open(settings),
     }
 }
 

@@ -12,6 +12,8 @@ use super::ConfigError;
 pub(crate) enum DatabaseUrl<'a> {
     Sqlite(&'a Path),
     Postgres(&'a str),
+    /// MySQL or MariaDB.
+    Mysql(&'a str),
 }
 
 impl<'a> DatabaseUrl<'a> {
@@ -19,6 +21,9 @@ impl<'a> DatabaseUrl<'a> {
         let path = match text.split_once(':') {
             Some(("postgres" | "postgresql", rest)) if rest.starts_with("//") => {
                 return Ok(Self::Postgres(text));
+            }
+            Some((scheme, rest)) if is_mysql(scheme) && rest.starts_with("//") => {
+                return Ok(Self::Mysql(text));
             }
             Some(("sqlite" | "sqlite3" | "file", rest)) => rest.strip_prefix("//").unwrap_or(rest),
             // Errors quote a path, so no other kind of connection string may pass for one.
@@ -30,6 +35,12 @@ impl<'a> DatabaseUrl<'a> {
             _ => Ok(Self::Sqlite(Path::new(path))),
         }
     }
+}
+
+/// The schemes of Rails, Django's GIS backend and SQLAlchemy also name a driver.
+fn is_mysql(scheme: &str) -> bool {
+    let dialect = scheme.split('+').next().unwrap_or_default();
+    ["mariadb", "mysql", "mysql2", "mysqlgis", "trilogy"].contains(&dialect)
 }
 
 /// Rewrites what only SQLAlchemy understands: a driver in the scheme, and three slashes before a
@@ -53,7 +64,7 @@ impl fmt::Display for DatabaseUrl<'_> {
             Self::Sqlite(path) => {
                 return write!(f, "sqlite:{}", PathBuf::from_iter(*path).display());
             }
-            Self::Postgres(url) => url.split_once("://").unwrap_or_default(),
+            Self::Mysql(url) | Self::Postgres(url) => url.split_once("://").unwrap_or_default(),
         };
         write!(f, "{scheme}://")?;
         // An `@` after `?name=` is part of a parameter.
@@ -115,11 +126,13 @@ mod tests {
             ("postgres://u:p?s=s@h/d?a=b", "postgres://u@h/d?a=b"),
             ("postgres://h?password=p@ss&a=b", "postgres://h?a=b"),
             ("postgres://h:1/d?user=a@b", "postgres://h:1/d?user=a@b"),
+            ("mysql://u:p@h/d?password=p", "mysql://u@h/d"),
+            ("mariadb+pymysql://u:p@h/d", "mariadb+pymysql://u@h/d"),
         ] {
             assert_eq!(DatabaseUrl::parse(text).unwrap().to_string(), shown);
         }
         for text in [
-            "mysql://u:p@h/d",
+            "mssql://u:p@h/d",
             "host=h password=p",
             "sqlite:",
             "sqlite::memory:",

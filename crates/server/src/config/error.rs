@@ -27,7 +27,9 @@ pub(crate) enum ConfigError {
     #[error("serve.data must be a directory, but {0:?} is a file; a database goes in database.url")]
     DataIsFile(PathBuf),
     /// The value is not quoted, because it may contain a password.
-    #[error("database.url must name a SQLite file (sqlite:app.db) or start with postgres://")]
+    #[error(
+        "database.url must name a SQLite file (sqlite:app.db) or start with postgres:// or mysql://"
+    )]
     DatabaseUrl,
     /// A declaration or a command needs a database.
     #[error(

@@ -28,7 +28,7 @@ pub(super) fn finding(settings: &Settings) -> Option<Finding> {
 }
 
 async fn build(settings: &Settings) -> anyhow::Result<Script> {
-    if let DatabaseUrl::Sqlite(_) = settings.database()? {
+    if let DatabaseUrl::Mysql(_) | DatabaseUrl::Sqlite(_) = settings.database()? {
         return Ok(Script::default());
     }
     let postgres = engine::open_postgres(settings)?;

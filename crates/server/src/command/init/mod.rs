@@ -66,6 +66,9 @@ pub(super) async fn run(args: &InitArgs) -> anyhow::Result<()> {
     if matches!(url, DatabaseUrl::Postgres(full) if full != url.to_string()) {
         warnings.push("the password was not saved; set PGPASSWORD or TIDINGS_DATABASE_URL".into());
     }
+    if matches!(url, DatabaseUrl::Mysql(full) if full != url.to_string()) {
+        warnings.push("the password was not saved; set MYSQL_PWD or TIDINGS_DATABASE_URL".into());
+    }
     let must_poll = !engine::reasons_to_poll(&settings).await?.is_empty();
     warnings.extend(must_poll.then(|| POLLING.to_owned()));
     File::create_new(&path)

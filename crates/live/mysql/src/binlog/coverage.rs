@@ -1,0 +1,92 @@
+//! What a stream must decode: the captured tables, and those whose writes cascade to them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use database::{Capture, Error, TableId};
+
+use crate::schema::cascade::{Write, descendants};
+use crate::schema::{Casing, Encoding, Schema};
+
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Coverage {
+    /// Normalized by `casing`, like the keys of `tables`.
+    pub(super) database: String,
+    pub(super) casing: Casing,
+    pub(super) tables: BTreeMap<String, Arc<CoveredTable>>,
+    pub(super) captured: BTreeSet<TableId>,
+    /// The objects whose DDL ends the stream, in ASCII lower case.
+    pub(super) names: BTreeSet<String>,
+}
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct CoveredTable {
+    /// `None` if it only has captured descendants.
+    pub(super) id: Option<TableId>,
+    pub(super) key: Vec<usize>,
+    pub(super) encodings: Vec<Encoding>,
+    /// The captured tables that a delete can cascade to.
+    pub(super) on_delete: BTreeSet<TableId>,
+    /// The same for a change of each column that has any.
+    pub(super) on_update: BTreeMap<usize, BTreeSet<TableId>>,
+}
+
+impl Coverage {
+    /// Fails with [`Error::SchemaChanged`] if `capture` does not agree with `schema`.
+    pub(crate) fn new(capture: &Capture, schema: &Schema) -> Result<Self, Error> {
+        if !capture.is_unchanged(&schema.catalog.clone().with_ids_of(&capture.catalog)) {
+            return Err(Error::SchemaChanged);
+        }
+        let name_of = |id: &TableId| schema.casing.normalize(&capture.catalog.tables[*id].name);
+        let ids = BTreeMap::from_iter(capture.tables.iter().map(|id| (name_of(id), *id)));
+        let references = &schema.references;
+        let parents = BTreeSet::from_iter(references.iter().filter_map(|key| key.parent.as_ref()));
+        let mut tables = BTreeMap::new();
+        for (name, layout) in &schema.layouts {
+            let id = ids.get(name).copied();
+            let mut table = CoveredTable {
+                id,
+                key: id.map_or_else(Vec::new, |id| capture.catalog.tables[id].key.clone()),
+                encodings: Vec::from_iter(layout.iter().map(|(_, encoding)| encoding.clone())),
+                ..CoveredTable::default()
+            };
+            if parents.contains(name) {
+                let captured_after = |write| {
+                    let changed = descendants(references, Some(name), write).into_iter();
+                    BTreeSet::from_iter(changed.filter_map(|child| ids.get(child).copied()))
+                };
+                let updates = layout.iter().map(|(column, _)| Write::Update { column });
+                table.on_update = updates.map(captured_after).enumerate().collect();
+                table.on_update.retain(|_, changed| !changed.is_empty());
+                table.on_delete = captured_after(Write::Delete);
+            }
+            if id.is_some() || !table.on_delete.is_empty() || !table.on_update.is_empty() {
+                tables.insert(name.clone(), Arc::new(table));
+            }
+        }
+        // A new foreign key on a child can connect further ancestors to a captured table. That
+        // child is captured or has an action on one, so it is among `tables`.
+        let mut names = capture.names.clone();
+        names.extend(tables.keys().map(|name| name.to_ascii_lowercase()));
+        Ok(Self {
+            database: schema.casing.normalize(&schema.database),
+            casing: schema.casing,
+            tables,
+            captured: capture.tables.clone(),
+            names,
+        })
+    }
+
+    pub(crate) const fn captured(&self) -> &BTreeSet<TableId> {
+        &self.captured
+    }
+
+    pub(super) fn is_ours(&self, database: &str) -> bool {
+        self.casing.normalize(database) == self.database
+    }
+
+    pub(super) fn table(&self, database: &str, name: &str) -> Option<&Arc<CoveredTable>> {
+        let table = self.tables.get(&self.casing.normalize(name));
+        table.filter(|_| self.is_ours(database))
+    }
+}

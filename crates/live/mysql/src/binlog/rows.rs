@@ -1,0 +1,258 @@
+//! Collects the changes of one transaction from its row events.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+
+use database::{Change, Commit, Row, TableId, Value};
+
+use super::column::Storage;
+use super::coverage::{Coverage, CoveredTable};
+use super::reader::Reader;
+use crate::schema::Encoding;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Operation {
+    Insert,
+    Update,
+    Delete,
+}
+
+/// What follows the table's number and the flags in a row event.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Format {
+    /// MariaDB's: the rows.
+    Version1,
+    /// MySQL's: extra data, and then the rows.
+    Version2,
+    /// Compressed rows, or differences between JSON values.
+    Opaque,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Changes {
+    /// By the number that the server has given each. `None` for a table that is not covered.
+    tables: HashMap<u64, Option<Arc<MappedTable>>>,
+    changes: Vec<Change>,
+    bytes: usize,
+    invalidated: BTreeSet<TableId>,
+}
+
+#[derive(Debug)]
+struct MappedTable {
+    covered: Arc<CoveredTable>,
+    /// `None` if a type is unknown, or the catalog has other columns.
+    columns: Option<Vec<Storage>>,
+}
+
+/// One column of a row image.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Cell<'a> {
+    /// Left out, as by `binlog_row_image = MINIMAL`.
+    Absent,
+    Null,
+    Stored(&'a [u8]),
+}
+
+impl Changes {
+    /// Takes the event that precedes a statement's rows. Returns `None` if it is malformed.
+    pub(super) fn map_table(&mut self, body: &[u8], coverage: &Coverage) -> Option<()> {
+        let mut reader = Reader(body);
+        let number = reader.integer(6)?;
+        let _flags = reader.bytes(2)?;
+        let mut name = || {
+            let name = String::from_utf8_lossy(reader.prefixed(1)?);
+            reader.byte().map(|_terminator| name)
+        };
+        let covered = coverage.table(&name()?, &name()?);
+        let table = covered.map(|covered| MappedTable {
+            columns: parse_columns(reader).filter(|logged| logged.len() == covered.encodings.len()),
+            covered: covered.clone(),
+        });
+        self.tables.insert(number, table.map(Arc::new));
+        Some(())
+    }
+
+    /// Takes a row event. Returns `None` if its table is unknown.
+    pub(super) fn add_rows(
+        &mut self,
+        body: &[u8],
+        operation: Operation,
+        format: Format,
+        bytes_max: usize,
+    ) -> Option<()> {
+        let mut reader = Reader(body);
+        let Some(table) = self.tables.get(&reader.integer(6)?)?.clone() else {
+            return Some(());
+        };
+        let covered = &table.covered;
+        if operation == Operation::Delete {
+            self.invalidate(&covered.on_delete);
+        }
+        let decoded = self.decode(&table, reader, operation, format, bytes_max);
+        if decoded.is_none() {
+            self.invalidate(&covered.id);
+            if operation == Operation::Update {
+                self.invalidate(covered.on_update.values().flatten());
+            }
+        }
+        Some(())
+    }
+
+    /// Also drops their changes, which would no longer be all, nor the last ones to their rows.
+    pub(super) fn invalidate<'a>(&mut self, tables: impl IntoIterator<Item = &'a TableId>) {
+        for &table in tables {
+            if self.invalidated.insert(table) {
+                self.changes.retain(|change| change.table != table);
+                self.bytes = self.changes.iter().map(Change::bytes).sum();
+            }
+        }
+    }
+
+    /// Stops relying on the rows so far, which may not have been committed.
+    pub(super) fn doubt(&mut self) {
+        let tables = BTreeSet::from_iter(self.changes.iter().map(|change| change.table));
+        self.invalidate(&tables);
+    }
+
+    pub(super) fn into_commit(self, seq: u64) -> Commit {
+        Commit {
+            seq,
+            changes: self.changes,
+            invalidated: self.invalidated,
+            ..Commit::default()
+        }
+    }
+
+    /// Returns `None` if the rows cannot be told apart.
+    fn decode(
+        &mut self,
+        table: &MappedTable,
+        mut reader: Reader<'_>,
+        operation: Operation,
+        format: Format,
+        bytes_max: usize,
+    ) -> Option<()> {
+        let covered = &table.covered;
+        let columns = table.columns.as_ref()?;
+        let _flags = reader.bytes(2)?;
+        let extra_len = match format {
+            Format::Version1 => 0,
+            // The length includes its own two bytes.
+            Format::Version2 => reader.integer(2)?.checked_sub(2)?,
+            Format::Opaque => return None,
+        };
+        reader.bytes(extra_len as usize)?;
+        let count = reader.count().filter(|count| *count == columns.len())?;
+        let mut present = |has_image: bool| match has_image {
+            true => reader.bitmap(count).map(|bits| Some(Vec::from_iter(bits))),
+            false => Some(None),
+        };
+        let in_before = present(operation != Operation::Insert)?;
+        let in_after = present(operation != Operation::Delete)?;
+        let can_cascade = operation == Operation::Update && !covered.on_update.is_empty();
+        while !reader.0.is_empty() {
+            let id = covered.id.filter(|id| !self.invalidated.contains(id));
+            if id.is_none() && !can_cascade {
+                break;
+            }
+            let remaining = reader.0.len();
+            let mut image = |present: &Option<Vec<bool>>| match present {
+                Some(present) => read_image(&mut reader, columns, present).map(Some),
+                None => Some(None),
+            };
+            let before = image(&in_before)?;
+            let after = image(&in_after)?;
+            if reader.0.len() == remaining {
+                return None;
+            }
+            if let (Some(before), Some(after)) = (&before, &after) {
+                self.cascade_update(covered, before, after);
+            }
+            if let Some(id) = id {
+                let change = table.to_change(id, before.as_deref(), after.as_deref());
+                self.add(id, change, bytes_max);
+            }
+        }
+        Some(())
+    }
+
+    fn cascade_update(&mut self, table: &CoveredTable, before: &[Cell<'_>], after: &[Cell<'_>]) {
+        for (&column, descendants) in &table.on_update {
+            if after[column] != Cell::Absent && after[column] != before[column] {
+                self.invalidate(descendants);
+            }
+        }
+    }
+
+    fn add(&mut self, table: TableId, change: Option<Change>, bytes_max: usize) {
+        match change {
+            _ if self.invalidated.contains(&table) => {}
+            Some(change) if self.bytes + change.bytes() <= bytes_max => {
+                self.bytes += change.bytes();
+                self.changes.push(change);
+            }
+            _ => self.invalidate(&[table]),
+        }
+    }
+}
+
+impl MappedTable {
+    /// Returns `None` if the table has no key, or an image lacks a captured column.
+    fn to_change(
+        &self,
+        id: TableId,
+        before: Option<&[Cell<'_>]>,
+        after: Option<&[Cell<'_>]>,
+    ) -> Option<Change> {
+        let key = Some(&self.covered.key).filter(|key| !key.is_empty())?;
+        let decode = |image: Option<&[Cell<'_>]>| match image {
+            Some(image) => self.to_row(image).map(Some),
+            None => Some(None),
+        };
+        let old_row = decode(before)?;
+        let key_of = |row: &Row| key.iter().map(|column| row[*column].clone()).collect();
+        Some(Change {
+            table: id,
+            old_key: old_row.as_ref().map(key_of),
+            old_row,
+            row: decode(after)?,
+        })
+    }
+
+    fn to_row(&self, image: &[Cell<'_>]) -> Option<Row> {
+        let columns = self.columns.iter().flatten().zip(&self.covered.encodings);
+        let values = columns
+            .zip(image)
+            .map(|((storage, encoding), cell)| match cell {
+                _ if *encoding == Encoding::Unknown => Some(Value::Unchanged),
+                Cell::Absent => None,
+                Cell::Null => Some(Value::Null),
+                Cell::Stored(bytes) => storage.decode(encoding, bytes),
+            });
+        values.collect()
+    }
+}
+
+fn parse_columns(mut reader: Reader<'_>) -> Option<Vec<Storage>> {
+    let count = reader.count()?;
+    let type_codes = reader.bytes(count)?;
+    let metadata_len = reader.count()?;
+    let mut metadata = Reader(reader.bytes(metadata_len)?);
+    let parse = |type_code: &u8| Storage::parse(*type_code, &mut metadata);
+    type_codes.iter().map(parse).collect()
+}
+
+/// An image has a bit for each `present` column that is NULL, and then the other values.
+fn read_image<'a>(
+    reader: &mut Reader<'a>,
+    columns: &[Storage],
+    present: &[bool],
+) -> Option<Vec<Cell<'a>>> {
+    let mut nulls = reader.bitmap(present.iter().filter(|is_present| **is_present).count())?;
+    let read = |(storage, is_present): (&Storage, &bool)| match is_present {
+        false => Some(Cell::Absent),
+        true if nulls.next()? => Some(Cell::Null),
+        true => storage.read(reader).map(Cell::Stored),
+    };
+    columns.iter().zip(present).map(read).collect()
+}

@@ -1,0 +1,292 @@
+//! Reads the tables, views, keys and functions of the URL's database from `information_schema`.
+
+pub(crate) mod cascade;
+mod column;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use database::{Catalog, Dialect, Error, Session, Table};
+
+use self::cascade::{Action, Reference};
+use self::column::Declaration;
+pub(crate) use self::column::Encoding;
+use crate::client::Connection;
+
+const SESSION: &str = "select database(), @@lower_case_table_names, @@sql_mode, @@time_zone,
+    @@collation_connection, @@system_time_zone";
+
+const TABLES: &str = "select table_name, table_type, engine
+    from information_schema.tables where table_schema = database()";
+
+const COLUMNS: &str = "select table_name, column_name, data_type, column_type, collation_name,
+        is_nullable, extra
+    from information_schema.columns where table_schema = database() order by ordinal_position";
+
+const INDEXES: &str = "select table_name, index_name, non_unique, column_name
+    from information_schema.statistics where table_schema = database() order by seq_in_index";
+
+const VIEWS: &str = "select table_name, view_definition
+    from information_schema.views where table_schema = database()";
+
+const REFERENCES: &str = "select table_name, constraint_name, lower(column_name),
+        referenced_table_schema, referenced_table_name, lower(referenced_column_name)
+    from information_schema.key_column_usage
+    where table_schema = database() and referenced_table_name is not null";
+
+const ACTIONS: &str = "select table_name, constraint_name, delete_rule, update_rule
+    from information_schema.referential_constraints where constraint_schema = database()";
+
+const FUNCTIONS: &str = "select lower(routine_name), last_altered from information_schema.routines
+    where routine_schema = database() and routine_type = 'FUNCTION'";
+
+/// The catalog, and what else is needed to decode the binary log.
+pub(crate) struct Schema {
+    pub(crate) catalog: Catalog,
+    pub(crate) database: String,
+    pub(crate) casing: Casing,
+    /// Each table's columns in the order of the log, with their names in lower case. Here and in
+    /// `references`, a table's name is [normalized](Casing::normalize).
+    pub(crate) layouts: BTreeMap<String, Vec<(String, Encoding)>>,
+    pub(crate) references: Vec<Reference>,
+}
+
+/// Whether case distinguishes the names of tables and databases: `lower_case_table_names`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Casing {
+    Sensitive,
+    Insensitive,
+}
+
+/// What the server's views say about one table.
+#[derive(Default)]
+struct Parts {
+    table_type: String,
+    engine: String,
+    columns: Vec<Declaration>,
+    indexes: BTreeMap<String, Index>,
+    view: String,
+}
+
+#[derive(Default)]
+struct Index {
+    is_unique: bool,
+    /// An expression has an empty name.
+    columns: Vec<String>,
+}
+
+impl Casing {
+    pub(crate) fn normalize(self, name: &str) -> String {
+        match self {
+            Self::Sensitive => name.to_owned(),
+            Self::Insensitive => name.to_lowercase(),
+        }
+    }
+}
+
+impl Schema {
+    /// The parts come from several statements, so concurrent DDL can leave them inconsistent.
+    pub(crate) async fn load(connection: &mut Connection) -> Result<Self, Error> {
+        let [database, lower_case, values @ ..] = connection.query_one::<6>(SESSION).await?;
+        let casing = match &*lower_case {
+            "0" => Casing::Sensitive,
+            _ => Casing::Insensitive,
+        };
+        let tables = load_tables(connection).await?;
+        let layout = |(name, parts): (&String, &Parts)| (casing.normalize(name), parts.layout());
+        let mut schema = Self {
+            catalog: Catalog::new(Dialect::Mysql, Vec::new()),
+            layouts: tables.iter().map(layout).collect(),
+            references: Vec::new(),
+            database,
+            casing,
+        };
+        schema.references = schema.load_references(connection).await?;
+        let exposed = cascade::descendants_of_unknown(&schema.references);
+        for (name, parts) in &tables {
+            let is_exposed = exposed.contains(&*casing.normalize(name));
+            let table = parts.to_table(&schema.database, name, is_exposed);
+            schema.catalog.tables.push(Arc::new(table));
+        }
+        let catalog = &mut schema.catalog;
+        for [name, altered_at] in connection.query(FUNCTIONS).await? {
+            // Even one that is declared DETERMINISTIC NO SQL can read tables.
+            catalog.volatile_functions.insert(name.clone());
+            catalog.definitions.insert(name, altered_at);
+        }
+        let names = [
+            "sql_mode",
+            "time_zone",
+            "collation_connection",
+            "system_time_zone",
+        ];
+        catalog.session = Session {
+            search_path: vec![schema.database.clone()],
+            settings: names.map(str::to_owned).into_iter().zip(values).collect(),
+            ..Session::default()
+        };
+        catalog.database_id.clone_from(&connection.server.id);
+        Ok(schema)
+    }
+
+    async fn load_references(&self, connection: &mut Connection) -> Result<Vec<Reference>, Error> {
+        let mut actions = BTreeMap::new();
+        for [table, name, on_delete, on_update] in connection.query(ACTIONS).await? {
+            let rules = (Action::parse(&on_delete), Action::parse(&on_update));
+            actions.insert((table, name), rules);
+        }
+        let normalize = |name: &str| self.casing.normalize(name);
+        let mut references = Vec::new();
+        for row in connection.query(REFERENCES).await? {
+            let [child, name, child_column, database, parent, parent_column] = row;
+            let parent = normalize(&parent);
+            let is_known = normalize(&database) == normalize(&self.database)
+                && self.layouts.contains_key(&parent);
+            let rules = actions.get(&(child.clone(), name)).copied();
+            let (on_delete, on_update) = rules.unwrap_or((Action::Unknown, Action::Unknown));
+            references.push(Reference {
+                child: normalize(&child),
+                child_column,
+                parent: is_known.then_some(parent),
+                parent_column,
+                on_delete,
+                on_update,
+            });
+        }
+        Ok(references)
+    }
+}
+
+/// The columns of each index of `table`, up to its first expression.
+pub(crate) async fn indexes(
+    connection: &mut Connection,
+    table: &str,
+) -> Result<Vec<Vec<String>>, Error> {
+    let indexes = load_indexes(connection).await?.remove(table);
+    let columns = |index: Index| {
+        let names = index.columns.into_iter();
+        names.take_while(|name| !name.is_empty()).collect()
+    };
+    Ok(indexes
+        .unwrap_or_default()
+        .into_values()
+        .map(columns)
+        .collect())
+}
+
+async fn load_indexes(
+    connection: &mut Connection,
+) -> Result<BTreeMap<String, BTreeMap<String, Index>>, Error> {
+    let mut tables = BTreeMap::<_, BTreeMap<_, Index>>::new();
+    for [table, name, non_unique, column] in connection.query(INDEXES).await? {
+        let index = tables.entry(table).or_default().entry(name).or_default();
+        index.is_unique = non_unique == "0";
+        index.columns.push(column);
+    }
+    Ok(tables)
+}
+
+async fn load_tables(connection: &mut Connection) -> Result<BTreeMap<String, Parts>, Error> {
+    let mut tables = BTreeMap::<_, Parts>::new();
+    for [name, table_type, engine] in connection.query(TABLES).await? {
+        let parts = tables.entry(name).or_default();
+        parts.table_type = table_type;
+        parts.engine = engine;
+    }
+    for row in connection.query(COLUMNS).await? {
+        let [
+            table,
+            name,
+            data_type,
+            column_type,
+            collation,
+            nullable,
+            extra,
+        ] = row;
+        tables.entry(table).or_default().columns.push(Declaration {
+            name,
+            data_type,
+            column_type,
+            collation,
+            is_nullable: nullable == "YES",
+            extra,
+        });
+    }
+    for (table, indexes) in load_indexes(connection).await? {
+        tables.entry(table).or_default().indexes = indexes;
+    }
+    for [table, definition] in connection.query(VIEWS).await? {
+        tables.entry(table).or_default().view = definition;
+    }
+    tables.retain(|_, parts| !parts.table_type.is_empty());
+    Ok(tables)
+}
+
+impl Parts {
+    fn layout(&self) -> Vec<(String, Encoding)> {
+        let entry = |column: &Declaration| (column.name.to_lowercase(), column.encoding());
+        self.columns.iter().map(entry).collect()
+    }
+
+    /// `is_exposed` is true if a cascade from a table outside the catalog can change it.
+    fn to_table(&self, database: &str, name: &str, is_exposed: bool) -> Table {
+        let (hidden, shown): (Vec<_>, Vec<_>) = self
+            .columns
+            .iter()
+            .partition(|column| column.is_invisible());
+        let problem = self.problem(database, name, is_exposed);
+        // The log has columns that the catalog lacks, and it logs a versioned delete as an update.
+        let has_plain_rows = hidden.is_empty() && self.table_type == "BASE TABLE";
+        let types = self.columns.iter().map(|column| &*column.column_type);
+        Table {
+            schema: database.to_owned(),
+            name: name.to_owned(),
+            is_visible: true,
+            columns: shown.iter().map(|column| column.to_column()).collect(),
+            hidden_columns: hidden.iter().map(|column| column.name.clone()).collect(),
+            key: self.key().filter(|_| has_plain_rows).unwrap_or_default(),
+            view: Some(self.view.clone()).filter(|definition| !definition.is_empty()),
+            can_be_polled: problem.is_some(),
+            problem,
+            revision: Vec::from_iter(types).join(", "),
+            ..Table::default()
+        }
+    }
+
+    /// The primary key, or else a unique index that identifies rows as well.
+    fn key(&self) -> Option<Vec<usize>> {
+        let position = |name: &String| {
+            self.columns.iter().position(|column| {
+                let is_exact = !matches!(column.encoding(), Encoding::Unknown | Encoding::Float);
+                column.name == *name && is_exact && !column.is_nullable
+            })
+        };
+        let primary = self.indexes.get("PRIMARY").into_iter();
+        let mut unique = primary.chain(self.indexes.values().filter(|index| index.is_unique));
+        unique.find_map(|index| index.columns.iter().map(position).collect())
+    }
+
+    fn problem(&self, database: &str, name: &str, is_exposed: bool) -> Option<String> {
+        let quoted = Dialect::Mysql.quote(name);
+        let database = Dialect::Mysql.quote(database);
+        match (&*self.table_type, &*self.engine) {
+            ("VIEW", _) if self.view.is_empty() => Some(format!(
+                "the definition of the view {quoted} is hidden; grant SHOW VIEW on {database}.* to \
+                 the user of Tidings"
+            )),
+            ("VIEW", _) => None,
+            ("SEQUENCE", _) => Some(format!("{quoted} is a sequence; read a table instead")),
+            (_, "InnoDB") => is_exposed.then(|| {
+                format!(
+                    "a foreign key can cascade to {quoted} from a table that is hidden or outside \
+                     {database}; grant SELECT on {database}.* to the user of Tidings, or move that \
+                     table there"
+                )
+            }),
+            (_, engine) => Some(format!(
+                "{quoted} uses the storage engine {engine}, not InnoDB; run: ALTER TABLE {quoted} \
+                 ENGINE = InnoDB;"
+            )),
+        }
+    }
+}

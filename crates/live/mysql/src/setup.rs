@@ -1,0 +1,145 @@
+//! Finds the settings and privileges that streaming lacks, each with its fix.
+
+use std::collections::BTreeMap;
+
+use database::{Dialect, Error};
+
+use crate::binlog::{Events, LogEnd};
+use crate::client::{Connection, Connector, Flavor};
+
+const VARIABLES: &str = "show global variables where variable_name in ('log_bin', 'binlog_format',
+    'binlog_order_commits', 'binlog_row_image', 'binlog_transaction_compression',
+    'log_replica_updates', 'log_slave_updates', 'read_only', 'wsrep_on')";
+
+/// The test of the privileges receives only the first event, which is tiny.
+const TRIAL_PACKET_BYTES: usize = 1 << 20;
+
+/// The server's global variables, by name.
+struct Variables(BTreeMap<String, String>);
+
+impl Variables {
+    async fn load(connection: &mut Connection) -> Result<Self, Error> {
+        let rows = connection.query(VARIABLES).await?.into_iter();
+        Ok(Self(rows.map(|[name, value]| (name, value)).collect()))
+    }
+
+    fn is(&self, name: &str, value: &str) -> bool {
+        self.0.get(name).is_some_and(|own| own == value)
+    }
+
+    /// Its value, if the server has it and it is not `expected`.
+    fn unless(&self, name: &str, expected: &str) -> Option<&String> {
+        self.0.get(name).filter(|own| *own != expected)
+    }
+}
+
+/// Why the log would lack changes, or cannot be read. Each has the form `cause; fix`.
+pub(crate) async fn obstacles(
+    connector: &Connector,
+    connection: &mut Connection,
+) -> Result<Vec<String>, Error> {
+    let mut obstacles = setting_obstacles(connection).await?;
+    let trial = async {
+        let end = LogEnd::read(connection).await?;
+        let replica = connector.connect(TRIAL_PACKET_BYTES).await?;
+        Events::open(replica, &end).await.map(|_| end)
+    };
+    let database = &connector.address.database;
+    match Box::pin(trial).await {
+        Ok(end) if end.includes(database) => {}
+        Ok(_) => obstacles.push(format!(
+            "the binary log leaves out the database {}; remove `binlog_do_db` and \
+             `binlog_ignore_db` from the server's configuration, and restart it",
+            Dialect::Mysql.quote(database)
+        )),
+        Err(Error::Sql(refusal) | Error::Setup(refusal)) => {
+            let [account] = connection.query_one("select current_user()").await?;
+            let (user, host) = account.rsplit_once('@').unwrap_or_default();
+            let [user, host] = [user, host].map(|name| name.replace('\'', "''"));
+            obstacles.push(format!(
+                "the server refuses its binary log ({}); run: GRANT REPLICATION SLAVE, \
+                 REPLICATION CLIENT ON *.* TO '{user}'@'{host}';",
+                refusal.replace("; ", ": ")
+            ));
+        }
+        // Without a log, the trial has no position to start from.
+        Err(_) if !obstacles.is_empty() => {}
+        Err(error) => return Err(error),
+    }
+    Ok(obstacles)
+}
+
+/// Those of the [`obstacles`] that can arise while a stream runs.
+pub(crate) async fn setting_obstacles(connection: &mut Connection) -> Result<Vec<String>, Error> {
+    let variables = Variables::load(connection).await?;
+    let flavor = connection.server.flavor;
+    let mut obstacles = Vec::new();
+    if flavor == Flavor::Mysql && connection.server.version < (8, 0, 0) {
+        obstacles.push("streaming needs MySQL 8.0 or later; upgrade the server".to_owned());
+    }
+    if !variables.is("log_bin", "ON") {
+        let fix = "add `log_bin` to the server's configuration, and restart it";
+        obstacles.push(format!("the binary log is off; {fix}"));
+    }
+    if let Some(format) = variables.unless("binlog_format", "ROW") {
+        let fix = set(flavor, "binlog_format", "ROW");
+        obstacles.push(format!("`binlog_format` is {format}; {fix}"));
+    }
+    if variables.is("binlog_order_commits", "OFF") {
+        let fix = set(flavor, "binlog_order_commits", "ON");
+        obstacles.push(format!("`binlog_order_commits` is OFF; {fix}"));
+    }
+    let names = ["log_replica_updates", "log_slave_updates"];
+    if let Some(name) = names.into_iter().find(|name| variables.is(name, "OFF"))
+        && may_replicate(connection, &variables).await?
+    {
+        obstacles.push(format!(
+            "the binary log lacks what the server replicates from others; add `{name}` to its \
+             configuration, and restart it"
+        ));
+    }
+    Ok(obstacles)
+}
+
+/// The settings with which a stream is correct, but costs more.
+pub(crate) async fn inefficiencies(connection: &mut Connection) -> Result<Vec<String>, Error> {
+    let variables = Variables::load(connection).await?;
+    let flavor = connection.server.flavor;
+    let mut warnings = Vec::new();
+    if let Some(image) = variables.unless("binlog_row_image", "FULL") {
+        warnings.push(format!(
+            "`binlog_row_image` is {image}, so a write has every result on its table read again; {}",
+            set(flavor, "binlog_row_image", "FULL")
+        ));
+    }
+    if variables.is("binlog_transaction_compression", "ON") {
+        warnings.push(format!(
+            "`binlog_transaction_compression` is ON, so Tidings holds each transaction in memory \
+             whole, whatever its size; {}",
+            set(flavor, "binlog_transaction_compression", "OFF")
+        ));
+    }
+    Ok(warnings)
+}
+
+/// MySQL logs what it replicates unless it is told otherwise. MariaDB must be told to.
+async fn may_replicate(connection: &mut Connection, variables: &Variables) -> Result<bool, Error> {
+    if connection.server.flavor == Flavor::Mysql
+        || variables.is("read_only", "ON")
+        || variables.is("wsrep_on", "ON")
+    {
+        return Ok(true);
+    }
+    let rows = connection.query("show global status like 'Slaves_running'");
+    Ok(rows.await?.iter().any(|[_, count]| count != "0"))
+}
+
+/// Open sessions keep their own value of a variable.
+fn set(flavor: Flavor, name: &str, value: &str) -> String {
+    match flavor {
+        Flavor::Mysql => format!("run `SET PERSIST {name} = {value}`, and restart the application"),
+        Flavor::Mariadb => {
+            format!("add `{name} = {value}` to the server's configuration, and restart it")
+        }
+    }
+}
