@@ -1,10 +1,10 @@
-"""Runs each test on SQLite and on Postgres."""
+"""Runs each test on SQLite and on Postgres. `live.only` chooses others, such as "mysql"."""
 
 from contextlib import closing
 
 import pytest
 from live import App
-from mysql_server import Mysql
+from mysql_server import FLAVORS, Mysql
 from postgres import Postgres
 
 
@@ -35,7 +35,9 @@ def mysql_servers():
 
 @pytest.fixture(params=["sqlite", "postgres"])
 def app(request, tmp_path):
-    app = App(tmp_path, request.param == "postgres" and request.getfixturevalue("cluster"))
+    postgres = request.param == "postgres" and request.getfixturevalue("cluster")
+    mysql = request.param in FLAVORS and request.getfixturevalue("mysql_servers")(request.param)
+    app = App(tmp_path, postgres, mysql)
     yield app
     with closing(app.db):
         app.stop()

@@ -33,7 +33,9 @@ jwt_secret = "{SECRET}"
 rate_per_second = 0
 frames_per_second = 100000
 frames_burst = 100000
-[mutations.nothing]
+"""
+# For `App.position`. MySQL has no mutations.
+NOTHING = """[mutations.nothing]
 sql = "select 1"
 policy = "true"
 """
@@ -48,9 +50,9 @@ def token(**claims):
     return (signed + b"." + encode(hmac.digest(SECRET.encode(), signed, "sha256"))).decode()
 
 
-def only(database):
-    """Runs a test on one database."""
-    return pytest.mark.parametrize("app", [database], indirect=True)
+def only(*databases):
+    """Runs a test on these databases."""
+    return pytest.mark.parametrize("app", databases, indirect=True)
 
 
 def seq(cursor):
@@ -58,10 +60,14 @@ def seq(cursor):
 
 
 class App:
-    """The application's own connection to an empty database, and Tidings beside it."""
+    """The application's own connection to an empty database, and Tidings beside it.
 
-    def __init__(self, folder, postgres):
+    The database is on the server `postgres` or `mysql`, or else a SQLite file.
+    """
+
+    def __init__(self, folder, postgres=None, mysql=None):
         self.folder, self.is_postgres, self.process = folder, bool(postgres), None
+        self.mysql = mysql
         self.database = f"sqlite:{folder}/app.db"
         self.env = dict(os.environ)
         # The command through which Tidings is run.
@@ -71,15 +77,25 @@ class App:
             name = f"test_{uuid.uuid4().hex}"
             postgres.ask(f"create database {name}")
             self.database = postgres.url.removesuffix("postgres") + name
+        elif mysql:
+            self.database_name = mysql.create_database()
+            self.database = mysql.url(self.database_name)
         self.db = self.connect()
 
     def connect(self):
+        if self.mysql:
+            return self.mysql.connect(self.database_name)
         if self.is_postgres:
             return psycopg.connect(self.database, autocommit=True, prepare_threshold=None)
         return sqlite3.connect(self.folder / "app.db", timeout=PATIENCE_S, isolation_level=None)
 
     def sql(self, script):
-        (self.db.execute if self.is_postgres else self.db.executescript)(script)
+        if self.mysql:
+            # Closing the cursor waits for every statement.
+            with self.db.cursor() as cursor:
+                cursor.execute(script)
+        else:
+            (self.db.execute if self.is_postgres else self.db.executescript)(script)
 
     def migrate(self, script):
         """Changes the schema, and waits until the server follows the new one.
@@ -95,12 +111,14 @@ class App:
         wait_for(lambda: self.metric("database_connected"))
 
     def select(self, sql):
-        result = self.db.execute(sql)
+        result = self.db.cursor()
+        result.execute(sql)
         names = [column[0] for column in result.description]
         return [dict(zip(names, row, strict=True)) for row in result]
 
     def configure(self, config):
-        text = f'{config}\n{BASE}\n[database]\nurl = "{self.database}"\n'
+        base = BASE if self.mysql else BASE + NOTHING
+        text = f'{config}\n{base}\n[database]\nurl = "{self.database}"\n'
         (self.folder / "tidings.toml").write_text(text)
 
     def start(self, config=None, is_connected=True):
