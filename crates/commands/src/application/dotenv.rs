@@ -40,7 +40,7 @@ impl Variables {
         variables
     }
 
-    /// Returns the value at the start of `text`, and the lines after it. A quoted one can span lines.
+    /// Returns the value at the start of `text`, and the lines after it. Quotes can span lines.
     fn value<'a>(&self, text: &'a str) -> (String, &'a str) {
         let start = text.trim_start_matches(|blank: char| blank.is_whitespace() && blank != '\n');
         let quote = start.chars().next().filter(|first| "\"'`".contains(*first));

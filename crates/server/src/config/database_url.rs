@@ -1,4 +1,4 @@
-//! The forms of `database.url`.
+//! The forms of `database.url`, after `commands::application` has rewritten those of frameworks.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -43,21 +43,6 @@ fn is_mysql(scheme: &str) -> bool {
     ["mariadb", "mysql", "mysql2", "mysqlgis", "trilogy"].contains(&dialect)
 }
 
-/// Rewrites what only SQLAlchemy understands: a driver in the scheme, and three slashes before a
-/// relative path. Such a path is absolute for us, unless only the relative file `exists`.
-pub(super) fn from_sqlalchemy(url: &str, exists: impl Fn(&Path) -> bool) -> Option<String> {
-    let (scheme, rest) = url.split_once("://")?;
-    let dialect = scheme.split('+').next()?;
-    let is_relative = |path: &&str| !exists(Path::new(rest)) && exists(Path::new(path));
-    match (dialect, rest.strip_prefix('/')) {
-        ("sqlite", path) if let Some(path) = path.filter(is_relative) => {
-            Some(format!("sqlite:{path}"))
-        }
-        ("sqlite" | "postgresql", _) if dialect != scheme => Some(format!("{dialect}://{rest}")),
-        _ => None,
-    }
-}
-
 impl fmt::Display for DatabaseUrl<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (scheme, mut rest) = match self {
@@ -93,26 +78,6 @@ impl fmt::Display for DatabaseUrl<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn sqlalchemy_urls_are_adapted() {
-        let exists = |path: &Path| {
-            ["a.db", "both.db", "/both.db"]
-                .map(Path::new)
-                .contains(&path)
-        };
-        for (url, adapted) in [
-            ("sqlite:///a.db", Some("sqlite:a.db")),
-            ("sqlite+aiosqlite:///a.db", Some("sqlite:a.db")),
-            ("sqlite:////a.db", None),
-            ("sqlite:///both.db", None),
-            ("sqlite:///missing.db", None),
-            ("postgresql+psycopg://u@h/d", Some("postgresql://u@h/d")),
-            ("mysql+pymysql://u@h/d", None),
-        ] {
-            assert_eq!(from_sqlalchemy(url, exists).as_deref(), adapted, "{url}");
-        }
-    }
 
     #[test]
     fn urls_are_normalised_and_shown_without_passwords() {

@@ -13,7 +13,7 @@ use super::queries::{self, QueryTables};
 use super::{
     ChannelTables, ConfigError, DEFAULT_FILE, DatabaseUrl, LOG_VARIABLE, Secret, Settings,
 };
-use super::{channels, database_url, keys, recordings, suggest, value};
+use super::{channels, keys, recordings, suggest, value};
 
 impl Settings {
     pub(super) fn read_file(&mut self, named: Option<&Path>) -> Result<(), ConfigError> {
@@ -174,7 +174,7 @@ impl Settings {
         Ok(())
     }
 
-    /// Rewrites the URLs of databases as Tidings writes them. `database.url` can name a `.env` file.
+    /// Rewrites the URLs of databases as Tidings writes them. The first can name a `.env` file.
     pub(super) fn adopt_database_urls(&mut self) -> Result<(), ConfigError> {
         if let Some(file) = self.database_url.as_ref().map(Secret::as_str)
             && application::is_env_file(file)
@@ -192,14 +192,9 @@ impl Settings {
         Ok(())
     }
 
-    /// Expands `~` in the values that are either a path or a URL, and adapts SQLAlchemy's URLs.
+    /// Expands `~` in the values that are either a path or a URL.
     pub(super) fn expand_embedded_paths(&mut self) {
         self.jwt.jwks = self.jwt.jwks.as_deref().map(value::path);
-        if let Some(url) = &self.database_url
-            && let Some(adapted) = database_url::from_sqlalchemy(url.as_str(), Path::exists)
-        {
-            self.database_url = Secret::shared(&adapted);
-        }
         if let Ok(DatabaseUrl::Sqlite(path)) = self.database() {
             let path = value::path(&path.to_string_lossy());
             if path.starts_with('/') {

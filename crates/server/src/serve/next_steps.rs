@@ -15,6 +15,7 @@ Start again with your application's database, such as one of these:
 
   tidings dev --database sqlite:app.db
   tidings dev --database postgres://USER@HOST/NAME
+  tidings dev --database mysql://USER@HOST/NAME
 
 ";
 
