@@ -29,6 +29,8 @@ $app->afterBootstrapping(LoadConfiguration::class, static function () use ($stor
     $database = str_starts_with($url, 'sqlite:')
         ? ['driver' => 'sqlite', 'database' => substr($url, strlen('sqlite:'))]
         : ['url' => $url];
+    // The scenarios expect the count of an update to include unchanged rows.
+    $counting = str_starts_with($url, 'mysql:') ? [PDO::MYSQL_ATTR_FOUND_ROWS => true] : [];
     config([
         'auth.defaults.guard' => 'web',
         'auth.guards.web' => ['driver' => 'session', 'provider' => 'users'],
@@ -40,7 +42,7 @@ $app->afterBootstrapping(LoadConfiguration::class, static function () use ($stor
             'file' => ['driver' => 'file', 'path' => "$storage/cache"],
         ]],
         'database' => ['default' => 'main', 'connections' => [
-            'main' => $database,
+            'main' => $database + ['options' => $counting],
             'manual' => $database + ['options' => [PDO::ATTR_AUTOCOMMIT => false]],
             'other' => ['driver' => 'sqlite', 'database' => ':memory:'],
             'persistent' => $database + ['options' => [PDO::ATTR_PERSISTENT => true]],

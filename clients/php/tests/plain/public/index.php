@@ -9,7 +9,9 @@ Tidings\Live::start();
 
 [$dsn, $user] = require __DIR__ . '/../database.php';
 $password = null;
-$db = new Tidings\PDO($dsn, $user, $password);
+// The scenarios expect the count of an update to include unchanged rows.
+$options = str_starts_with($dsn, 'mysql:') ? [PDO::MYSQL_ATTR_FOUND_ROWS => true] : [];
+$db = new Tidings\PDO($dsn, $user, $password, $options);
 
 [, $name, $id] = explode('/', parse_url($_SERVER['REQUEST_URI'], PHP_URL_PATH)) + ['', '', ''];
 $routes = require __DIR__ . '/../routes.php';
