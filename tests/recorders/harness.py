@@ -11,7 +11,6 @@ import httpx
 import tools
 from applications import ROOT
 from live import TLS, App
-from mysql_app import MysqlApp
 from mysql_server import Mysql
 from ports import free_port
 from recorder import Page, Recorder, Socket, add_token
@@ -55,7 +54,7 @@ class Backend:
     def __init__(self, folder, server):
         """`server` is a Postgres cluster, a `Mysql`, or None for SQLite."""
         if isinstance(server, Mysql):
-            self.app = app = MysqlApp(folder, server)
+            self.app = app = App(folder, mysql=server)
             app.sql(SCHEMA.replace("timestamp", "datetime"))
         else:
             self.app = app = App(folder, server)

@@ -102,7 +102,7 @@ def test_the_recording_starts_before_the_first_statement(site, monkeypatch):
     def rename():
         names.append(f"renamed for {site.application}")
         with closing(site.backend.app.connect()) as connection:
-            connection.execute(f"update teams set name = '{names[0]}' where id = {TEAM}")
+            connection.cursor().execute(f"update teams set name = '{names[0]}' where id = {TEAM}")
 
     monkeypatch.setattr(site.proxy, "on_start", rename)
     response, _ = site.record(f"/transaction/{TEAM}")
