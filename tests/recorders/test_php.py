@@ -1,0 +1,305 @@
+"""What the recorder for PHP without Laravel must do besides the shared scenarios."""
+
+import functools
+import json
+import os
+import re
+import shutil
+import subprocess
+from contextlib import contextmanager
+from dataclasses import replace
+
+import pytest
+import tools
+from applications import PLAIN_PHP, ROOT, Application
+from harness import RECORD, TEAMS, running
+
+TEAM = TEAMS[0]
+HEADER = "Tidings-Recording"
+REFETCH = {"Tidings-Refetch": "1"}
+COMMAND = ["php", "serve.php", "session.use_strict_mode=1"]
+APPLICATION = Application("php", "own", "sqlite", COMMAND, PLAIN_PHP)
+
+
+@contextmanager
+def started(request, database):
+    backend = request.getfixturevalue(f"{database}_backend")
+    causes = ["before Tidings\\Live::start", "statement class", "renew the session"]
+    backend.app.expected_warnings += causes
+    folder = request.getfixturevalue("tmp_path_factory").mktemp("php")
+    with running(replace(APPLICATION, database=database), backend, folder) as site:
+        site.folder = folder
+        yield site
+
+
+@pytest.fixture(scope="module")
+def site(request):
+    with started(request, "sqlite") as site:
+        yield site
+
+
+@pytest.fixture(scope="module")
+def postgres_site(request):
+    with started(request, "postgres") as site:
+        yield site
+
+
+@pytest.fixture(scope="module")
+def mysql_site(request):
+    with started(request, "mariadb") as site:
+        yield site
+
+
+@pytest.fixture(params=["site", "postgres_site", "mysql_site"])
+def any_site(request):
+    return request.getfixturevalue(request.param)
+
+
+@functools.cache
+def vector_results():
+    script = ROOT / "clients/php/tests/vectors.php"
+    return json.loads(subprocess.check_output([tools.need("laravel"), script]))
+
+
+def test_the_shared_sql_vectors():
+    def normalize(vector):
+        outline = "".join(vector["outline"].lower().split()) if vector["kind"] == "write" else None
+        return vector["kind"], vector["effect"], outline
+
+    vectors = json.loads((ROOT / "clients/sql-vectors.json").read_text())
+    statements = vectors["statements"] + vectors["mysql"]["statements"]
+    for vector, result in zip(statements, vector_results()["statements"], strict=True):
+        assert normalize(result) == normalize(vector), vector["text"]
+    scripts = vectors["scripts"] + vectors["mysql"]["scripts"]
+    assert vector_results()["scripts"] == [script["statements"] for script in scripts]
+
+
+def test_the_shared_forms_of_variables():
+    variables = json.loads((ROOT / "clients/settings-vectors.json").read_text())["variables"]
+    for name, vectors in variables.items():
+        for vector, result in zip(vectors, vector_results()["variables"][name], strict=True):
+            assert result["value"] == vector["value"], vector
+            named = [name in warning for warning in result["warnings"]]
+            assert named == [True] * vector.get("is_wrong", False), vector
+
+
+def test_a_wrong_variable_is_logged_once_and_pages_are_served(sqlite_backend, tmp_path):
+    application = replace(APPLICATION, command=["env", "TIDINGS_URL=mark://hunter2", *COMMAND])
+    with running(application, sqlite_backend, tmp_path) as site:
+        pages = [site.http.get(f"/page/{TEAM}").raise_for_status() for _request in range(2)]
+    assert all('content="unavailable"' in page.text for page in pages)
+    log = (tmp_path / "application.log").read_text()
+    assert (log.count("TIDINGS_URL"), log.count("hunter2")) == (1, 0)
+
+
+def open_page(site, case, headers=None, **query):
+    """Returns the response, and the recording that its tag names."""
+    response = site.http.get("/shop/page.php", params={"case": case, **query}, headers=headers)
+    [recording_id] = re.findall(r'name="tidings-recording" content="(.+?)"', response.text)
+    return response, site.proxy.body(recording_id)
+
+
+@pytest.mark.parametrize("headers", [{}, REFETCH], ids=["view", "refetch"])
+@pytest.mark.parametrize("case", ["exit", "shutdown function", "destructor", "buffers"])
+def test_a_page_is_recorded_however_it_ends(site, case, headers):
+    response, body = open_page(site, case, headers)
+    assert f'content="{response.headers[HEADER]}"' in response.text
+    assert response.text.endswith(site.http.get(f"/teams/{TEAM}").json()["name"])
+    assert "teams" in body["statements"][0]["sql"]
+
+
+@pytest.mark.parametrize("case", ["fatal error", "own callback"])
+def test_a_page_is_recorded_whose_headers_are_out_of_our_hands(site, case):
+    assert "teams" in open_page(site, case)[1]["statements"][0]["sql"]
+
+
+def test_a_refusal_that_has_the_tag_follows_nothing(site):
+    response, body = open_page(site, "late error")
+    assert (response.status_code, body["statements"]) == (403, [])
+
+
+def test_a_response_without_a_body_gets_its_headers(site):
+    """PHP sends them only after it has removed the autoloaders."""
+    path = "/shop/page.php?case=empty"
+    allowed = site.http.options(path).headers["Access-Control-Allow-Headers"]
+    assert allowed == "X-Own, Tidings-Record, Tidings-Refetch"
+    assert site.http.post(path, headers=RECORD).headers["Tidings-Skipped"] == "post_reads"
+    site.http.get(path, headers={"Accept": "application/json"}).raise_for_status()
+    assert "was not recorded" not in (site.folder / "application.log").read_text()
+
+
+def test_a_late_start_is_reported_and_bounds_the_age(site):
+    _, body = open_page(site, "late start")
+    assert body["max_age_s"] == 60
+    assert ["call that earlier" in warning for warning in body["warnings"]] == [True, True]
+
+
+def test_a_page_in_a_subdirectory_serves_its_loader_with_the_nonce_of_its_policy(site):
+    response, _ = open_page(site, "nonce")
+    [source] = re.findall(r'<script src="(.+?)"[^>]* nonce="b\+c="', response.text)
+    assert source.startswith("/shop/page.php?")
+    assert "/v1/recordings/script.js" in site.http.get(source).text
+
+
+def test_a_route_is_named_by_its_path_and_its_routing_parameters(site):
+    _, body = open_page(site, "", action="show", page="2", token="hunter")
+    assert body["name"] == "/shop/page.php?action=show"
+
+
+def test_an_image_or_a_request_of_a_script_waits_for_no_call(site):
+    starts = len(site.proxy.starts)
+    for headers in [{"Accept": "image/png,*/*;q=0.8"}, {"X-Requested-With": "XMLHttpRequest"}]:
+        site.http.get(f"/teams/{TEAM}", headers=headers).raise_for_status()
+    assert len(site.proxy.starts) == starts
+
+
+def test_a_page_cache_is_bypassed_only_with_a_permit(site, monkeypatch):
+    def refetch(has_permit, query=""):
+        monkeypatch.setattr(site.proxy, "overrides", {"bypass_cache": has_permit})
+        return site.http.get(f"/shop/page.php?case=cache{query}", headers=REFETCH)
+
+    open_page(site, "cache")
+    name = site.backend.change("teams", "name", TEAM)
+    assert refetch(True, "&blind").headers[HEADER] == "unavailable"
+    assert site.proxy.body(refetch(False).headers[HEADER])["cache_hits"] == 1
+    assert name in refetch(True).text
+
+
+def visit_session(site, handler, headers=None, **changes):
+    query = {"handler": handler, "set": json.dumps(changes)}
+    return site.http.get("/shop/session.php", params=query, headers=headers)
+
+
+@pytest.mark.parametrize("handler", ["files", "open", "closed", "wrapped"])
+def test_a_refetch_saves_its_changes_but_neither_a_renewal_nor_a_consumed_flash(site, handler):
+    site.http.cookies.clear()
+    session_id = visit_session(site, handler, user=7, flash="Saved").json()["id"]
+    path = site.folder / f"sess_{session_id}"
+    renewed_at = int(path.stat().st_mtime) - 600
+    os.utime(path, (renewed_at, renewed_at))
+    for changes in [{}, {"flash": None}]:
+        refetch = visit_session(site, handler, REFETCH, **changes)
+        assert refetch.json() == {"id": session_id, "data": {"user": 7, "flash": "Saved"}}
+        assert "Set-Cookie" not in refetch.headers
+        assert site.proxy.body(refetch.headers[HEADER])["statements"] == []
+        assert path.stat().st_mtime == renewed_at
+    visit_session(site, handler, REFETCH, flash=None, token="b")
+    assert visit_session(site, handler).json()["data"] == {
+        "user": 7,
+        "flash": "Saved",
+        "token": "b",
+    }
+    os.utime(path, (renewed_at, renewed_at))
+    visit_session(site, handler)
+    assert path.stat().st_mtime > renewed_at
+
+
+def test_a_refetch_does_not_weaken_strict_mode(site):
+    cookie = {"Cookie": "PHPSESSID=chosen"}
+    assert visit_session(site, "files", REFETCH | cookie, user=7).json()["id"] != "chosen"
+    assert not (site.folder / "sess_chosen").exists()
+
+
+def test_a_save_handler_that_is_not_wrapped_is_recorded_and_reported(site):
+    site.http.cookies.clear()
+    body = site.proxy.body(visit_session(site, "unwrapped", REFETCH, step=1).headers[HEADER])
+    assert [entry["rows"] for entry in body["statements"]] == [1]
+    assert "sessionHandler()" in body["warnings"][0]
+
+
+def run_sql(site, case, **query):
+    """Returns the result, which equals that of PHP's own PDO, and the recording."""
+    query["case"] = case
+    response = site.http.get("/shop/sql.php", params=query, headers=RECORD)
+    assert response.json() == site.http.get("/shop/sql.php", params=query | {"plain": 1}).json()
+    return response.json(), site.proxy.body(response.headers[HEADER])
+
+
+@pytest.mark.parametrize("query", [{}, {"persistent": 1}], ids=["new", "persistent"])
+def test_each_execution_has_the_values_that_were_bound_by_then(any_site, query):
+    found, body = run_sql(any_site, "bindings", **query)
+    assert found == [70001, 70002, 70003, 70003, 70004]
+    values = [set(entry["params"]) for entry in body["statements"]]
+    assert values == [{70001}, {70002}, {"70003"}, {70004}]
+
+
+def test_an_own_statement_class_is_kept_and_shows_its_values_as_a_subclass(site):
+    result, body = run_sql(site, "own class")
+    assert result == [True, TEAM]
+    assert [entry.get("params") for entry in body["statements"]] == [None]
+    assert "extend Tidings\\PDOStatement" in body["warnings"][0]
+    _, body = run_sql(site, "subclass")
+    assert [entry.get("params") for entry in body["statements"]] == [[str(TEAM)]]
+
+
+def test_a_silent_error_reaches_the_application(any_site):
+    (result, error, _mode), body = run_sql(any_site, "silent errors")
+    assert (result, "nothing" in error[2]) == (False, True)
+    assert "nothing" in body["statements"][0]["sql"]
+
+
+def test_mysql_keeps_the_results_of_the_previous_statement(mysql_site):
+    result, body = run_sql(mysql_site, "previous statement")
+    assert result == ["1", len(TEAMS)]
+    assert body["connections"][-1]["settings"]["time_zone"] == "+02:00"
+
+
+def test_a_write_keeps_its_literals_to_itself_in_each_mode_of_mysql(mysql_site):
+    _, body = run_sql(mysql_site, "modes")
+    outlines = [entry["sql"] for entry in body["statements"]]
+    assert outlines == ["delete from `drafts` where title in (NULL)"] * 3
+    # The descriptions show all that was set.
+    assert not any("changed" in connection for connection in body["connections"])
+
+
+def test_recorded_reads_are_live_without_naming_the_database(any_site):
+    numbered = "$1" if any_site.backend.app.is_postgres else "?"
+    for column, table, call in [
+        ("name", "teams", ["select * from teams where id = ? and name <> ?", [TEAM, "it's ?"]]),
+        ("label", "counters", ["select * from counters where id = :id", {"id": TEAM}]),
+        ("title", "notes", [f"select * from notes where id = {numbered}", [TEAM]]),
+        ("title", "drafts", ["select * from drafts order by id limit ?", ["5"]]),
+    ]:
+        query = {"case": "record", "calls": json.dumps([call])}
+        recording_id = any_site.http.get("/shop/sql.php", params=query, headers=RECORD).headers[
+            HEADER
+        ]
+        assert "params" in any_site.proxy.body(recording_id)["statements"][0]
+        page = any_site.backend.subscribe(recording_id)
+        any_site.backend.change(table, column, TEAM)
+        assert page.last_reason() == "changed", call
+
+
+def test_a_recorded_write_has_no_literals_whatever_its_database(site):
+    calls = [
+        ['update visits set secret = "hunter2" where id = ?', [1], 1],
+        ["""update "drafts" set title = 'hunter2'""", [], 3],
+        [r"update visits set secret = 'it\'s hunter2'"],
+        [r"insert into visits values ('c:\', 'hunter2')"],
+        ["update visits set secret = $$ hunter2 $$"],
+    ]
+    _, body = run_sql(site, "record", calls=json.dumps(calls))
+    assert [entry["rows"] for entry in body["statements"]] == [1, 3]
+    assert "hunter2" not in json.dumps(body)
+
+
+def test_composer_installs_the_package_without_laravel(tmp_path):
+    repository = tmp_path / "repository"
+    shutil.copytree(ROOT / "clients/php", repository / "clients/php")
+    shutil.copy(ROOT / "composer.json", repository)
+    (tmp_path / "composer.json").write_text(json.dumps({"repositories": {"packagist.org": False}}))
+    guide = (ROOT / "docs/guide/php.md").read_text()
+    script = f"""
+        git -C {repository} init -q -b main
+        git -C {repository} add .
+        git -C {repository} -c user.name=a -c user.email=a@example.com commit -qm a
+        {re.search(r"(?s)```sh.(composer.*?)```", guide)[1]}
+        php -r 'require "vendor/autoload.php"; new Tidings\\PDO("sqlite::memory:");'
+    """
+    tools.need("composer")
+    environment = os.environ | {
+        "COMPOSER_HOME": str(tmp_path / "composer"),
+        "COMPOSER_NO_INTERACTION": "1",
+        "REPOSITORY": f"file://{repository}",
+    }
+    subprocess.run(["sh", "-ec", script], cwd=tmp_path, env=environment, check=True)
