@@ -9,16 +9,13 @@ const cache = new InMemoryCache();
 
 const watchQuery = { fetchPolicy: "network-only", notifyOnNetworkStatusChange: false };
 const client = new ApolloClient({ link, cache, defaultOptions: { watchQuery } });
-const options = withFallback({
-  url,
-  isRead: ({ url, body }) => url.endsWith("/graphql") && body.includes('"query"'),
-  key: ({ body }) => JSON.parse(body).operationName ?? "*",
-  refresh(names) {
-    const isAll = !names.length || names.includes("*");
-    const onQueryUpdated = (query) => isAll || names.includes(query.queryName);
-    return client.refetchQueries({ include: "active", onQueryUpdated });
-  },
-});
-connectPage(options);
+const isRead = ({ url, body }) => url.endsWith("/graphql") && body.includes('"query"');
+const key = ({ body }) => JSON.parse(body).operationName ?? "*";
+function refresh(names) {
+  const isAll = !names.length || names.includes("*");
+  const onQueryUpdated = (query) => isAll || names.includes(query.queryName);
+  return client.refetchQueries({ include: "active", onQueryUpdated });
+}
+connectPage(withFallback({ url, isRead, key, refresh }));
 
 renderWith(client);

@@ -9,11 +9,8 @@ const cache = new InMemoryCache();
 
 const watchQuery = { fetchPolicy: "network-only", notifyOnNetworkStatusChange: false };
 const client = new ApolloClient({ link, cache, defaultOptions: { watchQuery } });
-const options = withFallback({
-  url,
-  isRead: ({ url, body }) => url.endsWith("/graphql") && body.includes('"query"'),
-  refresh: () => client.refetchQueries({ include: "active" }),
-});
-connectPage(options);
+const isRead = ({ url, body }) => url.endsWith("/graphql") && body.includes('"query"');
+const refresh = () => client.refetchQueries({ include: "active" });
+connectPage(withFallback({ url, isRead, refresh }));
 
 renderWith(client);
