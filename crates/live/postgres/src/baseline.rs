@@ -7,7 +7,7 @@ use database::{Capture, Commit, Error, Row, Statement, TableId};
 
 use crate::client::pool::Pool;
 use crate::publication::{self, Coverage, Fingerprint};
-use crate::revision::Revision;
+use crate::revision::{Check, Revision};
 use crate::schema::{self, Schema};
 use crate::text::{self, Fields};
 use crate::transaction::rewrite_check;
@@ -90,13 +90,15 @@ impl Baseline {
 
     /// Fails if the schema had changed when [`Revision::query`] returned `revision`.
     pub(crate) async fn verify(&self, pool: &Pool, revision: Vec<Row>) -> Result<(), Error> {
+        let check = Check::parse(&revision)?;
         let mut verified = self.revision.verified.lock().await;
-        if *verified != revision {
+        if *verified != check.versions {
             let [relations, definitions, ..] = self.queries();
             let [relations, definitions] = pool.read([relations, definitions]).await?;
             self.compare_schema(&relations, &definitions)?;
-            *verified = revision;
+            verified.clone_from(&check.versions);
         }
+        self.revision.remember(check);
         Ok(())
     }
 

@@ -37,7 +37,7 @@ use crate::client::pool::{Lease, Pool, READ};
 use crate::flush::flush_up_to;
 use crate::monitor::samples_in;
 use crate::publication::Fingerprint;
-use crate::snapshot::{Progress, SNAPSHOT, Sample, not_running};
+use crate::snapshot::{Progress, SNAPSHOT, SNAPSHOT_WITHOUT_LOG, Sample, not_running};
 use crate::transaction::Transaction;
 
 /// Polling begins when the stream is behind by the poll interval, within these bounds. Each switch
@@ -47,9 +47,6 @@ pub(crate) const LAG_MAX: Duration = Duration::from_secs(3);
 
 /// During polling, how long a sync waits for a stream that is about to catch up.
 const CATCH_UP_WAIT: Duration = Duration::from_millis(100);
-
-/// Like [`SNAPSHOT`]. Without logical replication, some providers hide the positions of the log.
-const SNAPSHOT_WITHOUT_LOG: &str = "select pg_current_snapshot(), '0/0', '0/0'";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Mode {
@@ -86,6 +83,8 @@ struct State {
     stream: Option<Arc<Progress>>,
     streamed_to: u64,
     backlog: Backlog,
+    /// True if the last sync has found that no transaction had completed since a schema check.
+    was_quiet: bool,
     /// The tables that are not published yet, or whose earlier writers the stream still waits for.
     late_tables: BTreeSet<TableId>,
 }
@@ -107,6 +106,7 @@ impl Delivery {
             stream: None,
             streamed_to: 0,
             backlog: Backlog::default(),
+            was_quiet: false,
             late_tables: BTreeSet::new(),
         };
         DeliveryGuard(Arc::new(Self {
@@ -273,18 +273,41 @@ impl Delivery {
         })
     }
 
-    pub(crate) async fn sync(&self, control: &Pool) -> Result<u64, Error> {
+    /// Takes a snapshot, and fails if the schema has changed before it.
+    async fn verified_sample(&self, control: &Pool) -> Result<Sample, Error> {
         let baseline = self.baseline.borrow().clone();
-        let stream = self.stream();
-        let probe = stream.as_ref().map(|stream| stream.probe_statement());
-        let probe = probe.unwrap_or_else(|| self.snapshot_statement());
-        let queries = [probe, baseline.revision.query.clone()];
-        let [rows, revision] = control.read(queries).await?;
-        let sample = match stream {
-            Some(stream) => stream.sample(&rows)?,
-            None => Sample::parse(&rows)?,
+        let query = baseline.revision.query.clone();
+        let Some(stream) = self.stream() else {
+            let [rows, revision] = control.read([self.snapshot_statement(), query]).await?;
+            self.verify(control, &baseline, revision).await?;
+            return Sample::parse(&rows);
         };
-        self.verify(control, &baseline, revision).await?;
+        // A busy database needs the revision each time, which then saves a round trip.
+        let is_expected = !lock(&self.state).was_quiet;
+        let commit = statement("commit", &[]);
+        let further = Vec::from_iter(
+            is_expected
+                .then(|| query.clone())
+                .into_iter()
+                .chain([commit]),
+        );
+        let mut connection = control.begin(READ).await?;
+        let (sample, results) = stream.take_snapshot(&mut connection, &further).await?;
+        drop(connection);
+        let is_quiet = baseline.revision.check_in(&sample.visibility).is_some();
+        lock(&self.state).was_quiet = is_quiet;
+        if !is_quiet {
+            let [revision] = match results.into_iter().next().filter(|_| is_expected) {
+                Some(revision) => [revision],
+                None => control.read([query]).await?,
+            };
+            self.verify(control, &baseline, revision).await?;
+        }
+        Ok(sample)
+    }
+
+    pub(crate) async fn sync(&self, control: &Pool) -> Result<u64, Error> {
+        let sample = self.verified_sample(control).await?;
         // Frequent calls would otherwise keep the head ahead of a stream that has recovered.
         let close_stream = lock(&self.state).close_stream().cloned();
         if let Some(stream) = close_stream.filter(|_| self.is_polling()) {

@@ -12,14 +12,20 @@
 //! CREATE OR REPLACE VIEW open_tasks …
 //! revision 7 2958   the schema differs: the read is discarded, and the stream restarts
 //! ```
+//!
+//! The catalogs change only when a transaction completes. Until one does, a reader does not even
+//! need the revision: it is enough that a new snapshot equals that of the last check.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Mutex;
 
-use database::{Row, Statement};
-use tokio::sync::Mutex;
+use database::{Row, Statement, Value, Visibility};
+use mutex::lock;
 
 use crate::client::connection::statement;
 use crate::client::pool::literal;
+use crate::delivered::XidSnapshot;
+use crate::reader::Malformed;
 use crate::schema::ANCESTORS_COLUMN;
 use crate::text::Fields;
 
@@ -27,9 +33,36 @@ pub(crate) struct Revision {
     /// It must run in a snapshot that is taken after the read, because Postgres runs a statement
     /// with the newest definitions, even if they are not in the statement's snapshot.
     pub(crate) query: Statement,
-    /// The last result of `query` at which the schema was found unchanged. The lock makes
-    /// concurrent readers share one comparison.
-    pub(crate) verified: Mutex<Vec<Row>>,
+    /// The last versions at which the schema was found unchanged. The lock makes concurrent
+    /// readers share one comparison.
+    pub(crate) verified: tokio::sync::Mutex<Vec<Value>>,
+    /// The last result of `query` that had those.
+    last_check: Mutex<Option<Check>>,
+}
+
+/// A result of [`Revision::query`].
+#[derive(Clone)]
+pub(crate) struct Check {
+    pub(crate) snapshot: Visibility,
+    /// The number and the sum of the row versions.
+    pub(crate) versions: Vec<Value>,
+    /// The sum of the relations' file numbers, which a TRUNCATE or a rewrite changes.
+    pub(crate) files: Value,
+}
+
+impl Check {
+    pub(crate) fn parse(rows: &[Row]) -> Result<Self, Malformed> {
+        let row = rows.first().ok_or(Malformed)?;
+        let [_, files, versions @ ..] = &row[..] else {
+            return Err(Malformed);
+        };
+        let snapshot = XidSnapshot::parse(row.text(0)).ok_or(Malformed)?;
+        Ok(Self {
+            snapshot: snapshot.visibility(),
+            versions: versions.to_vec(),
+            files: files.clone(),
+        })
+    }
 }
 
 impl Revision {
@@ -45,24 +78,39 @@ impl Revision {
         let views = oid_array(views.map(oid));
         // The subqueries make Postgres use its indexes, where it would scan a small catalog.
         let mut versions = format!(
-            "select (select xmin from pg_class where oid = id) from unnest({all}) id
-            union all select (select xmin from pg_rewrite where ev_class = id and ev_type = '1')
+            "select xmin, relfilenode::int8 from unnest({all}) id,
+                lateral (select xmin, relfilenode from pg_class where oid = id offset 0) relation
+            union all select (select xmin from pg_rewrite where ev_class = id and ev_type = '1'), 0
                 from unnest({views}) id
-            union all select xmin from pg_policy where polrelid = any({all})"
+            union all select xmin, 0 from pg_policy where polrelid = any({all})"
         );
         if !definitions.is_empty() {
             let names = Vec::from_iter(definitions.keys().map(|name| literal(name))).join(",");
             versions += &format!(
-                " union all select xmin from pg_proc
+                " union all select xmin, 0 from pg_proc
                 where oid >= 16384 and lower(proname::text collate \"C\") in ({names})"
             );
         }
-        let sql =
-            format!("select count(xid), sum(xid::text::int8) from ({versions}) versions (xid)");
+        let sql = format!(
+            "select pg_current_snapshot(), sum(file), count(xid), sum(xid::text::int8)
+            from ({versions}) versions (xid, file)"
+        );
         Self {
             query: statement(&sql, &[]),
-            verified: Mutex::default(),
+            verified: tokio::sync::Mutex::default(),
+            last_check: Mutex::default(),
         }
+    }
+
+    /// The check that has found the schema unchanged in exactly this snapshot, if there is one.
+    pub(crate) fn check_in(&self, snapshot: &Visibility) -> Option<Check> {
+        let check = lock(&self.last_check).clone();
+        check.filter(|check| check.snapshot == *snapshot)
+    }
+
+    /// Takes a check that has found the schema unchanged.
+    pub(crate) fn remember(&self, check: Check) {
+        *lock(&self.last_check) = Some(check);
     }
 }
 

@@ -25,6 +25,9 @@ use crate::text::Fields;
 pub(crate) const SNAPSHOT: &str =
     "select pg_current_snapshot(), pg_current_wal_insert_lsn(), pg_current_wal_flush_lsn()";
 
+/// Like [`SNAPSHOT`]. Without logical replication, some providers hide the positions of the log.
+pub(crate) const SNAPSHOT_WITHOUT_LOG: &str = "select pg_current_snapshot(), '0/0', '0/0'";
+
 /// Like [`SNAPSHOT`], but returns a row only on the server that has the slot.
 const PROBE: &str = "
     select pg_current_snapshot(), pg_current_wal_insert_lsn(), pg_current_wal_flush_lsn(),
@@ -132,7 +135,7 @@ impl Progress {
         self.sample(&rows)
     }
 
-    pub(crate) fn probe_statement(&self) -> Statement {
+    fn probe_statement(&self) -> Statement {
         statement(PROBE, &[self.slot.as_str().into()])
     }
 
@@ -164,8 +167,13 @@ impl Progress {
             .is_some_and(|visibility| visibility.includes(0, xid))
     }
 
-    /// Fixes the snapshot of a new transaction.
-    async fn take_snapshot(&self, connection: &mut Lease<'_>) -> Result<Sample, Error> {
+    /// Fixes the snapshot of a new transaction. Also returns the rows of the `further` statements,
+    /// which share its round trip.
+    pub(crate) async fn take_snapshot(
+        &self,
+        connection: &mut Lease<'_>,
+        further: &[Statement],
+    ) -> Result<(Sample, Vec<Vec<Row>>), Error> {
         let is_verified = connection.verified_slot.as_ref() == Some(&self.slot);
         let query = if is_verified {
             statement(SNAPSHOT, &[])
@@ -173,11 +181,15 @@ impl Progress {
             self.probe_statement()
         };
         connection.queue_prepared(&[query])?;
-        let sample = self.sample(&connection.run(usize::MAX).await?.pop())?;
+        connection.queue_prepared(further)?;
+        let mut response = connection.run(usize::MAX).await?;
+        let first_further = response.results.len().saturating_sub(further.len());
+        let results = response.results.split_off(first_further);
+        let sample = self.sample(&response.pop())?;
         if connection.has_session && !is_verified {
             connection.verified_slot = Some(self.slot.clone());
         }
-        Ok(sample)
+        Ok((sample, results))
     }
 
     /// Like [`Sample::parse`], and notes which streamed transactions have become visible.
@@ -197,7 +209,7 @@ impl Progress {
         let (mut first_miss, mut delay) = (None, Duration::from_millis(1));
         loop {
             let mut connection = reads.begin(READ).await?;
-            let sample = self.take_snapshot(&mut connection).await?;
+            let (sample, _) = self.take_snapshot(&mut connection, &[]).await?;
             let is_missing = |xid: &&u32| !sample.visibility.includes(0, **xid);
             let Some(xid) = required.iter().find(is_missing) else {
                 // Another node of a cluster may have reported any flushed position to a client.

@@ -5,10 +5,12 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use database::{Error, ReadTransaction, Row, Session, Statement, Visibility};
 
+use crate::baseline::Baseline;
 use crate::client::connection::statement;
 use crate::client::pool::{Lease, Pool};
 use crate::delivery::Delivery;
-use crate::snapshot::not_running;
+use crate::revision::Check;
+use crate::snapshot::{SNAPSHOT_WITHOUT_LOG, Sample, not_running};
 use crate::unset;
 
 pub(crate) struct Transaction<'a> {
@@ -65,27 +67,60 @@ impl ReadTransaction for Transaction<'_> {
 
     async fn finish(self: Box<Self>) -> Result<(), Error> {
         let mut connection = self.connection.ok_or_else(ended)?;
-        let commit = statement("commit", &[]);
-        if self.has_read {
-            let baseline = self.delivery.baseline.borrow().clone();
-            let rewrite_check = baseline.rewrite_check.clone();
-            connection.queue_prepared(&[rewrite_check, commit, baseline.revision.query.clone()])?;
-            let mut results = connection.run(usize::MAX).await?.results;
-            drop(connection);
-            let revision = results.pop().unwrap_or_default();
-            unset::check_not_rewritten(&results)?;
+        let baseline = self.delivery.baseline.borrow().clone();
+        let revision = if !self.has_read {
+            connection.queue_prepared(&[statement("commit", &[])])?;
+            connection.run(usize::MAX).await?;
+            None
+        } else if let Some(check) = baseline.revision.check_in(&self.visibility) {
+            commit_after(&check, connection, &baseline).await?
+        } else {
+            Some(commit(connection, &baseline).await?)
+        };
+        if let Some(revision) = revision {
             self.delivery
                 .verify(self.control, &baseline, revision)
                 .await?;
-        } else {
-            connection.queue_prepared(&[commit])?;
-            connection.run(usize::MAX).await?;
         }
         if !self.delivery.is_running() {
             return Err(not_running());
         }
         Ok(())
     }
+}
+
+/// Returns the revision to verify. Fails if a table was rewritten during the transaction.
+async fn commit(mut connection: Lease<'_>, baseline: &Baseline) -> Result<Vec<Row>, Error> {
+    connection.queue_prepared(&[
+        baseline.rewrite_check.clone(),
+        statement("commit", &[]),
+        baseline.revision.query.clone(),
+    ])?;
+    let mut response = connection.run(usize::MAX).await?;
+    let revision = response.pop();
+    unset::check_not_rewritten(&response.results)?;
+    Ok(revision)
+}
+
+/// Like [`commit`], for a transaction that has the snapshot of an `earlier` check. It reads no
+/// catalog unless another transaction has completed since.
+async fn commit_after(
+    earlier: &Check,
+    mut connection: Lease<'_>,
+    baseline: &Baseline,
+) -> Result<Option<Vec<Row>>, Error> {
+    let statements = ["commit", SNAPSHOT_WITHOUT_LOG].map(|sql| statement(sql, &[]));
+    connection.queue_prepared(&statements)?;
+    let sample = Sample::parse(&connection.run(usize::MAX).await?.pop())?;
+    if sample.visibility == earlier.snapshot {
+        return Ok(None);
+    }
+    connection.queue_prepared(std::slice::from_ref(&baseline.revision.query))?;
+    let revision = connection.run(usize::MAX).await?.pop();
+    if Check::parse(&revision)?.files != earlier.files {
+        return Err(unset::rewritten());
+    }
+    Ok(Some(revision))
 }
 
 fn ended() -> Error {

@@ -136,6 +136,9 @@ pub(crate) fn check_not_rewritten(results: &[Vec<Row>]) -> Result<(), Error> {
     if results.iter().all(Vec::is_empty) {
         return Ok(());
     }
-    let message = "a table was truncated or rewritten during the read";
-    Err(Error::Unavailable(message.into()))
+    Err(rewritten())
+}
+
+pub(crate) fn rewritten() -> Error {
+    Error::Unavailable("a table was truncated or rewritten during the read".into())
 }

@@ -88,14 +88,21 @@ async fn reads_handle_unflushed_truncated_and_invisible_writes() {
     session.send("rollback");
     wait_for_read_without_a_write(&db).await;
 
-    let mut transaction = db.begin_read().await.unwrap();
-    cluster.sql("truncate t; insert into t values (2), (3)");
-    transaction
-        .run(vec![sql("table t", &[])], 1000)
-        .await
-        .unwrap();
-    assert_mentions(&transaction.finish().await.unwrap_err(), "truncated");
-    assert_eq!(select(&db, "table t").await.unwrap().len(), 2);
+    // A snapshot in which the schema has been checked ends in another way.
+    for is_checked in [false, true] {
+        cluster.sql("update t set n = 1");
+        if is_checked {
+            db.sync().await.unwrap();
+        }
+        let mut transaction = db.begin_read().await.unwrap();
+        cluster.sql("truncate t; insert into t values (2), (3)");
+        transaction
+            .run(vec![sql("table t", &[])], 1000)
+            .await
+            .unwrap();
+        assert_mentions(&transaction.finish().await.unwrap_err(), "truncated");
+        assert_eq!(select(&db, "table t").await.unwrap().len(), 2);
+    }
 
     let options = Options {
         timeout: Duration::from_secs(1),
@@ -105,7 +112,7 @@ async fn reads_handle_unflushed_truncated_and_invisible_writes() {
     let second = Follower::start(&impatient, &["t"]).await;
     session.send("set client_min_messages = error");
     session.send("set synchronous_commit = on; insert into t values (4)");
-    for (stream, count) in [(&stream, 2), (&second, 1)] {
+    for (stream, count) in [(&stream, 5), (&second, 1)] {
         wait_for("the commit", || {
             stream.log.commits.lock().unwrap().len() == count
         });
