@@ -193,6 +193,7 @@ impl Instance {
             contents,
         );
         read.reads_spare_rows = self.reads_spare_rows;
+        read.is_first = self.is_new;
         read.polled_at = self.polling.map(|_| 0);
         read
     }

@@ -11,6 +11,7 @@ use super::filtering::{UntracedJoin, is_private};
 use super::index::hash;
 use super::join::joins;
 use super::read_set::{Extent, ReadSet, digest, key_term, project};
+use super::shown::ShownRows;
 use super::store::{Entry, PartitionId, Role, WHOLE};
 use super::trace_digest::TraceDigest;
 use crate::limits::lowered_in_tests;
@@ -155,28 +156,57 @@ impl Tracer {
         let plan = set.plan.clone();
         for ((lookup, wanted), rows) in std::mem::take(&mut self.pending).into_iter().zip(results) {
             let trace = plan.trace(lookup.reach);
-            let entries_max = self.entries_max(set, lookup);
-            let mut is_complete = rows.len() < self.row_limit(set, lookup)
-                && wanted.keys().flatten().all(can_look_up);
-            for row in rows {
-                let row = trace.table_row(row);
-                if let Some(partitions) = wanted
-                    .get(&project(&row, lookup.columns(set)))
-                    .filter(|_| is_complete)
-                {
-                    self.add_row(set, lookup, &row, partitions);
-                    is_complete = self.counts[lookup.reach] <= entries_max;
-                }
-                if self.converted > CONVERTED_MAX {
-                    set.converts = false;
-                    restart(set);
-                    return Err(Overflow);
-                }
+            let rows = rows.into_iter().map(|row| trace.table_row(row));
+            self.load_lookup(set, lookup, &wanted, rows)?;
+        }
+        Ok(())
+    }
+
+    /// Completes the lookups whose rows the result has, so that they need no statement.
+    pub(crate) fn load_shown(
+        &mut self,
+        set: &mut ReadSet,
+        shown: ShownRows<'_>,
+    ) -> Result<(), Overflow> {
+        loop {
+            let mut pending = self.pending.iter();
+            let found = pending
+                .find_map(|(lookup, wanted)| Some((*lookup, lookup.find_in(shown, set, wanted)?)));
+            let Some((lookup, rows)) = found else {
+                return Ok(());
+            };
+            let wanted = self.pending.remove(&lookup).unwrap_or_default();
+            self.load_lookup(set, lookup, &wanted, rows.into_iter())?;
+        }
+    }
+
+    fn load_lookup(
+        &mut self,
+        set: &mut ReadSet,
+        lookup: Lookup,
+        wanted: &Wanted,
+        rows: impl ExactSizeIterator<Item = Row>,
+    ) -> Result<(), Overflow> {
+        let entries_max = self.entries_max(set, lookup);
+        let mut is_complete =
+            rows.len() < self.row_limit(set, lookup) && wanted.keys().flatten().all(can_look_up);
+        for row in rows {
+            if let Some(partitions) = wanted
+                .get(&project(&row, lookup.columns(set)))
+                .filter(|_| is_complete)
+            {
+                self.add_row(set, lookup, &row, partitions);
+                is_complete = self.counts[lookup.reach] <= entries_max;
             }
-            if !is_complete {
-                stop_tracing(set, lookup.reach);
+            if self.converted > CONVERTED_MAX {
+                set.converts = false;
+                restart(set);
                 return Err(Overflow);
             }
+        }
+        if !is_complete {
+            stop_tracing(set, lookup.reach);
+            return Err(Overflow);
         }
         Ok(())
     }
@@ -329,6 +359,21 @@ impl Lookup {
                 .usable(reach.paths[path].link.as_ref())
                 .map_or(&[], |link| &link.columns),
             None => &reach.table.key,
+        }
+    }
+
+    /// The rows that its statement would list, if they are all among the `shown` ones.
+    fn find_in(self, shown: ShownRows<'_>, set: &ReadSet, wanted: &Wanted) -> Option<Vec<Row>> {
+        let reach = &set.plan.reaches[self.reach];
+        let path = self.path.map(|path| &reach.paths[path]);
+        let has_boundary =
+            set.anchored_at(self.reach).and(path).is_some() && set.boundary.is_some();
+        match self.columns(set) {
+            [] => shown.whole_reach(set, reach),
+            columns if columns == reach.table.key && !has_boundary => {
+                shown.by_keys(set, reach, path, wanted.keys())
+            }
+            _ => None,
         }
     }
 }

@@ -5,6 +5,9 @@
 //!      │           │         │
 //!      └───────────┴─────────┴──▶ Trace, once for each level of joins ──▶ Keys ──▶ Done
 //! ```
+//!
+//! A recorded statement often needs only [one of the two](sql::SingleRead) reads: its trace takes
+//! rows from the result, or `Totals` computes the result from the trace.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -18,7 +21,7 @@ use crate::recordings::Fingerprint;
 use crate::results::merge::Rows;
 use crate::results::record::Record;
 use crate::results::window::Window;
-use crate::routing::{Checksum, Id, Overflow, ReadSet, Shown, Tracer, Unlisted};
+use crate::routing::{Checksum, Id, Overflow, ReadSet, Shown, ShownRows, Tracer, Unlisted};
 
 /// The most partitions that are read one by one. Without an index, each costs as much as them all.
 const PARTITIONS_MAX: usize = 4;
@@ -112,6 +115,8 @@ pub(crate) struct Read {
     pub(crate) began_at: Option<Instant>,
     /// For a polled result, a number that moves with every write to any relation.
     pub(crate) data_version: Option<u64>,
+    /// True if its result has never been read.
+    pub(crate) is_first: bool,
     /// True if its time counts against the budget.
     pub(crate) is_budgeted: bool,
     inputs: Arc<[Row]>,
@@ -124,6 +129,8 @@ enum Step {
     Whole,
     Denied,
     Trace(Tracer),
+    /// The trace of a count or a sum, in place of the statement.
+    Totals(Tracer),
     /// Lists one page for the key filter.
     Keys,
     /// Summarises the rows that the trace of a poll has not listed.
@@ -147,6 +154,7 @@ impl Read {
             polled_at: None,
             began_at: None,
             data_version: None,
+            is_first: false,
             is_budgeted: false,
             query,
             target,
@@ -177,6 +185,8 @@ impl Read {
             let has_constants = read_set.constants.len() == read_set.plan.constants.len();
             if self.target == Target::Trace && has_constants {
                 self.step = self.start_trace(None);
+            } else if has_constants && self.can_compute_totals() {
+                self.step = Step::Totals(self.new_tracer(None));
             }
             return;
         }
@@ -192,13 +202,31 @@ impl Read {
         }
     }
 
+    /// Later reads run the statement, so that a wrong total would cause a refetch, and not hide
+    /// every change.
+    fn can_compute_totals(&self) -> bool {
+        let plan = self.query.plan.recorded.as_ref();
+        self.is_first
+            && self.polled_at.is_none()
+            && self.contents.tracing == Tracing::On
+            && plan.is_some_and(|plan| plan.single_read.has_totals())
+    }
+
+    /// True if the current step runs statements of ours on single tables.
+    const fn is_tracing(&self) -> bool {
+        matches!(
+            self.step,
+            Step::Trace(_) | Step::Totals(_) | Step::Keys | Step::Checksums(_)
+        )
+    }
+
     /// The session of the current step. A trace ignores row-level security, because a row that is
     /// hidden now can become visible.
     pub(super) fn session(&self) -> Option<Arc<Session>> {
-        match self.step {
-            Step::Trace(_) | Step::Keys | Step::Checksums(_) | Step::Done => None,
-            _ => self.query.plan.inputs.session(&self.inputs).map(Arc::new),
+        if self.is_tracing() || matches!(self.step, Step::Done) {
+            return None;
         }
+        self.query.plan.inputs.session(&self.inputs).map(Arc::new)
     }
 
     /// The statements of the current step. There are none once the read is complete.
@@ -231,7 +259,7 @@ impl Read {
                 statements
             }
             Step::Denied => vec![fill(self.select().0)],
-            Step::Trace(tracer) => tracer.statements(read_set),
+            Step::Trace(tracer) | Step::Totals(tracer) => tracer.statements(read_set),
             Step::Keys => Vec::from_iter(read_set.key_statement()),
             Step::Checksums(checksums) => checksums
                 .iter()
@@ -252,12 +280,10 @@ impl Read {
             Step::Trace(mut tracer) => {
                 Ok(match tracer.load(&mut self.contents.read_set, results) {
                     Ok(()) => self.continue_trace(tracer),
-                    Err(Overflow) => {
-                        self.has_overflowed = true;
-                        self.start_trace(None)
-                    }
+                    Err(Overflow) => self.restart_trace(),
                 })
             }
+            Step::Totals(tracer) => Ok(self.load_totals(tracer, results)),
             Step::Keys => {
                 self.listing_time += duration;
                 let is_late = self.listing_time > limits.database.timeout;
@@ -317,8 +343,7 @@ impl Read {
 
     /// True if a failure is that of the author's statement or of its rows, and not of a trace.
     pub(crate) fn is_at_statement(&self) -> bool {
-        self.target != Target::Trace
-            && !matches!(self.step, Step::Trace(_) | Step::Keys | Step::Checksums(_))
+        self.target != Target::Trace && !self.is_tracing()
     }
 
     /// The table whose keys the current step lists.
@@ -336,13 +361,13 @@ impl Read {
     pub(crate) fn fallback(&self, error: &Error) -> Option<Tracing> {
         let tracing = self.contents.tracing;
         if matches!(error, Error::Sql(_))
-            && !matches!(self.step, Step::Trace(_) | Step::Keys | Step::Checksums(_))
+            && !self.is_tracing()
             && self.query.plan.policy_first.is_some()
         {
             return (tracing != Tracing::PolicyFirst).then_some(Tracing::PolicyFirst);
         }
         let is_derived = match self.step {
-            Step::Partitions(_) | Step::Trace(_) | Step::Checksums(_) => true,
+            Step::Partitions(_) | Step::Trace(_) | Step::Totals(_) | Step::Checksums(_) => true,
             Step::Keys => false,
             _ if *error == Error::Timeout => false,
             _ => self.partitioning().is_some() || self.target == Target::Gate,
@@ -412,6 +437,24 @@ impl Read {
         })
     }
 
+    fn load_totals(&mut self, mut tracer: Tracer, results: Vec<Vec<Row>>) -> Step {
+        let read_set = &mut self.contents.read_set;
+        let trace = read_set.plan.trace(0);
+        let traced = results.iter().flatten().cloned();
+        let rows = Vec::from_iter(traced.map(|row| trace.table_row(row)));
+        self.has_overflowed = tracer.load(read_set, results).is_err();
+        if let (Some(fingerprint), Some(plan)) = (&mut self.fingerprint, &self.query.plan.recorded)
+            && !self.has_overflowed
+            && let Some(row) = plan.single_read.totals(&rows)
+        {
+            let records = Record::list(vec![row], &self.query);
+            fingerprint.set_rows(&records, &plan.ignored_outputs, true);
+            return self.continue_trace(tracer);
+        }
+        read_set.invalidate();
+        Step::Whole
+    }
+
     fn load_rows(&mut self, rows: Vec<Row>, width: usize, limits: &Limits) -> Result<Step, Error> {
         check_width(&rows, width)?;
         let rows = Rows::new(Record::list(rows, &self.query));
@@ -456,12 +499,22 @@ impl Read {
     }
 
     fn start_trace(&mut self, evicted: Option<&[Arc<Record>]>) -> Step {
+        let tracer = self.new_tracer(evicted);
+        self.continue_trace(tracer)
+    }
+
+    fn restart_trace(&mut self) -> Step {
+        self.has_overflowed = true;
+        self.start_trace(None)
+    }
+
+    fn new_tracer(&mut self, evicted: Option<&[Arc<Record>]>) -> Tracer {
         let is_partitioned = self.partitioning().is_some();
         let Contents { rows, read_set, .. } = &mut *self.contents;
         if self.purpose == Purpose::Repair {
             read_set.clear_filter();
         }
-        let tracer = Tracer::start(
+        Tracer::start(
             read_set,
             Shown {
                 records: &rows.records,
@@ -469,11 +522,21 @@ impl Read {
                 evicted,
             },
             self.fingerprint.is_some(),
-        );
-        self.continue_trace(tracer)
+        )
     }
 
     fn continue_trace(&mut self, mut tracer: Tracer) -> Step {
+        let Contents { rows, read_set, .. } = &mut *self.contents;
+        let recorded = self.query.plan.recorded.as_ref();
+        if let Some(recorded) = recorded.filter(|_| self.target != Target::Trace) {
+            let shown = ShownRows {
+                records: &rows.records,
+                plan: &recorded.single_read,
+            };
+            if tracer.load_shown(read_set, shown).is_err() {
+                return self.restart_trace();
+            }
+        }
         if let Some(fingerprint) = &mut self.fingerprint
             && let Some(digest) = tracer.take_digest(&self.contents.read_set)
         {

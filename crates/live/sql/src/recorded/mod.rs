@@ -10,12 +10,14 @@
 //! 4. `ties` finds where the database may choose among rows.
 //! 5. `ignored` removes the columns whose changes do not count.
 //! 6. `sign_out` recognises the updates of those columns that end a session.
+//! 7. `single_read` finds where the statement or its trace can stand for both.
 
 mod dependence;
 mod ignored;
 mod moving;
 mod outline;
 mod sign_out;
+mod single_read;
 #[cfg(test)]
 mod tests;
 mod ties;
@@ -32,6 +34,7 @@ pub use self::ignored::Ignored;
 pub use self::moving::{MovingBounds, has_clock_word};
 pub use self::outline::{Outline, RelationName, StatementKind};
 pub use self::sign_out::SessionColumn;
+pub use self::single_read::SingleRead;
 use self::ties::Ties;
 use crate::audit::Audit;
 use crate::bind::{Expr, Limit, Op};
@@ -152,6 +155,8 @@ pub struct RecordedPlan {
     pub gap: Option<Advice>,
     /// True if it must be read periodically.
     pub reads_clock: bool,
+    /// How to do without the statement or a part of its trace.
+    pub single_read: SingleRead,
     /// From this many rows, the application can have kept other tied rows than we do.
     tie_limit: Option<Limit>,
     /// True if its rows lack a sort key, whose change can reorder the application's but not ours.
@@ -266,6 +271,7 @@ impl Planner<'_> {
                 coarseness: None,
                 gap: None,
                 reads_clock: false,
+                single_read: SingleRead::default(),
                 tie_limit: None,
                 hides_order: false,
                 moving_inputs: Vec::new(),
@@ -386,6 +392,7 @@ impl Planner<'_> {
         let output_sources = self.output_sources(prepared);
         Some(RecordedPlan {
             reads_clock: self.options.follows_clock && touch.is_none(),
+            single_read: SingleRead::of(prepared, read, self.catalog),
             touch_reason: touch.map(|advice| advice.cause),
             unbounded: unbounded.into(),
             ignored_outputs,

@@ -128,6 +128,23 @@ impl<'a> Graph<'a> {
         Ok(graph)
     }
 
+    /// True if the statement reads one table, and each of its conditions has an exact test.
+    pub(super) fn has_compiled_all_conditions(&self) -> bool {
+        let (Some(select), [table]) = (&self.tree.root.select, &self.tables[..]) else {
+            return false;
+        };
+        let is_exact = |column: ColumnRef| {
+            let definition = table.definition.columns.get(column.column);
+            definition.is_some_and(|definition| definition.comparison >= Comparison::Equality)
+        };
+        select.conditions.iter().all(|condition| {
+            let mut columns = condition.parts().into_iter().filter_map(Expr::column);
+            let mut tests = self.tests.iter().filter(|test| test.branch.is_none());
+            columns.all(is_exact)
+                && tests.any(|test| Arc::ptr_eq(&test.expr, condition) && test.node.is_some())
+        })
+    }
+
     /// The vertices from which edges lead to `vertex`, and itself.
     pub(super) fn sources(&self, vertex: Vertex, branch: Branch) -> BTreeSet<Vertex> {
         let mut found = BTreeSet::from([vertex]);

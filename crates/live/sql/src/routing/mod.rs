@@ -70,6 +70,8 @@ pub struct ReadPlan {
     pub alternatives: Arc<[Alternative]>,
     /// False if the reaches are whole tables, because the statement's joins are not understood.
     pub is_analyzed: bool,
+    /// True if the statement reads one table, and its reach leaves out none of its conditions.
+    pub has_all_conditions: bool,
     /// Why the joins are not understood, unless the [audit](Audit::fallback) has the cause.
     pub unanalyzed_cause: Option<String>,
     /// Select the values that filters find in [`Bindings::subqueries`](crate::Bindings).
@@ -217,6 +219,7 @@ impl Planner<'_> {
                 .collect(),
             alternatives: Arc::default(),
             is_analyzed: false,
+            has_all_conditions: false,
             unanalyzed_cause: None,
             constants: Vec::new(),
             partitioning: None,
@@ -279,6 +282,7 @@ impl Planner<'_> {
         let alternatives = self.alternatives(prepared, audit, &graph, anchor.as_ref(), &callers);
         plan.reaches.clone_from(&alternatives[0].reaches);
         plan.is_analyzed = true;
+        plan.has_all_conditions = graph.has_compiled_all_conditions();
         if let Some((anchor, placement)) = anchor.zip(alternatives[0].placement) {
             let partitioning = self.partition(prepared, &graph, &anchor, placement).await;
             // A trace cannot assign rows by a column that a recording ignores.

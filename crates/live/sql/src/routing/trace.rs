@@ -16,6 +16,10 @@ use crate::predicate::{Bindings, Collation, Node, Operand, Predicate, item_count
 const POSTGRES_VALUE_BYTES_MAX: usize = 2_000;
 const VALUE_BYTES_MAX: usize = 16 << 10;
 
+/// Postgres assumes this many values for a generic plan. A shorter list would make that plan seem
+/// too costly, and so be planned for each execution.
+const POSTGRES_ASSUMED_LIST_LEN: usize = 10;
+
 /// The length that a page assumes for a value whose type does not bound it.
 const TEXT_BYTES_ASSUMED: usize = 128;
 
@@ -48,7 +52,7 @@ impl Reach {
             .sum()
     }
 
-    fn traced_columns(&self) -> impl Iterator<Item = &usize> {
+    pub(crate) fn traced_columns(&self) -> impl Iterator<Item = &usize> {
         let of_session = self.session_columns.iter().map(|(column, _)| column);
         self.columns.iter().chain(of_session)
     }
@@ -143,6 +147,13 @@ impl Trace<'_> {
             let mut values = Vec::from_iter(tuples.iter().map(|tuple| tuple[position].clone()));
             values.sort_unstable();
             values.dedup();
+            // By the key, the same plan is best for any values.
+            if matches!(self.plan.dialect, Dialect::Postgres)
+                && self.reach.table.key == [*column]
+                && (2..POSTGRES_ASSUMED_LIST_LEN).contains(&values.len())
+            {
+                values.resize(POSTGRES_ASSUMED_LIST_LEN, values[0].clone());
+            }
             let condition = self.name(*column) + &self.comparison(*column, "=", &values);
             self.conditions.push(condition);
         }

@@ -50,6 +50,12 @@ fn a_page_without_a_signal_equals_a_fresh_load() {
 }
 
 #[test]
+fn a_result_that_is_read_only_once_misses_no_change() {
+    let generate = schedule::with_single_reads;
+    simulate(generate, 0..FIXED_SEEDS).unwrap_or_else(|seed| report(generate, seed, false));
+}
+
+#[test]
 fn writes_to_other_rows_cost_at_most_one_refetch_and_none_with_old_values() {
     let mut sqlite = Sqlite::new();
     for (stream, refetches_max) in [

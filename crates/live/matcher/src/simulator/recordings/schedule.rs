@@ -38,6 +38,11 @@ pub(crate) fn with_large_tenants(seed: u64) -> Schedule {
     generate_from(seed, workload::choose_large_query, 2)
 }
 
+/// A schedule whose statements and traces can stand for each other.
+pub(super) fn with_single_reads(seed: u64) -> Schedule {
+    generate_from(seed, statements::choose_single_read, 1 + (seed % 2) as u8)
+}
+
 /// `scale` multiplies the number of rows.
 fn generate_from(seed: u64, choose: fn(&mut Rng) -> &'static str, scale: u8) -> Schedule {
     let mut rng = Rng::with_seed(seed);

@@ -36,6 +36,34 @@ const IGNORING: &[(&str, &str)] = &[
         where i.assignee = :n and p.team > 1 order by i.rank, i.id limit 2"),
 ];
 
+/// Each is read only once, or comes close to a rule for that.
+#[rustfmt::skip]
+const SINGLE_READS: &[(&str, &str)] = &[
+    ("once_key", "select * from issues where id = :n"),
+    ("once_list", "select id, project, rank from issues where project = :n
+        order by rank, id limit 2"),
+    ("once_unselected", "select id, label from issues where project = :n order by rank, id"),
+    ("once_ties", "select i.id, i.project, i.assignee from issues i where i.project = :n
+        order by i.assignee /*tie*/ limit 2"),
+    ("once_offset", "select id, project from issues where project = :n
+        order by id limit 9 offset 1"),
+    ("once_joined", "select i.id, i.project, i.assignee, u.id user, u.name, u.seen from issues i
+        left join users u on u.id = i.assignee and u.seen > i.id where i.project = :n order by 1"),
+    ("once_filtered", "select i.id, i.project, i.assignee, u.id user, u.seen from issues i
+        join users u on u.id = i.assignee where i.project = :n order by u.seen, i.id limit 2"),
+    ("once_self", "select c.id, c.parent, c.rank, i.rank above from issues c
+        join issues i on i.id = c.parent where c.rank > :n order by c.id"),
+    ("once_children", "select i.id, i.project, c.id comment, c.issue from issues i
+        join comments c on c.issue = i.id where i.project = :n order by c.id desc limit 1"),
+    ("once_count", "select count(*) n from issues where project = :n"),
+    ("once_count_all", "select count(*) n from comments"),
+    ("once_count_values", "select count(assignee) n from issues where project = :n"),
+    ("once_sum", "select sum(assignee) total from issues where project = :n and rank > 1"),
+    ("once_inexact", "select count(*) n from issues where project = :n and rank % 2 = 0"),
+    ("once_distinct", "select count(distinct assignee) n from issues where project = :n"),
+    ("once_having", "select count(*) n from issues where project = :n having max(assignee) > 1"),
+];
+
 const IGNORED_TABLE: &str = "projects";
 
 const TIE_BREAK: &str = ", i.id desc";
@@ -54,6 +82,7 @@ pub(super) static STATEMENTS: LazyLock<BTreeMap<String, Statement>> = LazyLock::
     let ignored_table = tables.position(|table| table.name == IGNORED_TABLE);
     let large = LARGE_QUERIES.iter().map(|(name, _, sql)| (*name, *sql));
     let mut statements = plan(texts().chain(large), None);
+    statements.extend(plan(SINGLE_READS.iter().copied(), None));
     statements.extend(plan(IGNORING.iter().copied(), ignored_table));
     statements
 });
@@ -97,6 +126,10 @@ fn texts() -> impl Iterator<Item = (&'static str, &'static str)> {
         .filter(|(name, policy, _)| *policy == "true" && *name != "shape");
     let public = public.map(|(name, _, sql)| (*name, *sql));
     public.chain(TIES.iter().copied())
+}
+
+pub(super) fn choose_single_read(rng: &mut Rng) -> &'static str {
+    rng.choice(SINGLE_READS).unwrap().0
 }
 
 /// Ties and ignored tables have many rules for their few statements, so each gets its own share.
