@@ -8,6 +8,7 @@ mod gate;
 mod instance;
 mod interruption;
 mod lag;
+mod locks;
 mod polling;
 mod publish;
 mod recordings;
@@ -81,6 +82,8 @@ pub struct Matcher {
     /// The position of each stale instance, or 0 if no stored history depends on it.
     stale: HashMap<Id, u64>,
     queue: Queue<Job>,
+    /// The lanes of the recorded statements that have last found a table locked.
+    locked_lanes: BTreeSet<String>,
     budget: Budget,
     polls: Polls,
     /// The position that a request waits for, for each instance that has not reached it.
@@ -119,6 +122,7 @@ impl Matcher {
         Self {
             queue: Queue::new(limits.database.connections),
             budget: Budget::new(limits.read_budget.unwrap_or(POLL_BUDGET)),
+            locked_lanes: BTreeSet::new(),
             polls: Polls::default(),
             awaited: HashMap::new(),
             limits,

@@ -268,6 +268,8 @@ impl Matcher {
         } else if instance.query.is_shape() && !instance.output.is_awaited() {
             get(&mut self.instances, id).state = State::Parked;
             self.failing.remove(&id);
+        } else if self.divert(id) {
+            return None;
         } else if !is_budgeted || !self.hold_for_budget(id, now) {
             match self.update_query(id, current_plan) {
                 Ok(true) => {

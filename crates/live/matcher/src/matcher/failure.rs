@@ -138,17 +138,20 @@ impl Matcher {
         template: Option<&Template>,
         now: Instant,
     ) {
+        if *error == Error::Locked {
+            self.note_lock(id);
+        }
         let query = self.instances[&id].query.clone();
         let lane = self.instances[&id].lane();
         let mut affected = vec![id];
         if is_outage(error) {
+            self.enqueue(id);
             // The others would fail in the same way, so they wait for this one, without a
             // connection.
             affected.extend(self.queue.pause(&lane, now).filter_map(|job| match job {
-                Job::Read(id) => Some(*id),
+                Job::Read(other) => Some(*other).filter(|other| *other != id),
                 Job::Request(_) => None,
             }));
-            self.enqueue(id);
         } else {
             let instance = get(&mut self.instances, id);
             instance.runs_alone = true;

@@ -7,6 +7,7 @@ use database::{Change, Commit, ResumeId, Row, TableId};
 use sql::Bindings;
 
 use super::cost::Cause;
+use super::locks::locked_lane;
 use super::polling::Polling;
 use crate::limits::{Limits, lowered_in_tests};
 use crate::observer::{Event, Lag, Role};
@@ -77,6 +78,8 @@ pub(super) struct Instance {
     pub(super) is_grouped: bool,
     /// True if its last read failed, so that the next must not affect others.
     pub(super) runs_alone: bool,
+    /// True while it has left its query's lane, because one of its tables is locked.
+    pub(super) is_diverted: bool,
     /// False once its window's spare rows have made a read too large.
     pub(super) reads_spare_rows: bool,
     /// False once a listing for its key filter has failed.
@@ -125,6 +128,7 @@ impl Instance {
             is_grouped: false,
             outdated_verdicts: 0,
             runs_alone: false,
+            is_diverted: false,
             reads_spare_rows: true,
             can_list_keys: true,
             polling: None,
@@ -148,10 +152,14 @@ impl Instance {
 
     /// Its place in the queue. The slow results of a query must not delay its fast ones.
     pub(super) fn lane(&self) -> Arc<str> {
-        let lane = &self.query.lane;
+        let lane = if self.is_diverted {
+            locked_lane(&self.query).into()
+        } else {
+            self.query.lane.clone()
+        };
         // No query's name has a space.
         match self.speed {
-            Speed::Unknown | Speed::Fast => lane.clone(),
+            Speed::Unknown | Speed::Fast => lane,
             Speed::Moderate => format!("moderate {lane}").into(),
             Speed::Slow => format!("slow {lane}").into(),
         }

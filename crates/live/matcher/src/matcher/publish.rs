@@ -186,6 +186,7 @@ impl Matcher {
     /// Reports a successful read, and updates the memory budget and the timers.
     fn account(&mut self, read: &Read, duration: Duration, now: Instant) {
         self.failing.remove(&read.id);
+        self.note_no_lock(read.id);
         self.note_duration(&read.query, duration);
         let instance = get(&mut self.instances, read.id);
         instance.speed = Speed::of(duration);

@@ -9,7 +9,7 @@ use database::identity::Digest;
 use database::{Catalog, TableId};
 use matcher::{Query, QueryKind};
 use serde::Serialize;
-use sql::{ForeignSession, PlanError, Planner, QueryPlan};
+use sql::{ForeignSession, PlanError, Planner};
 
 use super::handle::Statement;
 use super::plan::plan_for_connection;
@@ -103,7 +103,7 @@ pub(super) async fn plan(
     Ok(Query {
         refresh: reads_clock.then_some(CLOCK_REFRESH),
         declaration: declaration.finish(),
-        lane: lane(&plan),
+        lane: LANE.into(),
         ..Query::new(
             statement.name(),
             QueryKind::Posted,
@@ -117,11 +117,4 @@ pub(super) async fn plan(
 fn ids_of(names: &BTreeSet<String>, catalog: &Catalog) -> BTreeSet<TableId> {
     let is_named = |id: &TableId| names.contains(&catalog.tables[*id].sql_name());
     (0..catalog.tables.len()).filter(is_named).collect()
-}
-
-/// A lock pauses a whole lane, and a materialized view is locked whenever it is refreshed. So the
-/// statements that poll the same relations have a lane of their own.
-fn lane(plan: &QueryPlan) -> Arc<str> {
-    let polled = plan.audit.polled.iter().map(|id| format!(":{id}"));
-    (LANE.to_owned() + &String::from_iter(polled)).into()
 }

@@ -98,6 +98,38 @@ fn query(recorded: Option<Recorded<'_>>) -> Query {
 }
 
 #[test]
+fn only_the_readers_of_a_locked_table_wait_for_it() {
+    let schema = format!("{SCHEMA}; create table other (id integer primary key, team integer)");
+    let texts = [
+        ("locked", "true", RE_EXECUTED),
+        ("free", "true", "select id from other where team = :team"),
+    ];
+    let mut queries = plan_as(&schema, &texts, Some(Recorded::default()));
+    for query in &mut queries {
+        query.lane = "recordings".into();
+    }
+    let mut matcher = Matcher::new(Limits::default());
+    matcher.start("d", false, 10);
+    let acquire = |id: u8| {
+        acquire(
+            &mut matcher,
+            queries[usize::from(id / 40)].clone(),
+            [id; 16],
+        )
+    };
+    let _outputs = Vec::from_iter((0..=40).map(acquire));
+
+    let round = begin(&mut matcher);
+    let now = Instant::now();
+    matcher.finish_round(round, &Err(Error::Locked), now);
+    let mut next_reads = || match matcher.next_work(now, |query| Ok(Some(query.clone())))? {
+        (_, Work::Round(round)) => Some(round.only_query()?.name.clone()),
+        (_, Work::Request(_)) => None,
+    };
+    assert_eq!([next_reads(), next_reads()], [Some("free".into()), None]);
+}
+
+#[test]
 fn a_touch_that_leaves_the_rows_as_they_are_does_not_signal() {
     let mut recording = Recording::new(&[]);
     recording.read(&[1], Duration::ZERO);
