@@ -4,9 +4,9 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use auth::Claims;
-use database::{Capture, Catalog, Database, TableId};
+use database::{Capture, Catalog, Database, Table, TableId};
 use source::Access;
-use sql::QueryPlan;
+use sql::{QueryPlan, RecordedPlan};
 
 use crate::limits::Limits;
 use crate::origin::RecordOrigin;
@@ -103,7 +103,33 @@ impl Query {
 
     /// True if its plan is valid with `catalog` too.
     pub fn fits(&self, catalog: &Arc<Catalog>) -> bool {
-        Arc::ptr_eq(&self.catalog, catalog) || self.capture().is_unchanged(catalog)
+        match &self.plan.recorded {
+            _ if Arc::ptr_eq(&self.catalog, catalog) => true,
+            Some(recorded) if self.plan.audit.fallback.is_none() => {
+                self.has_same_relations(recorded, catalog)
+            }
+            _ => self.capture().is_unchanged(catalog),
+        }
+    }
+
+    /// Unlike [`Capture::is_unchanged`], it disregards the namesakes of its relations in other
+    /// schemas, such as those of other tenants.
+    fn has_same_relations(&self, recorded: &RecordedPlan, catalog: &Catalog) -> bool {
+        let known = &self.catalog;
+        let names = &self.plan.audit.names;
+        let is_same_relation = |id: &TableId| known.tables.get(*id) == catalog.tables.get(*id);
+        let is_same_definition =
+            |name: &String| known.definitions.get(name) == catalog.definitions.get(name);
+        // On our own search path, a relation that is hidden by a new one is no longer the same.
+        let may_hide_another = |(id, table): (TableId, &Arc<Table>)| {
+            let is_same_name = |old: &Arc<Table>| old.sql_name() == table.sql_name();
+            recorded.search_path.contains(&table.schema)
+                && names.contains(&table.name.to_ascii_lowercase())
+                && !known.tables.get(id).is_some_and(is_same_name)
+        };
+        recorded.relations.iter().all(is_same_relation)
+            && names.iter().all(is_same_definition)
+            && !catalog.tables.iter().enumerate().any(may_hide_another)
     }
 
     /// True if its plan and its rows are the same after the migration that has led to `capture`.

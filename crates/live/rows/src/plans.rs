@@ -16,6 +16,10 @@ use crate::live::recorded::Recorded;
 use crate::schema::Schema;
 use crate::shared::Stream;
 
+/// Unused plans are evicted beyond this many for each statement of the limit. A recorded statement
+/// has a plan for each tenant's schema, and `limits.queries.results` bounds those that are in use.
+const PLANS_PER_STATEMENT: usize = 5;
+
 /// It shares the matcher's lock, so that no read begins with the plan of another stream.
 #[derive(Debug)]
 pub(crate) struct Plans {
@@ -154,9 +158,18 @@ impl Plans {
         if is_exempt || self.posted.len(is_recorded) < limit || self.posted.last(name).is_some() {
             return Ok(());
         }
+        let key = statement.quota_key();
+        let is_full = |posted: &PlanCache| {
+            let keys = posted.quota_keys(is_recorded);
+            keys.len() >= limit && !keys.contains(&*key)
+        };
+        let is_crowded = self.posted.len(is_recorded) >= limit.saturating_mul(PLANS_PER_STATEMENT);
+        if !is_crowded && !is_full(&self.posted) {
+            return Ok(());
+        }
         let used = HashSet::from_iter(matcher.used_queries().map(|query| &*query.name));
         let evicted = self.posted.evictable(is_recorded, &used);
-        if evicted.is_empty() {
+        if evicted.is_empty() && is_full(&self.posted) {
             let detail = format!(
                 "at most {limit} distinct statements can be live (`limits.queries.statements`); \
                  raise that limit, or pass the values that vary as parameters"

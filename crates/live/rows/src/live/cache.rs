@@ -36,6 +36,7 @@ enum State {
 #[derive(Debug)]
 struct Entry {
     planned: Planned,
+    quota_key: String,
     state: State,
     last_use: Instant,
 }
@@ -56,6 +57,13 @@ impl PlanCache {
         } else {
             self.entries.len() - self.recorded_len
         }
+    }
+
+    /// The [quota keys](Statement::quota_key) of the plans of one kind.
+    pub(crate) fn quota_keys(&self, is_recorded: bool) -> HashSet<&str> {
+        let entries = self.entries.values();
+        let entries = entries.filter(|entry| entry.planned.query.is_recorded() == is_recorded);
+        entries.map(|entry| entry.quota_key.as_str()).collect()
     }
 
     /// A plan that the running stream can use.
@@ -82,6 +90,7 @@ impl PlanCache {
         self.entries.insert(
             name,
             Entry {
+                quota_key: planned.statement.quota_key(),
                 planned,
                 state: if is_running {
                     State::Current

@@ -104,6 +104,14 @@ impl Statement {
         format!("{kind}:{}", &ContentHash::of(&to_json(self)).hex()[..32])
     }
 
+    /// What counts towards `limits.queries.statements`. It is its name, but the same for a
+    /// recorded statement on any connection, so that tenants with a schema each share it.
+    pub(crate) fn quota_key(&self) -> String {
+        let mut statement = self.clone();
+        statement.connection.take_if(|_| self.recorded.is_some());
+        statement.name()
+    }
+
     /// The indexes of the parameters that are lists.
     fn lists(&self) -> impl Iterator<Item = usize> {
         (0..self.substitutions.len()).filter(|index| self.substitutions[*index].is_list())

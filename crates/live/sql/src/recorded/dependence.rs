@@ -94,6 +94,7 @@ impl Planner<'_> {
         // They would be read as the application's role.
         audit.row_conditions.clear();
         for id in &audit.tables | &audit.policy_tables {
+            self.review.relations.insert(id);
             let table = &self.catalog.tables[id];
             let obstacle = self.obstacle(id);
             if table.view.is_some() || obstacle.is_none() && !self.ignores(id) {

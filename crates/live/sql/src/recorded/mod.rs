@@ -155,6 +155,10 @@ pub struct RecordedPlan {
     pub gap: Option<Advice>,
     /// True if it must be read periodically.
     pub reads_clock: bool,
+    /// Every table and view that it reads, also the ignored ones.
+    pub relations: BTreeSet<TableId>,
+    /// The schemas in which the application finds them, unless those are ours.
+    pub search_path: Vec<String>,
     /// How to do without the statement or a part of its trace.
     pub single_read: SingleRead,
     /// From this many rows, the application can have kept other tied rows than we do.
@@ -197,6 +201,7 @@ pub(crate) struct Review {
     /// The first reason why it must not be run.
     touch: Option<Advice>,
     gap: Option<Advice>,
+    relations: BTreeSet<TableId>,
     ties: Ties,
     moving_inputs: Vec<usize>,
     /// True if a function that has a stand-in may be an aggregate.
@@ -271,6 +276,8 @@ impl Planner<'_> {
                 coarseness: None,
                 gap: None,
                 reads_clock: false,
+                relations: [id].into(),
+                search_path: Vec::new(),
                 single_read: SingleRead::default(),
                 tie_limit: None,
                 hides_order: false,
@@ -390,8 +397,11 @@ impl Planner<'_> {
             ..ReadPlan::clone(read)
         };
         let output_sources = self.output_sources(prepared);
+        let posted = self.options.posted;
         Some(RecordedPlan {
             reads_clock: self.options.follows_clock && touch.is_none(),
+            relations: self.review.relations.clone(),
+            search_path: posted.map_or_else(Vec::new, |posted| posted.search_path.to_vec()),
             single_read: SingleRead::of(prepared, read, self.catalog),
             touch_reason: touch.map(|advice| advice.cause),
             unbounded: unbounded.into(),
