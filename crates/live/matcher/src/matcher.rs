@@ -36,7 +36,7 @@ use crate::limits::{Limits, MemoryBudget};
 use crate::observer::{Event, Observer, Role};
 use crate::query::Query;
 use crate::recordings::{CommitLog, Echoes, Reason, Signal, Trigger, Watches};
-use crate::results::guard::OutputGuard;
+use crate::results::guard::{OutputGuard, Unguarded};
 use crate::results::history::History;
 use crate::results::output::Output;
 use crate::routing::{HOT_RESULTS_MIN, Id, Index, Term};
@@ -77,6 +77,9 @@ pub struct Matcher {
     recorded_count: usize,
     ids: HashMap<ResumeId, Id>,
     next_id: Id,
+    unguarded: Unguarded,
+    /// The instances whose lag the next sweep may change, besides the stale ones.
+    lagging: BTreeSet<Id>,
     index: Index,
     gates: Gates,
     /// The position of each stale instance, or 0 if no stored history depends on it.
@@ -135,6 +138,8 @@ impl Matcher {
             recorded_count: 0,
             ids: HashMap::new(),
             next_id: 0,
+            unguarded: Unguarded::default(),
+            lagging: BTreeSet::new(),
             index: Index::default(),
             gates: Gates::default(),
             stale: HashMap::new(),
@@ -296,11 +301,14 @@ impl Matcher {
         let exists = |id: &Id| self.instances.contains_key(id);
         self.index.hot_rows.sweep(exists);
         let other_count = self.instances.len() - self.recorded_count;
-        let expired = self.instances.iter_mut().filter_map(|(id, instance)| {
-            if instance.state == State::Reading || instance.output.is_guarded() {
+        let expired = self.unguarded.take().into_iter().filter_map(|id| {
+            let instance = self.instances.get_mut(&id);
+            let instance = instance.filter(|instance| !instance.output.is_guarded())?;
+            self.unguarded.insert(id);
+            if instance.state == State::Reading {
                 return None;
             } else if instance.role == Role::Shared {
-                return self.gates.followers(*id).next().is_none().then_some(*id);
+                return self.gates.followers(id).next().is_none().then_some(id);
             }
             let is_old = now - *instance.unused_since.get_or_insert(now) >= self.limits.linger;
             let count = match instance.recorded {
@@ -308,9 +316,9 @@ impl Matcher {
                 None => other_count,
             };
             let is_crowded = count > self.limits.results / 2;
-            (is_old || is_crowded || instance.bytes > SMALL_BYTES_MAX).then_some(*id)
+            (is_old || is_crowded || instance.bytes > SMALL_BYTES_MAX).then_some(id)
         });
-        for id in BTreeSet::from_iter(expired) {
+        for id in Vec::from_iter(expired) {
             self.remove(id);
         }
         self.timers
@@ -372,7 +380,15 @@ impl Matcher {
         let id = self.next_id;
         *self.count_of(query) += usize::from(role == Role::Direct);
         observer.observe(Event::Added(role));
-        let output = Arc::new(Output::new(id, query.clone(), self.head.clone(), observer));
+        self.unguarded.insert(id);
+        let unguarded = self.unguarded.clone();
+        let output = Arc::new(Output::new(
+            id,
+            query.clone(),
+            self.head(),
+            unguarded,
+            observer,
+        ));
         let instance = Instance::new(resume_id, query.clone(), inputs, caller, role, output);
         self.instances.insert(id, Box::new(instance));
         self.ids.insert(resume_id, id);

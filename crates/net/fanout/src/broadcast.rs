@@ -118,8 +118,8 @@ impl Broadcaster {
         let Some(cohort) = tables.watches.cohorts.get_mut(key) else {
             return;
         };
-        let (heartbeat, encoder) = (cohort.heartbeat, &cohort.encoder);
-        if cohort.last_sent.elapsed() >= heartbeat {
+        let encoder = &cohort.encoder;
+        if Instant::now() >= cohort.next_heartbeat(&tables.shared) {
             let cursor = cohort.reader.position();
             let beat = encode(|out| encoder.format.beat(&encoder.key.scopes, &cursor, out));
             let is_due = |member: &Member| member.joined_at <= cursor.seq;
@@ -129,7 +129,7 @@ impl Broadcaster {
             let behind = self.behind.drain(..).map(|member| member.connection);
             self.unsettled.extend(behind);
         }
-        let at = tables.watches.cohorts[key].last_sent + heartbeat;
+        let at = tables.watches.cohorts[key].next_heartbeat(&tables.shared);
         tables.watches.set_timer(key, at);
     }
 

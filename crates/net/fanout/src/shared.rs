@@ -8,8 +8,9 @@ use tokio::sync::watch;
 
 use crate::metrics::StreamMetrics;
 
-/// Connection checks are grouped at this interval: a wake-up for each would cost more than it does.
-const CHECK_GRANULARITY: Duration = Duration::from_millis(100);
+/// Connection checks and heartbeats are grouped at this interval: a wake-up for each would cost more
+/// than it does.
+const TIMER_GRANULARITY: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]
 pub(crate) struct Shared {
@@ -23,8 +24,13 @@ impl Shared {
     /// The time of a connection's next check, at most one heartbeat from `now`.
     pub(crate) fn next_check(&self, now: Instant) -> Instant {
         let interval = self.context.limits.streams.heartbeat;
-        let at = now + self.context.jittered(interval);
-        let step = CHECK_GRANULARITY.min(interval / 8).as_nanos().max(1);
+        self.grouped_deadline(now, self.context.jittered(interval))
+    }
+
+    /// A time shortly before `interval` has passed `since`, which other timers share.
+    pub(crate) fn grouped_deadline(&self, since: Instant, interval: Duration) -> Instant {
+        let at = since + interval;
+        let step = TIMER_GRANULARITY.min(interval / 8).as_nanos().max(1);
         at - Duration::from_nanos(((at - self.context.started).as_nanos() % step) as u64)
     }
 }

@@ -55,7 +55,7 @@ pub(crate) struct Cohort {
     /// The time of the last batch or heartbeat.
     pub(crate) last_sent: Instant,
     pub(crate) last_batch: Instant,
-    pub(crate) heartbeat: Duration,
+    heartbeat: Duration,
     pub(crate) is_deferred: bool,
     pub(crate) alarm: Alarm,
     pub(crate) progress: Progress,
@@ -63,6 +63,16 @@ pub(crate) struct Cohort {
     subscription: Option<Arc<dyn Subscription>>,
     /// Includes those that are catching up.
     watches: usize,
+}
+
+impl Cohort {
+    /// When it is due a heartbeat. A format that has its own interval gets exactly that.
+    pub(crate) fn next_heartbeat(&self, shared: &Shared) -> Instant {
+        match self.encoder.format.heartbeat() {
+            Some(_) => self.last_sent + self.heartbeat,
+            None => shared.grouped_deadline(self.last_sent, self.heartbeat),
+        }
+    }
 }
 
 impl Cohort {
@@ -306,7 +316,7 @@ impl Watches {
         self.owners
             .extend(tokens.map(|it| (it, Owner::Cohort(key))));
         self.by_key.insert(id, key);
-        self.set_timer(key, now + heartbeat);
+        self.set_timer(key, self.cohorts[key].next_heartbeat(shared));
         key
     }
 

@@ -53,7 +53,7 @@ impl Matcher {
         }
         instance.state = State::Slowed;
         instance.was_slowed = true;
-        instance.set_lag(Some(Lag::Slowed));
+        self.set_lag(id, Some(Lag::Slowed));
         true
     }
 
@@ -83,7 +83,12 @@ impl Matcher {
 
     /// Finds the results that have fallen behind, or have caught up, since the last sweep.
     pub(super) fn sweep_lags(&mut self) {
-        for (id, instance) in &mut self.instances {
+        let mut ids = std::mem::take(&mut self.lagging);
+        ids.extend(self.stale.keys());
+        for id in &ids {
+            let Some(instance) = self.instances.get_mut(id) else {
+                continue;
+            };
             let is_waiting = self.stale.contains_key(id) && instance.state != State::Parked;
             instance.waited_sweeps = if is_waiting && !instance.is_new {
                 instance.waited_sweeps.saturating_add(1)
@@ -100,10 +105,14 @@ impl Matcher {
                 (instance.waited_sweeps >= BEHIND_SWEEPS).then_some(Lag::Behind)
             };
             instance.set_lag(lag);
+            if lag.is_some() || instance.waited_sweeps > 0 {
+                self.lagging.insert(*id);
+            }
         }
     }
 
     pub(super) fn set_lag(&mut self, id: Id, lag: Option<Lag>) {
+        self.lagging.insert(id);
         get(&mut self.instances, id).set_lag(lag);
     }
 }

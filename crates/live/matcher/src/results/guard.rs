@@ -1,10 +1,28 @@
 //! Counts the users of a result. The matcher keeps it up to date for as long as it has one.
 
+use std::collections::BTreeSet;
 use std::ops::Deref;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
+
+use mutex::lock;
 
 use super::output::Output;
+use crate::routing::Id;
+
+/// The results that may have no guard. A sweep visits only these, so that the others cost nothing.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Unguarded(Arc<Mutex<BTreeSet<Id>>>);
+
+impl Unguarded {
+    pub(crate) fn insert(&self, id: Id) {
+        lock(&self.0).insert(id);
+    }
+
+    pub(crate) fn take(&self) -> BTreeSet<Id> {
+        std::mem::take(&mut lock(&self.0))
+    }
+}
 
 /// Keeps a result up to date until it is dropped.
 #[derive(Debug)]
@@ -26,7 +44,9 @@ impl Clone for OutputGuard {
 
 impl Drop for OutputGuard {
     fn drop(&mut self) {
-        self.0.guards.fetch_sub(1, Ordering::Relaxed);
+        if self.0.guards.fetch_sub(1, Ordering::Relaxed) == 1 {
+            self.0.unguarded.insert(self.0.id);
+        }
     }
 }
 

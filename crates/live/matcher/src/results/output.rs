@@ -19,6 +19,7 @@ use wire::{Cursor, Seq};
 use crate::observer::{Observer, Subscriber};
 use crate::query::Query;
 use crate::results::change_log::{ChangeLog, Edit};
+use crate::results::guard::Unguarded;
 use crate::results::history::{History, Patch};
 use crate::results::reader::Readers;
 use crate::results::record::Record;
@@ -33,6 +34,7 @@ pub struct Output {
     pub(crate) observer: Arc<dyn Observer>,
     /// The number of its [`OutputGuard`](crate::OutputGuard)s.
     pub(super) guards: AtomicUsize,
+    pub(super) unguarded: Unguarded,
     pub(super) state: Mutex<State>,
 }
 
@@ -91,6 +93,7 @@ impl Output {
         id: Id,
         query: Arc<Query>,
         head: Arc<AtomicU64>,
+        unguarded: Unguarded,
         observer: Arc<dyn Observer>,
     ) -> Self {
         let state = State {
@@ -115,6 +118,7 @@ impl Output {
             id,
             observer,
             guards: AtomicUsize::new(0),
+            unguarded,
             state: Mutex::new(state),
         }
     }
