@@ -133,11 +133,18 @@ async fn run(slot: Slot, work: Work) {
         }
         Work::Round(mut round) => {
             round.restored = restore(shared, &round.to_restore).await;
+            let began = Some(Instant::now());
             let outcome = read(shared, &mut round).await;
+            // Only a transaction that has run a statement checks the schema.
+            let has_synced = outcome.is_ok() && !round.elapsed.is_zero();
             if let Err(error) = &outcome {
                 shared.locks.suspect(error);
             }
             shared.matcher(|matcher| matcher.finish_round(round, &outcome, Instant::now()));
+            if has_synced {
+                let advance = |latest: &mut Option<Instant>| *latest = began.max(*latest);
+                shared.synced_by_round.send_modify(advance);
+            }
         }
     }
 }

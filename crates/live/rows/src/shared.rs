@@ -100,6 +100,8 @@ pub(crate) struct Shared {
     pub(crate) recordings: Recordings,
     pub(crate) has_work: Notify,
     pub(crate) has_unsaved: Notify,
+    /// The latest start of a round that has done the work of a [`sync`](Self::sync).
+    pub(crate) synced_by_round: watch::Sender<Option<Instant>>,
     /// The stored watermark, and the entries that a failed save left outdated. Locked while saving.
     pub(crate) saved: Mutex<(u64, BTreeSet<ResumeId>)>,
     matcher: Mutex<(Plans, Matcher)>,
@@ -142,6 +144,7 @@ impl Shared {
             locks: Locks::default(),
             has_work: Notify::new(),
             has_unsaved: Notify::new(),
+            synced_by_round: watch::Sender::default(),
             saved: Mutex::default(),
             matcher: Mutex::new((plans, matcher)),
             synced: tokio::sync::Mutex::default(),

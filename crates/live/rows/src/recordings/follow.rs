@@ -168,9 +168,7 @@ async fn start(follower: &mut Follower<'_>, body: Body) -> Result<Started, Stop>
     let attempt = async || {
         let stream_number = shared.matcher(|matcher| matcher.stream_number());
         let resolved = statements::resolve(shared, &config, &request, part, id).await?;
-        if !resolved.results.is_empty() {
-            shared.sync_in_task().await?;
-        }
+        let _early = resolved.read_and_sync(shared, caller).await?;
         let writes = own_writes(shared, id, &resolved, request.refetch);
         let (guards, events) = watch(shared, id, &resolved, &writes, caller, stream_number)?;
         Ok::<_, Fault>((guards, events, resolved))

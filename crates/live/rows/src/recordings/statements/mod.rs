@@ -23,11 +23,11 @@ use std::time::{Duration, Instant};
 
 use database::{CaptureMode, Catalog, Row};
 use futures_util::{StreamExt, TryStreamExt, stream};
-use matcher::{Query, StatementWrite};
+use matcher::{Caller, OutputGuard, Query, StatementWrite, resume_id};
 use mutex::lock;
 use source::Fault;
 use sql::{Advice, MovingBounds};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use self::follow::{Outcome, follow, follow_relation};
 use self::groups::Group;
@@ -44,6 +44,9 @@ use crate::shared::Shared;
 
 /// The statements of one recording that are planned at once. More would only wait for a turn.
 const PLANNING_MAX: usize = 4;
+
+/// How long a recording waits for a round, which saves it a transaction of its own.
+const ROUND_WAIT: Duration = Duration::from_millis(100);
 
 /// Further warnings of a recorder are dropped, and longer ones are cut.
 const WARNINGS_MAX: usize = 20;
@@ -219,6 +222,35 @@ impl StatementCache {
 }
 
 impl Resolved {
+    /// Starts to read the new results, and waits until the stream has delivered every commit that
+    /// the application can have seen. The guards keep the results meanwhile. Cancel-safe.
+    pub(super) async fn read_and_sync(
+        &self,
+        shared: &Arc<Shared>,
+        caller: Caller,
+    ) -> Result<Vec<OutputGuard>, Fault> {
+        let asked = Some(Instant::now());
+        let results = self.results.iter();
+        let ids = Vec::from_iter(results.map(|(query, inputs)| resume_id(&query.name, inputs)));
+        let acquired: Result<Vec<_>, _> = shared.matcher(|matcher| {
+            let observer = || shared.recordings.stats.observer();
+            let results = self.results.iter().zip(ids);
+            results
+                .map(|((query, inputs), id)| {
+                    matcher.acquire(query, inputs.clone(), id, caller, observer)
+                })
+                .collect()
+        });
+        let (guards, are_new): (Vec<_>, Vec<_>) = acquired?.into_iter().unzip();
+        let mut rounds = shared.synced_by_round.subscribe();
+        let round = async { rounds.wait_for(|began| *began > asked).await.is_ok() };
+        let is_synced = are_new.contains(&true) && timeout(ROUND_WAIT, round).await == Ok(true);
+        if !is_synced && !guards.is_empty() {
+            shared.sync_in_task().await?;
+        }
+        Ok(guards)
+    }
+
     /// Adds the recorder's warnings, and one for a replica whose position is unknown.
     fn report_request(&mut self, request: &RecordingRequest, id: RecordingId) {
         let replica = (self.reads_replica && id.replayed.is_none()).then(|| {
