@@ -105,7 +105,7 @@ MIDDLEWARE = ["tidings.django.LiveMiddleware", *MIDDLEWARE]"#,
             (
                 "At the start of every request, and in place of new PDO",
                 r"Tidings\Live::start();
-$db = new Tidings\PDO($dsn, $user, $password);",
+$db = new Tidings\PDO($dsn, $user, $password, $options);",
             ),
             (
                 "In the layout",
