@@ -215,9 +215,9 @@ def test_raw_sql_batches_and_failures(site, caplog):
 @drivers(*POSTGRES)
 def test_a_setting_is_noticed_in_later_requests_and_inspections_are_rare(site, monkeypatch):
     inspections = []
-    describe = engines.describe_connection
+    describe = engines.describe_session
     monkeypatch.setattr(
-        engines, "describe_connection", lambda *args: inspections.append(1) or describe(*args)
+        engines, "describe_session", lambda *args: inspections.append(1) or describe(*args)
     )
     for _request in range(3):
         assert "changed" not in last_connection(site.record(read_notes))
