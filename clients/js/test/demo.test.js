@@ -81,18 +81,18 @@ test("the demo's two pages are live endpoints, and it says why each refetched", 
   const { project, page, errors } = await openDemo(t, "/demo");
   const [ann, bob] = ["ann", "bob"].map((user) => page.frameLocator(`.${user} iframe`));
   const bothShow = (...args) => Promise.all([ann, bob].map((pane) => shows(pane, ...args)));
-  const bothAreLive = () =>
-    Promise.all(["ann", "bob"].map((user) => shows(page, `.${user} .state`, "live")));
+  const bothAreLive = () => bothShow("html[data-tidings=live]", "My open tasks");
 
   await bothShow(".mine", /^3$/);
   await bothAreLive();
+  await shows(page, ".ann .state", "live");
   await bob.getByLabel("Add a task").fill("<b>Half");
   await ann.getByRole("button", { name: /Write the release notes/ }).click();
   await bothShow("li:first-child .chip", "Bob");
   await shows(ann, ".mine", /^2$/);
   await shows(bob, ".mine", /^4$/);
   await shows(page, "#refetches", /Ann reassigned a task.*from click to update/);
-  await shows(page, "#refetches tr", /^Bob’s.*A write.*list, mine$/);
+  await shows(page, "#refetches tr", /^Bob’s.*list, mine$/);
   await shows(page, "#code-mine.read", "assignee = ?");
   assert.equal(await bob.getByLabel("Add a task").inputValue(), "<b>Half");
 

@@ -68,10 +68,12 @@ export class Frame {
       this.#refetches.showClick(this, action);
     });
     page.addEventListener("tidings:refetch", (event) => {
+      if (this.#isSubmitting) return;
       const { reason } = /** @type {CustomEvent} */ (event).detail;
       this.#refetches.showSignal(this, reason, this.#newCauses());
     });
     page.addEventListener("tidings:updated", () => {
+      if (this.#isSubmitting) return;
       this.#refetches.showUpdate(this, this.#highlightChanges(page, true));
     });
     page.addEventListener("tidings:state", () => this.#showState(page));

@@ -33,7 +33,9 @@ function written({ table, columns }) {
 export class Refetches {
   /** @type {Map<Page, Fetch>} */
   #fetches = new Map();
-  /** @type {{ page: Page, at: number } | undefined} The click that the other page has yet to show. */
+  /** @type {Map<Page, Fetch>} The refetch that each page has started last. */
+  #started = new Map();
+  /** @type {{ page: Page, at: number } | undefined} The last click, until an outside write. */
   #click;
   #title = "Tick a task, or click a name to reassign it.";
   #elapsedMs = Number.NaN;
@@ -84,11 +86,9 @@ export class Refetches {
   async showSignal(page, signal, causes) {
     this.#counts.set(page, (this.#counts.get(page) ?? 0) + 1);
     const fetch = { signal, why: REASONS[signal] ?? signal, queries: [] };
-    if (!this.#click && signal === "changed") {
-      this.#title = "A write from outside this page";
-      this.#elapsedMs = Number.NaN;
-    }
-    this.#set(page, fetch);
+    this.#started.set(page, fetch);
+    // A refetch that finds nothing new must not replace the explanation of an update.
+    if (this.#fetches.get(page)?.queries.length === 0) this.#set(page, fetch);
     const counted = await causes;
     const names = [...new Set(counted.flatMap(written))].join(" and ");
     if (signal === "changed" && names) fetch.why = `A write changed ${names}`;
@@ -103,12 +103,17 @@ export class Refetches {
    * @param {string[]} queries Those whose results differ.
    */
   showUpdate(page, queries) {
-    Object.assign(this.#fetches.get(page) ?? {}, { queries });
-    if (this.#click && this.#click.page !== page) {
-      this.#elapsedMs = performance.now() - this.#click.at;
-      this.#isPaced = this.#elapsedMs > WAITED_MS && (this.#counts.get(page) ?? 0) > BURST;
+    const fetch = this.#started.get(page);
+    if (fetch) this.#fetches.set(page, Object.assign(fetch, { queries }));
+    // A page shows its own write after the redirect, so only another write can update it.
+    if (!this.#click || this.#click.page === page) {
       this.#click = undefined;
+      this.#title = "A write from outside this page";
+      this.#elapsedMs = Number.NaN;
+    } else if (Number.isNaN(this.#elapsedMs)) {
+      this.#elapsedMs = performance.now() - this.#click.at;
     }
+    this.#isPaced = this.#elapsedMs > WAITED_MS && (this.#counts.get(page) ?? 0) > BURST;
     for (const block of document.querySelectorAll("#code pre")) {
       block.classList.toggle("read", queries.includes(block.id.replace("code-", "")));
     }
