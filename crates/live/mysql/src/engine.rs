@@ -105,7 +105,12 @@ impl Database for Mysql {
             return Ok(Vec::new());
         }
         let mut connection = self.control.lease().await?;
-        let obstacles = setup::obstacles(&self.connector, &mut connection).await?;
+        let mut obstacles = setup::setting_obstacles(&mut connection).await?;
+        match setup::access_obstacle(&self.connector, &mut connection).await {
+            // Without a log, there is no position to start from.
+            Err(_) if !obstacles.is_empty() => {}
+            obstacle => obstacles.extend(obstacle?),
+        }
         if obstacles.is_empty() {
             return setup::inefficiencies(&mut connection).await;
         }

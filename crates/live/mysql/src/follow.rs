@@ -123,8 +123,15 @@ impl Mysql {
         if lock(&self.unconfirmed_at).is_some_and(|time| time.elapsed() < UNCONFIRMED_RETRY) {
             return Ok(Some(UNCONFIRMED.to_owned()));
         }
-        let obstacles = setup::obstacles(&self.connector, connection).await?;
-        let cause = obstacles.first().and_then(|text| text.split("; ").next());
+        let obstacle = match setup::setting_obstacles(connection)
+            .await?
+            .into_iter()
+            .next()
+        {
+            Some(obstacle) => Some(obstacle),
+            None => setup::access_obstacle(&self.connector, connection).await?,
+        };
+        let cause = obstacle.as_ref().and_then(|text| text.split("; ").next());
         Ok(cause.map(|cause| format!("{cause}, as `tidings doctor` explains")))
     }
 

@@ -33,12 +33,12 @@ impl Variables {
     }
 }
 
-/// Why the log would lack changes, or cannot be read. Each has the form `cause; fix`.
-pub(crate) async fn obstacles(
+/// Why the log cannot be read, or lacks our database. Here and below, each has the form
+/// `cause; fix`.
+pub(crate) async fn access_obstacle(
     connector: &Connector,
     connection: &mut Connection,
-) -> Result<Vec<String>, Error> {
-    let mut obstacles = setting_obstacles(connection).await?;
+) -> Result<Option<String>, Error> {
     let trial = async {
         let end = LogEnd::read(connection).await?;
         let replica = connector.connect(TRIAL_PACKET_BYTES).await?;
@@ -46,30 +46,27 @@ pub(crate) async fn obstacles(
     };
     let database = &connector.address.database;
     match Box::pin(trial).await {
-        Ok(end) if end.includes(database) => {}
-        Ok(_) => obstacles.push(format!(
+        Ok(end) if end.includes(database) => Ok(None),
+        Ok(_) => Ok(Some(format!(
             "the binary log leaves out the database {}; remove `binlog_do_db` and \
              `binlog_ignore_db` from the server's configuration, and restart it",
             Dialect::Mysql.quote(database)
-        )),
+        ))),
         Err(Error::Sql(refusal) | Error::Setup(refusal)) => {
             let [account] = connection.query_one("select current_user()").await?;
             let (user, host) = account.rsplit_once('@').unwrap_or_default();
             let [user, host] = [user, host].map(|name| name.replace('\'', "''"));
-            obstacles.push(format!(
+            Ok(Some(format!(
                 "the server refuses its binary log ({}); run: GRANT REPLICATION SLAVE, \
                  REPLICATION CLIENT ON *.* TO '{user}'@'{host}';",
                 refusal.replace("; ", ": ")
-            ));
+            )))
         }
-        // Without a log, the trial has no position to start from.
-        Err(_) if !obstacles.is_empty() => {}
-        Err(error) => return Err(error),
+        Err(error) => Err(error),
     }
-    Ok(obstacles)
 }
 
-/// Those of the [`obstacles`] that can arise while a stream runs.
+/// The settings with which the log would lack changes.
 pub(crate) async fn setting_obstacles(connection: &mut Connection) -> Result<Vec<String>, Error> {
     let variables = Variables::load(connection).await?;
     let flavor = connection.server.flavor;
@@ -108,7 +105,7 @@ pub(crate) async fn inefficiencies(connection: &mut Connection) -> Result<Vec<St
     let mut warnings = Vec::new();
     if let Some(image) = variables.unless("binlog_row_image", "FULL") {
         warnings.push(format!(
-            "`binlog_row_image` is {image}, so a write has every result on its table read again; {}",
+            "`binlog_row_image` is {image}, so each write has its table's results read again; {}",
             set(flavor, "binlog_row_image", "FULL")
         ));
     }

@@ -57,8 +57,13 @@ impl Coverage {
                 };
                 let updates = layout.iter().map(|(column, _)| Write::Update { column });
                 table.on_update = updates.map(captured_after).enumerate().collect();
-                table.on_update.retain(|_, changed| !changed.is_empty());
                 table.on_delete = captured_after(Write::Delete);
+                if schema.versioned.contains(name) {
+                    for changed in table.on_update.values_mut() {
+                        changed.extend(&table.on_delete);
+                    }
+                }
+                table.on_update.retain(|_, changed| !changed.is_empty());
             }
             if id.is_some() || !table.on_delete.is_empty() || !table.on_update.is_empty() {
                 tables.insert(name.clone(), Arc::new(table));

@@ -1,4 +1,4 @@
-//! Asks the server where its binary log ends, and receives the events from there, as a replica does.
+//! Asks where the server's binary log ends, and receives the events from there as a replica does.
 
 use database::Error;
 use futures_util::StreamExt;

@@ -1,5 +1,6 @@
 //! One connection. Each call has a deadline, and can be dropped.
 
+use std::io::ErrorKind;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -136,7 +137,10 @@ impl Connector {
     }
 
     fn explain_login(&self, error: mysql_async::Error) -> Error {
-        let is_tls_failure = is_tls_failure(&error);
+        // A socket is never used with TLS, so only a certificate's file can be missing then.
+        let lacks_file = self.address.tls_mode != TlsMode::Disabled
+            && io_kind(&error) == Some(ErrorKind::NotFound);
+        let is_tls_failure = lacks_file || is_tls_failure(&error);
         let error = classify(error);
         match error {
             _ if is_tls_failure => Error::Setup(format!(
@@ -160,10 +164,14 @@ fn is_tls_failure(error: &mysql_async::Error) -> bool {
     match error {
         mysql_async::Error::Driver(DriverError::NoClientSslFlagFromServer)
         | mysql_async::Error::Io(IoError::Tls(_)) => true,
-        mysql_async::Error::Io(IoError::Io(error)) => {
-            error.kind() == std::io::ErrorKind::InvalidData
-        }
-        _ => false,
+        _ => io_kind(error) == Some(ErrorKind::InvalidData),
+    }
+}
+
+fn io_kind(error: &mysql_async::Error) -> Option<ErrorKind> {
+    match error {
+        mysql_async::Error::Io(IoError::Io(error)) => Some(error.kind()),
+        _ => None,
     }
 }
 

@@ -3,7 +3,7 @@
 pub(crate) mod cascade;
 mod column;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use database::{Catalog, Dialect, Error, Session, Table};
@@ -37,6 +37,11 @@ const REFERENCES: &str = "select table_name, constraint_name, lower(column_name)
 const ACTIONS: &str = "select table_name, constraint_name, delete_rule, update_rule
     from information_schema.referential_constraints where constraint_schema = database()";
 
+/// The server hides the foreign keys of the columns that our user may not select.
+const PARTLY_GRANTED: &str = "select distinct table_name from information_schema.column_privileges
+    where table_schema = database() and privilege_type = 'SELECT'
+        and replace(grantee, '''', '') = current_user()";
+
 const FUNCTIONS: &str = "select lower(routine_name), last_altered from information_schema.routines
     where routine_schema = database() and routine_type = 'FUNCTION'";
 
@@ -45,10 +50,12 @@ pub(crate) struct Schema {
     pub(crate) catalog: Catalog,
     pub(crate) database: String,
     pub(crate) casing: Casing,
-    /// Each table's columns in the order of the log, with their names in lower case. Here and in
-    /// `references`, a table's name is [normalized](Casing::normalize).
+    /// Each table's columns in the order of the log, with their names in lower case. Here and
+    /// below, a table's name is [normalized](Casing::normalize).
     pub(crate) layouts: BTreeMap<String, Vec<(String, Encoding)>>,
     pub(crate) references: Vec<Reference>,
+    /// MariaDB's system-versioned tables, whose deletes are logged as updates.
+    pub(crate) versioned: BTreeSet<String>,
 }
 
 /// Whether case distinguishes the names of tables and databases: `lower_case_table_names`.
@@ -98,6 +105,7 @@ impl Schema {
             catalog: Catalog::new(Dialect::Mysql, Vec::new()),
             layouts: tables.iter().map(layout).collect(),
             references: Vec::new(),
+            versioned: BTreeSet::new(),
             database,
             casing,
         };
@@ -107,6 +115,9 @@ impl Schema {
             let is_exposed = exposed.contains(&*casing.normalize(name));
             let table = parts.to_table(&schema.database, name, is_exposed);
             schema.catalog.tables.push(Arc::new(table));
+            if parts.table_type == "SYSTEM VERSIONED" {
+                schema.versioned.insert(casing.normalize(name));
+            }
         }
         let catalog = &mut schema.catalog;
         for [name, altered_at] in connection.query(FUNCTIONS).await? {
@@ -151,6 +162,16 @@ impl Schema {
                 parent_column,
                 on_delete,
                 on_update,
+            });
+        }
+        for [child] in connection.query(PARTLY_GRANTED).await? {
+            references.push(Reference {
+                child: normalize(&child),
+                child_column: String::new(),
+                parent: None,
+                parent_column: String::new(),
+                on_delete: Action::Unknown,
+                on_update: Action::Unknown,
             });
         }
         Ok(references)
@@ -235,7 +256,7 @@ impl Parts {
             .iter()
             .partition(|column| column.is_invisible());
         let problem = self.problem(database, name, is_exposed);
-        // The log has columns that the catalog lacks, and it logs a versioned delete as an update.
+        // Otherwise the log has columns that `SELECT *` lacks, or earlier versions of rows.
         let has_plain_rows = hidden.is_empty() && self.table_type == "BASE TABLE";
         let types = self.columns.iter().map(|column| &*column.column_type);
         Table {
@@ -279,8 +300,8 @@ impl Parts {
             (_, "InnoDB") => is_exposed.then(|| {
                 format!(
                     "a foreign key can cascade to {quoted} from a table that is hidden or outside \
-                     {database}; grant SELECT on {database}.* to the user of Tidings, or move that \
-                     table there"
+                     {database}; grant the user of Tidings SELECT on {database}.* and not on \
+                     columns, or move that table there"
                 )
             }),
             (_, engine) => Some(format!(
