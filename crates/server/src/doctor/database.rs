@@ -56,10 +56,12 @@ async fn examine_checked(
         let count = unusable.len();
         format!(", except for {count} of the tables in `{}`", key(*id))
     });
-    let text = format!(
-        "{} is ready for live queries{exception}",
-        settings.database()?
-    );
+    let url = settings.database()?;
+    let purpose = match url {
+        DatabaseUrl::Mysql(_) => "live pages",
+        DatabaseUrl::Postgres(_) | DatabaseUrl::Sqlite(_) => "live queries",
+    };
+    let text = format!("{url} is ready for {purpose}{exception}");
     found.push(Finding::ok(SUBJECT, text));
     let polling = settings.polling();
     let is_streamed = polling.is_none();

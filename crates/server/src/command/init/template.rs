@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use commands::terminal::printable;
-use database::{Catalog, Table, quote};
+use database::{Catalog, Dialect, Table, quote};
 use toml::Value;
 
 /// Prefixes of the tables that frameworks, job queues and migration tools own.
@@ -43,9 +43,16 @@ const QUERIES: &str = r#"
 # [recordings]
 "#;
 
+const RECORDINGS: &str = "
+# On MySQL and MariaDB, Tidings makes the pages that your application renders live. To declare
+# queries, you need Postgres or SQLite.
+[recordings]
+";
+
 /// `Display` writes it as TOML.
 pub(super) struct Template {
     url: String,
+    introduction: &'static str,
     queries: BTreeMap<String, Query>,
     /// The tables without a query, each with the reason.
     skipped: Vec<String>,
@@ -59,7 +66,11 @@ struct Query {
 impl Template {
     pub(super) fn new(url: String, catalog: &Catalog) -> Self {
         let (mut queries, mut skipped) = (BTreeMap::new(), Vec::new());
-        for table in &catalog.tables {
+        let (introduction, tables) = match catalog.dialect {
+            Dialect::Mysql => (RECORDINGS, &[][..]),
+            Dialect::Postgres | Dialect::Sqlite => (QUERIES, &catalog.tables[..]),
+        };
+        for table in tables {
             if let Some(reason) = reason_to_skip(table) {
                 skipped.push(format!("{}: {reason}", table.name));
                 continue;
@@ -78,6 +89,7 @@ impl Template {
         }
         Self {
             url,
+            introduction,
             queries,
             skipped,
         }
@@ -103,8 +115,9 @@ impl fmt::Display for Template {
              # TIDINGS_DATABASE_URL overrides this. Use it for a URL that contains a password.\n\
              url = {}\n\
              # Send arrays, timestamps and computed JSON in their JSON forms.\n\
-             values = \"json\"\n{QUERIES}",
-            Value::from(&*self.url)
+             values = \"json\"\n{}",
+            Value::from(&*self.url),
+            self.introduction
         )?;
         for (name, Query { sql, omitted }) in &self.queries {
             writeln!(f, "\n[queries.{name}]")?;

@@ -81,7 +81,8 @@ pub(super) const KEYS: &[Key] = &[
         "database",
         "url",
         Kind::SharedKey(|s| &mut s.database_url),
-        "The application's database: `sqlite:PATH` or `postgres://USER@HOST/NAME`.",
+        "The application's database: `sqlite:PATH`, `postgres://USER@HOST/NAME` or \
+         `mysql://USER@HOST/NAME`.",
     ),
     key(
         "database",
