@@ -1,0 +1,198 @@
+"""Recorded pages on MySQL and MariaDB are never left stale, under concurrent writers and restarts.
+
+In each round, writers commit while a browser refetches the pages that are signalled. Then each page
+must equal the database, or have a signal on its way.
+
+For a long run, set TIDINGS_TEST_PAGE_COMPARISONS=100000 and TIDINGS_TEST_SEED, and pass `-s`.
+"""
+
+import os
+import random
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, suppress
+from dataclasses import dataclass
+
+import pymysql
+import pytest
+from live import STREAM_STOPPED, App
+from mysql_server import Mysql
+from read_counts import assert_no_repairs
+from recorder import Recorder, Socket
+from waiting import wait_for
+
+SEED = int(os.environ.get("TIDINGS_TEST_SEED", "1"))
+COMPARISONS = int(os.environ.get("TIDINGS_TEST_PAGE_COMPARISONS", "600"))
+COMPARISONS_PER_RESTART = min(COMPARISONS // 2, 10_000)
+WRITERS = 3
+WRITES_PER_ROUND = 4
+SCHEMA = """
+create table teams (id int primary key, name varchar(9));
+create table users (name varchar(9) primary key, team int, score int,
+    foreign key (team) references teams (id) on delete set null);
+create table tasks (id int primary key, team int, owner varchar(9), state enum('open', 'done'),
+    due datetime(3), price decimal(6, 2),
+    foreign key (team) references teams (id) on delete cascade);
+create table tags (task int, tag varchar(9));
+create view open_tasks as select id, team, owner from tasks where state = 'open';
+insert into teams values (1, 'a'), (2, 'b'), (3, 'c'), (4, 'd');
+"""
+TEAMS = [1, 2, 3, 4]
+# Most are equal to another one in the default collations.
+NAMES = ["ann", "ANN", "ánn", "bob", "Bob", "cy"]
+QUERIES = {
+    "select id, owner, price from tasks where team = ? order by id": TEAMS,
+    "select id, due from tasks where team = ? order by due desc, id limit 2": TEAMS,
+    "select count(*), sum(price) from tasks where owner = ?": NAMES[::2],
+    "select id from tasks where due >= ? and state = 'done' order by id": ["2026-01-03"],
+    """select t.id, u.score from tasks t join users u on u.name = t.owner
+        where t.team = ? order by t.id""": TEAMS,
+    """select u.name, m.name from users u left join teams m on m.id = u.team
+        where u.name = ?""": NAMES[1::2],
+    """select o.id from open_tasks o where o.team = ?
+        and exists (select 1 from tags g where g.task = o.id) order by o.id""": TEAMS,
+    """select m.name, count(t.id) from teams m left join tasks t on t.team = m.id
+        where m.id = ? group by m.id, m.name""": TEAMS,
+}
+# Each with its weight.
+WRITES = {
+    "replace tasks values ({task}, {team}, '{name}', 'open', '2026-01-0{small}', {small})": 8,
+    "update tasks set team = {team} where id = {task}": 4,
+    "update tasks set owner = '{name}' where id = {task}": 4,
+    "update tasks set state = if(state = 'open', 'done', 'open') where id = {task}": 4,
+    "update tasks set price = price + 1, due = '2026-01-0{small} 1:2:3.4' where id = {task}": 4,
+    "update tasks set id = {other_task} where id = {task}": 1,
+    "delete from tasks where id = {task}": 2,
+    "replace users values ('{name}', {team}, {small})": 4,
+    "update users set score = score + 1 where name = '{name}'": 4,
+    "delete from users where name = '{name}'": 1,
+    "update teams set name = '{name}' where id = {team}": 2,
+    "replace teams values ({team}, '{name}')": 0.5,
+    "insert tags values ({task}, '{name}')": 2,
+    "delete from tags where task = {task}": 1,
+    "truncate tags": 0.1,
+    "flush binary logs": 0.1,
+}
+
+
+@dataclass
+class Tab:
+    sql: str
+    param: int | str
+    scope: str | None = None
+    rows: tuple = ()
+    has_had_rows: bool = False
+
+
+class Browser:
+    def __init__(self, app):
+        self.app = app
+        self.recorder = Recorder.start(app, "[recordings]\nrefetch_budget = 1000")
+        self.socket = Socket(app)
+        self.tabs = [Tab(sql, param) for sql, params in QUERIES.items() for param in params]
+        for tab in self.tabs:
+            self.fetch(tab)
+
+    def query(self, tab):
+        with self.app.db.cursor() as cursor:
+            cursor.execute(tab.sql.replace("?", "%s"), [tab.param])
+            return cursor.fetchall()
+
+    def fetch(self, tab):
+        recording_id = self.recorder.post()
+        tab.rows = self.query(tab)
+        tab.has_had_rows |= bool(tab.rows)
+        self.recorder.put(recording_id, self.recorder.statement(tab.sql, tab.param), duration_ms=0)
+        previous, tab.scope = tab.scope, f"recording:{recording_id}"
+        self.socket.subscribe(tab.scope)
+        if previous:
+            self.socket.request("unsubscribe", scope=previous)
+
+    def refetch_signalled(self):
+        self.socket.drain()
+        for tab in self.tabs:
+            if self.socket.reasons[tab.scope]:
+                self.fetch(tab)
+
+    def compare(self):
+        """Requires a signal for each page that differs from the database."""
+        for tab in self.tabs:
+            if tab.rows != (rows := self.query(tab)):
+                try:
+                    self.socket.reason(tab.scope)
+                except TimeoutError:
+                    pytest.fail(f"{tab} should show {rows}\n{self.app.log()}")
+                self.fetch(tab)
+        self.socket.received.clear()
+
+
+def write(connection, rng):
+    """Commits a few transactions. Conflicts and constraints make some statements fail."""
+    for _ in range(WRITES_PER_ROUND):
+        connection.begin()
+        for template in rng.choices(list(WRITES), list(WRITES.values()), k=rng.randint(1, 2)):
+            sql = template.format(
+                task=rng.randint(1, 24),
+                other_task=rng.randint(1, 24),
+                team=rng.choice(TEAMS),
+                name=rng.choice(NAMES),
+                small=rng.randint(1, 5),
+            )
+            with suppress(pymysql.IntegrityError, pymysql.OperationalError):
+                connection.cursor().execute(sql)
+        (connection.rollback if rng.random() < 0.1 else connection.commit)()
+
+
+def run_rounds(browser, rngs):
+    """Returns the number of comparisons."""
+    connections = [browser.app.connect() for _ in rngs]
+    rounds = -(-COMPARISONS_PER_RESTART // len(browser.tabs))
+    with ThreadPoolExecutor(WRITERS) as pool:
+        for _ in range(rounds):
+            writers = [pool.submit(write, *pair) for pair in zip(connections, rngs, strict=True)]
+            while not all(writer.done() for writer in writers):
+                browser.refetch_signalled()
+            for writer in writers:
+                writer.result()
+            browser.compare()
+    for connection in connections:
+        connection.close()
+    return rounds * len(browser.tabs)
+
+
+def restart(app, rng, settings):
+    """Crashes the database, and writes before Tidings can have reconnected."""
+    interruptions = app.metric("database_interruptions_total")
+    app.mysql.kill()
+    app.mysql.start(*settings)
+    app.db = app.connect()
+    with closing(app.connect()) as connection:
+        write(connection, rng)
+    wait_for(lambda: app.metric("database_interruptions_total") > interruptions)
+    wait_for(lambda: app.metric("database_connected"))
+
+
+@pytest.mark.parametrize("flavor", ["mysql", "mariadb"])
+def test_no_page_is_left_stale(flavor, tmp_path, request):
+    server = Mysql(flavor)
+    server.start()
+    request.addfinalizer(server.stop)
+    app = App(tmp_path, mysql=server)
+    request.addfinalizer(app.stop)
+    app.expected_warnings += [STREAM_STOPPED, "could not run the query"]
+    app.env["TIDINGS_DATABASE_POLL_INTERVAL"] = "1h"
+    app.sql(SCHEMA)
+    browser = Browser(app)
+    rngs = [random.Random(f"{SEED}/{number}") for number in range(WRITERS)]
+    # MySQL has GTIDs after every other restart.
+    settings = []
+    comparisons = run_rounds(browser, rngs)
+    while comparisons < COMPARISONS:
+        has_gtids = flavor == "mysql" and not settings
+        settings = ["gtid-mode=ON", "enforce-gtid-consistency=ON"] if has_gtids else []
+        restart(app, rngs[0], settings)
+        browser.compare()
+        comparisons += run_rounds(browser, rngs)
+    print(f"{flavor}: {comparisons} comparisons with the seed {SEED}")
+    assert sum(tab.has_had_rows for tab in browser.tabs) > len(browser.tabs) * 0.75
+    assert "polled" not in app.log()
+    assert_no_repairs(app)
