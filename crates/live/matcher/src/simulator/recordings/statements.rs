@@ -55,6 +55,13 @@ const SINGLE_READS: &[(&str, &str)] = &[
         join issues i on i.id = c.parent where c.rank > :n order by c.id"),
     ("once_children", "select i.id, i.project, c.id comment, c.issue from issues i
         join comments c on c.issue = i.id where i.project = :n order by c.id desc limit 1"),
+    ("once_siblings", "select c.id, c.issue from issues i join comments c on c.issue = i.parent
+        where i.id = :n order by c.id"),
+    ("once_chain", "select p.team, u.id user, u.seen, i.id, i.assignee from issues i
+        left join users u on u.id = i.assignee left join projects p on p.id = u.seen
+        where i.id = :n"),
+    ("once_hidden", "select i.id, u.id user, u.seen from issues i join users u on u.id = i.assignee
+        join projects p on p.id = u.seen where i.project = :n and p.team > 1 order by i.id"),
     ("once_count", "select count(*) n from issues where project = :n"),
     ("once_count_all", "select count(*) n from comments"),
     ("once_count_values", "select count(assignee) n from issues where project = :n"),
