@@ -335,6 +335,21 @@ describe("withFallback", { skip, concurrency: true }, () => {
     assert.equal(await loads(), 2);
   });
 
+  test("a route in the fragment leaves the previous route's data behind", async () => {
+    const { tab, page, loads, notice } = await openPage(3002);
+    await page.evaluate(() => {
+      document.querySelector("main").remove();
+      location.hash = "/editor";
+    });
+    await page.fill("#draft", "Unsent");
+    await tab.rest();
+    const isSignalled = tab.nextSignal();
+    addNote(3002, "second");
+    await isSignalled;
+    await tab.runTimers(100);
+    assert.deepEqual([await loads(), await notice.count()], [1, 0]);
+  });
+
   test("input from an earlier step, which is no longer shown, prevents the reload", async () => {
     const { page, loads, notice } = await openPage(3001);
     await page.locator("#draft").pressSequentially("Step one");

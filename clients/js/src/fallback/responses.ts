@@ -17,6 +17,8 @@ export interface Loaded {
   url: URL;
   headers: Headers;
   body: string | null;
+  /** The page's route when it next came to rest. A router can read before it changes the URL. */
+  route?: string;
   /** The recording of the latest response. */
   id: string | null;
   /** The latest response. It is empty once the request is refused. */

@@ -10,8 +10,8 @@ import { Status } from "../page/status.js";
 import { type Connection, connections } from "../reads/connection.js";
 import type { PageOptions } from "../reads/options.js";
 import { waitForRest } from "../reads/quiet.js";
-import { activity, listeners, probe, repeat } from "./responses.js";
-import { findOutdated, type Outdated, readShown, usedResponses } from "./view.js";
+import { activity, listeners, probe, repeat, responses } from "./responses.js";
+import { currentRoute, findOutdated, type Outdated, readShown, usedResponses } from "./view.js";
 
 /** The time for a framework to show a response, with its transitions. */
 const RENDER_MS = 500;
@@ -45,7 +45,7 @@ export class Supervisor {
   });
   #outdated: Outdated | undefined;
   /** Where the page last came to rest. */
-  #path = "";
+  #route = "";
   #timer = 0;
 
   constructor(options: PageOptions, reload: PageOptions["refresh"] | undefined) {
@@ -54,7 +54,7 @@ export class Supervisor {
     const schedule = () => this.#scheduleCheck();
     watchInput();
     this.#reader.start();
-    listeners.add(schedule);
+    listeners.add(schedule).add(noteRoutes);
     onEvents(["click", "popstate", "visibilitychange"], schedule);
     schedule();
   }
@@ -97,10 +97,10 @@ export class Supervisor {
   }
 
   #check(): void {
-    if (!this.#path) finishReload();
+    if (!this.#route) finishReload();
     // After Back, the application fills its fields as it does on any other visit.
-    if (this.#path !== location.pathname) this.#reader.reset(false);
-    this.#path = location.pathname;
+    if (this.#route !== currentRoute()) this.#reader.reset(false);
+    this.#route = currentRoute();
 
     const connection = this.#connection();
     const found = connection && findOutdated(connection.reads, Boolean(this.#reload));
@@ -126,4 +126,9 @@ export class Supervisor {
       this.#scheduleCheck(RETRY_MS);
     }
   }
+}
+
+async function noteRoutes(): Promise<void> {
+  await waitForRest(() => false);
+  for (const loaded of responses.values()) loaded.route ??= currentRoute();
 }

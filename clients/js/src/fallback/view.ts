@@ -9,7 +9,7 @@ import { allOf, normalize, type Shown, showsOlder } from "./texts.js";
 export interface Used {
   loaded: Loaded;
   read: Read | undefined;
-  /** True if it is the latest read of its endpoint at this path. */
+  /** True if it is the latest read of its endpoint on this route. */
   isLatest: boolean;
 }
 
@@ -17,6 +17,11 @@ export interface Outdated {
   loaded: Loaded;
   /** True if a text shows it. Otherwise the response may merely have the minute in it. */
   isEvident: boolean;
+}
+
+/** The path, with that of a router which keeps it in the fragment, as in `/#/settings`. */
+export function currentRoute(): string {
+  return `${location.pathname}${location.hash.match(/^#!?\/[^?]+/) ?? ""}`;
 }
 
 export function readShown(): Shown {
@@ -29,7 +34,7 @@ export function readShown(): Shown {
 
 /**
  * The responses that the page uses. One counts only if it alone explains a text in the page when it
- * is from another path, a later search has followed it, or the page's own reload has left it out.
+ * is from another route, a later search has followed it, or the page's own reload has left it out.
  */
 export function usedResponses(reads: Reads, shown: Shown, hasOwnReload: boolean): Used[] {
   const readsById = new Map([...reads].map((read) => [read.id, read]));
@@ -39,7 +44,7 @@ export function usedResponses(reads: Reads, shown: Shown, hasOwnReload: boolean)
   for (const loaded of [...responses.values()].reverse()) {
     const read = readsById.get(loaded.id);
     const endpoint = endpointOf(loaded);
-    const isHere = (read?.path ?? location.pathname) === location.pathname;
+    const isHere = (loaded.route ?? currentRoute()) === currentRoute();
     const isLatest = isHere && !endpoints.has(endpoint);
     const isLeftOut = hasOwnReload && (read?.isDue || read?.idle);
     const shownTexts = allOf(loaded.agreed).filter((text) => shown.text.includes(text));
