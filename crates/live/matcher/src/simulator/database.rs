@@ -24,6 +24,19 @@ pub(super) enum Stream {
     Postgres,
     /// Likewise, under `REPLICA IDENTITY FULL`.
     PostgresWithOldRows,
+    /// One by one, with old rows, and possibly before they are visible. They become visible in their
+    /// order, but a snapshot has only bounds for its position.
+    Mysql(Bounds),
+}
+
+/// What the matcher learns of a MySQL snapshot. With one bound alone, it must miss changes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Bounds {
+    Both,
+    /// An uncertain commit counts only as missing.
+    Lower,
+    /// An uncertain commit counts only as included.
+    Upper,
 }
 
 /// Every row, by its table and key.
@@ -130,6 +143,18 @@ impl Database {
             is_visible: is_visible || self.stream == Stream::Sqlite,
             state: state.into(),
         });
+        self.reveal_prefix();
+    }
+
+    fn reveal_prefix(&mut self) {
+        if let Stream::Mysql(_) = self.stream {
+            let earlier = self
+                .log
+                .iter_mut()
+                .rev()
+                .skip_while(|logged| !logged.is_visible);
+            earlier.for_each(|logged| logged.is_visible = true);
+        }
     }
 
     pub(super) fn reveal(&mut self, number: usize) {
@@ -138,6 +163,7 @@ impl Database {
         if let Some(transaction) = hidden.get_mut(index) {
             transaction.is_visible = true;
         }
+        self.reveal_prefix();
     }
 
     /// Takes a snapshot, which includes at least the commits up to `floor`.
@@ -156,7 +182,8 @@ impl Database {
             state: self.log[last].state.clone(),
             visibility: match self.stream {
                 Stream::Sqlite => Visibility::UpTo(last as u64),
-                _ => Visibility::Transactions {
+                Stream::Mysql(bounds) => bounds.of(floor, self.head()),
+                Stream::Postgres | Stream::PostgresWithOldRows => Visibility::Transactions {
                     xmax: last as u32 + 1,
                     in_progress: hidden.clone(),
                 },
@@ -226,6 +253,7 @@ impl Database {
     fn decoded(&self, seq: u64) -> Commit {
         let transaction = &self.log[seq as usize];
         let invalidated = BTreeSet::from_iter(transaction.invalidated());
+        let is_mysql = matches!(self.stream, Stream::Mysql(_));
         let change = |edit: &Edit| {
             let mut row = edit.new.as_deref().cloned();
             for (new, old) in row
@@ -234,7 +262,7 @@ impl Database {
                 .zip(edit.old.iter().flat_map(|old| old.iter()))
             {
                 // This text stands for a large one.
-                if *old == "b".into() && new == old {
+                if *old == "b".into() && new == old && !is_mysql {
                     *new = Value::Unchanged;
                 }
             }
@@ -245,7 +273,7 @@ impl Database {
                     .old
                     .as_deref()
                     .cloned()
-                    .filter(|_| self.stream == Stream::PostgresWithOldRows),
+                    .filter(|_| is_mysql || self.stream == Stream::PostgresWithOldRows),
                 row,
             }
         };
@@ -255,10 +283,36 @@ impl Database {
             .filter(|edit| !invalidated.contains(&edit.table));
         Commit {
             seq,
-            xid: seq as u32,
+            xid: if is_mysql { 0 } else { seq as u32 },
             changes: listed.map(change).collect(),
             invalidated,
             ..Commit::default()
+        }
+    }
+}
+
+impl Bounds {
+    const fn of(self, lower: u64, upper: u64) -> Visibility {
+        match self {
+            Self::Both => Visibility::Between { lower, upper },
+            Self::Lower => Visibility::Between {
+                lower,
+                upper: lower,
+            },
+            Self::Upper => Visibility::Between {
+                lower: upper,
+                upper,
+            },
+        }
+    }
+}
+
+impl Snapshot {
+    /// The position that the stream must reach before it is read.
+    pub(super) fn awaited(&self) -> u64 {
+        match self.visibility {
+            Visibility::Between { upper, .. } => upper.max(self.last),
+            Visibility::UpTo(_) | Visibility::Transactions { .. } => self.last,
         }
     }
 }

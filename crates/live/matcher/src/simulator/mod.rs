@@ -64,12 +64,12 @@ type Generate = fn(u64) -> Schedule;
 
 const LARGE_TENANTS: [Generate; 2] = [Schedule::with_large_tenants, recordings::with_large_tenants];
 
-/// A seed that is replayed, or a fresh one, also runs with pages and with large tenants.
+/// A seed that is replayed, or a fresh one, also runs with pages, with large tenants and on MySQL.
 #[test]
 fn schedules_keep_every_result_equal_to_its_sql() {
     let number = |name| Some(env::var(name).ok()?.parse::<u64>().expect(name));
     let ordinary: [Generate; 2] = [Schedule::generate, recordings::generate];
-    let generators = [ordinary, LARGE_TENANTS].concat();
+    let generators = [&ordinary[..], &LARGE_TENANTS, &recordings::ON_MYSQL].concat();
     if let Some(seed) = number("TIDINGS_SIMULATOR_SEED") {
         for generate in generators {
             simulate(generate, seed..=seed).unwrap_or_else(|seed| report(generate, seed, false));

@@ -291,8 +291,9 @@ impl<'a> Run<'a> {
         if let Stage::Waiting(snapshot) = &self.rounds[index].stage {
             // SQLite's stream reports all that is committed, which can be more than the snapshot.
             let is_merged = snapshot.visibility == Visibility::UpTo(snapshot.last);
-            if self.database.delivered < snapshot.last {
-                self.deliver(if is_merged { u64::MAX } else { snapshot.last })?;
+            let awaited = snapshot.awaited();
+            if self.database.delivered < awaited {
+                self.deliver(if is_merged { u64::MAX } else { awaited })?;
             }
         }
         let Running { lane, round, stage } = &mut self.rounds[index];

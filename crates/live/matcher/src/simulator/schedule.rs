@@ -10,7 +10,7 @@ use fastrand::Rng;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
-use super::database::Stream;
+use super::database::{Bounds, Stream};
 use super::workload::{self, PLANNED};
 
 #[derive(Clone, Debug)]
@@ -43,7 +43,7 @@ pub(super) enum Step {
         is_listed: bool,
         is_visible: bool,
     },
-    /// A commit that Postgres has logged becomes visible.
+    /// A commit that is logged becomes visible.
     Reveal(usize),
     /// The stream passes up to this many commits to the matcher.
     Deliver(usize),
@@ -159,6 +159,14 @@ impl Schedule {
             }
         }
         schedule
+    }
+
+    /// The same schedule on MySQL, which has pages but no subscribers.
+    pub(super) fn on_mysql(mut self, bounds: Bounds) -> Self {
+        self.setup.stream = Stream::Mysql(bounds);
+        self.steps
+            .retain(|step| !matches!(step, Step::Subscribe { .. }));
+        self
     }
 
     /// Adds switches between streaming and polling, and sometimes a budget.

@@ -21,12 +21,18 @@ mod statements;
 
 pub(super) use self::page::{Outcome, Page};
 pub(super) use self::schedule::{generate, with_large_tenants};
-use super::database::{Sqlite, Stream};
-use super::{Costs, report, run, simulate};
+use super::database::{Bounds, Sqlite, Stream};
+use super::{Costs, Generate, report, run, simulate};
 use crate::Trigger;
 
 /// The seeds that CI runs.
 const FIXED_SEEDS: u64 = 3_000;
+
+pub(super) const ON_MYSQL: [Generate; 3] = [
+    |seed| generate(seed).on_mysql(Bounds::Both),
+    |seed| generate(seed).with_polling(seed).on_mysql(Bounds::Both),
+    |seed| with_large_tenants(seed).on_mysql(Bounds::Both),
+];
 
 #[test]
 fn a_page_without_a_signal_equals_a_fresh_load() {
@@ -60,6 +66,7 @@ fn writes_to_other_rows_cost_at_most_one_refetch_and_none_with_old_values() {
     let mut sqlite = Sqlite::new();
     for (stream, refetches_max) in [
         (Stream::PostgresWithOldRows, 0),
+        (Stream::Mysql(Bounds::Both), 0),
         (Stream::Postgres, 1),
         (Stream::Sqlite, 1),
     ] {
@@ -73,6 +80,28 @@ fn writes_to_other_rows_cost_at_most_one_refetch_and_none_with_old_values() {
             has_reached_max |= refetches == refetches_max;
         }
         assert!(has_reached_max, "{stream:?}");
+    }
+}
+
+#[test]
+fn pages_stay_right_although_a_snapshot_may_or_may_not_include_a_commit() {
+    for (generate, divisor) in ON_MYSQL.into_iter().zip([3, 15, 30]) {
+        let simulated = simulate(generate, 0..FIXED_SEEDS / divisor);
+        let (_, tally) = simulated.unwrap_or_else(|seed| report(generate, seed, false));
+        assert!(tally[&Outcome::ComparedAfterWindow] > 0, "{tally:?}");
+    }
+}
+
+#[test]
+fn an_uncertain_commit_must_count_as_both_missing_and_included() {
+    let mut sqlite = Sqlite::new();
+    for bounds in [Bounds::Lower, Bounds::Upper] {
+        let mut schedules = (0..FIXED_SEEDS / 3).map(|seed| generate(seed).on_mysql(bounds));
+        let misses_change = schedules.any(|schedule| {
+            let outcome = run(&schedule, &mut sqlite, &mut Costs::new());
+            outcome.is_err_and(|failure| failure.contains("has no signal"))
+        });
+        assert!(misses_change, "{bounds:?}");
     }
 }
 
