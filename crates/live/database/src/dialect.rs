@@ -93,6 +93,22 @@ impl Dialect {
         }
     }
 
+    /// True if the database infers the type of each parameter, and converts a value to it.
+    pub const fn types_parameters(self) -> bool {
+        match self {
+            Self::Postgres => true,
+            Self::Mysql | Self::Sqlite => false,
+        }
+    }
+
+    /// True if Tidings can send rows and run writes, and not only follow recordings.
+    pub const fn serves_rows(self) -> bool {
+        match self {
+            Self::Postgres | Self::Sqlite => true,
+            Self::Mysql => false,
+        }
+    }
+
     /// True if an operand of another type is converted, as in `1 || 2`, instead of selecting
     /// another overload or causing an error.
     pub const fn converts_operands(self) -> bool {
@@ -123,6 +139,14 @@ impl Dialect {
         match self {
             Self::Mysql | Self::Postgres => true,
             Self::Sqlite => false,
+        }
+    }
+
+    /// True if changes lack only generated columns, which cannot change alone.
+    pub const fn captures_stored_columns(self) -> bool {
+        match self {
+            Self::Postgres | Self::Sqlite => true,
+            Self::Mysql => false,
         }
     }
 

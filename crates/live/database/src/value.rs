@@ -50,7 +50,7 @@ pub enum Value {
     Float(f64),
     /// Text, or the text form of another type.
     Text(Arc<str>),
-    /// A SQLite blob.
+    /// A SQLite blob, or a binary string of MySQL.
     Blob(Arc<[u8]>),
     /// In a change only: an unchanged value that the database did not send.
     Unchanged,
@@ -65,6 +65,19 @@ impl Value {
             _ => 0,
         };
         size_of_val(values) + values.iter().map(heap).sum::<usize>()
+    }
+
+    /// What stands for it in a [folded](crate::Comparison::Folded) column: equal values have the
+    /// same. It is [`Unchanged`](Self::Unchanged) if only the database knows which values equal it.
+    #[must_use]
+    pub fn folded(&self) -> Self {
+        match self {
+            Self::Text(text) if text.bytes().all(|byte| (b' '..=b'~').contains(&byte)) => {
+                text.trim_end().to_ascii_lowercase().as_str().into()
+            }
+            Self::Null => Self::Null,
+            _ => Self::Unchanged,
+        }
     }
 
     const fn rank(&self) -> u8 {

@@ -208,6 +208,7 @@ impl Rows {
         claims: &Arc<Claims>,
         access: &Access,
     ) -> Result<ShapeTable, Fault> {
+        self.0.check_serves_rows()?;
         let (stream, name) = (self.0.stream()?, name.replace('"', ""));
         let shapes = &stream.schema.shapes;
         let found = shapes.iter().find(|it| it.has_table(&name));

@@ -274,6 +274,14 @@ impl Shared {
         Ok(self.stream()?.schema.capture.catalog.dialect)
     }
 
+    /// Fails if the database is known to serve only recordings.
+    pub(crate) fn check_serves_rows(&self) -> Result<(), Fault> {
+        if self.dialect().is_ok_and(|dialect| !dialect.serves_rows()) {
+            return Err(Fault::detailed(Code::NotFound, sql::RECORDINGS_ONLY));
+        }
+        Ok(())
+    }
+
     /// Waits up to `limit` for the stream to run, with current declarations.
     pub(crate) async fn connected(&self, limit: Duration) -> Result<(), Fault> {
         self.wait_for(|status| status.error.is_none(), limit).await

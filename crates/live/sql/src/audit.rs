@@ -9,7 +9,7 @@ use crate::clock::{self, TextSource};
 use crate::error::PlanError;
 use crate::planner::{Planner, Prepared};
 use crate::text::Text;
-use crate::{clause, parse};
+use crate::{clause, mysql, parse};
 
 const INLINE_FUNCTION: &str =
     "replace the call with the SQL of its body, or declare the query with `reads`";
@@ -69,7 +69,10 @@ impl Planner<'_> {
             (Ok(reads), _) => reads,
             (Err(reason), None) => {
                 audit.unconfirmed_reason = Some(reason);
-                self.reads_by_name(tree)
+                self.reads_by_name(prepared)
+            }
+            (Err(_), Some(cause)) if matches!(self.catalog.dialect, Dialect::Mysql) => {
+                return Err(cause.as_str().into());
             }
             (Err(reason), Some(cause)) => {
                 return Err(format!("{cause}, and {}", cannot_list(&reason)).into());
@@ -257,12 +260,20 @@ impl Planner<'_> {
                 }
             }
         }
+        let keeps_types = match self.catalog.dialect {
+            // In a temporary table of its own, an enum becomes text, for example.
+            Dialect::Mysql => false,
+            Dialect::Postgres | Dialect::Sqlite => true,
+        };
         let described = &prepared.description.columns;
         if !prepared.tree.root.is_open && prepared.fields().is_empty() {
             differences.push("the number of columns".to_owned());
         }
         for (field, (name, kind)) in prepared.fields().iter().zip(described) {
-            if field.ty.origin.is_some() && ![field.ty.kind, Type::Any].contains(kind) {
+            if keeps_types
+                && field.ty.origin.is_some()
+                && ![field.ty.kind, Type::Any].contains(kind)
+            {
                 differences.push(format!("the type of `{name}`"));
             }
             let is_referred_to = |name| prepared.tree.output_references.contains(name);
@@ -360,8 +371,29 @@ impl Planner<'_> {
         Ok(())
     }
 
-    /// A substitute for the account of Postgres, which cannot see behind operators and casts.
-    fn reads_by_name(&self, tree: &Tree) -> Reads {
+    /// A substitute for the database's account, which cannot see behind operators and casts.
+    fn reads_by_name(&self, prepared: &Prepared) -> Reads {
+        let calls = match self.catalog.dialect {
+            Dialect::Mysql => self.mysql_calls(prepared),
+            Dialect::Postgres | Dialect::Sqlite => self.postgres_calls(&prepared.tree),
+        };
+        Reads {
+            calls,
+            ..Reads::default()
+        }
+    }
+
+    fn mysql_calls(&self, prepared: &Prepared) -> Vec<Call> {
+        let occurrences = prepared.tree.occurrences.iter();
+        let tables =
+            occurrences.filter_map(|occurrence| Some(&self.catalog.tables[occurrence.table?]));
+        let views = tables.filter_map(|table| parse::view_text(table, Dialect::Mysql).ok());
+        let views = Vec::from_iter(views);
+        let texts = views.iter().chain([&prepared.text]);
+        texts.flat_map(mysql::calls).collect()
+    }
+
+    fn postgres_calls(&self, tree: &Tree) -> Vec<Call> {
         let calls = tree.exprs.iter().filter_map(|expr| {
             let Op::Call(name) = &expr.op else {
                 return None;
@@ -379,10 +411,7 @@ impl Planner<'_> {
                 volatility: volatility?,
             })
         });
-        Reads {
-            calls: calls.collect(),
-            ..Reads::default()
-        }
+        calls.collect()
     }
 
     fn add_declared_tables(&self, audit: &mut Audit) -> Result<(), PlanError> {

@@ -6,6 +6,7 @@ use database::Dialect;
 use sqlparser::tokenizer::Token;
 
 use crate::error::PlanError;
+use crate::mysql;
 use crate::text::{Edit, Text};
 
 pub(crate) const SET_OPERATORS: &str = "union|intersect|except";
@@ -33,7 +34,10 @@ pub(crate) fn check_select(text: &Text) -> Result<(), PlanError> {
     if text.has_keyword("tablesample * (") {
         return Err("TABLESAMPLE is not deterministic; use ORDER BY and LIMIT".into());
     }
-    Ok(())
+    match text.dialect {
+        Dialect::Mysql => Ok(mysql::check_select(text)?),
+        Dialect::Postgres | Dialect::Sqlite => Ok(()),
+    }
 }
 
 /// Adds `condition` to the WHERE clause of each outermost SELECT.

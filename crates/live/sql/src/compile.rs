@@ -60,8 +60,7 @@ impl<'a> Compiler<'a> {
             }
             (Op::IsNull(is_negated), [operand]) => {
                 let subject = self.subject(operand, Comparison::None)?;
-                // A composite value is NULL if all of its fields are.
-                (subject.kind != Type::Other)
+                self.has_plain_nulls(subject.column)
                     .then_some(Node::IsNull(subject.index))?
                     .negated(*is_negated)
             }
@@ -73,9 +72,7 @@ impl<'a> Compiler<'a> {
                 ];
                 Node::All(tests).negated(*is_negated)
             }
-            (Op::Is(is_negated), [operand, value])
-                if matches!(value.op, Op::Literal | Op::String(_)) && !value.ty.is_nullable =>
-            {
+            (Op::Is(is_negated), [operand, value]) if self.is_present(value) => {
                 let is_null = Node::IsNull(self.subject(operand, Comparison::None)?.index);
                 let is_equal = self
                     .compare(operand, Ordering::Equal, value)
@@ -115,7 +112,7 @@ impl<'a> Compiler<'a> {
             return self.compare_rows(&left.args, wanted, &right.args);
         }
         let needed = if wanted.is_eq() {
-            Comparison::Equality
+            Comparison::Folded
         } else {
             Comparison::Order
         };
@@ -124,7 +121,11 @@ impl<'a> Compiler<'a> {
             None => (self.subject(right, needed)?, wanted.reverse(), left),
         };
         let collation = match subject.kind {
+            _ if subject.column.comparison == Comparison::Folded => Collation::Folded,
+            Type::Time if self.reads_times() => Collation::DateTime,
             Type::Time => Collation::Time,
+            // Of these, only MySQL's binary strings can be compared.
+            Type::Other => Collation::Plain,
             Type::Text if subject.column.kind == Type::Enum => Collation::Label,
             _ if has_numeric_affinity(subject.column) => Collation::Numeric,
             kind if is_plain(kind) => Collation::Plain,
@@ -216,7 +217,7 @@ impl<'a> Compiler<'a> {
     /// An input or a literal that needs no conversion by the database.
     fn value(&self, expr: &Expr, kind: Type) -> Option<Operand> {
         let json = match (&expr.op, kind) {
-            (_, Type::Time) => return None,
+            (_, Type::Time) if !self.reads_times() => return None,
             (Op::Input(index, _), _) if self.is_former_literal(expr) => {
                 let is_exact = self.inputs.all[*index].kind == kind;
                 return is_exact.then_some(Operand::FormerLiteral(*index));
@@ -240,6 +241,32 @@ impl<'a> Compiler<'a> {
         convert::to_value(&json, kind, self.catalog.dialect)
             .ok()
             .map(Operand::Literal)
+    }
+
+    /// True for a value that cannot be NULL.
+    fn is_present(&self, value: &Expr) -> bool {
+        let is_value = match self.catalog.dialect {
+            Dialect::Mysql => matches!(value.op, Op::Input(..) | Op::Literal | Op::String(_)),
+            Dialect::Postgres | Dialect::Sqlite => matches!(value.op, Op::Literal | Op::String(_)),
+        };
+        is_value && !value.ty.is_nullable
+    }
+
+    /// False if `IS NULL` can be true of another value: a composite one whose fields all are, or
+    /// MySQL's date `0000-00-00`.
+    fn has_plain_nulls(&self, column: &Column) -> bool {
+        match self.catalog.dialect {
+            Dialect::Mysql => column.kind != Type::Time || column.is_nullable,
+            Dialect::Postgres | Dialect::Sqlite => column.kind != Type::Other,
+        }
+    }
+
+    /// True if we read an input as a time ourselves, instead of having it converted.
+    const fn reads_times(&self) -> bool {
+        match self.catalog.dialect {
+            Dialect::Mysql => true,
+            Dialect::Postgres | Dialect::Sqlite => false,
+        }
     }
 
     fn is_former_literal(&self, expr: &Expr) -> bool {

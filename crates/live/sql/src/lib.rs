@@ -18,7 +18,7 @@
 //! 7. `query::policy_first` writes a statement that no row which the policy denies can fail.
 //!
 //! For a statement that an application has already run, `recorded` turns the refusals of `audit`
-//! into coarser ways of following it.
+//! into coarser ways of following it. On MySQL, `mysql` stands in for the database's account.
 
 mod array_text;
 mod audit;
@@ -35,6 +35,7 @@ mod infer;
 mod input;
 mod key;
 mod mutation;
+mod mysql;
 mod origin;
 mod output;
 mod parse;
@@ -65,7 +66,7 @@ pub use mutation::{MutationPlan, Returning, Step};
 pub use origin::Origin;
 pub use output::{Encoding, OutputColumn, Values};
 pub use parse::{find_table, names, statement_line};
-pub use planner::{Options, Planner};
+pub use planner::{Options, Planner, RECORDINGS_ONLY};
 pub use policy::CallerPolicy;
 pub use posted::{ParamClass, Posted, by_name};
 pub use predicate::{Bindings, Predicate, Undecidable};

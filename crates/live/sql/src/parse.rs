@@ -233,15 +233,20 @@ fn parse<T: Visit>(
 
 /// True for a word that is no keyword to the database, although it may be one to sqlparser.
 fn is_ordinary_name(text: &Text, position: usize) -> bool {
+    let is_operator = match text.dialect {
+        Dialect::Mysql => text.is(position, "div|rlike") || text.is(position, "member of"),
+        Dialect::Postgres | Dialect::Sqlite => false,
+    };
     let is_type = || {
         let next = text.token(position + 1);
         let starts_literal = matches!(next, Token::SingleQuotedString(_) | Token::LParen);
         match text.dialect {
-            Dialect::Mysql | Dialect::Postgres => starts_literal || text.follows(position, "::|as"),
+            Dialect::Mysql => true,
+            Dialect::Postgres => starts_literal || text.follows(position, "::|as"),
             Dialect::Sqlite => false,
         }
     };
-    text.is(position, FOREIGN_KEYWORDS)
+    text.is(position, FOREIGN_KEYWORDS) && !is_operator
         || text.follows(position, ".")
         || text.is(position, "interval") && !is_type()
 }

@@ -17,7 +17,12 @@ use crate::posted::{self, Posted};
 use crate::recorded::{Recorded, Review};
 use crate::text::Text;
 use crate::value_type::{Structure, ValueType};
-use crate::{clause, placeholder};
+use crate::{clause, mysql, placeholder};
+
+/// Why nothing but a recorded statement is planned, unless the dialect
+/// [serves rows](Dialect::serves_rows).
+pub const RECORDINGS_ONLY: &str = "on MySQL and MariaDB, Tidings has no `live()`, declared queries, \
+    mutations, shapes or channel policies with SQL; use a live endpoint: docs/guide/live-pages.md";
 
 /// Plans one declaration.
 #[derive(Debug)]
@@ -149,6 +154,9 @@ impl<'a> Planner<'a> {
 
     /// Reads one statement.
     pub(crate) fn text(&mut self, sql: &str) -> Result<Text, PlanError> {
+        if !self.catalog.dialect.serves_rows() && self.options.recorded.is_none() {
+            return Err(PlanError::malformed(RECORDINGS_ONLY));
+        }
         let text = match &self.options.posted {
             Some(posted) => posted.substitute(sql, self.catalog.dialect, &mut self.inputs),
             None => placeholder::substitute(sql, self.catalog, &mut self.inputs),
@@ -285,7 +293,13 @@ impl<'a> Planner<'a> {
         };
         infer(&tree, &mut self.inputs);
         mark_numeric_claims(&tree, self.catalog, &mut self.inputs);
-        self.adopt_types(&template, &description);
+        match self.catalog.dialect {
+            Dialect::Mysql => {
+                let shares_time_zone = !self.has_foreign_settings();
+                mysql::type_inputs(&tree, self.catalog, &mut self.inputs, shares_time_zone);
+            }
+            Dialect::Postgres | Dialect::Sqlite => self.adopt_types(&template, &description),
+        }
         Ok(Prepared {
             text,
             tree,

@@ -14,12 +14,12 @@ use serde_json::Value as Json;
 use sqlparser::tokenizer::Token;
 
 use crate::bind::bind;
-use crate::convert;
 use crate::form::Substitution;
 use crate::gate::is_name;
 use crate::input::{Input, Inputs, Params, Source};
 use crate::planner::Planner;
-use crate::text::Text;
+use crate::text::{Text, hex};
+use crate::{convert, mysql};
 
 /// What planning needs to know about a posted statement, besides its SQL.
 #[derive(Clone, Copy, Debug)]
@@ -100,7 +100,7 @@ impl Posted<'_> {
         let mut edits = Vec::new();
         for (position, param) in placeholders(&text, self.params.len())? {
             let class = self.params[param];
-            let replacement = if class == ParamClass::Zero && text.follows(position, "offset") {
+            let replacement = if class == ParamClass::Zero && text.is_offset(position) {
                 "0".to_owned()
             } else {
                 let index = inputs.add(Source::Param(format!("${}", param + 1)));
@@ -275,6 +275,7 @@ pub(crate) fn to_value(
             return Ok(Value::Int(count as i64));
         }
         _ if input.max.is_some() => Type::Int,
+        (kind, _) if matches!(dialect, Dialect::Mysql) => return mysql::to_value(json, kind),
         _ if dialect.has_dynamic_types() => Type::Any,
         (Type::Bool, Json::String(letter)) if letter == "t" || letter == "f" => {
             return Ok(Value::Int((letter == "t").into()));
@@ -297,8 +298,7 @@ pub(crate) fn to_value(
 fn untag(json: &Json) -> Result<Json, &'static str> {
     if let Some(encoded) = tagged(json, "$bytes") {
         let bytes = STANDARD.decode(encoded).map_err(|_| "base64")?;
-        let digits = String::from_iter(bytes.iter().map(|byte| format!("{byte:02x}")));
-        Ok(format!("\\x{digits}").into())
+        Ok(format!("\\x{}", hex(&bytes)).into())
     } else if let Some(digits) = tagged(json, "$int") {
         Ok(digits
             .parse::<i64>()

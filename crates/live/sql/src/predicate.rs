@@ -4,6 +4,8 @@ use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
 use database::{Row, Value};
+use jiff::SignedDuration;
+use jiff::civil::DateTime;
 
 /// A condition on the columns of one table.
 #[derive(Clone, Debug)]
@@ -34,6 +36,10 @@ pub(crate) enum Collation {
     Numeric,
     /// In Postgres, as dates or timestamps.
     Time,
+    /// In MySQL, as dates or timestamps, which can have different numbers of digits.
+    DateTime,
+    /// For equality alone, in a [folded](database::Comparison::Folded) column.
+    Folded,
 }
 
 #[derive(Clone, Debug)]
@@ -154,7 +160,7 @@ impl Node {
         let terms = |node: &'a Self| node.terms(bindings, cost);
         let total_cost = |terms: &Vec<Term<'a>>| terms.iter().map(cost).sum::<usize>();
         let equalities = |column: usize, collation: Collation, operand: &'a Operand| {
-            let term = |value| collation.can_compare(value).then_some((column, value));
+            let term = |value| collation.can_route(value).then_some((column, value));
             operand.values(bindings).iter().map(term).collect()
         };
         match self {
@@ -282,17 +288,53 @@ impl Collation {
             (Value::Null, _) | (_, Value::Null) => Ok(None),
             (Value::Unchanged, _) => Err(Undecidable),
             _ if !self.can_compare(operand) => Err(Undecidable),
+            (Value::Text(value), Value::Text(operand)) if matches!(self, Self::DateTime) => {
+                Ok(Some(compare_times(value, operand)? == wanted))
+            }
+            _ if matches!(self, Self::Folded) && value != operand => {
+                let folded = value.folded();
+                let differs = folded != Value::Unchanged && folded != operand.folded();
+                differs.then_some(Some(false)).ok_or(Undecidable)
+            }
             _ => Ok(Some(self.compare(value, operand) == wanted)),
         }
+    }
+
+    /// True if the rows that equal `operand` can be found by its value.
+    fn can_route(self, operand: &Value) -> bool {
+        !matches!(self, Self::DateTime) && self.can_compare(operand)
     }
 
     fn can_compare(self, operand: &Value) -> bool {
         match (self, operand) {
             (_, Value::Unchanged) => false,
+            (Self::Folded, _) => operand.folded() != Value::Unchanged,
             (Self::Numeric, Value::Text(text)) => text.trim().parse::<f64>().is_err(),
             _ => true,
         }
     }
+}
+
+/// Orders a `value` of a MySQL column and an `operand`, which the server can round to the precision
+/// of that column.
+fn compare_times(value: &str, operand: &str) -> Result<Ordering, Undecidable> {
+    let parse = |text: &str| {
+        let is_plain = |(index, byte): (usize, u8)| match index {
+            4 | 7 => byte == b'-',
+            10 => byte == b' ',
+            _ => byte.is_ascii_digit() || b":.".contains(&byte),
+        };
+        let time = text.parse::<DateTime>().ok();
+        time.filter(|_| text.bytes().enumerate().all(is_plain))
+            .ok_or(Undecidable)
+    };
+    let distance = parse(value)?.duration_since(parse(operand)?);
+    let step_s = if value.contains(':') { 1 } else { 86_400 };
+    let may_be_rounded = operand.len() > value.len() && distance.as_secs().abs() < step_s;
+    if may_be_rounded && !distance.is_zero() {
+        return Err(Undecidable);
+    }
+    Ok(distance.cmp(&SignedDuration::ZERO))
 }
 
 /// Splits a Postgres date or timestamp into its signed year and a remainder that sorts as text.

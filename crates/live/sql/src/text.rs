@@ -10,6 +10,8 @@ use database::Dialect;
 use sqlparser::dialect::{self, MySqlDialect, PostgreSqlDialect, SQLiteDialect};
 use sqlparser::tokenizer::{Location, Token, Tokenizer};
 
+use crate::mysql;
+
 const TOKENS_MAX: usize = 8_000;
 
 #[derive(Clone, Debug)]
@@ -49,7 +51,13 @@ impl Text {
 
     /// Like [`new`](Self::new), for a text that is not parsed, and can have long lists.
     pub(crate) fn unlimited(sql: &str, dialect: Dialect) -> Result<Self, String> {
-        let mut tokenizer = Tokenizer::new(grammar(dialect), sql).with_unescape(false);
+        let is_mysql = match dialect {
+            Dialect::Mysql => true,
+            Dialect::Postgres | Dialect::Sqlite => false,
+        };
+        let hidden = is_mysql.then(|| mysql::hide_executable_comments(sql));
+        let source = hidden.as_deref().unwrap_or(sql);
+        let mut tokenizer = Tokenizer::new(grammar(dialect), source).with_unescape(false);
         let tokens = tokenizer
             .tokenize_with_location()
             .map_err(|error| format!("syntax error: {error}"))?;
@@ -60,6 +68,9 @@ impl Text {
             let next = || Some(characters.next_if(|(at, _)| *at < spanned.span.end)?.1);
             let mut spelling: String = std::iter::from_fn(next).collect();
             let token = match spanned.token {
+                Token::Whitespace(_) if is_mysql && mysql::is_executable(&spelling) => {
+                    mysql::EXECUTABLE_COMMENT
+                }
                 Token::Whitespace(_) => {
                     skipped += &spelling;
                     continue;
@@ -85,22 +96,10 @@ impl Text {
                     spelling.insert_str(0, "<+");
                     Token::CustomBinaryOperator(spelling.clone())
                 }
-                // For MySQL, `$3` would be a name.
-                Token::Word(_) if input_index(&spelling).is_some() => {
-                    Token::Placeholder(spelling.clone())
-                }
+
                 token => token,
             };
-            // Postgres joins two strings that a line break separates.
-            let is_continuation = spelling.starts_with('\'')
-                && lexemes
-                    .last()
-                    .is_some_and(|last| last.spelling.ends_with('\''));
-            let separator = match &*std::mem::take(&mut skipped) {
-                "" => "",
-                space if is_continuation && space.contains('\n') => "\n",
-                _ => " ",
-            };
+            let separator = separator(lexemes.last(), &std::mem::take(&mut skipped), &spelling);
             lexemes.push(Lexeme {
                 token,
                 spelling,
@@ -109,7 +108,11 @@ impl Text {
             });
         }
         lexemes.pop_if(|last| last.token == Token::SemiColon);
-        Ok(Self { dialect, lexemes })
+        let mut text = Self { dialect, lexemes };
+        if is_mysql {
+            mysql::normalize(&mut text);
+        }
+        Ok(text)
     }
 
     /// Like [`new`](Self::new), but refuses several statements.
@@ -185,6 +188,11 @@ impl Text {
 
     pub(crate) fn has_keyword(&self, pattern: &str) -> bool {
         (0..self.len()).any(|index| self.is_keyword(index, pattern))
+    }
+
+    /// True if the token at `index` is the number of rows to skip, also in `LIMIT 10, 5`.
+    pub(crate) fn is_offset(&self, index: usize) -> bool {
+        self.follows(index, "offset") || self.follows(index, "limit") && self.is(index + 1, ",")
     }
 
     /// The input that the token at `index` stands for.
@@ -270,6 +278,38 @@ impl fmt::Display for Text {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.render(|input, _| format!("${input}")))
     }
+}
+
+/// What stands for the white space and comments that are `skipped` before `spelling`.
+fn separator(last: Option<&Lexeme>, skipped: &str, spelling: &str) -> &'static str {
+    // Postgres joins two strings that a line break separates.
+    let is_continuation =
+        spelling.starts_with('\'') && last.is_some_and(|last| last.spelling.ends_with('\''));
+    match skipped {
+        "" => "",
+        space if is_continuation && space.contains('\n') => "\n",
+        _ => " ",
+    }
+}
+
+/// The value of a string token.
+pub(crate) fn string_value(quoted: &str, dialect: Dialect) -> String {
+    match dialect {
+        Dialect::Mysql => mysql::unescape(quoted, '\''),
+        Dialect::Postgres | Dialect::Sqlite => quoted.replace("''", "'"),
+    }
+}
+
+/// The literal that has this `value`.
+pub(crate) fn string_literal(value: &str, dialect: Dialect) -> String {
+    match dialect {
+        Dialect::Mysql => format!("'{}'", mysql::escape(value)),
+        Dialect::Postgres | Dialect::Sqlite => format!("'{}'", value.replace('\'', "''")),
+    }
+}
+
+pub(crate) fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// The position of a `<+` at the end of `lexemes`.

@@ -3,11 +3,13 @@
 //! A change has no old values. A row that enters a result is found by the values that it has now,
 //! and a row that leaves by its key.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::{BuildHasher, DefaultHasher, Hash, Hasher, RandomState};
+use std::ops::Deref;
 use std::sync::LazyLock;
 
-use database::{Change, TableId, Value};
+use database::{Change, Comparison, Table, TableId, Value};
 use sql::{Bindings, Predicate};
 
 use super::digests::Digests;
@@ -29,6 +31,8 @@ pub(crate) enum Term<'a> {
     Value(TableId, usize, &'a Value),
     /// The shared digests of these columns, in this revision of the table.
     Digests(TableId, &'a str, &'a [usize]),
+    /// Like [`Value`](Self::Value), with the hash of a [folded](Value::folded) value.
+    Folded(TableId, usize, u64),
 }
 
 impl Term<'_> {
@@ -54,14 +58,16 @@ pub(super) fn hash(value: &impl Hash) -> u64 {
 }
 
 /// Stands for the rows of `table` whose `columns` have `values`: a key, or a join value.
-pub(super) fn tuple_term<'a>(
+pub(super) fn tuple_term(
     table: TableId,
     columns: &[usize],
-    values: impl IntoIterator<Item = &'a Value>,
+    values: impl IntoIterator<Item = impl Deref<Target = Value>>,
 ) -> u64 {
     let mut hasher = hasher();
     (table, columns).hash(&mut hasher);
-    values.into_iter().for_each(|value| value.hash(&mut hasher));
+    values
+        .into_iter()
+        .for_each(|value| (*value).hash(&mut hasher));
     hasher.finish()
 }
 
@@ -138,11 +144,19 @@ pub(crate) struct Index {
     joins: BTreeMap<TableId, BTreeSet<Vec<usize>>>,
     /// The columns that terms refer to.
     columns: BTreeSet<(TableId, usize)>,
+    /// The columns whose values are folded in terms and join values, but not in keys.
+    folded: BTreeSet<(TableId, usize)>,
 }
 
 impl Index {
-    pub(super) fn add_key(&mut self, table: TableId, columns: &[usize]) {
-        self.keys.entry(table).or_insert_with(|| columns.to_vec());
+    pub(super) fn add_table(&mut self, id: TableId, table: &Table) {
+        self.keys.entry(id).or_insert_with(|| {
+            let is_folded =
+                |column: &usize| table.columns[*column].comparison == Comparison::Folded;
+            let folded = (0..table.columns.len()).filter(is_folded);
+            self.folded.extend(folded.map(|column| (id, column)));
+            table.key.clone()
+        });
     }
 
     pub(super) fn add_join(&mut self, table: TableId, columns: &[usize]) {
@@ -163,6 +177,7 @@ impl Index {
         self.keys.retain(|table, _| tables.contains(table));
         self.joins.retain(|table, _| tables.contains(table));
         self.columns.retain(|(table, _)| tables.contains(table));
+        self.folded.retain(|(table, _)| tables.contains(table));
     }
 
     /// The hash of a key in [`held`](Self::held).
@@ -180,7 +195,7 @@ impl Index {
         let cost = |&(column, value): &(usize, &Value)| {
             1 + self
                 .terms
-                .get(Term::Value(table, column, value).id())
+                .get(self.value_term(table, column, value).id())
                 .take(64)
                 .count()
         };
@@ -191,8 +206,25 @@ impl Index {
             .extend(terms.iter().map(|(column, _)| (table, *column)));
         terms
             .into_iter()
-            .map(|(column, value)| Term::Value(table, column, value))
+            .map(|(column, value)| self.value_term(table, column, value))
             .collect()
+    }
+
+    /// The term of a new row that has `value` in `column`.
+    fn value_term<'a>(&self, table: TableId, column: usize, value: &'a Value) -> Term<'a> {
+        match self.routed(table, column, value) {
+            routed if *routed == Value::Unchanged => Term::Table(table),
+            Cow::Owned(folded) => Term::Folded(table, column, hash(&folded)),
+            Cow::Borrowed(value) => Term::Value(table, column, value),
+        }
+    }
+
+    fn routed<'a>(&self, table: TableId, column: usize, value: &'a Value) -> Cow<'a, Value> {
+        if self.folded.contains(&(table, column)) {
+            Cow::Owned(value.folded())
+        } else {
+            Cow::Borrowed(value)
+        }
     }
 
     pub(crate) fn get(&self, term: Term<'_>) -> impl Iterator<Item = Id> {
@@ -219,7 +251,9 @@ impl Index {
         if let Some(row) = &change.row {
             found.extend(self.get(Term::Added(table)));
             for columns in self.joins.get(&table).into_iter().flatten() {
-                let values = columns.iter().map(|column| &row[*column]);
+                let values = columns
+                    .iter()
+                    .map(|column| self.routed(table, *column, &row[*column]));
                 if values.clone().any(|value| *value == Value::Unchanged) {
                     found.extend(self.get(Term::Table(table)));
                 } else if values.clone().all(|value| *value != Value::Null) {
@@ -227,10 +261,7 @@ impl Index {
                 }
             }
             for &(_, column) in self.columns.range((table, 0)..=(table, usize::MAX)) {
-                found.extend(self.get(match &row[column] {
-                    Value::Unchanged => Term::Table(table),
-                    value => Term::Value(table, column, value),
-                }));
+                found.extend(self.get(self.value_term(table, column, &row[column])));
             }
         }
         found.sort_unstable();

@@ -40,13 +40,23 @@ pub(super) fn joins(
         let reach = &plan.reaches[child];
         let kind = |position: usize| reach.table.columns[link.columns[position]].kind;
         let (single, several) = values(link, row, kind);
-        single.into_iter().chain(several).map(move |values| Join {
-            child,
-            path,
-            term: tuple_term(reach.id, &link.columns, &values),
-            values,
-            is_converted: !link.is_plain(),
-        })
+        // A trace looks up `"A"` as it is, but changes arrive as `"a"`.
+        let folded = single
+            .as_ref()
+            .filter(|_| !link.is_plain())
+            .map(|values| link.fold(values));
+        let folded = folded.filter(|folded| Some(folded) != single.as_ref());
+        single
+            .into_iter()
+            .chain(folded)
+            .chain(several)
+            .map(move |values| Join {
+                child,
+                path,
+                term: tuple_term(reach.id, &link.columns, &values),
+                values,
+                is_converted: !link.is_plain(),
+            })
     })
 }
 

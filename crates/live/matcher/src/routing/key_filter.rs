@@ -393,9 +393,9 @@ impl KeyFilter {
 
     fn may_join(&self, reach: &Reach, link: Option<&Link>, row: &[Value]) -> bool {
         link.is_none_or(|link| {
-            let values = link.columns.iter().map(|column| &row[*column]);
-            values.clone().any(|value| *value == Value::Unchanged)
-                || self.may_contain(tuple_term(reach.id, &link.columns, values))
+            let values = link.values(row);
+            values.contains(&Value::Unchanged)
+                || self.may_contain(tuple_term(reach.id, &link.columns, &values))
         })
     }
 

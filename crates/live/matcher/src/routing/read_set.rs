@@ -264,7 +264,7 @@ impl ReadSet {
         for (reach, is_traced) in reaches.filter(|(reach, _)| !reach.is_ignored) {
             terms.push(Term::Table(reach.id));
             terms.extend((!is_traced).then_some(Term::Removed(reach.id)));
-            index.add_key(reach.id, &reach.table.key);
+            index.add_table(reach.id, &reach.table);
             for path in &reach.paths {
                 match self.usable(path.link.as_ref()) {
                     Some(link) => index.add_join(reach.id, &link.columns),
@@ -375,7 +375,7 @@ impl ReadSet {
                 found.insert(WHOLE);
                 continue;
             };
-            let values = project(row, &link.columns);
+            let values = link.values(row);
             if values.contains(&Value::Unchanged) {
                 return None;
             } else if !values.contains(&Value::Null) {

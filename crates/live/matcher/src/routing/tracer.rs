@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use database::{Row, Statement, Value};
-use sql::{Partitioning, can_look_up};
+use sql::{Conversion, Link, Partitioning, can_look_up};
 
 use super::choice::SAVING_MIN;
 use super::filtering::{UntracedJoin, is_private};
@@ -190,11 +190,18 @@ impl Tracer {
         let entries_max = self.entries_max(set, lookup);
         let mut is_complete =
             rows.len() < self.row_limit(set, lookup) && wanted.keys().flatten().all(can_look_up);
+        let folding = lookup.folding_link(set).cloned();
+        let folded = folding.as_ref().map(|link| fold_wanted(link, wanted));
+        let wanted = folded.as_ref().unwrap_or(wanted);
         for row in rows {
-            if let Some(partitions) = wanted
-                .get(&project(&row, lookup.columns(set)))
-                .filter(|_| is_complete)
-            {
+            let values = match &folding {
+                Some(link) => link.values(&row),
+                None => project(&row, lookup.columns(set)),
+            };
+            if folding.is_some() && values.contains(&Value::Unchanged) {
+                self.converted = usize::MAX;
+            }
+            if let Some(partitions) = wanted.get(&values).filter(|_| is_complete) {
                 self.add_row(set, lookup, &row, partitions);
                 is_complete = self.counts[lookup.reach] <= entries_max;
             }
@@ -350,7 +357,30 @@ impl Tracer {
     }
 }
 
+/// Merges the values that differ only in what `link` folds.
+fn fold_wanted(link: &Link, wanted: &Wanted) -> Wanted {
+    let mut folded = Wanted::new();
+    for (values, partitions) in wanted {
+        folded
+            .entry(link.fold(values))
+            .or_default()
+            .extend(partitions);
+    }
+    for partitions in folded.values_mut() {
+        partitions.sort_unstable();
+        partitions.dedup();
+    }
+    folded
+}
+
 impl Lookup {
+    /// Its link, if the database can return rows with other values than the wanted ones.
+    fn folding_link(self, set: &ReadSet) -> Option<&Link> {
+        let link = set.plan.reaches[self.reach].paths[self.path?].link.as_ref();
+        set.usable(link)
+            .filter(|link| link.conversions.contains(&Conversion::Folded))
+    }
+
     /// The columns that have the wanted values.
     fn columns(self, set: &ReadSet) -> &[usize] {
         let reach = &set.plan.reaches[self.reach];

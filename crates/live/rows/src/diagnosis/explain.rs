@@ -340,7 +340,7 @@ fn by_link(plan: &ReadPlan, table: &Table, link: &Link) -> String {
     let value = |(column, conversion): (&usize, &Conversion)| {
         let name = format!("{}.{}", parent.alias, parent.table.columns[*column].name);
         match conversion {
-            Conversion::None => name,
+            Conversion::Folded | Conversion::None => name,
             Conversion::Text => format!("cast({name} as text)"),
             Conversion::Elements => format!("any({name})"),
         }

@@ -131,6 +131,7 @@ impl Rows {
                 "posting SQL needs a token from `tidings token add --sql`",
             ));
         }
+        self.0.check_serves_rows()?;
         self.0.handle_keys().map(drop)
     }
 

@@ -11,7 +11,7 @@ use sqlparser::ast::{
 };
 
 use super::{Binder, Expr, Occurrence, Op};
-use crate::text::input_index;
+use crate::text::{input_index, string_value};
 use crate::value_type::{Structure, ValueType};
 use crate::{clock, parse};
 
@@ -116,7 +116,9 @@ impl Binder<'_> {
 
     fn literal(&mut self, literal: &ValueWithSpan, sql: String) -> Arc<Expr> {
         let (op, ty) = match &literal.value {
-            Value::SingleQuotedString(text) => return self.string(text.replace("''", "'"), sql),
+            Value::SingleQuotedString(text) => {
+                return self.string(string_value(text, self.catalog.dialect), sql);
+            }
             Value::Placeholder(name) if let Some(index) = input_index(name) => {
                 let is_required = self.required_inputs.contains(&index);
                 let mut ty = ValueType::of(Type::Any).or_null_if(!is_required);
@@ -325,6 +327,10 @@ impl Binder<'_> {
                 condition(Op::Compare(Ordering::Greater, *op != Binary::Gt))
             }
             Binary::Is | Binary::IsNot => (Op::Is(*op != Binary::Is), ValueType::of(Type::Bool)),
+            Binary::Spaceship => match self.catalog.dialect {
+                Dialect::Mysql => (Op::Is(false), ValueType::of(Type::Bool)),
+                Dialect::Postgres | Dialect::Sqlite => (Op::Other, ValueType::UNKNOWN),
+            },
             Binary::Glob => condition(Op::Textual),
             Binary::StringConcat
                 if self.catalog.dialect.converts_operands() || args.iter().all(is_text) =>

@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::ops::Range;
 use std::sync::Arc;
 
-use database::{Catalog, Dialect, TableId, Type};
+use database::{Catalog, Dialect, Table, TableId, Type};
 use sqlparser::ast::{
     self, FunctionArg, Ident, Join, JoinConstraint, JoinOperator, ObjectName, TableAlias,
     TableFactor, TableWithJoins,
@@ -232,10 +232,24 @@ impl Binder<'_> {
             self.rename(&mut query, alias);
         }
         let name = alias.as_ref().map(|alias| &alias.name).or(name);
+        if name.is_some_and(|name| self.may_confuse_alias(name)) {
+            self.unsupported("two aliases that differ only in case");
+        }
         let id = self.add(table, query, name);
         let tokens = plain_tokens(factor).filter(|_| table.is_some());
         self.tree.occurrences[id].plain_sql = tokens.is_some().then(|| factor.to_string());
         self.tree.occurrences[id].tokens = tokens;
+    }
+
+    /// True if the database may tell `alias` from an earlier one, although the binder does not.
+    fn may_confuse_alias(&self, alias: &Ident) -> bool {
+        let differs_in_case = |other: &Occurrence| {
+            other.alias != self.spelling(alias) && self.is_name(alias, &other.alias)
+        };
+        match self.catalog.dialect {
+            Dialect::Mysql => self.tree.occurrences.iter().any(differs_in_case),
+            Dialect::Postgres | Dialect::Sqlite => false,
+        }
     }
 
     fn has_hidden_columns(&self, name: &ObjectName) -> bool {
@@ -297,7 +311,9 @@ impl Binder<'_> {
         let right = self.next_side();
         self.factor(&join.relation);
         let (constraint, keeps_left, keeps_right) = match &join.join_operator {
-            Kind::Join(on) | Kind::Inner(on) | Kind::CrossJoin(on) => (on, false, false),
+            Kind::Join(on) | Kind::Inner(on) | Kind::CrossJoin(on) | Kind::StraightJoin(on) => {
+                (on, false, false)
+            }
             Kind::Left(on) | Kind::LeftOuter(on) => (on, true, false),
             Kind::Right(on) | Kind::RightOuter(on) => (on, false, true),
             Kind::FullOuter(on) => (on, true, true),
@@ -463,11 +479,14 @@ pub(crate) fn find_table(catalog: &Catalog, name: &ObjectName) -> Result<TableId
     let idents = name.0.iter().filter_map(|part| part.as_ident());
     let parts = Vec::from_iter(idents.map(|ident| spelling(ident, catalog.dialect)));
     let is = |written: &str, name: &str| is_same_name(written, name, catalog.dialect);
-    let found = catalog.tables.iter().position(|table| match &parts[..] {
+    let is_named = |table: &Table| match &parts[..] {
         [name] => table.is_visible && is(name, &table.name),
         [.., schema, name] => is(schema, &table.schema) && is(name, &table.name),
         [] => false,
-    });
+    };
+    // MySQL can have two tables whose names differ only in case.
+    let named = (0..catalog.tables.len()).filter(|id| is_named(&catalog.tables[*id]));
+    let found = named.min_by_key(|id| parts.last() != Some(&catalog.tables[*id].name));
     found.ok_or_else(|| {
         let visible = catalog.tables.iter().filter(|table| table.is_visible);
         let hint = suggest(&name.to_string(), visible.map(|table| &*table.name));

@@ -12,6 +12,7 @@ use super::expr::strict;
 use super::from::{last, lower};
 use super::scope::Grouping;
 use super::{Binder, Expr, Field, Op};
+use crate::mysql;
 use crate::value_type::{Structure, ValueType};
 
 impl Binder<'_> {
@@ -27,9 +28,7 @@ impl Binder<'_> {
         let args = self.assuming(filter.as_ref(), |binder| match &function.args {
             FunctionArguments::List(list) => {
                 binder.children(&list.clauses);
-                // Its second argument is a keyword.
-                let is_normalize = name == "normalize" && list.args.len() == 2;
-                binder.arguments(&list.args[..list.args.len() - usize::from(is_normalize)])
+                binder.arguments(without_keywords(&name, &list.args, binder.catalog.dialect))
             }
             other => binder.children(other),
         });
@@ -136,6 +135,9 @@ impl Binder<'_> {
             ("sum" | "avg", _) => self.number(args),
             ("string_agg" | "group_concat", [_, ..]) => strict(Type::Text, &args[..1]),
             _ => match self.catalog.dialect {
+                Dialect::Mysql if mysql::AGGREGATES.split('|').any(|known| known == name) => {
+                    ValueType::of(Type::Any).or_null_if(true)
+                }
                 Dialect::Mysql | Dialect::Postgres => return None,
                 Dialect::Sqlite => match name {
                     "total" => return Some(ValueType::of(Type::Float)),
@@ -171,7 +173,10 @@ impl Binder<'_> {
                 strict(Type::Text, args)
             }
             _ => match self.catalog.dialect {
-                Dialect::Mysql => ValueType::UNKNOWN,
+                Dialect::Mysql => match (name, args) {
+                    ("if", [_, first, second]) => self.common([first, second]),
+                    _ => ValueType::of(mysql::result_kind(name)).or_null_if(true),
+                },
                 Dialect::Postgres => self.postgres_scalar(name, args),
                 Dialect::Sqlite => self.sqlite_scalar(name, args),
             },
@@ -283,6 +288,19 @@ impl Binder<'_> {
             },
             _ => value.ty.clone(),
         }
+    }
+}
+
+/// The arguments of the function `name`, without one such as the unit of `timestampdiff`.
+fn without_keywords<'a>(
+    name: &str,
+    args: &'a [FunctionArg],
+    dialect: Dialect,
+) -> &'a [FunctionArg] {
+    match (name, args, dialect) {
+        ("normalize", [_, _], _) => &args[..1],
+        ("get_format" | "timestampadd" | "timestampdiff", [_, rest @ ..], Dialect::Mysql) => rest,
+        _ => args,
     }
 }
 

@@ -171,7 +171,13 @@ impl Binder<'_> {
             _ => &[],
         };
         let mut bound = self.body(&query.body, order, cte);
-        let counts = self.children(&query.limit_clause);
+        let mut counts = self.children(&query.limit_clause);
+        if matches!(
+            query.limit_clause,
+            Some(LimitClause::OffsetCommaLimit { .. })
+        ) {
+            counts.reverse();
+        }
         self.children(&query.fetch);
         bound.page_size = page_size(query, &counts);
         let starts_at_zero = counts.iter().skip(1).all(|offset| offset.sql == "0");
@@ -327,7 +333,9 @@ fn page_size(query: &ast::Query, counts: &[Arc<Expr>]) -> Option<Limit> {
     match &query.limit_clause {
         _ if query.fetch.is_some() => None,
         None => Some(Limit::Fixed(usize::MAX)),
-        Some(LimitClause::LimitOffset { limit: Some(_), .. }) => {
+        Some(
+            LimitClause::LimitOffset { limit: Some(_), .. } | LimitClause::OffsetCommaLimit { .. },
+        ) => {
             let limit = counts.first()?;
             let fixed = || limit.sql.parse().ok().map(Limit::Fixed);
             limit.input().map(Limit::Input).or_else(fixed)

@@ -75,6 +75,8 @@ impl Binder<'_> {
         let ty = match found {
             Found::Column(sources) => {
                 let column = self.merged_column(&sources, sql);
+                self.tree.has_opaque_names |=
+                    qualifier.is_none() && self.may_mean_output(name, &column);
                 if let Some(message) = doubt.flatten() {
                     self.context.uncorrelated.push((column.clone(), message));
                 } else if !is_policy && qualifier.is_none() && self.context.depth == 1 {
@@ -91,6 +93,17 @@ impl Binder<'_> {
             Found::Row(id) => self.whole_row(id),
         };
         self.node(Op::Name, Vec::new(), ty, sql)
+    }
+
+    /// True if `name` can mean another value of a select list than `column`, as in MySQL's HAVING.
+    fn may_mean_output(&self, name: &Ident, column: &Expr) -> bool {
+        let mut outputs = self.context.scopes.iter().flat_map(|scope| &scope.outputs);
+        match self.catalog.dialect {
+            Dialect::Mysql => outputs.any(|output| {
+                self.is_name(name, &output.name) && output.ty.origin != column.ty.origin
+            }),
+            Dialect::Postgres | Dialect::Sqlite => false,
+        }
     }
 
     pub(super) fn merged_column(&mut self, sources: &[ColumnRef], sql: String) -> Arc<Expr> {

@@ -51,7 +51,7 @@ impl Binder<'_> {
                 .iter()
                 .flat_map(|condition| condition.required_columns()),
         );
-        scope.grouping = grouping(group_terms);
+        scope.grouping = grouping(&select.group_by);
         scope.outputs.clear();
 
         let mut projection = self.projection(&select.projection);
@@ -108,8 +108,8 @@ impl Binder<'_> {
                     let bound = self.expr(expr);
                     // In SQLite, `select b.k … order by k` sorts by the FROM clause's `k`.
                     let is_referable = match self.catalog.dialect {
-                        Dialect::Postgres => true,
-                        Dialect::Mysql | Dialect::Sqlite => {
+                        Dialect::Mysql | Dialect::Postgres => true,
+                        Dialect::Sqlite => {
                             matches!(expr, ast::Expr::Identifier(_))
                         }
                     };
@@ -140,7 +140,10 @@ impl Binder<'_> {
             SelectItem::ExprWithAlias { alias, .. } => Some(Field::unknown(self.spelling(alias))),
             _ => None,
         });
-        self.scope().outputs = Vec::from_iter(aliases);
+        self.scope().outputs = match self.catalog.dialect {
+            Dialect::Mysql => Vec::new(),
+            Dialect::Postgres | Dialect::Sqlite => Vec::from_iter(aliases),
+        };
         self.scope().row_aliases = self.row_aliases(&select.projection);
         self.from(&select.from);
     }
@@ -300,12 +303,17 @@ impl Projection {
 /// Neither database allows a wider result.
 const COLUMNS_MAX: usize = 2_000;
 
-fn grouping(terms: &[ast::Expr]) -> Grouping {
+fn grouping(clause: &GroupByExpr) -> Grouping {
     use ast::Expr::{Cube, GroupingSets, Rollup, Tuple};
 
-    if terms
-        .iter()
-        .any(|term| matches!(term, Cube(_) | GroupingSets(_) | Rollup(_) | Tuple(_)))
+    let GroupByExpr::Expressions(terms, modifiers) = clause else {
+        return Grouping::None;
+    };
+    // MySQL writes `WITH ROLLUP`.
+    if !modifiers.is_empty()
+        || terms
+            .iter()
+            .any(|term| matches!(term, Cube(_) | GroupingSets(_) | Rollup(_) | Tuple(_)))
     {
         Grouping::Sets
     } else if terms.is_empty() {

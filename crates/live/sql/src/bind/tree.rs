@@ -361,6 +361,14 @@ impl Expr {
         }
     }
 
+    /// The members of `(a, b)`, or a single value.
+    pub(crate) fn fields(self: &Arc<Self>) -> &[Arc<Self>] {
+        match self.op {
+            Op::Row => &self.args,
+            _ => std::slice::from_ref(self),
+        }
+    }
+
     /// The conditions that it joins with OR.
     pub(crate) fn disjuncts(self: &Arc<Self>) -> Vec<Arc<Self>> {
         match self.op {

@@ -245,7 +245,7 @@ fn common_type(reader: &Reader<'_>, values: &[Value]) -> Option<(ParamClass, Opt
         })?;
         return Some((literal.class(), Some(literal)));
     }
-    let has_dynamic_types = reader.text.dialect.has_dynamic_types();
+    let dialect = reader.text.dialect;
     let class = values.iter().try_fold(ParamClass::Null, |common, value| {
         let Value::Param(index) = value else {
             return None;
@@ -255,13 +255,13 @@ fn common_type(reader: &Reader<'_>, values: &[Value]) -> Option<(ParamClass, Opt
         match (common, reader.class(*index)) {
             // A trace has a list as JSON, whose fractions SQLite may round differently. Some
             // drivers bind every number as a real, even an ID.
-            (_, ParamClass::Real) if has_dynamic_types && !is_exact => None,
+            (_, ParamClass::Real) if dialect.has_dynamic_types() && !is_exact => None,
             (ParamClass::Null, class) | (class, ParamClass::Null) => Some(class),
             (_, class) if class == common => Some(class),
             (ParamClass::Integer | ParamClass::Real, ParamClass::Integer | ParamClass::Real) => {
                 Some(ParamClass::Real)
             }
-            _ => (!has_dynamic_types).then_some(ParamClass::Text),
+            _ => dialect.types_parameters().then_some(ParamClass::Text),
         }
     })?;
     Some((class, None))

@@ -223,7 +223,7 @@ impl<'a> Builder<'a> {
         }
         for (position, index) in kept {
             let number = builder.form.numbers[index].expect("each kept parameter has a number");
-            if reader.text.follows(position, "offset") {
+            if reader.text.is_offset(position) {
                 builder.form.classes[number - 1] = reader.offset_class(index);
             }
             let placeholder = format!("${number}");
@@ -304,8 +304,13 @@ impl<'a> Builder<'a> {
         let mut substitutions = self.form.substitutions.iter();
         if substitutions.all(|substitution| *substitution == Substitution::default()) {
             self.form.substitutions.clear();
+            let has_hash_comment = match self.reader.text.dialect {
+                Dialect::Mysql => original.contains('#'),
+                Dialect::Postgres | Dialect::Sqlite => false,
+            };
             // A comment can differ for each request, as one with a trace ID does.
-            let has_comment = original.contains("/*") || original.contains("--");
+            let has_comment =
+                original.contains("/*") || original.contains("--") || has_hash_comment;
             if !has_comment && self.form.params.len() == self.reader.params.len() {
                 original.clone_into(&mut self.form.sql);
                 return Ok(self.form);

@@ -3,12 +3,12 @@
 use std::collections::HashMap;
 use std::ops::Range;
 
-use database::{Row, Statement, Value};
+use database::{Dialect, Row, Statement, Value};
 
 use super::lists::split;
 use super::{ListSyntax, Literal};
 use crate::input::Inputs;
-use crate::text::Text;
+use crate::text::{Text, hex, string_literal};
 
 /// A statement as the database runs it, with gaps for the values.
 #[derive(Debug)]
@@ -154,7 +154,7 @@ impl Printer<'_> {
 
     fn print_input(&mut self, input: usize, element: usize) {
         if let Some(literal) = self.inputs.substitution(input).literal {
-            self.sql += &spell(literal, &self.bound[input][element]);
+            self.sql += &spell(literal, &self.bound[input][element], self.inputs.dialect);
             return;
         }
         let number = self.numbers.entry((input, element)).or_insert_with(|| {
@@ -167,16 +167,17 @@ impl Printer<'_> {
 }
 
 /// `value` is the literal after its conversion to the type in which it is compared.
-fn spell(literal: Literal, value: &Value) -> String {
+fn spell(literal: Literal, value: &Value, dialect: Dialect) -> String {
     let plain = match value {
         Value::Int(integer) if literal == Literal::Boolean => (*integer != 0).to_string(),
         Value::Int(integer) => integer.to_string(),
         Value::Float(float) => float.to_string(),
         Value::Text(text) => text.to_string(),
-        Value::Null | Value::Blob(_) | Value::Unchanged => return "NULL".to_owned(),
+        Value::Blob(bytes) => return format!("x'{}'", hex(bytes)),
+        Value::Null | Value::Unchanged => return "NULL".to_owned(),
     };
     match literal {
-        Literal::String => format!("'{}'", plain.replace('\'', "''")),
+        Literal::Bytes | Literal::String => string_literal(&plain, dialect),
         Literal::Integer | Literal::BigInteger | Literal::Decimal | Literal::Boolean => plain,
     }
 }

@@ -3,15 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use database::Dialect;
 use serde::{Deserialize, Serialize};
-use serde_json::Value as Json;
+use serde_json::{Value as Json, json};
 use sqlparser::tokenizer::Token;
 
 use crate::clock;
 use crate::placeholder::BEFORE_EXPRESSION;
 use crate::posted::{self, ParamClass};
-use crate::text::Text;
+use crate::text::{Text, string_value};
 
 const COMPARISONS: &str = "=|==|<>|!=|<|<=|>|>=|@>|<@|&&|like|ilike|glob";
 
@@ -32,6 +34,8 @@ pub(crate) enum Literal {
     String,
     /// In Postgres, `true` or `false`.
     Boolean,
+    /// In MySQL, a binary string.
+    Bytes,
 }
 
 impl Literal {
@@ -39,6 +43,7 @@ impl Literal {
         match self {
             Self::Integer | Self::BigInteger | Self::Boolean => ParamClass::Integer,
             Self::Decimal | Self::String => ParamClass::Text,
+            Self::Bytes => ParamClass::Bytes,
         }
     }
 
@@ -49,7 +54,7 @@ impl Literal {
             Self::BigInteger => Some("int8"),
             Self::Decimal => Some("numeric"),
             Self::Boolean => Some("bool"),
-            Self::String => None,
+            Self::Bytes | Self::String => None,
         }
     }
 
@@ -155,8 +160,10 @@ impl<'a> Reader<'a> {
             let (literal, end) = self.literal(position)?;
             let has_type = self.text.follows(position, "timestamp|timestamptz");
             let is_timestamp = literal.1.as_str().is_some_and(clock::is_timestamp);
-            (is_timestamp && !self.text.follows(position, "zone"))
-                .then(|| (position - usize::from(has_type)..end, literal))
+            // Only Postgres can give a parameter that type.
+            let must_stay = self.text.follows(position, "zone")
+                || has_type && matches!(self.text.dialect, Dialect::Mysql);
+            (is_timestamp && !must_stay).then(|| (position - usize::from(has_type)..end, literal))
         };
         (0..self.text.len()).filter_map(timestamp).collect()
     }
@@ -208,13 +215,17 @@ impl<'a> Reader<'a> {
             Token::Number(..) => number(spelling)?,
             _ if has_sign => return None,
             Token::SingleQuotedString(quoted) => {
-                let string = quoted.replace("''", "'");
+                let string = string_value(quoted, text.dialect);
                 // Planning must see a word such as `today`.
                 if clock::is_relative(&string, text.dialect) {
                     return None;
                 }
                 (Literal::String, string.into())
             }
+            Token::HexStringLiteral(digits) => match text.dialect {
+                Dialect::Mysql => (Literal::Bytes, bytes(digits)?),
+                Dialect::Postgres | Dialect::Sqlite => return None,
+            },
             Token::Word(_) if text.dialect.has_booleans() && text.is(last, "true|false") => {
                 (Literal::Boolean, text.is(last, "true").into())
             }
@@ -238,10 +249,24 @@ fn number(spelling: &str) -> Option<(Literal, Json)> {
     (integer.to_string() == spelling).then(|| (literal, integer.into()))
 }
 
+/// The parameter with these hexadecimal digits.
+fn bytes(digits: &str) -> Option<Json> {
+    let byte = |start: usize| u8::from_str_radix(digits.get(start..start + 2)?, 16).ok();
+    let bytes: Vec<u8> = (0..digits.len())
+        .step_by(2)
+        .map(byte)
+        .collect::<Option<_>>()?;
+    Some(json!({"$bytes": STANDARD.encode(bytes)}))
+}
+
 /// True for the literal of `a = 1`, `a LIKE lower('b%')` or `1 = a`, but not of `1 = 1`.
 fn is_compared(text: &Text, Range { start, end }: Range<usize>) -> bool {
     let operand = start - 2 * usize::from(text.follows(start, "lower|upper ("));
-    if text.follows(operand, COMPARISONS) {
+    let is_null_safe = match text.dialect {
+        Dialect::Mysql => text.follows(operand, "<=>"),
+        Dialect::Postgres | Dialect::Sqlite => false,
+    };
+    if text.follows(operand, COMPARISONS) || is_null_safe {
         let other = operand.saturating_sub(2);
         let is_value = !matches!(text.token(other), Token::Word(_) | Token::RParen);
         return !(is_value && text.follows(other, BEFORE_EXPRESSION));
@@ -268,7 +293,7 @@ fn is_row_count(text: &Text, position: usize, value: &Json) -> bool {
     let follows = |pattern| text.follows(position, pattern);
     match value.as_u64() {
         None => false,
-        Some(0) if follows("offset") => false,
+        Some(0) if text.is_offset(position) => false,
         Some(1) if follows("limit") && text.is(position + 1, ")") => false,
         Some(_) => follows("limit|offset") || follows("limit * ,") || follows("fetch first|next"),
     }

@@ -10,6 +10,7 @@
 //! ```
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use database::{Dialect, Reads, TableId, Type, Volatility};
 use sqlparser::tokenizer::Token;
@@ -18,9 +19,9 @@ use super::{Advice, ForeignSession};
 use crate::audit::Audit;
 use crate::bind::{Expr, Op, Tree};
 use crate::clock::SQLITE_TIME_FUNCTIONS;
-use crate::parse;
 use crate::planner::Planner;
 use crate::text::Text;
+use crate::{mysql, parse};
 
 /// It takes any arguments, and the binder knows nothing about its result.
 const FUNCTION_STAND_IN: &str = "printf";
@@ -28,7 +29,12 @@ const FUNCTION_STAND_IN: &str = "printf";
 /// The fix for what a developer has probably intended.
 pub(super) const NARROW: &str = "if the page refetches too often, narrow the statement by a key";
 
-const LOCKS: [&str; 3] = ["for update|share", "for no key update", "for key share"];
+const LOCKS: [&str; 4] = [
+    "for update|share",
+    "for no key update",
+    "for key share",
+    "lock in share mode",
+];
 
 impl Planner<'_> {
     /// Removes the locks of a recorded statement, and puts stand-ins in place.
@@ -159,7 +165,10 @@ impl Planner<'_> {
         if session.has_other_time_zone {
             self.review_time_zone(tree);
         }
-        self.review_foreign_names(session, tree);
+        match catalog.dialect {
+            Dialect::Mysql => self.review_conversions(session, tree),
+            Dialect::Postgres | Dialect::Sqlite => self.review_foreign_names(session, tree),
+        }
         if session.collations.contains("binary") || self.may_aggregate_in_subquery(tree) {
             audit.fallback = Some("it uses code of the application".to_owned());
         }
@@ -169,7 +178,11 @@ impl Planner<'_> {
         let is_time = |expr: &Expr| expr.ty.kind == Type::Time;
         let mut exprs = tree.exprs.iter();
         let (uses_zone, fix) = match self.catalog.dialect {
-            Dialect::Mysql | Dialect::Postgres => (
+            Dialect::Mysql => (
+                exprs.any(|expr| self.depends_on_mysql_zone(expr)),
+                "give the application's connections the time zone +00:00",
+            ),
+            Dialect::Postgres => (
                 exprs.any(|expr| {
                     is_time(expr) && expr.column().is_none()
                         || expr.args.iter().any(|arg| is_time(arg))
@@ -189,6 +202,33 @@ impl Planner<'_> {
         if uses_zone {
             let cause = "it may depend on the time zone, and the application's differs from ours";
             self.review.note_touch(cause, fix);
+        }
+    }
+
+    /// Unlike a `timestamp`, a `datetime` is the same in every zone.
+    fn depends_on_mysql_zone(&self, expr: &Expr) -> bool {
+        let is_timestamp = |arg: &Arc<Expr>| match arg.ty.stored_column(self.catalog) {
+            Some(column) => column.type_name == "timestamp",
+            None => arg.column().is_some() && arg.ty.kind == Type::Time,
+        };
+        match &expr.op {
+            Op::IsNull(_) => false,
+            Op::Call(name) if mysql::uses_time_zone(name) => true,
+            _ => expr.args.iter().any(is_timestamp),
+        }
+    }
+
+    /// Looks for the values that MySQL may convert differently for the application.
+    fn review_conversions(&mut self, session: &ForeignSession, tree: &Tree) {
+        if let Some(column) = mysql::converted_column(tree, self.catalog, &self.inputs) {
+            let cause = format!("it compares `{}` with a value of another type", column.name);
+            self.review
+                .note_touch(cause, "pass a value of the column's type");
+        }
+        if session.has_other_collation && mysql::uses_connection_collation(tree) {
+            let cause =
+                "it may compare text in the connection's collation, which differs from ours";
+            self.review.note_touch(cause, "add COLLATE to that text");
         }
     }
 
@@ -255,7 +295,7 @@ impl Planner<'_> {
     }
 
     fn note_opaque_function(&mut self, function: &str) {
-        let advice = Advice::of_opaque_function(function);
+        let advice = Advice::of_opaque_function(function, self.catalog.dialect);
         self.review.note_touch(&advice.cause, &advice.fix);
         self.review.gap.get_or_insert(advice);
     }

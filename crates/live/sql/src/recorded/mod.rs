@@ -26,7 +26,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use auth::Claims;
-use database::{Row, TableId, Value};
+use database::{Dialect, Row, TableId, Value};
 use serde::Serialize;
 use serde_json::{Map, Value as Json};
 
@@ -65,6 +65,7 @@ impl Default for Recorded<'_> {
             is_changed: false,
             is_approximate: false,
             has_other_time_zone: false,
+            has_other_collation: false,
             functions: BTreeSet::new(),
             collations: BTreeSet::new(),
         };
@@ -87,6 +88,8 @@ pub struct ForeignSession {
     pub is_approximate: bool,
     /// True if its local time differs from ours.
     pub has_other_time_zone: bool,
+    /// In MySQL, true if its `collation_connection` differs from ours.
+    pub has_other_collation: bool,
     /// The SQLite functions that it has registered or replaced, in lower case.
     pub functions: BTreeSet<String>,
     /// The same for collations.
@@ -127,10 +130,16 @@ impl Advice {
     }
 
     /// For a function whose reads the database cannot list.
-    pub fn of_opaque_function(function: &str) -> Self {
+    pub fn of_opaque_function(function: &str, dialect: Dialect) -> Self {
+        let fix = match dialect {
+            Dialect::Mysql => "name its tables in the recording's `tables`",
+            Dialect::Postgres | Dialect::Sqlite => {
+                "give it a BEGIN ATOMIC body, or name its tables in the recording's `tables`"
+            }
+        };
         Self::new(
             format!("`{function}()` may read tables that Tidings cannot see"),
-            "give it a BEGIN ATOMIC body, or name its tables in the recording's `tables`",
+            fix,
         )
     }
 }

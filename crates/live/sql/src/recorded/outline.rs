@@ -10,10 +10,11 @@
 
 use std::collections::BTreeSet;
 
-use database::{Dialect, Table};
+use database::{Dialect, Table, Volatility};
 use sqlparser::tokenizer::Token;
 
 use crate::bound_clock::is_in_equality;
+use crate::mysql;
 use crate::posted::placeholders;
 use crate::text::Text;
 
@@ -27,6 +28,12 @@ const BOUND_SEARCH_PLACEHOLDERS_MAX: usize = 256;
 const CONTROL_WORDS: &str = "abort|alter|analyze|attach|begin|close|commit|create|deallocate|\
     detach|discard|drop|end|fetch|listen|load|lock|move|notify|pragma|release|reset|rollback|\
     savepoint|set|show|start|unlisten|vacuum";
+
+/// MySQL's further ones.
+const MYSQL_CONTROL_WORDS: &str = "desc|describe|flush|kill|prepare|rename|unlock|use|xa";
+
+/// The schemas in which MySQL describes itself.
+const MYSQL_SCHEMAS: [&str; 3] = ["mysql", "performance_schema", "sys"];
 
 /// The reserved words that end a FROM clause.
 const AFTER_FROM: &str = "except|for|group|having|intersect|limit|order|returning|select|set|\
@@ -45,7 +52,8 @@ pub struct Outline {
     pub assigned: Option<BTreeSet<String>>,
     /// True if it starts with DELETE.
     pub is_delete: bool,
-    /// The words before an opening bracket, in lower case. They include its functions.
+    /// The words before an opening bracket, in lower case. They include its functions. For MySQL,
+    /// they are only the functions that are not built in.
     pub calls: BTreeSet<String>,
     /// The number of its parameters.
     pub param_count: usize,
@@ -107,7 +115,7 @@ impl Outline {
             redacted: redact(&text),
             ..Self::default()
         };
-        if text.is(0, CONTROL_WORDS) && !is_script {
+        if is_control(&text) && !is_script {
             return outline;
         }
         outline.find_relations(&text);
@@ -123,12 +131,23 @@ impl Outline {
             outline.reads.clear();
             outline.calls.clear();
         }
-        if text.is(0, "call|do|execute") {
+        let mut tokens = text.lexemes.iter().map(|lexeme| &lexeme.token);
+        if is_mysql(&text) && tokens.any(|token| *token == mysql::EXECUTABLE_COMMENT) {
+            outline.add_words(sql);
+        }
+        if text.is(0, "call|do|execute|handler") {
             outline.kind = StatementKind::Procedure;
         } else if is_query && !is_write && !is_script {
             outline.kind = StatementKind::Select;
         }
         outline
+    }
+
+    /// Lets any word of its text `sql` be a table, because its tokens may not be the database's.
+    pub fn add_words(&mut self, sql: &str) {
+        if self.writes.is_empty() || !self.reads.is_empty() {
+            self.reads.extend(Self::of_words(sql).reads);
+        }
     }
 
     /// The outline of a view's definition.
@@ -163,12 +182,17 @@ impl Outline {
         let ctes = cte_names(text);
         let mut level = Level::default();
         let mut enclosing = Vec::new();
+        // MySQL's UPDATE and DELETE can change any table of their joins.
+        let writes_joined = is_mysql(text) && text.is(0, "update|delete");
         for position in 0..text.len() {
             let expected = level.expected.take();
             match text.token(position) {
                 Token::LParen | Token::LBracket => {
                     let inner = Level {
-                        has_arguments: text.follows(position, "extract|overlay|substring|trim"),
+                        has_arguments: text.follows(
+                            position,
+                            "char|convert|extract|mid|overlay|substr|substring|trim",
+                        ),
                         is_in_from: expected.is_some(),
                         expected,
                     };
@@ -183,21 +207,25 @@ impl Outline {
                     && !text.is(position, "rows from")
                     && let Some((mut relation, end)) = relation_at(text, position) =>
                 {
-                    relation.is_doubtful =
-                        relation.schema.is_none() && ctes.contains(&relation.name);
+                    relation.is_doubtful = match &relation.schema {
+                        None => {
+                            ctes.contains(&relation.name)
+                                || is_mysql(text) && text.is(position, "dual")
+                        }
+                        Some(schema) => is_mysql(text) && MYSQL_SCHEMAS.contains(&schema.as_str()),
+                    };
                     match role {
+                        Role::Read if writes_joined && enclosing.is_empty() => {
+                            self.writes.insert(relation)
+                        }
                         Role::Write => self.writes.insert(relation),
                         Role::Read => !text.is(end, "(") && self.reads.insert(relation),
                     };
                 }
                 _ => level.advance(text, position),
             }
-            if let (Token::Word(word), Token::LParen) =
-                (text.token(position), text.token(position + 1))
-            {
-                self.calls.insert(word.value.to_lowercase());
-            }
         }
+        self.calls = calls(text);
     }
 
     fn find_params(&mut self, text: &Text) {
@@ -246,7 +274,15 @@ impl Level {
             && (is_first || text.follows(position, "(|)"))
             && text.level(position).any(|later| text.is(later, "set"));
         let is_export = is_first && is("copy") && text.has_keyword("to");
-        let is_bulk_write = is_first && is("copy|truncate") && !is_export;
+        let is_bulk_write = is_first
+            && (is("copy|truncate") && !is_export || is_mysql(text) && is("insert|replace"));
+        if text.follows(position, "index|key") && is("for")
+            || text.follows(position, "index|key for")
+        {
+            // MySQL's `USE INDEX FOR JOIN (a)` is part of a FROM clause.
+            return;
+        }
+        self.is_in_from |= is_update && is_mysql(text);
         if is("into")
             || is_bulk_write
             || is_update
@@ -255,7 +291,10 @@ impl Level {
             self.expected = Some(Role::Write);
         } else if is("from") && !self.has_arguments && !text.follows(position, "distinct")
             || is("join")
-            || is("using") && matches!(text.token(position + 1), Token::Word(_))
+            || is("straight_join") && self.is_in_from
+            || is("using")
+                && !self.has_arguments
+                && matches!(text.token(position + 1), Token::Word(_))
         {
             self.is_in_from = true;
             self.expected = Some(Role::Read);
@@ -284,8 +323,48 @@ fn assigned_columns(text: &Text) -> Option<BTreeSet<String>> {
         .skip_while(|position| !text.is_keyword(*position, "set"))
         .take_while(|position| !is_end(position))
         .filter(|position| text.is(*position, "set|,"))
-        .map(|position| Some(name_at(text, position + 1)?.to_lowercase()))
+        .map(|position| assigned_column(text, position + 1))
         .collect()
+}
+
+/// In MySQL, `a.b` is a column of the table `a`, and in Postgres, a field of the column `a`.
+fn assigned_column(text: &Text, position: usize) -> Option<String> {
+    let name = match text.dialect {
+        Dialect::Mysql => relation_at(text, position)?.0.name,
+        Dialect::Postgres | Dialect::Sqlite => name_at(text, position)?,
+    };
+    Some(name.to_lowercase())
+}
+
+const fn is_mysql(text: &Text) -> bool {
+    match text.dialect {
+        Dialect::Mysql => true,
+        Dialect::Postgres | Dialect::Sqlite => false,
+    }
+}
+
+/// True if it returns nothing from a table. MySQL's `SET @a = (SELECT …)` does so later.
+fn is_control(text: &Text) -> bool {
+    match text.dialect {
+        Dialect::Mysql if text.is(0, "set") => !text.has_keyword("select"),
+        Dialect::Mysql => text.is(0, CONTROL_WORDS) || text.is(0, MYSQL_CONTROL_WORDS),
+        Dialect::Postgres | Dialect::Sqlite => text.is(0, CONTROL_WORDS),
+    }
+}
+
+/// See [`Outline::calls`].
+fn calls(text: &Text) -> BTreeSet<String> {
+    let word = |position: usize| match (text.token(position), text.token(position + 1)) {
+        (Token::Word(word), Token::LParen) => Some(word.value.to_lowercase()),
+        _ => None,
+    };
+    match text.dialect {
+        Dialect::Mysql => mysql::calls(text)
+            .filter(|call| call.volatility == Volatility::UnknownTables)
+            .map(|call| call.function)
+            .collect(),
+        Dialect::Postgres | Dialect::Sqlite => (0..text.len()).filter_map(word).collect(),
+    }
 }
 
 /// True for the operand of SQLite's `IN table`.
@@ -298,7 +377,15 @@ fn names_table(text: &Text, position: usize) -> bool {
 
 /// True for a word that can precede a relation's name, as in `UPDATE OR REPLACE jobs`.
 fn is_modifier(text: &Text, position: usize) -> bool {
-    text.is(position, "lateral|only|or|table") || text.follows(position, "update or")
+    match text.dialect {
+        Dialect::Mysql => text.is(
+            position,
+            "delayed|high_priority|ignore|into|lateral|low_priority|table",
+        ),
+        Dialect::Postgres | Dialect::Sqlite => {
+            text.is(position, "lateral|only|or|table") || text.follows(position, "update or")
+        }
+    }
 }
 
 /// The name that starts at `position`, and the position after it.
@@ -318,11 +405,13 @@ fn relation_at(text: &Text, mut position: usize) -> Option<(RelationName, usize)
 
 fn name_at(text: &Text, position: usize) -> Option<String> {
     match (text.token(position), text.dialect) {
+        (Token::Word(word), Dialect::Mysql) => Some(word.value.replace("``", "`")),
         (Token::Word(word), _) if word.quote_style.is_some() => {
             Some(word.value.replace("\"\"", "\""))
         }
         (Token::Word(word), _) => Some(word.value.to_ascii_lowercase()),
-        (Token::SingleQuotedString(name), Dialect::Sqlite) => Some(name.clone()),
+        // In MySQL, this is `"name"` under ANSI_QUOTES.
+        (Token::SingleQuotedString(name), Dialect::Mysql | Dialect::Sqlite) => Some(name.clone()),
         _ => None,
     }
 }

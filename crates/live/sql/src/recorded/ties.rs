@@ -16,15 +16,16 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-use database::Catalog;
+use database::{Catalog, Dialect};
 
 use super::Advice;
 use super::dependence::NARROW;
 use crate::bind::{ColumnRef, Expr, Limit, OccurrenceId, Op, Query, Select, Tree};
 
 /// The functions that list their rows in some order.
-const LISTS: &str = "array array_agg group_concat json_agg json_group_array json_group_object \
-    json_object_agg jsonb_agg jsonb_group_array jsonb_group_object string_agg xmlagg";
+const LISTS: &str = "array array_agg group_concat json_agg json_arrayagg json_group_array \
+    json_group_object json_object_agg json_objectagg jsonb_agg jsonb_group_array \
+    jsonb_group_object string_agg xmlagg";
 
 /// The window functions that tell tied rows apart.
 const POSITIONAL: &str = "first_value lag last_value lead nth_value ntile row_number";
@@ -187,10 +188,12 @@ impl<'a> Determined<'a> {
             select,
             tree,
             catalog,
-            // A collation can make different strings equal.
-            keys: keys.filter(|key| key.ty.collation.is_none()).collect(),
+            keys: Vec::new(),
             columns: Vec::new(),
         };
+        // A collation can make different strings equal.
+        let is_exact = |key: &&Expr| key.ty.collation.is_none() || determined.is_unique(key);
+        determined.keys = keys.filter(is_exact).collect();
         determined.columns = determined
             .keys
             .iter()
@@ -266,11 +269,30 @@ impl<'a> Determined<'a> {
         else {
             return None;
         };
-        let is_exact = left.ty.collation.is_none() && right.ty.collation.is_none();
-        match (self.has(left), self.has(right)) {
-            (true, false) if is_exact => right.column(),
-            (false, true) if is_exact => left.column(),
-            _ => None,
+        let (column, value) = match (self.has(left), self.has(right)) {
+            (true, false) => (right, left),
+            (false, true) => (left, right),
+            _ => return None,
+        };
+        let is_exact = match (&column.ty.collation, &value.ty.collation) {
+            (None, None) => true,
+            (_, None) => {
+                matches!(value.op, Op::Input(..) | Op::String(_)) && self.is_unique(column)
+            }
+            (own, other) => own == other && self.is_unique(column),
+        };
+        column.column().filter(|_| is_exact)
+    }
+
+    /// True for MySQL's text whose equal values are the same: a whole key, or a term of GROUP BY.
+    fn is_unique(&self, expr: &Expr) -> bool {
+        let is_key = expr.column().is_some_and(|column| {
+            let table = self.tree.occurrences[column.occurrence].table;
+            table.is_some_and(|id| self.catalog.tables[id].key == [column.column])
+        });
+        match self.catalog.dialect {
+            Dialect::Mysql => is_key || self.select.groups.iter().any(|term| is_same(term, expr)),
+            Dialect::Postgres | Dialect::Sqlite => false,
         }
     }
 }

@@ -23,16 +23,16 @@ pub(super) fn used(
         let Some(id) = occurrence.table else { continue };
         let table = &catalog.tables[id];
         let columns = used.entry(id).or_default();
+        let is_captured = |column: &usize| table.columns[*column].is_captured;
         // A generated column that changes lack may be computed from any other.
-        if read
-            .iter()
-            .any(|column| !table.columns[*column].is_captured)
-        {
-            columns.extend(
-                (0..table.columns.len()).filter(|column| table.columns[*column].is_captured),
-            );
+        if catalog.dialect.captures_stored_columns() && !read.iter().all(is_captured) {
+            columns.extend((0..table.columns.len()).filter(is_captured));
         } else {
-            columns.extend(read.iter().chain(&table.key));
+            columns.extend(
+                read.into_iter()
+                    .filter(is_captured)
+                    .chain(table.key.iter().copied()),
+            );
         }
     }
     used.into_iter()

@@ -4,7 +4,7 @@ use std::cell::OnceCell;
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 
-use database::TableId;
+use database::{Comparison, TableId};
 
 use super::graph::{Branch, Graph, RelationId, TableUse, Vertex};
 use super::{Conversion, Link, Path, Selectivity};
@@ -154,8 +154,12 @@ impl<'a> Constraints<'a> {
                 for (source, conversion) in graph.converted_sources(&sources, branch) {
                     constraints.add_join(column, source, conversion);
                 }
+                let conversion = match definition.comparison {
+                    Comparison::Folded => Conversion::Folded,
+                    Comparison::None | Comparison::Equality | Comparison::Order => Conversion::None,
+                };
                 for source in sources {
-                    constraints.add_join(column, source, Conversion::None);
+                    constraints.add_join(column, source, conversion);
                 }
             }
         }

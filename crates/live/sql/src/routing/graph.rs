@@ -20,7 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
-use database::{Catalog, Column, Comparison, Table, TableId, Type};
+use database::{Catalog, Column, Comparison, Dialect, Table, TableId, Type};
 
 use super::{Conversion, implied};
 use crate::bind::{ColumnRef, Expr, Join, OccurrenceId, Op, Query, Select, Tree};
@@ -198,6 +198,32 @@ impl<'a> Graph<'a> {
         self.vertex(expr.column()?)
     }
 
+    /// True if an equality of the two columns can be an edge.
+    pub(super) fn can_equate(&self, first: &Column, second: &Column) -> bool {
+        let is_folded =
+            |column: &Column| column.is_captured && column.comparison == Comparison::Folded;
+        match (self.catalog.dialect, first.kind) {
+            // Under two collations, equality would not be transitive.
+            _ if is_folded(first) && is_folded(second) => first.collation == second.collation,
+            // The other can have more digits.
+            (Dialect::Mysql, Type::Time) if first.type_name != "date" => {
+                first.is_captured && std::ptr::eq(first, second)
+            }
+            _ => are_comparable(first, second),
+        }
+    }
+
+    fn equated(
+        &self,
+        first: Option<(Vertex, &Column)>,
+        second: Option<(Vertex, &Column)>,
+    ) -> Option<(Vertex, Vertex)> {
+        let (first, first_type) = first?;
+        let (second, second_type) = second?;
+        self.can_equate(first_type, second_type)
+            .then_some((first, second))
+    }
+
     pub(super) fn subquery(&self, expr: &Expr) -> Option<RelationId> {
         self.subqueries
             .get(&std::ptr::from_ref(expr).addr())
@@ -241,7 +267,7 @@ impl<'a> Graph<'a> {
         let items: Vec<_> = items.collect::<Option<_>>()?;
         let types = items.iter().map(|(.., (_, column_type))| *column_type);
         let common = types.clone().min_by_key(|column| column.comparison)?;
-        if !types.clone().all(|column| are_comparable(column, common)) {
+        if !types.clone().all(|column| self.can_equate(column, common)) {
             return None;
         }
         let is_only_branch = items.len() == 1;
@@ -377,8 +403,9 @@ impl<'a> Graph<'a> {
     fn add_condition(&mut self, condition: &Arc<Expr>, target: Target<'_>) {
         match (&condition.op, &condition.args[..]) {
             (Op::Compare(Ordering::Equal, false), [left, right]) => {
-                for (left, right) in fields(left).iter().zip(fields(right)) {
-                    if let Some((left, right)) = comparable(self.operand(left), self.operand(right))
+                for (left, right) in left.fields().iter().zip(right.fields()) {
+                    if let Some((left, right)) =
+                        self.equated(self.operand(left), self.operand(right))
                     {
                         self.narrow(left, right, target);
                         self.narrow(right, left, target);
@@ -427,7 +454,7 @@ impl<'a> Graph<'a> {
         let source = match conversion {
             Conversion::Text if !is_cast_to_text(source) => return,
             Conversion::Text => &*source.args[0],
-            Conversion::Elements | Conversion::None => source,
+            Conversion::Elements | Conversion::Folded | Conversion::None => source,
         };
         if let Some((source, source_type)) = source.column().and_then(|name| self.vertex(name))
             && let Some((narrowed, narrowed_type)) = self.operand(narrowed)
@@ -450,12 +477,12 @@ impl<'a> Graph<'a> {
             return Vec::new();
         };
         let pair = |(column, value): (usize, &Arc<Expr>)| {
-            comparable(
+            self.equated(
                 self.operand(value),
                 self.typed(self.subquery(right)?, column),
             )
         };
-        fields(left).iter().enumerate().filter_map(pair).collect()
+        left.fields().iter().enumerate().filter_map(pair).collect()
     }
 
     fn test(&self, condition: &Arc<Expr>, target: Target<'_>) -> Option<Test<'a>> {
@@ -531,21 +558,4 @@ fn can_convert(source: &Column, conversion: Conversion, narrowed: &Column) -> bo
         _ => return false,
     };
     narrowed.kind == kind && are_comparable(narrowed, narrowed)
-}
-
-fn comparable(
-    first: Option<(Vertex, &Column)>,
-    second: Option<(Vertex, &Column)>,
-) -> Option<(Vertex, Vertex)> {
-    let (first, first_type) = first?;
-    let (second, second_type) = second?;
-    are_comparable(first_type, second_type).then_some((first, second))
-}
-
-/// The members of `(a, b)`, or a single value.
-fn fields(expr: &Arc<Expr>) -> &[Arc<Expr>] {
-    match expr.op {
-        Op::Row => &expr.args,
-        _ => std::slice::from_ref(expr),
-    }
 }

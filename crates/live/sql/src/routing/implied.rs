@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use database::{Catalog, Dialect};
 
-use super::graph::{Graph, are_comparable};
+use super::graph::Graph;
 use crate::bind::{Expr, Join, OccurrenceId, Op};
 
 /// The outer joins that have found a match in every row which meets `conditions`, each with the
@@ -67,8 +67,11 @@ pub(super) fn equalities(graph: &Graph<'_>, condition: &Expr) -> Option<Vec<Arc<
                 ty: condition.ty.clone(),
                 sql: String::new(),
             };
-            equalities
-                .push(are_comparable(column_type, option_type).then_some(Arc::new(equality))?);
+            equalities.push(
+                graph
+                    .can_equate(column_type, option_type)
+                    .then_some(Arc::new(equality))?,
+            );
         }
     }
     Some(equalities).filter(|equalities| !equalities.is_empty())

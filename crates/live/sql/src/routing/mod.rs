@@ -34,7 +34,7 @@ mod trace;
 
 use std::sync::Arc;
 
-use database::{Dialect, Statement, Table, TableId};
+use database::{Dialect, Row, Statement, Table, TableId, Value};
 
 use self::constraints::Tables;
 use self::forest::Member;
@@ -149,6 +149,8 @@ pub enum Conversion {
     Text,
     /// `child.id = any(parent.ids)`. A link has at most one of these.
     Elements,
+    /// They are equal in the collation of two [folded](database::Comparison::Folded) columns.
+    Folded,
 }
 
 impl Link {
@@ -156,6 +158,24 @@ impl Link {
     pub fn is_plain(&self) -> bool {
         let mut conversions = self.conversions.iter();
         conversions.all(|conversion| *conversion == Conversion::None)
+    }
+
+    /// What stands for the `values` of its columns among the join values.
+    pub fn fold<'a>(&self, values: impl IntoIterator<Item = &'a Value>) -> Row {
+        let fold = |(value, conversion): (&Value, &Conversion)| match conversion {
+            Conversion::Folded => value.folded(),
+            Conversion::None | Conversion::Text | Conversion::Elements => value.clone(),
+        };
+        values
+            .into_iter()
+            .zip(&self.conversions)
+            .map(fold)
+            .collect()
+    }
+
+    /// The join values that lead to a `row` of the child.
+    pub fn values(&self, row: &[Value]) -> Row {
+        self.fold(self.columns.iter().map(|column| &row[*column]))
     }
 }
 
@@ -311,7 +331,11 @@ impl Planner<'_> {
         let reach = |member: &Member<'_>| {
             let occurrence = &prepared.tree.occurrences[member.table.occurrence];
             let reads_unlisted_columns = match self.catalog.dialect {
-                Dialect::Mysql | Dialect::Postgres => false,
+                // Such a column can change alone.
+                Dialect::Mysql => prepared.tree.columns.iter().any(|(id, column)| {
+                    *id == member.table.id && !member.table.definition.columns[*column].is_captured
+                }),
+                Dialect::Postgres => false,
                 Dialect::Sqlite => occurrence.is_read_whole,
             };
             let mut paths = member.paths.clone();

@@ -18,7 +18,7 @@ use database::{Comparison, Row, Type, Value};
 
 use super::constraints::Constraints;
 use super::forest::Member;
-use super::graph::{Graph, RelationId, TableUse, are_comparable};
+use super::graph::{Graph, RelationId, TableUse};
 use crate::audit::Audit;
 use crate::bind::{ColumnRef, Expr, Limit, Op, Select};
 use crate::clause;
@@ -242,7 +242,9 @@ impl<'a> Anchor<'a> {
                 .base(*name)
                 .filter(|vertex| vertex.relation == table.relation)?;
             let column = &table.definition.columns[vertex.column];
-            are_comparable(column, column).then_some((vertex.column, *name))
+            graph
+                .can_equate(column, column)
+                .then_some((vertex.column, *name))
         }));
         let key = table
             .definition
@@ -251,7 +253,12 @@ impl<'a> Anchor<'a> {
             .map(|column| Some((*column, *own.get(column)?)));
         let key: Option<Vec<_>> = key.collect();
         let is_key = key.is_some();
-        let columns = key.or_else(|| (!select.groups.is_empty()).then(|| Vec::from_iter(own)))?;
+        // One group of a folded column can have several values.
+        let is_exact = |(column, _): &(usize, ColumnRef)| {
+            table.definition.columns[*column].comparison != Comparison::Folded
+        };
+        let grouped = || Vec::from_iter(own.into_iter().filter(is_exact));
+        let columns = key.or_else(|| (!select.groups.is_empty()).then(grouped))?;
         let fixed = Constraints::of(graph, table, None).fixed;
         let has_several = columns.iter().any(|(column, _)| !fixed.contains(column));
         has_several.then_some(Self {

@@ -11,6 +11,7 @@ use serde_json::{Value as Json, json};
 use super::{Reach, ReadPlan};
 use crate::convert;
 use crate::predicate::{Bindings, Collation, Node, Operand, Predicate, item_count};
+use crate::text::hex;
 
 /// Postgres omits values of about this size from a change that leaves them as they are.
 const POSTGRES_VALUE_BYTES_MAX: usize = 2_000;
@@ -377,9 +378,7 @@ fn alternatives(fields: &[(usize, Collation, Operand)], bindings: Bindings<'_>) 
 /// JSON has no blobs, so an array with the hex digits stands for one.
 fn sqlite_element(value: &Value) -> Json {
     match value {
-        Value::Blob(blob) => json!([String::from_iter(
-            blob.iter().map(|byte| format!("{byte:02x}"))
-        )]),
+        Value::Blob(blob) => json!([hex(blob)]),
         _ => convert::to_json(value, Type::Any),
     }
 }

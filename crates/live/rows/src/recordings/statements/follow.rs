@@ -235,7 +235,7 @@ fn hidden_reads(scope: &Scope, group: &Group, reads: &Relations) -> Option<Advic
         return Some(Advice::new("it runs code whose tables are unknown", fix));
     }
     if let Some(function) = &reads.function {
-        return Some(Advice::of_opaque_function(function));
+        return Some(Advice::of_opaque_function(function, scope.catalog.dialect));
     }
     let catalog = &scope.catalog;
     let mut tables = reads.ids.iter().map(|id| &catalog.tables[*id]);

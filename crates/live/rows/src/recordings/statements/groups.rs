@@ -76,7 +76,16 @@ pub(super) fn of(
     for recorded in request.statements.iter().filter(is_wanted) {
         let connection = recorded.connection.unwrap_or(0);
         let session = sessions.get(connection).unwrap_or(&own_session).clone();
-        let (outline, form) = reduce(&cache.texts, recorded, catalog.dialect);
+        let (outline, form) = match session.mysql.obstacle(recorded) {
+            Some(advice) => {
+                let mut outline = cache.texts.outline(&recorded.sql, catalog.dialect);
+                if session.mysql.other_database.is_none() {
+                    Arc::make_mut(&mut outline).add_words(&recorded.sql);
+                }
+                (outline, Err(advice))
+            }
+            None => reduce(&cache.texts, recorded, catalog.dialect),
+        };
         let mut form = match form {
             Ok(form) => form,
             Err(advice) => {

@@ -12,6 +12,7 @@
 mod capture;
 mod follow;
 mod groups;
+mod mysql_session;
 mod scope;
 mod session;
 mod texts;

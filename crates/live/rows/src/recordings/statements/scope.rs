@@ -260,8 +260,12 @@ impl Scope {
         relations: &mut Relations,
     ) {
         let catalog = &self.catalog;
-        let may_read = |name: &&String| {
-            catalog.volatile_functions.contains(*name) && catalog.definitions.contains_key(*name)
+        let may_read = |name: &&String| match catalog.dialect {
+            Dialect::Mysql => true,
+            Dialect::Postgres | Dialect::Sqlite => {
+                catalog.volatile_functions.contains(*name)
+                    && catalog.definitions.contains_key(*name)
+            }
         };
         if let Some(name) = calls.into_iter().find(may_read) {
             relations.function = Some(name.clone());
@@ -285,7 +289,10 @@ impl Scope {
         };
         let table = |id: &TableId| &self.catalog.tables[*id];
         let ids = self.ids.get(&name.to_ascii_lowercase())?.iter().copied();
-        let mut ids = ids.filter(|id| is_same(name, &table(id).name));
+        let mut ids = Vec::from_iter(ids.filter(|id| is_same(name, &table(id).name)));
+        // MySQL can have two tables whose names differ only in case.
+        ids.sort_by_key(|id| table(id).name != name);
+        let mut ids = ids.into_iter();
         match schema {
             Some(schema) => ids.find(|id| is_same(schema, &table(id).schema)),
             None if search_path.is_empty() => ids.find(|id| table(id).is_visible),

@@ -8,6 +8,7 @@ use database::{Catalog, Dialect, LOCAL_TIME_SETTING};
 use mutex::lock;
 use sql::{Advice, ForeignSession};
 
+use super::mysql_session::{MysqlSession, zone_name};
 use crate::live::connection::SharedState;
 use crate::recordings::request::RecordedConnection;
 use crate::shared::Shared;
@@ -43,6 +44,8 @@ pub(super) struct Session {
     /// What keeps a statement from being run.
     pub(super) foreign: Arc<ForeignSession>,
     pub(super) target: Target,
+    /// On any other database, it has no differences.
+    pub(super) mysql: MysqlSession,
 }
 
 /// The database that a connection leads to.
@@ -51,7 +54,8 @@ pub(super) enum Target {
     Ours,
     /// A standby, which can lack a commit when the page refetches.
     Replica,
-    /// A Postgres database with the OID of ours, but on a server that started at another time.
+    /// A Postgres database with the OID of ours, but on a server that started at another time. In
+    /// MySQL, a database with the name of ours on another server.
     Copy,
     Other,
 }
@@ -65,14 +69,23 @@ impl Session {
             Dialect::Postgres => (stated("timezone"), shared.database.time_zone()),
             Dialect::Mysql => {
                 let own = catalog.session.settings.get("time_zone");
-                (stated("time_zone"), own.map(String::as_str))
+                let name = |zone| zone_name(zone, catalog);
+                (
+                    stated("time_zone").map(name),
+                    own.map(String::as_str).map(name),
+                )
             }
             Dialect::Sqlite => {
                 let own = catalog.session.settings.get(LOCAL_TIME_SETTING);
                 (stated(LOCAL_TIME_SETTING), own.map(String::as_str))
             }
         };
+        let mysql = match catalog.dialect {
+            Dialect::Mysql => MysqlSession::new(connection, catalog),
+            Dialect::Postgres | Dialect::Sqlite => MysqlSession::default(),
+        };
         let foreign = ForeignSession {
+            has_other_collation: mysql.has_other_collation,
             is_changed: connection.changed,
             is_approximate: connection.approximate,
             has_other_time_zone: zone
@@ -97,12 +110,16 @@ impl Session {
                 catalog,
                 was_ours || shared.config.borrow().accepts_other_databases,
             ),
+            mysql,
         }
     }
 
     /// The schemas in which it finds tables. If empty, they are ours.
     pub(super) fn search_path(&self) -> &[String] {
-        self.state.as_ref().map_or(&[], |state| &state.search_path)
+        let database = self.mysql.other_database.as_slice();
+        self.state
+            .as_ref()
+            .map_or(database, |state| &state.search_path)
     }
 
     /// True if row policies may apply to it, although they do not apply to us.
@@ -118,12 +135,17 @@ impl Target {
     fn of(connection: &RecordedConnection, catalog: &Catalog, accepts_others: bool) -> Self {
         let own = &catalog.database_id;
         let id = connection.id.as_ref().unwrap_or(own);
-        let has_same_oid = match catalog.dialect {
+        let may_be_copy = match catalog.dialect {
             Dialect::Postgres => id.split('/').next() == own.split('/').next(),
-            Dialect::Mysql | Dialect::Sqlite => false,
+            Dialect::Mysql => connection.search_path.as_ref() == Some(&catalog.session.search_path),
+            Dialect::Sqlite => false,
         };
-        let is_standby = connection.replica || id.ends_with('/');
-        if id != own && !has_same_oid && !accepts_others {
+        let is_standby = match catalog.dialect {
+            // Tidings can follow a replica too.
+            Dialect::Mysql => connection.replica && id != own,
+            Dialect::Postgres | Dialect::Sqlite => connection.replica || id.ends_with('/'),
+        };
+        if id != own && !may_be_copy && !accepts_others {
             Self::Other
         } else if is_standby {
             Self::Replica

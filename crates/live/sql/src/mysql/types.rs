@@ -1,0 +1,152 @@
+//! Gives each parameter a type. A condition is routed only if that is the type of its column,
+//! because the server converts any other: `title = 0` matches every title that is not a number.
+//!
+//! | column | value | type |
+//! |---|---|---|
+//! | integer | `7`, `true`, or `"7"` as PDO sends it | integer; `"7a"` and `"07"` do not fit |
+//! | text, enum, UUID or time | a string | that of the column |
+//! | binary | bytes or a string | binary |
+//! | any | any other | that of the value, so that only the server evaluates the condition |
+
+use std::sync::Arc;
+
+use database::{Catalog, Column, Comparison, Dialect, Type, Value};
+use serde_json::Value as Json;
+
+use crate::bind::{Expr, Op, Tree};
+use crate::convert;
+use crate::form::Literal;
+use crate::input::{Input, Inputs};
+use crate::posted::ParamClass;
+
+/// Unless it `shares_time_zone`, the application reads a string as another `timestamp` than we do.
+pub(crate) fn type_inputs(
+    tree: &Tree,
+    catalog: &Catalog,
+    inputs: &mut Inputs,
+    shares_time_zone: bool,
+) {
+    for input in inputs.all.iter_mut().filter(|input| input.max.is_none()) {
+        input.kind = own_kind(input);
+    }
+    for (column, index) in compared_inputs(tree, catalog) {
+        let input = &mut inputs.all[index];
+        let fits = match (input.kind, column.kind) {
+            _ if column.comparison == Comparison::None => false,
+            (Type::Text, Type::Time) => shares_time_zone || column.type_name != "timestamp",
+            (Type::Text, _) => true,
+            _ => input.class == Some(ParamClass::Null),
+        };
+        if fits {
+            input.kind = column.kind;
+        }
+    }
+}
+
+fn own_kind(input: &Input) -> Type {
+    match (input.class, input.substitution.literal) {
+        (None, _) => input.kind,
+        (Some(ParamClass::Null), _) | (_, Some(Literal::Decimal)) => Type::Any,
+        (Some(ParamClass::Zero | ParamClass::Integer), _) => Type::Int,
+        (Some(ParamClass::Real), _) => Type::Float,
+        (Some(ParamClass::Text), _) => Type::Text,
+        (Some(ParamClass::Bytes), _) => Type::Other,
+    }
+}
+
+/// A column that is compared with a value of another type. How the server converts them depends on
+/// how the application's driver has sent the value.
+pub(crate) fn converted_column<'a>(
+    tree: &Tree,
+    catalog: &'a Catalog,
+    inputs: &Inputs,
+) -> Option<&'a Column> {
+    let is_converted = |(column, index): &(&Column, usize)| {
+        let input = &inputs.all[*index];
+        let is_binary = column.kind == Type::Other && column.comparison != Comparison::None;
+        match own_kind(input) {
+            _ if input.class == Some(ParamClass::Null) => false,
+            Type::Text => false,
+            Type::Other => !is_binary,
+            _ => is_binary || matches!(column.kind, Type::Enum | Type::Text),
+        }
+    };
+    let mut pairs = compared_inputs(tree, catalog).into_iter();
+    pairs.find(is_converted).map(|(column, _)| column)
+}
+
+/// Each stored column that is compared with an input, and that input's index.
+fn compared_inputs<'a>(tree: &Tree, catalog: &'a Catalog) -> Vec<(&'a Column, usize)> {
+    let mut found = Vec::new();
+    for test in tree.exprs.iter().filter(|expr| is_comparison(expr)) {
+        for other in &test.args[1..] {
+            for (left, right) in test.args[0].fields().iter().zip(other.fields()) {
+                for (column, value) in [(left, right), (right, left)] {
+                    let column = column
+                        .column()
+                        .and_then(|_| column.ty.stored_column(catalog));
+                    found.extend(column.zip(value.input()));
+                }
+            }
+        }
+    }
+    found
+}
+
+const fn is_comparison(expr: &Expr) -> bool {
+    matches!(
+        expr.op,
+        Op::Between(_) | Op::Compare(..) | Op::In(_) | Op::Is(_)
+    )
+}
+
+/// True if it may compare or sort text that gets its collation from no column, as in
+/// `cast(id as char) like ?`.
+pub(crate) fn uses_connection_collation(tree: &Tree) -> bool {
+    let is_test = |expr: &&Arc<Expr>| is_comparison(expr) || matches!(expr.op, Op::Textual);
+    let mut tests = tree.exprs.iter().filter(is_test);
+    let mut terms = tree.selects.iter().flat_map(|select| {
+        let distinct = select.items.iter().filter(|_| select.is_distinct);
+        let order = select.order.iter().map(|term| &term.expr);
+        order.chain(&select.groups).chain(distinct)
+    });
+    let is_constant = |term: &Expr| term.args.is_empty();
+    tests.any(|test| !test.args.iter().any(|arg| decides_collation(arg)))
+        || terms.any(|term| !is_constant(term) && !decides_collation(term))
+}
+
+/// True if `expr` is not text, or has the collation of a column.
+fn decides_collation(expr: &Expr) -> bool {
+    let is_text_column = |part: &&Expr| {
+        part.column().is_some() && (part.ty.collation.is_some() || part.ty.kind == Type::Json)
+    };
+    match expr.op {
+        _ if expr.ty.is_number() || matches!(expr.ty.kind, Type::Bool | Type::Time) => true,
+        Op::Collate | Op::Literal => true,
+        Op::Column(_) if expr.ty.origin.is_some() => true,
+        Op::Row => expr.args.iter().all(|field| decides_collation(field)),
+        Op::Cast(ref name) => name != "char",
+        _ => {
+            let is_recollated = expr.contains(&|op| matches!(op, Op::Case | Op::Cast(_)));
+            !is_recollated && expr.parts().iter().any(is_text_column)
+        }
+    }
+}
+
+/// Converts a parameter that is not bytes, or returns what was expected.
+pub(crate) fn to_value(json: &Json, kind: Type) -> Result<Value, &'static str> {
+    match (json, kind) {
+        (Json::String(digits), Type::Int) => {
+            let integer = digits.parse::<i64>().ok();
+            let integer = integer.filter(|integer| integer.to_string() == *digits);
+            integer.map(Value::Int).ok_or("an integer")
+        }
+        (Json::String(text), Type::Other) => Ok(Value::Blob(text.as_bytes().into())),
+        (Json::String(_), Type::Uuid) => convert::to_value(json, kind, Dialect::Mysql),
+        (Json::String(text), _) => Ok(text.as_str().into()),
+        (Json::Array(_) | Json::Object(_), _) if auth::json::as_f64(json).is_none() => {
+            Err("a single value")
+        }
+        _ => convert::to_value(json, Type::Any, Dialect::Mysql),
+    }
+}
