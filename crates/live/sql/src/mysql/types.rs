@@ -64,9 +64,9 @@ pub(crate) fn converted_column<'a>(
     let is_converted = |(column, index): &(&Column, usize)| {
         let input = &inputs.all[*index];
         let is_binary = column.kind == Type::Other && column.comparison != Comparison::None;
-        match own_kind(input) {
+        match input.kind {
             _ if input.class == Some(ParamClass::Null) => false,
-            Type::Text => false,
+            Type::Enum | Type::Text | Type::Time | Type::Uuid => false,
             Type::Other => !is_binary,
             _ => is_binary || matches!(column.kind, Type::Enum | Type::Text),
         }
