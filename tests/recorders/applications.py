@@ -97,4 +97,20 @@ APPLICATIONS += [
 ]
 
 # Each runs on `mysql` or on `mariadb`, and only in the scenarios that depend on the database.
-ON_MYSQL = []
+ON_MYSQL = [
+    Application("django", "wsgi", "mysql", [sys.executable, "django_app.py"], PYTHON),
+    Application("rails", "inline", "mariadb", ["ruby", "app.rb"], "clients/ruby/test"),
+]
+ON_MYSQL += [
+    Application(
+        "sqlalchemy", f"{name}-{driver}", database, [sys.executable, f"{name}.py", driver], PYTHON
+    )
+    for name, driver, database in [
+        ("fastapi_async", "aiomysql", "mysql"),
+        ("flask_app", "pymysql", "mariadb"),
+    ]
+]
+ON_MYSQL += [
+    Application("node", orm, database, ["node", "app.js", orm, "http"], "clients/js/test/record")
+    for orm, database in [("drizzle-mysql2", "mysql"), ("prisma-mariadb", "mariadb")]
+]

@@ -9,8 +9,8 @@ import pymysql
 import pytest
 import sqlalchemy as sa
 import tools
-from applications import ROOT
-from harness import RECORD, SCHEMA
+from applications import ROOT, Application
+from harness import RECORD, SCHEMA, TEAMS, running
 from recordings_mock import RecordingsMock
 from tidings.wsgi import LiveMiddleware
 from waiting import PATIENCE_S
@@ -55,6 +55,19 @@ def test_mysql2(url):
     tools.need("node")
     command = ["node", ROOT / "clients/js/test/record/mysql2.js"]
     subprocess.run(command, env=os.environ | {"DATABASE_URL": url}, check=True, timeout=PATIENCE_S)
+
+
+def test_rails_keeps_its_row_count_and_can_record_by_hand(mariadb_backend, tmp_path):
+    rails = Application("rails", "inline", "mariadb", ["ruby", "app.rb"], "clients/ruby/test")
+    with running(rails, mariadb_backend, tmp_path) as site:
+        response, recording_id = site.record(f"/mysql/{TEAMS[0]}")
+        assert response.json() == [2]
+        body = site.proxy.body(recording_id)
+        assert body["statements"][0]["rows"] == 2
+        assert body["connections"][0]["settings"]["time_zone"] == "+03:00"
+        page = mariadb_backend.subscribe(site.record(f"/manual/{TEAMS[0]}")[1])
+        mariadb_backend.change("teams", "name", TEAMS[0])
+        assert page.last_reason() == "changed"
 
 
 def test_a_read_is_sent_as_the_driver_wrote_it(connection, recorded):
