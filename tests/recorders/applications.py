@@ -114,3 +114,7 @@ ON_MYSQL += [
     Application("node", orm, database, ["node", "app.js", orm, "http"], "clients/js/test/record")
     for orm, database in [("drizzle-mysql2", "mysql"), ("prisma-mariadb", "mariadb")]
 ]
+ON_MYSQL += [
+    Application("laravel", "worker", "mysql", ["php", "index.php", "work"], LARAVEL),
+    Application("php", "pdo", "mariadb", ["php", "serve.php"], PLAIN_PHP),
+]
