@@ -112,7 +112,7 @@ impl<'a> Follower<'a> {
             Action::Expire(signal) => return Some(Stop::Expired(signal)),
             Action::ReleaseResults => self.results = Vec::new(),
             Action::Forget => {
-                // Subscribers join under this lock, so none is left with a page that nobody follows.
+                // Subscribers join under this lock, so none is left on a page without a task.
                 let mut following = lock(&recordings.following);
                 if self.page.has_no_subscribers() {
                     following.remove(self.scope);

@@ -172,7 +172,7 @@ impl Page {
         }
     }
 
-    /// A subscriber that is queued already gets the latest signal, and moves if that is more urgent.
+    /// A subscriber that is queued gets the latest signal, and moves if that is more urgent.
     fn enqueue(&self, state: &PageState, subscriber: &Arc<Subscriber>, recordings: &Recordings) {
         let Some(signal) = &state.signal else { return };
         let urgency = match signal.reason {

@@ -3,8 +3,8 @@
 //! The ID is the whole capability, so they need no token. Their position is 0 at first, 1 after
 //! `unsure`, and 2 after the last item.
 //!
-//! `recording:unchanged/ID` reports that the refetch for a signal of `ID` has changed nothing. It is
-//! acknowledged, and has no item.
+//! `recording:unchanged/ID` reports that the refetch for a signal of `ID` has changed nothing. It
+//! is acknowledged, and has no item.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -93,7 +93,7 @@ impl<T> Crowds<T> {
         Admission::Render(viewer)
     }
 
-    /// Notes that a newer cached response has been served to a viewer. Returns those that were held.
+    /// Notes that a viewer has got a newer cached response. Returns those that were held.
     pub(super) fn note_hit(&mut self, key: u64, cost: Duration) -> Vec<T> {
         let Some(crowd) = self.all.get_mut(&key) else {
             return Vec::new();

@@ -211,7 +211,7 @@ fn coarse_writes(report: &CauseReport, count: &str) -> String {
     )
 }
 
-/// Names the columns whose refetches have mostly changed nothing. That is the word of the pages, and
+/// Names the columns whose refetches have mostly changed nothing. That is the pages' word, and
 /// another page of the route can show them, so the operator decides.
 fn wasteful_writes(
     recent: &[&CauseReport],
