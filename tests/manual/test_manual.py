@@ -69,6 +69,7 @@ NOT_EXECUTED = {
     "js",
     "jsx",
     "nginx",
+    "php",
     "python",
     "ruby",
     "rust",
