@@ -72,7 +72,7 @@ def suggestions(text: str) -> list[str]:
 def test_a_sqlite_url_opens_the_file_that_its_framework_would(tmp_path, url, files):
     create(tmp_path, dict.fromkeys(files))
     url = url.format(folder=tmp_path)
-    result = tidings(tmp_path, "sql", "--create", "--database", url, "insert into notes values (1)")
+    result = tidings(tmp_path, "sql", "--database", url, "insert into notes values (1)")
     assert result.returncode == 0, result.stderr
     with closing(sqlite3.connect(tmp_path / files[0])) as db:
         assert db.execute("select * from notes").fetchall() == [(1,)]
