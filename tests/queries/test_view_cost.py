@@ -9,7 +9,9 @@ from browsing import Visitors
 from live import only
 from recorder import Page
 from test_recorded_statements import TEAM, Site, rename
+from waiting import wait_for
 
+LOCKED = "is locked by the Postgres process"
 TENANT = """create schema {0}; create table {0}.tasks (like tasks including all);
     insert into {0}.tasks select * from tasks;"""
 
@@ -67,6 +69,7 @@ def test_a_sum_of_big_integers_equals_that_of_the_database(app):
 
 @only("postgres")
 def test_a_page_on_another_table_passes_those_that_wait_for_a_lock(app):
+    app.expected_warnings.append(LOCKED)
     site = Site(app)
     app.sql("insert into tasks (id, team) select n, n from generate_series(100, 249) n")
     teams = [site.statement(TEAM, team) for team in range(100, 250)]
@@ -79,7 +82,7 @@ def test_a_page_on_another_table_passes_those_that_wait_for_a_lock(app):
         app.process.send_signal(signal.SIGSTOP)
         migration.execute("update tasks set title = 'new'; commit; begin; lock tasks")
         app.process.send_signal(signal.SIGCONT)
-        app.position()
+        wait_for(lambda: LOCKED in app.log())
         app.sql("update users set name = 'new'")
         assert other.reason() == "changed"
         assert waiting.reasons() == []
