@@ -55,8 +55,8 @@ const SINGLE_READS: &[(&str, &str)] = &[
         join issues i on i.id = c.parent where c.rank > :n order by c.id"),
     ("once_children", "select i.id, i.project, c.id comment, c.issue from issues i
         join comments c on c.issue = i.id where i.project = :n order by c.id desc limit 1"),
-    ("once_siblings", "select c.id, c.issue from issues i join comments c on c.issue = i.parent
-        where i.id = :n order by c.id"),
+    ("once_siblings", "select distinct c.id, c.issue from issues i join comments c
+        on c.issue = i.parent where i.id = :n order by c.id"),
     ("once_chain", "select p.team, u.id user, u.seen, i.id, i.assignee from issues i
         left join users u on u.id = i.assignee left join projects p on p.id = u.seen
         where i.id = :n"),
