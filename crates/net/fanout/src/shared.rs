@@ -8,8 +8,8 @@ use tokio::sync::watch;
 
 use crate::metrics::StreamMetrics;
 
-/// Connection checks and heartbeats are grouped at this interval: a wake-up for each would cost more
-/// than it does.
+/// Connection checks and heartbeats are grouped at this interval: a wake-up for each would cost
+/// more than it does.
 const TIMER_GRANULARITY: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]

@@ -1,5 +1,5 @@
-//! Finds what the rows of a statement and those of its trace have in common, so that only one of the
-//! two is read.
+//! Finds what the rows of a statement and those of its trace have in common, so that only one of
+//! the two is read.
 //!
 //! ```text
 //! select * from comments where issue = $1         The statement's rows are those of the trace.
