@@ -8,6 +8,7 @@ For a long run, set TIDINGS_TEST_PAGE_COMPARISONS=100000 and TIDINGS_TEST_SEED, 
 
 import os
 import random
+import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
 from dataclasses import dataclass
@@ -18,7 +19,7 @@ from live import STREAM_STOPPED, App
 from mysql_server import Mysql
 from read_counts import assert_no_repairs
 from recorder import Recorder, Socket
-from waiting import wait_for
+from waiting import PATIENCE_S, wait_for
 
 SEED = int(os.environ.get("TIDINGS_TEST_SEED", "1"))
 COMPARISONS = int(os.environ.get("TIDINGS_TEST_PAGE_COMPARISONS", "600"))
@@ -113,20 +114,26 @@ class Browser:
             if self.socket.reasons[tab.scope]:
                 self.fetch(tab)
 
+    def await_signal(self, tab, rows):
+        # Heartbeats keep the socket itself from timing out.
+        deadline = time.monotonic() + PATIENCE_S
+        while not self.socket.reasons[tab.scope]:
+            assert time.monotonic() < deadline, f"{tab} should show {rows}\n{self.app.log()}"
+            assert (frame := self.socket.receive())["t"] != "error", frame
+
     def compare(self):
         """Requires a signal for each page that differs from the database."""
         for tab in self.tabs:
             if tab.rows != (rows := self.query(tab)):
-                try:
-                    self.socket.reason(tab.scope)
-                except TimeoutError:
-                    pytest.fail(f"{tab} should show {rows}\n{self.app.log()}")
+                self.await_signal(tab, rows)
                 self.fetch(tab)
         self.socket.received.clear()
 
 
 def write(connection, rng):
     """Commits a few transactions. Conflicts and constraints make some statements fail."""
+    # The server does not detect a deadlock between row locks and the lock of a TRUNCATE.
+    connection.cursor().execute("set innodb_lock_wait_timeout = 1")
     for _ in range(WRITES_PER_ROUND):
         connection.begin()
         for template in rng.choices(list(WRITES), list(WRITES.values()), k=rng.randint(1, 2)):

@@ -183,6 +183,16 @@ def test_a_changed_key_cascades_to_a_table_behind_a_view(site):
     assert site.check(statement, loud=named("update teams{n} set code = 4 where id = 3")) == []
 
 
+def test_a_change_to_a_column_that_is_not_captured_counts(site):
+    named = site.create(
+        "create table prices{n} (id int primary key, team int, price decimal(6, 2));"
+        "insert prices{n} values (1, 1, 1)"
+    )
+    statement = site.statement(named("select id, price from prices{n} where team = 1"))
+    for _ in range(2):
+        site.check(statement, loud=named("update prices{n} set price = price + 1"))
+
+
 def test_a_prepared_transaction_counts_at_its_commit(site):
     named = site.create()
     page = site.open(site.statement(named(TASKS)))
