@@ -33,7 +33,7 @@ pub enum Dialect {
     ///
     /// | column | kind | comparison | value |
     /// |---|---|---|---|
-    /// | integers, with `tinyint(1)` | `Int` | `Order` | `Int`; above `i64::MAX`, `Text` of 20 digits |
+    /// | integers, `tinyint(1)` | `Int` | `Order` | `Int`, or `Text` of 20 digits |
     /// | `char`, `varchar`, `text` | `Text` | `Folded` or `None` | `Text` |
     /// | `enum` | `Enum` | `Folded` or `None` | `Text`, the label |
     /// | `binary`, `varbinary`, `blob` | `Other` | `Equality` | `Blob` |
@@ -41,6 +41,7 @@ pub enum Dialect {
     /// | MariaDB's `uuid` | `Uuid` | `Equality` | `Text` in lower case, with hyphens |
     /// | any other | `Float`, `Json`, `Other` | `None` | any |
     ///
+    /// An integer is text only above `i64::MAX`.
     /// If a statement reads a column that is not [captured](crate::Column::is_captured), every
     /// update of a row that it may read counts as a change.
     Mysql,

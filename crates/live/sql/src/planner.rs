@@ -21,8 +21,9 @@ use crate::{clause, mysql, placeholder};
 
 /// Why nothing but a recorded statement is planned, unless the dialect
 /// [serves rows](Dialect::serves_rows).
-pub const RECORDINGS_ONLY: &str = "on MySQL and MariaDB, Tidings has no `live()`, declared queries, \
-    mutations, shapes or channel policies with SQL; use a live endpoint: docs/guide/live-pages.md";
+pub const RECORDINGS_ONLY: &str = "on MySQL and MariaDB, Tidings has no `live()`, declared \
+    queries, mutations, shapes or channel policies with SQL; use a live endpoint: \
+    docs/guide/live-pages.md";
 
 /// Plans one declaration.
 #[derive(Debug)]

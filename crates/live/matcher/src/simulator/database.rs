@@ -24,8 +24,8 @@ pub(super) enum Stream {
     Postgres,
     /// Likewise, under `REPLICA IDENTITY FULL`.
     PostgresWithOldRows,
-    /// One by one, with old rows, and possibly before they are visible. They become visible in their
-    /// order, but a snapshot has only bounds for its position.
+    /// One by one, with old rows, and possibly before they are visible. They become visible in
+    /// their order, but a snapshot has only bounds for its position.
     Mysql(Bounds),
 }
 

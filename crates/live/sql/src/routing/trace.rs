@@ -15,7 +15,8 @@ use crate::text::hex;
 
 /// Postgres omits values of about this size from a change that leaves them as they are.
 const POSTGRES_VALUE_BYTES_MAX: usize = 2_000;
-const VALUE_BYTES_MAX: usize = 16 << 10;
+/// The same for SQLite. MySQL sends every value, so there it only bounds a trace.
+const SQLITE_VALUE_BYTES_MAX: usize = 16 << 10;
 
 /// Postgres assumes this many values for a generic plan. A shorter list would make that plan seem
 /// too costly, and so be planned for each execution.
@@ -168,7 +169,10 @@ impl Trace<'_> {
                 self.name(*column)
             ),
             Dialect::Mysql | Dialect::Sqlite => {
-                format!("octet_length({}) > {VALUE_BYTES_MAX}", self.name(*column))
+                format!(
+                    "octet_length({}) > {SQLITE_VALUE_BYTES_MAX}",
+                    self.name(*column)
+                )
             }
         };
         let values = self.reach.traced_columns().map(|column| {
@@ -336,7 +340,7 @@ impl Trace<'_> {
         sql
     }
 
-    /// `IN` with a parameter for each of `values`. Some repeat, so that few statements are prepared.
+    /// `IN` with a parameter for each value. Some repeat, so that few statements are prepared.
     fn written_list(&mut self, values: &[Value]) -> String {
         if values.is_empty() {
             return " IN (SELECT NULL FROM DUAL WHERE 1 = 0)".to_owned();

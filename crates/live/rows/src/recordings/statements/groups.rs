@@ -76,16 +76,7 @@ pub(super) fn of(
     for recorded in request.statements.iter().filter(is_wanted) {
         let connection = recorded.connection.unwrap_or(0);
         let session = sessions.get(connection).unwrap_or(&own_session).clone();
-        let (outline, form) = match session.mysql.obstacle(recorded) {
-            Some(advice) => {
-                let mut outline = cache.texts.outline(&recorded.sql, catalog.dialect);
-                if session.mysql.other_database.is_none() {
-                    Arc::make_mut(&mut outline).add_words(&recorded.sql);
-                }
-                (outline, Err(advice))
-            }
-            None => reduce(&cache.texts, recorded, catalog.dialect),
-        };
+        let (outline, form) = reduce(&cache.texts, recorded, &session, catalog.dialect);
         let mut form = match form {
             Ok(form) => form,
             Err(advice) => {
@@ -133,9 +124,17 @@ pub(super) fn of(
 fn reduce(
     texts: &Texts,
     recorded: &RecordedStatement,
+    session: &Session,
     dialect: Dialect,
 ) -> (Arc<Outline>, Result<Form, Advice>) {
     let sql = &recorded.sql;
+    if let Some(advice) = session.mysql.obstacle(recorded) {
+        let mut outline = texts.outline(sql, dialect);
+        if session.mysql.other_database.is_none() {
+            Arc::make_mut(&mut outline).add_words(sql);
+        }
+        return (outline, Err(advice));
+    }
     let nulls;
     let params = match &recorded.params {
         Some(params) => Some(params),
