@@ -7,6 +7,7 @@ assert page.reason() == "changed"
 """
 
 import json
+import time
 from collections import defaultdict, deque
 from itertools import count
 from typing import Any, Self
@@ -112,7 +113,10 @@ class Socket:
 
     def reason(self, scope: str) -> str:
         """Waits for the next item of a scope."""
+        # Heartbeats keep the socket's own timeout from passing.
+        deadline = time.monotonic() + PATIENCE_S
         while not self.reasons[scope]:
+            assert time.monotonic() < deadline, f"{scope} was not signalled"
             assert (frame := self.receive())["t"] != "error", frame
         return self.reasons[scope].popleft()
 
