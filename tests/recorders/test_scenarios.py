@@ -157,7 +157,8 @@ def test_the_repair_of_a_statement_whose_error_was_caught_signals_the_page(site)
         backend.app.sql("alter table drafts rename column heading to title")
     assert "drafts" in str(site.proxy.body(page.scope.removeprefix("recording:"))["statements"])
     assert page.reason()
-    assert site.http.get(f"/caught/{TEAM}").json() == {"title": "draft"}
+    stored = backend.app.select(f"select title from drafts where id = {TEAM}")
+    assert [site.http.get(f"/caught/{TEAM}").json()] == stored
 
 
 @also_on_mysql
