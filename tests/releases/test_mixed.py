@@ -118,6 +118,9 @@ def assert_follows(devtools, site, route, team):
 @pytest.mark.parametrize("name", RECORDERS)
 def test_pages_follow_changes(name, released, sources, backends, devtools, tmp_path):
     script, recorder, server = ("released" if part in released else "current" for part in PARTS)
+    directory = RECORDERS[name].directory
+    if directory.startswith("clients/") and not (sources[recorder] / directory).exists():
+        pytest.skip(f"{name}: the release has no such recorder")
     backend = backends[server]
     script_text = backends[script].app.http.get(SCRIPT_PATH).raise_for_status().content
     with closing(ScriptProxy(backend, script_text)) as proxy:
