@@ -10,6 +10,7 @@ from pathlib import Path
 
 import httpx
 import pytest
+from ports import free_port
 from server_log import assert_quiet
 from waiting import wait_for, wait_or_kill
 
@@ -42,13 +43,15 @@ class Server:
 
     def start(self):
         """Starts it; again on the port that it had."""
-        http = self.url.removeprefix("http://") if self.url else "127.0.0.1:0"
+        # While it is stopped, a client could take a port that the system had chosen.
+        http = self.url.removeprefix("http://") if self.url else f"127.0.0.1:{free_port()}"
         flags = ["--dev", "--data", "data", "--http", http]
         flags += ["--mark", "127.0.0.1:0", "--admin", "127.0.0.1:0"]
         with self.log.open("w") as log:
             command = [os.environ["TIDINGS_BIN"], "serve", *flags]
             self.process = subprocess.Popen(command, cwd=self.folder, stderr=log)
-        self.url = wait_for(lambda: re.search(r"API +(http://[\d.:]+)", self.log.read_text()))[1]
+        read_log = self.log.read_text
+        self.url = wait_for(lambda: re.search(r"API +(http://[\d.:]+)", read_log()), read_log)[1]
 
     def kill(self, signal_number=signal.SIGKILL):
         """Ends it, by default as a crash does."""
