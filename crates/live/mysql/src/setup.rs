@@ -119,7 +119,7 @@ pub(crate) async fn inefficiencies(connection: &mut Connection) -> Result<Vec<St
     Ok(warnings)
 }
 
-/// MySQL logs what it replicates unless it is told otherwise. MariaDB must be told to.
+/// By default, MySQL logs the writes that it replicates, and MariaDB does not.
 async fn may_replicate(connection: &mut Connection, variables: &Variables) -> Result<bool, Error> {
     if connection.server.flavor == Flavor::Mysql
         || variables.is("read_only", "ON")

@@ -123,7 +123,7 @@ impl Changes {
         }
     }
 
-    /// Returns `None` if the rows cannot be told apart.
+    /// Returns `None` if the event cannot be split into rows.
     fn decode(
         &mut self,
         table: &MappedTable,

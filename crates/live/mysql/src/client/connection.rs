@@ -319,7 +319,7 @@ impl Connection {
             place: Some(ScriptPlace::Statement(finished)),
         })?;
         self.conn.query_drop("commit").await.map_err(classify)?;
-        // The server logs a connection that ends without a farewell.
+        // The server logs a connection that ends without `COM_QUIT`.
         drop(self.conn.disconnect().await);
         Ok(changed)
     }
