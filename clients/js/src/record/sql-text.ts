@@ -91,6 +91,8 @@ const CONTROL = new RegExp(
   "i",
 );
 const MYSQL_CONTROL = /^(?:desc|describe|unlock|use)\b/i;
+/** Its subquery or stored function can read a table, whose rows a later statement returns. */
+const MYSQL_READING_SET = /\b(?:from|table)\b|(?<!@)@[\w$.]*\s*:?=[^(]*\(/i;
 
 /** Returns the statements of a script, without empty ones. */
 export function split(sql: string, dialect: Dialect): string[] {
@@ -124,6 +126,8 @@ export function keywordsOf(statement: string, dialect: Dialect): string {
 export function kindOf(statement: string, dialect: Dialect): "read" | "write" | "control" {
   const text = fromKeyword(statement, dialect);
   if (/^(?:select|table|values)\b/i.test(text)) return "read";
+  const isAssignment = dialect === "mysql" && /^set\b/i.test(text);
+  if (isAssignment && MYSQL_READING_SET.test(keywordsOf(text, dialect))) return "read";
   if (CONTROL.test(text) || (dialect === "mysql" && MYSQL_CONTROL.test(text))) return "control";
   return /^with\b/i.test(text) && !WRITE.test(keywordsOf(text, dialect)) ? "read" : "write";
 }

@@ -82,7 +82,7 @@ final class Sql
     public function isControl(): bool
     {
         $words = $this->isMysql() ? self::MYSQL_CONTROL_WORDS : self::CONTROL_WORDS;
-        return in_array($this->verb, $words, true);
+        return in_array($this->verb, $words, true) && !$this->isReadingSet();
     }
 
     public function endsTransaction(): bool
@@ -112,7 +112,8 @@ final class Sql
     {
         $write = '~[()]\s*+(?:delete|insert|merge|replace\s+into|update)\b~i';
         return in_array($this->verb, ['select', 'table', 'values'], true)
-            || ($this->verb === 'with' && preg_match($write, $this->code) === 0);
+            || ($this->verb === 'with' && preg_match($write, $this->code) === 0)
+            || $this->isReadingSet();
     }
 
     /** Has NULL for every value, and no comments. */
@@ -159,6 +160,13 @@ final class Sql
     public function outline(): self
     {
         return $this->outline ??= new self($this->withoutValues(), $this->lexer);
+    }
+
+    /** Its subquery or stored function can read a table, whose rows a later statement returns. */
+    private function isReadingSet(): bool
+    {
+        $reading = '~\b(?:from|table)\b|(?<!@)@[\w$.]*\s*:?=[^(]*\(~i';
+        return $this->verb === 'set' && $this->isMysql() && preg_match($reading, $this->code) === 1;
     }
 
     private function withoutValues(): string

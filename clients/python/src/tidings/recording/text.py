@@ -65,6 +65,8 @@ _MYSQL_NUMBER = r"(?<![\w$])(?:0[bx][\da-f]+|[$.]?\d[\d.]*+(?:e[+-]?\d+)?|true|f
 _MARIADB_OPTIONS = re.compile(r"^set statement .*? for ")
 _FIRST_WORD = re.compile(r"[\s(]*+(\w*)")
 _NESTED_WRITE = re.compile(r"(?<!\bfor )(?<!\bkey )\b(?:insert|update|delete|merge|replace into)\b")
+# MySQL's SET with a subquery or a stored function, whose value a later statement returns.
+_READING_SET = re.compile(r"\b(?:from|table)\b|(?<!@)@[\w$.]*\s*:?=[^(]*\(")
 _REPEATED_ITEMS = re.compile(r"(\bin\s*\(\s*(NULL(?:::[\w ]+)?))(?:\s*,\s*\2)++(?=\s*\))", _FLAGS)
 _REPEATED_ROWS = re.compile(r"(\bvalues\s*(\((?:[^()]|\([^()]*\))*+\)))(?:\s*,\s*\2)++", _FLAGS)
 _READ_WORDS = {"select", "table", "values", "with"}
@@ -146,7 +148,7 @@ def kind(words: str, vendor: str) -> Kind:
     word = first_word(words)
     if word == "with" and _NESTED_WRITE.search(words):
         return Kind.WRITE
-    if word in _READ_WORDS:
+    if word in _READ_WORDS or word == "set" and vendor in MYSQL and _READING_SET.search(words):
         return Kind.READ
     control_words = _MYSQL_CONTROL_WORDS if vendor in MYSQL else _CONTROL_WORDS
     return Kind.CONTROL if word in control_words else Kind.WRITE

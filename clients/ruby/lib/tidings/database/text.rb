@@ -13,6 +13,8 @@ module Tidings
           |VACUUM)\b
       /ix
       MYSQL_CONTROL = /\A\s*+(?:DESC|DESCRIBE|UNLOCK|USE)\b|(?!\s*+LOAD)#{CONTROL}/i
+      # Its subquery or stored function can read a table, whose rows a later statement returns.
+      MYSQL_READING_SET = /\A\s*+SET\b.*?(?:\b(?:FROM|TABLE)\b|(?<!@)@[\w$.]*\s*:?=[^(]*\()/im
       MARIADB_OPTIONS = /\A\s*+SET\s+STATEMENT\s.*?\sFOR\s/im
 
       SET = /(?:RE)?SET\s+(?:LOCAL\s+|SESSION\s+)?/i
@@ -47,7 +49,7 @@ module Tidings
       # @return [Symbol] a `:read` is sent with its values, a `:control` statement not at all, and
       #   anything else is a `:write`
       def kind
-        return :read if PLAIN_READ.match?(sql)
+        return :read if PLAIN_READ.match?(sql) || reading_set?
         return :control if (mysql? ? MYSQL_CONTROL : CONTROL).match?(code)
 
         READ.match?(code) && !WRITE.match?(code) ? :read : :write
@@ -74,6 +76,8 @@ module Tidings
       private
 
       def mysql? = @lexer.dialect == :mysql
+
+      def reading_set? = mysql? && MYSQL_READING_SET.match?(code)
 
       def code = @code ||= @lexer.code(sql).sub(MARIADB_OPTIONS, "")
     end
