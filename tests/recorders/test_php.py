@@ -270,6 +270,18 @@ def test_recorded_reads_are_live_without_naming_the_database(any_site):
         assert page.last_reason() == "changed", call
 
 
+def test_the_statements_of_mysqli_are_live(mysql_site):
+    for table, column in [("teams", "name"), ("drafts", "title")]:
+        response = mysql_site.http.get("/shop/sql.php?case=mysqli", headers=RECORD)
+        body = mysql_site.proxy.body(response.headers[HEADER])
+        assert [entry["rows"] for entry in body["statements"] if "rows" in entry] == [1]
+        assert "hunter2" not in json.dumps(body)
+        page = mysql_site.backend.subscribe(response.headers[HEADER])
+        value = mysql_site.backend.change(table, column, TEAM)
+        assert page.last_reason() == "changed"
+        assert value in mysql_site.http.get("/shop/sql.php?case=mysqli").json()
+
+
 def test_a_recorded_write_has_no_literals_whatever_its_database(site):
     calls = [
         ['update visits set secret = "hunter2" where id = ?', [1], 1],

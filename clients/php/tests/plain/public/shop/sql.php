@@ -68,6 +68,20 @@ $cases = [
         }
         return $counts;
     },
+    'mysqli' => static function (): array {
+        $url = parse_url(getenv('DATABASE_URL'));
+        $db = new mysqli($url['host'], $url['user'], '', substr($url['path'], 1), $url['port']);
+        $run = static function (string $sql, array $params = []) use ($db): mysqli_result|bool {
+            $result = $db->execute_query($sql, $params);
+            Live::record($sql, $params, $result === true ? $db->affected_rows : null);
+            return $result;
+        };
+        $run('set @title = (select title from drafts)');
+        $run('update visits set secret = uuid() where secret <> ?', ['hunter2']);
+        $name = $db->real_escape_string("it's");
+        return $run("select name, @title from `teams` where id = ? and name <> '$name'", [70001])
+            ->fetch_row();
+    },
     'record' => static function (): array {
         foreach (json_decode($_GET['calls'], true) as $arguments) {
             Live::record(...$arguments);
