@@ -1,7 +1,8 @@
 """Recorded pages on MySQL and MariaDB are never left stale, under concurrent writers and restarts.
 
-In each round, writers commit while a browser refetches the pages that are signalled. Then each page
-must equal the database, or have a signal on its way.
+In each round, a browser refetches the pages that are signalled, before or while writers commit.
+Then each page must equal the database, or have a signal on its way. The pages of a round share one
+recording, as the calls of a batch do, because HTTP would take most of the time.
 
 For a long run, set TIDINGS_TEST_PAGE_COMPARISONS=100000 and TIDINGS_TEST_SEED, and pass `-s`.
 """
@@ -9,6 +10,7 @@ For a long run, set TIDINGS_TEST_PAGE_COMPARISONS=100000 and TIDINGS_TEST_SEED, 
 import os
 import random
 import time
+from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
 from dataclasses import dataclass
@@ -22,20 +24,33 @@ from recorder import Recorder, Socket
 from waiting import PATIENCE_S, wait_for
 
 SEED = int(os.environ.get("TIDINGS_TEST_SEED", "1"))
-COMPARISONS = int(os.environ.get("TIDINGS_TEST_PAGE_COMPARISONS", "600"))
+COMPARISONS = int(os.environ.get("TIDINGS_TEST_PAGE_COMPARISONS", "1600"))
 COMPARISONS_PER_RESTART = min(COMPARISONS // 2, 10_000)
 WRITERS = 3
-WRITES_PER_ROUND = 4
+WRITES_PER_ROUND = 2
 SCHEMA = """
 create table teams (id int primary key, name varchar(9));
 create table users (name varchar(9) primary key, team int, score int,
-    foreign key (team) references teams (id) on delete set null);
+    foreign key (team) references teams (id) on delete set null on update set null);
 create table tasks (id int primary key, team int, owner varchar(9), state enum('open', 'done'),
-    due datetime(3), price decimal(6, 2),
-    foreign key (team) references teams (id) on delete cascade);
+    due datetime(3), price decimal(6, 2), unique (team, id),
+    foreign key (team) references teams (id) on delete cascade on update cascade);
+create table steps (id int primary key, team int, task int,
+    foreign key (team, task) references tasks (team, id) on delete cascade on update cascade);
+create table posts (id int primary key, author varchar(9), parent int,
+    foreign key (author) references users (name) on delete set null on update cascade,
+    foreign key (parent) references posts (id) on delete set null);
+create table votes (id int primary key, task int,
+    foreign key (task) references tasks (id) on delete cascade on update cascade);
 create table tags (task int, tag varchar(9));
 create view open_tasks as select id, team, owner from tasks where state = 'open';
 insert into teams values (1, 'a'), (2, 'b'), (3, 'c'), (4, 'd');
+insert into users values ('ann', 1, 0), ('bob', 2, 0), ('cy', 2, 0);
+insert into tasks (id, team, owner, state) select id, id, 'ann', 'open' from teams;
+insert into steps select id, team, id from tasks;
+insert into posts values (1, 'ANN', null), (2, 'bob', 1), (3, 'cy', 1);
+insert into votes select id, id from tasks;
+insert into tags select id, 'a' from tasks;
 """
 TEAMS = [1, 2, 3, 4]
 # Most are equal to another one in the default collations.
@@ -53,6 +68,13 @@ QUERIES = {
         and exists (select 1 from tags g where g.task = o.id) order by o.id""": TEAMS,
     """select m.name, count(t.id) from teams m left join tasks t on t.team = m.id
         where m.id = ? group by m.id, m.name""": TEAMS,
+    "select id, task from steps where team = ? order by id": TEAMS,
+    "select id, author from posts where author = ? order by id": NAMES[::2],
+    "select id from posts where author is null or parent = ? order by id": [1],
+    """select p.id, p.parent from users u join posts p on p.author = u.name
+        where u.team = ? order by p.id""": TEAMS[:2],
+    """select v.id, v.task from tasks t join votes v on v.task = t.id
+        where t.team = ? order by v.id""": TEAMS[:2],
 }
 # Each with its weight.
 WRITES = {
@@ -66,8 +88,16 @@ WRITES = {
     "replace users values ('{name}', {team}, {small})": 4,
     "update users set score = score + 1 where name = '{name}'": 4,
     "delete from users where name = '{name}'": 1,
+    "update users set name = '{name}' where team = {team} limit 1": 2,
+    "replace steps select {task}, team, id from tasks where team = {team} limit 1": 4,
+    "replace posts values ({task} % 8, '{name}', null)": 3,
+    "update posts set parent = {small} where id = {task} % 8": 2,
+    "replace votes select {task}, id from tasks where team = {team} limit 1": 3,
     "update teams set name = '{name}' where id = {team}": 2,
     "replace teams values ({team}, '{name}')": 0.5,
+    "delete from teams where id = {team}": 0.5,
+    "update teams set id = {small} where id = {team}": 1.5,
+    "insert teams values ({team}, '{name}')": 4,
     "insert tags values ({task}, '{name}')": 2,
     "delete from tags where task = {task}": 1,
     "truncate tags": 0.1,
@@ -90,29 +120,48 @@ class Browser:
         self.recorder = Recorder.start(app, "[recordings]\nrefetch_budget = 1000")
         self.socket = Socket(app)
         self.tabs = [Tab(sql, param) for sql, params in QUERIES.items() for param in params]
-        for tab in self.tabs:
-            self.fetch(tab)
+        self.counts = Counter()
+        self.fetch(self.tabs)
 
-    def query(self, tab):
+    def query(self, tabs):
+        """Returns the rows of each."""
+        script = ";".join(tab.sql.replace("?", "%s") for tab in tabs)
         with self.app.db.cursor() as cursor:
-            cursor.execute(tab.sql.replace("?", "%s"), [tab.param])
-            return cursor.fetchall()
+            cursor.execute(script, [tab.param for tab in tabs])
+            results = [cursor.fetchall()]
+            while cursor.nextset():
+                results.append(cursor.fetchall())
+        return results
 
-    def fetch(self, tab):
+    def fetch(self, tabs):
         recording_id = self.recorder.post()
-        tab.rows = self.query(tab)
-        tab.has_had_rows |= bool(tab.rows)
-        self.recorder.put(recording_id, self.recorder.statement(tab.sql, tab.param), duration_ms=0)
-        previous, tab.scope = tab.scope, f"recording:{recording_id}"
-        self.socket.subscribe(tab.scope)
-        if previous:
-            self.socket.request("unsubscribe", scope=previous)
+        results = self.query(tabs)
+        statements = [
+            self.recorder.statement(tab.sql, tab.param, part=str(part))
+            for part, tab in enumerate(tabs)
+        ]
+        self.recorder.put(recording_id, *statements, duration_ms=0)
+        previous = [tab.scope for tab in tabs if tab.scope]
+        for part, (tab, rows) in enumerate(zip(tabs, results, strict=True)):
+            tab.scope, tab.rows = f"recording:{recording_id}/{part}", rows
+            tab.has_had_rows |= bool(rows)
+        self.request("subscribe", [tab.scope for tab in tabs])
+        self.request("unsubscribe", previous)
+        for scope in previous:
+            self.socket.reasons.pop(scope, None)
+
+    def request(self, kind, scopes):
+        """Sends all frames before it waits for their acknowledgements."""
+        for scope in scopes:
+            self.socket.send(t=kind, id=scope[-8:], scope=scope)
+        pending = len(scopes)
+        while pending:
+            assert (frame := self.socket.receive())["t"] != "error", frame
+            pending -= frame["t"] == "ack"
 
     def refetch_signalled(self):
-        self.socket.drain()
-        for tab in self.tabs:
-            if self.socket.reasons[tab.scope]:
-                self.fetch(tab)
+        if signalled := [tab for tab in self.tabs if self.socket.reasons[tab.scope]]:
+            self.fetch(signalled)
 
     def await_signal(self, tab, rows):
         # Heartbeats keep the socket itself from timing out.
@@ -123,17 +172,15 @@ class Browser:
 
     def compare(self):
         """Requires a signal for each page that differs from the database."""
-        for tab in self.tabs:
-            if tab.rows != (rows := self.query(tab)):
+        for tab, rows in zip(self.tabs, self.query(self.tabs), strict=True):
+            self.counts.update(compared=1, changed=int(tab.rows != rows))
+            if tab.rows != rows:
                 self.await_signal(tab, rows)
-                self.fetch(tab)
         self.socket.received.clear()
 
 
 def write(connection, rng):
     """Commits a few transactions. Conflicts and constraints make some statements fail."""
-    # The server does not detect a deadlock between row locks and the lock of a TRUNCATE.
-    connection.cursor().execute("set innodb_lock_wait_timeout = 1")
     for _ in range(WRITES_PER_ROUND):
         connection.begin()
         for template in rng.choices(list(WRITES), list(WRITES.values()), k=rng.randint(1, 2)):
@@ -150,20 +197,22 @@ def write(connection, rng):
 
 
 def run_rounds(browser, rngs):
-    """Returns the number of comparisons."""
     connections = [browser.app.connect() for _ in rngs]
-    rounds = -(-COMPARISONS_PER_RESTART // len(browser.tabs))
+    for connection in connections:
+        # The server does not detect a deadlock between row locks and the lock of a TRUNCATE.
+        connection.cursor().execute("set innodb_lock_wait_timeout = 1")
     with ThreadPoolExecutor(WRITERS) as pool:
-        for _ in range(rounds):
-            writers = [pool.submit(write, *pair) for pair in zip(connections, rngs, strict=True)]
-            while not all(writer.done() for writer in writers):
+        for number in range(-(-COMPARISONS_PER_RESTART // len(browser.tabs))):
+            # A write during a request causes signals that could hide a later miss.
+            if number % 2:
                 browser.refetch_signalled()
+            writers = [pool.submit(write, *pair) for pair in zip(connections, rngs, strict=True)]
+            browser.refetch_signalled()
             for writer in writers:
                 writer.result()
             browser.compare()
     for connection in connections:
         connection.close()
-    return rounds * len(browser.tabs)
 
 
 def restart(app, rng, settings):
@@ -192,14 +241,17 @@ def test_no_page_is_left_stale(flavor, tmp_path, request):
     rngs = [random.Random(f"{SEED}/{number}") for number in range(WRITERS)]
     # MySQL has GTIDs after every other restart.
     settings = []
-    comparisons = run_rounds(browser, rngs)
-    while comparisons < COMPARISONS:
+    counts = browser.counts
+    run_rounds(browser, rngs)
+    while counts["compared"] < COMPARISONS:
         has_gtids = flavor == "mysql" and not settings
         settings = ["gtid-mode=ON", "enforce-gtid-consistency=ON"] if has_gtids else []
+        browser.refetch_signalled()
         restart(app, rngs[0], settings)
         browser.compare()
-        comparisons += run_rounds(browser, rngs)
-    print(f"{flavor}: {comparisons} comparisons with the seed {SEED}")
+        run_rounds(browser, rngs)
+    print(f"{flavor}: {dict(counts)} with the seed {SEED}")
+    assert counts["changed"] > counts["compared"] * 0.05
     assert sum(tab.has_had_rows for tab in browser.tabs) > len(browser.tabs) * 0.75
     assert "polled" not in app.log()
     assert_no_repairs(app)
