@@ -335,6 +335,15 @@ describe("withFallback", { skip, concurrency: true }, () => {
     assert.equal(await loads(), 2);
   });
 
+  test("a form that a slow response fills is no input of the reader", async () => {
+    const { tab, page } = await openPage(3003);
+    await page.evaluate(() => (document.querySelector("#draft").value = "Filled late"));
+    const isReloaded = page.waitForEvent("load");
+    addNote(3003, "second");
+    await isReloaded;
+    await tab.shows("first,second");
+  });
+
   test("a route in the fragment leaves the previous route's data behind", async () => {
     const { tab, page, loads, notice } = await openPage(3002);
     await page.evaluate(() => {

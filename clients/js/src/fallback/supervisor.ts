@@ -101,6 +101,7 @@ export class Supervisor {
     // After Back, the application fills its fields as it does on any other visit.
     if (this.#route !== currentRoute()) this.#reader.reset(false);
     this.#route = currentRoute();
+    this.#reader.addPresets();
 
     const connection = this.#connection();
     const found = connection && findOutdated(connection.reads, Boolean(this.#reload));

@@ -69,6 +69,14 @@ export class Reader {
     this.#expected = undefined;
   }
 
+  /** Adds the values that scripts have set since, as from a slow response, unless the reader may have. */
+  addPresets(): void {
+    if (this.#expected !== undefined) return;
+    // Input in a frame does not reach the page, so a frame is never a preset.
+    const controls = changedElements().filter((element) => element.matches(CONTROLS));
+    for (const control of controls) this.#presets.set(control, stateOf(control));
+  }
+
   /** Runs an update, whose changes are not the reader's. */
   disregard<T>(update: () => T): T {
     if (this.#expected === undefined) return update();
