@@ -42,7 +42,9 @@ class Site:
     def __init__(self, url, app, mock):
         self.app = app
         self.mock = mock
-        self.http = httpx.Client(base_url=url, timeout=PATIENCE_S, verify=TLS)
+        # Gunicorn closes a connection after two idle seconds, even as a request arrives on it.
+        limits = httpx.Limits(max_keepalive_connections=0)
+        self.http = httpx.Client(base_url=url, timeout=PATIENCE_S, limits=limits, verify=TLS)
 
     def get(self, path, headers=None, **params):
         return self.http.get(path, headers=headers, params=params)
