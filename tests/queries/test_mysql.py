@@ -238,13 +238,14 @@ def test_no_migration_is_missed(site, migration):
 @only(*FLAVORS)
 def test_a_slow_read_gives_way_to_a_migration(app):
     log_in(app)
-    app.expected_warnings += [FAILED_READ]
+    # If the migration precedes the page's acknowledgement, the statement is planned again.
+    app.expected_warnings += [FAILED_READ, "has no table `slow`"]
     app.env["TIDINGS_DATABASE_TIMEOUT_MS"] = "600000"
     site = MysqlSite(app)
     app.sql("create table slow (id serial primary key); insert slow values " + "(), " * 999 + "()")
     endless = "select sum(a.id ^ b.id ^ c.id ^ d.id) from slow a, slow b, slow c, slow d"
     running = "select id from information_schema.processlist where info like 'select%sum(a.id%'"
-    running += " and id <> connection_id()"
+    running += " and command <> 'Prepare' and id <> connection_id()"
     with ThreadPoolExecutor() as pool:
         pool.submit(site.recorder.view, endless)
         wait_for(lambda: app.select(running))
@@ -316,13 +317,17 @@ def test_a_failover_is_noticed_although_the_former_server_stays(mysql_servers, t
     app.database += f"?socket={link}"
     site = MysqlSite(app)
     page = site.open(site.statement("select id from marker"))
+    # The first use of a table spares the wait for the next check.
+    create_fresh = "create table fresh (id int primary key)"
+    app.sql(create_fresh)
     with closing(promoted.connect()) as connection, connection.cursor() as cursor:
         name = app.database_name
         cursor.execute(f"create database {name}; use {name}; {MARKER}; update marker set id = 2")
-    link.unlink()
-    link.symlink_to(f"{promoted.folder}/socket")
-    # The first use of a table spares the wait for the next check.
-    app.sql("create table fresh (id int primary key)")
+        cursor.execute(create_fresh)
+    # Without the link, a check would end the stream for another reason.
+    new_link = tmp_path / "new-socket"
+    new_link.symlink_to(f"{promoted.folder}/socket")
+    new_link.replace(link)
     fresh = site.recorder.record(site.statement("select id from fresh"))
     site.first.socket.send(t="subscribe", id="fresh", scope=f"recording:{fresh}")
     assert page.reason()
