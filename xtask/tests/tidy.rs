@@ -204,6 +204,16 @@ fn crates_with_debug_assertions_enable_them() {
     }
 }
 
+/// No other test would notice: only handshakes get slower, and only in a release build.
+#[test]
+fn releases_do_not_optimise_aws_lc_for_size() {
+    let manifest = fs::read_to_string(root().join("Cargo.toml")).unwrap();
+    let (_, rest) = manifest.split_once("[profile.release.package]").unwrap();
+    let (packages, _) = rest.split_once("\n[").unwrap();
+    let line = "aws-lc-sys.opt-level = 2";
+    assert!(packages.contains(line), "add `{line}` to Cargo.toml");
+}
+
 pub(crate) fn sources() -> Vec<Source> {
     let mut found = Vec::new();
     for directory in ["bench/src", "crates", "fuzz", "tests", "xtask"] {
