@@ -119,13 +119,14 @@ def test_a_value_from_the_log_equals_the_same_value_from_a_read(site):
         f"create table every{{n}} ({columns}, team int, unread int, primary key ({key}));"
         f"insert into every{{n}} values ({values}, 1, 0)"
     )
-    page = site.open(site.statement(named(f"select {captured} from every{{n}} where team = 1")))
+    sql = named(f"select {captured} from every{{n}} where team = 1")
+    page = site.open(site.statement(sql))
+    # A page is acknowledged once the pending read of its result has ended.
+    site.recorder.view("select number from marker")
     before = reads(site.app)
-    site.settle()
-    reads_to_settle = reads(site.app) - before
     site.app.sql(named("update every{n} set unread = 1"))
-    site.settle()
-    assert reads(site.app) - before == 2 * reads_to_settle, "the row seems to have changed"
+    site.recorder.view(sql)
+    assert reads(site.app) == before > 0, "the row seems to have changed"
     site.app.sql(named("delete from every{n}"))
     assert page.reason() == "changed"
 

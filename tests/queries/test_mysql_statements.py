@@ -215,11 +215,11 @@ def assert_finding(findings, precision, words):
 def test_what_orms_write_is_followed_exactly(site):
     for statement in EXACT:
         assert site.show(*statement) == [], statement
-    site.settle()
+    site.wait_for_results()
     count_before = reads(site.app)
     site.app.sql(OTHER_TENANT)
     site.wait_for_results()
-    assert reads(site.app) == count_before
+    assert reads(site.app) == count_before > 0
     site.check(WRITES)
 
 

@@ -11,7 +11,9 @@ def counters(app):
 
 
 def reads(app):
-    return counters(app)["reads"]
+    """Those for queries and for recorded pages."""
+    found = re.findall(r"\ntidings_(?:queries|recordings)_reads_total (\d+)", app.metrics())
+    return sum(map(int, found))
 
 
 def assert_no_repairs(app):
