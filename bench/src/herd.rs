@@ -8,6 +8,7 @@ mod flock;
 pub(crate) mod link;
 
 use std::io::{BufRead, BufReader, Write};
+use std::net::SocketAddr;
 use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::Duration;
@@ -15,6 +16,7 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use tempfile::TempDir;
 use testkit::process::ServerProcess;
+use testkit::usage::Usage;
 
 use crate::clock;
 use crate::report::{Figure, Section};
@@ -31,16 +33,14 @@ pub(crate) struct Flock {
 }
 
 impl Flock {
-    pub(crate) fn start(
-        server: &ServerProcess,
-        clients: usize,
-        network: u8,
-        certificate: Option<&Path>,
-    ) -> anyhow::Result<Self> {
-        let mut arguments = vec!["flock".to_owned(), server.http().to_string()];
-        arguments.extend([clients.to_string(), network.to_string()]);
-        arguments.extend(certificate.map(|path| path.display().to_string()));
-        Self::spawn(&arguments)
+    /// The arguments for plain clients of `server`, whose addresses have `network` as third byte.
+    pub(crate) fn arguments(server: SocketAddr, clients: usize, network: u8) -> Vec<String> {
+        vec![
+            "flock".to_owned(),
+            server.to_string(),
+            clients.to_string(),
+            network.to_string(),
+        ]
     }
 
     pub(crate) fn spawn(arguments: &[String]) -> anyhow::Result<Self> {
@@ -69,6 +69,37 @@ impl Flock {
         ensure!(!line.is_empty(), "the client process failed");
         Ok(line.trim_end().to_owned())
     }
+
+    pub(crate) fn cpu(&self) -> anyhow::Result<Duration> {
+        Ok(Usage::of(self.process.id())?.cpu)
+    }
+
+    pub(crate) fn wait_until_subscribed(&mut self) -> anyhow::Result<()> {
+        self.line().map(drop)
+    }
+
+    pub(crate) fn announce_kill(&mut self, at: Duration) -> anyhow::Result<()> {
+        self.send(&at.as_nanos().to_string())
+    }
+
+    /// Returns the time from the kill until each client was subscribed again.
+    pub(crate) fn wait_until_resubscribed(&mut self) -> anyhow::Result<Spread> {
+        let mut times = Spread::new();
+        for millis in self.line()?.split(' ') {
+            times.record(Duration::from_millis(millis.parse()?));
+        }
+        Ok(times)
+    }
+
+    /// Fails if a client missed a write without a gap. Returns the clients' counters.
+    pub(crate) fn verify(&mut self) -> anyhow::Result<[u64; 6]> {
+        self.send("verify")?;
+        let mut counters = [0; 6];
+        for (counter, number) in counters.iter_mut().zip(self.line()?.split(' ')) {
+            *counter = number.parse()?;
+        }
+        Ok(counters)
+    }
 }
 
 impl Drop for Flock {
@@ -94,7 +125,7 @@ pub(crate) fn herd(
     let each = sockets.div_ceil(usize::from(NODES));
     let flocks = nodes.iter().zip(1..);
     let mut flocks = flocks
-        .map(|(node, network)| Flock::start(node, each, network, None))
+        .map(|(node, network)| Flock::spawn(&Flock::arguments(node.http(), each, network)))
         .collect::<anyhow::Result<Vec<_>>>()?;
     let (ready, back, sums) = kill_and_restart(&mut nodes, &mut flocks, progress)?;
     Ok(section(each * usize::from(NODES), ready, &back, sums))
@@ -102,18 +133,18 @@ pub(crate) fn herd(
 
 /// Kills and restarts `nodes` once their clients have subscribed. Returns the time until the nodes
 /// are ready, the times until each client has resubscribed, and the sums of the clients' counters.
-pub(crate) fn kill_and_restart(
+fn kill_and_restart(
     nodes: &mut [ServerProcess],
     flocks: &mut [Flock],
     progress: &dyn Fn(&str),
 ) -> anyhow::Result<(Duration, Spread, [u64; 6])> {
     for flock in &mut *flocks {
-        flock.line()?;
+        flock.wait_until_subscribed()?;
     }
     progress("gathered; all nodes are killed");
     let killed = clock::now();
     for flock in &mut *flocks {
-        flock.send(&killed.as_nanos().to_string())?;
+        flock.announce_kill(killed)?;
     }
     nodes.iter().for_each(|node| node.signal("KILL"));
     nodes.iter_mut().for_each(ServerProcess::kill);
@@ -122,16 +153,13 @@ pub(crate) fn kill_and_restart(
     let ready = clock::now() - killed;
     let mut back = Spread::new();
     for flock in &mut *flocks {
-        for millis in flock.line()?.split(' ') {
-            back.record(Duration::from_millis(millis.parse()?));
-        }
+        back.merge(&flock.wait_until_resubscribed()?);
     }
     progress("all are back; the last change is told");
     let mut sums = [0_u64; 6];
     for flock in &mut *flocks {
-        let line = flock.line()?;
-        for (sum, number) in sums.iter_mut().zip(line.split(' ')) {
-            *sum += number.parse::<u64>()?;
+        for (sum, counter) in sums.iter_mut().zip(flock.verify()?) {
+            *sum += counter;
         }
     }
     for node in nodes {

@@ -3,6 +3,7 @@
 pub(crate) mod bare_http2;
 
 use std::fs;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -139,8 +140,12 @@ fn beside_libraries(what: &str, unit: &'static str, [ours, bare]: [f64; 2]) -> F
     Figure::new(name, unit, ours).floor(bare).aim(1.2 * bare)
 }
 
-fn start_bare_http2(directory: &Path, certificate: &Path) -> anyhow::Result<Running> {
-    let (mut command, address) = (Command::new(std::env::current_exe()?), free_tcp_port());
+pub(crate) fn start_bare_http2(
+    directory: &Path,
+    address: SocketAddr,
+    certificate: &Path,
+) -> anyhow::Result<Running> {
+    let mut command = Command::new(std::env::current_exe()?);
     command
         .args(["bare-http2", &address.to_string()])
         .args(key_pair(certificate));
@@ -148,7 +153,7 @@ fn start_bare_http2(directory: &Path, certificate: &Path) -> anyhow::Result<Runn
 }
 
 /// A certificate that Tidings generated, and its key.
-fn key_pair(certificate: &Path) -> [PathBuf; 2] {
+pub(crate) fn key_pair(certificate: &Path) -> [PathBuf; 2] {
     [certificate.into(), certificate.with_file_name("key.pem")]
 }
 
@@ -199,7 +204,7 @@ impl Servers {
         subjects.insert(0, subject(&bun, Tongue::Bun)?);
         let mut others = vec![bun];
         if let Some(certificate) = &certificate {
-            let bare = start_bare_http2(directory.path(), certificate)?;
+            let bare = start_bare_http2(directory.path(), free_tcp_port(), certificate)?;
             subjects.push(subject(&bare, Tongue::SseHttp2)?);
             others.push(bare);
         }

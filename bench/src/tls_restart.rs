@@ -1,43 +1,38 @@
 //! TLS WebSocket clients that connect all at once: after a server kill, and in an unpaced burst.
+//! The floor of each figure is the same load on a bare server.
 
-use std::io::Write;
-use std::net::{Ipv4Addr, SocketAddr};
-use std::path::{Path, PathBuf};
+mod burst;
+mod server;
+
+use std::net::Ipv4Addr;
+use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Context, bail, ensure};
-use serde_json::json;
-use tempfile::TempDir;
-use testkit::process::ServerProcess;
-use tokio::task::{JoinSet, block_in_place};
-use tokio::time::timeout_at;
-use tokio_rustls::TlsConnector;
+use tokio::task::block_in_place;
 
+use self::burst::Burst;
+use self::server::Server;
 use crate::clock;
-use crate::crowd::Crowd;
-use crate::herd::link::{self, Dialled, Link};
-use crate::herd::{self, Flock};
-use crate::push::Subject;
+use crate::herd::Flock;
 use crate::report::{Figure, Section};
 use crate::spread::Spread;
-use crate::tongue::Tongue;
-use crate::veil::{Veil, Wire};
 
-/// Every limit has its default.
-const CONFIG: &str = r#"
-[serve]
-tls = true
-[channels.bench]
-policy = "true"
-events = ["word"]
-"#;
+/// The target for the time until clients are subscribed, as a multiple of the bare server's.
+const TIME_RATIO_MAX: f64 = 1.5;
 
-/// As in the JavaScript client.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// The CPU time that each side used until all clients were subscribed.
+#[derive(Clone, Copy)]
+struct Cpu {
+    server: Duration,
+    clients: Duration,
+}
 
-/// Subscribers that are connected before the burst, and the time between their events.
-const ESTABLISHED: usize = 10;
-const EVENT_INTERVAL: Duration = Duration::from_millis(20);
+struct Restart {
+    /// The time from the kill until each client was subscribed again.
+    times: Spread,
+    attempts: u64,
+    cpu: Cpu,
+}
 
 pub(crate) async fn measure(binary: &Path, is_quick: bool) -> anyhow::Result<Section> {
     let (clients, connections) = if is_quick {
@@ -45,129 +40,110 @@ pub(crate) async fn measure(binary: &Path, is_quick: bool) -> anyhow::Result<Sec
     } else {
         (15_000, 8_000)
     };
-    let mut figures = block_in_place(|| restart(binary, clients))?;
-    figures.extend(burst(binary, connections).await?);
+    // The third byte of the clients' addresses differs between servers and runs, because `bind` is
+    // very slow on an address that has thousands of ports in `TIME_WAIT`.
+    let network = 4 + 2 * (std::process::id() % 125) as u8;
+    let restarts = [
+        block_in_place(|| restart(Server::tidings(binary)?, clients, network))?,
+        block_in_place(|| restart(Server::bare()?, clients, network + 1))?,
+    ];
+    let from = |network| Ipv4Addr::new(127, 1, network, 1);
+    let bursts = [
+        burst::measure(Server::tidings(binary)?, connections, from(network)).await?,
+        burst::measure(Server::bare()?, connections, from(network + 1)).await?,
+    ];
+    let mut figures = restart_figures(clients, &restarts);
+    figures.extend(burst_figures(connections, &bursts));
     Ok(Section {
-        title: "TLS clients after a server kill, and in a burst",
+        title: "TLS clients after a server kill, and in a burst, with a bare server as the floor",
         file: "tls-restart",
         figures,
     })
 }
 
-/// Starts a server, and returns it with the path of its certificate.
-fn start(binary: &Path, scratch: &Path) -> anyhow::Result<(ServerProcess, PathBuf)> {
-    let (config, data) = (scratch.join("tidings.toml"), scratch.join("data"));
-    std::fs::write(&config, CONFIG)?;
-    let binary = binary.to_str().context("the binary's path is UTF-8")?;
-    let arguments = [
-        "--dev",
-        "--config",
-        config.to_str().context("the path is UTF-8")?,
+fn restart(server: Server, clients: usize, network: u8) -> anyhow::Result<Restart> {
+    let mut arguments = Flock::arguments(server.address, clients, network);
+    arguments.push(server.certificate.display().to_string());
+    arguments.extend(server.is_bare().then(|| "--no-writes".to_owned()));
+    let mut flock = Flock::spawn(&arguments)?;
+    flock.wait_until_subscribed()?;
+    let clients_before = flock.cpu()?;
+    flock.announce_kill(clock::now())?;
+    let server = server.kill_and_restart()?;
+    let times = flock.wait_until_resubscribed()?;
+    let cpu = Cpu {
+        server: server.cpu()?,
+        clients: flock.cpu()? - clients_before,
+    };
+    let [attempts, ..] = flock.verify()?;
+    server.assert_no_warnings();
+    Ok(Restart {
+        times,
+        attempts,
+        cpu,
+    })
+}
+
+/// The outcomes of one load on Tidings and on the bare server.
+struct Comparison<'a, T> {
+    load: String,
+    outcomes: &'a [T; 2],
+}
+
+impl<T> Comparison<'_, T> {
+    fn figure(&self, name: &str, unit: &'static str, value: impl Fn(&T) -> f64) -> Figure {
+        let [ours, bare] = self.outcomes.each_ref().map(value);
+        Figure::new(format!("{}, {name}", self.load), unit, ours).floor(bare)
+    }
+
+    fn seconds(&self, name: &str, time: impl Fn(&T) -> Duration) -> Figure {
+        self.figure(name, "s", |outcome| time(outcome).as_secs_f64())
+    }
+
+    fn seconds_with_aim(&self, name: &str, time: impl Fn(&T) -> Duration) -> Figure {
+        let bare = time(&self.outcomes[1]).as_secs_f64();
+        self.seconds(name, time).aim(TIME_RATIO_MAX * bare)
+    }
+
+    fn cpu(&self, connections: usize, cpu: impl Fn(&T) -> Cpu) -> [Figure; 2] {
+        let micros = |total: Duration| total.as_secs_f64() * 1e6 / connections as f64;
+        [
+            self.figure("server CPU per connection", "µs", |outcome| {
+                micros(cpu(outcome).server)
+            }),
+            self.figure("load generator CPU per connection", "µs", |outcome| {
+                micros(cpu(outcome).clients)
+            }),
+        ]
+    }
+}
+
+fn restart_figures(clients: usize, outcomes: &[Restart; 2]) -> Vec<Figure> {
+    let load = format!("{clients} TLS clients");
+    let both = Comparison { load, outcomes };
+    let mut figures = vec![
+        both.seconds("kill to resubscribed, p50", |run| run.times.p50()),
+        both.seconds_with_aim("kill to resubscribed, p99", |run| run.times.p99()),
+        both.seconds("kill to resubscribed, last client", |run| run.times.max()),
+        both.figure("connection attempts per client", "attempts", |run| {
+            run.attempts as f64 / clients as f64
+        }),
     ];
-    let server = ServerProcess::start(binary, &data, &arguments);
-    Ok((server, data.join(".tidings/cert.pem")))
+    figures.extend(both.cpu(clients, |run| run.cpu));
+    figures
 }
 
-/// The third byte of the clients' source addresses. It varies between runs, because `bind` is very
-/// slow on an address that has thousands of ports in `TIME_WAIT`.
-fn source_network() -> u8 {
-    4 + (std::process::id() % 250) as u8
-}
-
-fn restart(binary: &Path, clients: usize) -> anyhow::Result<Vec<Figure>> {
-    let scratch = TempDir::new()?;
-    let (server, certificate) = start(binary, scratch.path())?;
-    let flock = Flock::start(&server, clients, source_network(), Some(&certificate))?;
-    let (_, times, [attempts, ..]) = herd::kill_and_restart(&mut [server], &mut [flock], &|_| {})?;
-    let figure =
-        |name, unit, value| Figure::new(format!("{clients} TLS clients, {name}"), unit, value);
-    Ok(vec![
-        figure("kill to resubscribed, p50", "s", times.p50().as_secs_f64()),
-        figure("kill to resubscribed, p99", "s", times.p99().as_secs_f64()).aim(10.0),
-        figure(
-            "kill to resubscribed, last client",
-            "s",
-            times.max().as_secs_f64(),
-        ),
-        figure(
-            "connection attempts per client",
-            "attempts",
-            attempts as f64 / clients as f64,
-        ),
-    ])
-}
-
-async fn burst(binary: &Path, connections: usize) -> anyhow::Result<[Figure; 3]> {
-    let scratch = TempDir::new()?;
-    let (server, certificate) = start(binary, scratch.path())?;
-    let address = server.http();
-    let subject = Subject {
-        pids: Vec::new(),
-        address,
-        other_nodes: Vec::new(),
-        door: address,
-        tongue: Tongue::Socket,
-        certificate: Some(certificate.clone()),
-    };
-    let established = Crowd::gather(&subject, ESTABLISHED)?;
-    let mut publisher = Wire::connect(address, Some(&Veil::new(&certificate, false)?))?;
-    let mut publish = |at: Duration| {
-        let request = Tongue::Socket.publishing(at.as_nanos().try_into()?).request;
-        // The responses are few enough to stay in the socket's buffer.
-        anyhow::Ok(publisher.write_all(&request)?)
-    };
-    publish(clock::now())?;
-
-    let (tls, start) = (link::connector(&certificate)?, clock::now());
-    let deadline = tokio::time::Instant::now() + CONNECT_TIMEOUT;
-    let attempts = (0..connections).map(|_| timeout_at(deadline, subscribe(address, tls.clone())));
-    let attempts = tokio::spawn(JoinSet::from_iter(attempts).join_all());
-    let mut events = 1;
-    while !attempts.is_finished() {
-        block_in_place(|| std::thread::sleep(EVENT_INTERVAL));
-        publish(clock::now())?;
-        events += 1;
-    }
-    let attempts = attempts.await?;
-    let expected = events * ESTABLISHED as u64;
-    let delivered = established.heard(expected)?;
-    ensure!(
-        delivered.events == expected,
-        "established subscribers lost events"
-    );
-
-    let (mut times, mut failed) = (Spread::new(), connections);
-    for (_, at) in attempts.iter().flatten().flatten() {
-        times.record(at.saturating_sub(start));
-        failed -= 1;
-    }
-    let figure = |name, unit, value| {
-        Figure::new(
-            format!("burst of {connections} TLS connections, {name}"),
-            unit,
-            value,
-        )
-    };
-    Ok([
-        figure("failed", "connections", failed as f64).aim(0.0),
-        figure("time to subscribed, p99", "s", times.p99().as_secs_f64()),
-        figure(
-            "p99 latency of established subscribers",
-            "ms",
-            delivered.p99.as_secs_f64() * 1e3,
-        ),
-    ])
-}
-
-/// Connects and subscribes without a retry. Returns the open connection and the time.
-async fn subscribe(server: SocketAddr, tls: TlsConnector) -> anyhow::Result<(Link, Duration)> {
-    let from = Ipv4Addr::new(127, 1, source_network(), 1);
-    let Dialled::Open(mut link) = Link::dial_with(server, from, Some(&tls)).await? else {
-        bail!("the server is busy");
-    };
-    link.say(&json!({"t": "hello", "v": 1})).await?;
-    link.say(&json!({"t": "subscribe", "id": "1", "scope": "doc:/"}))
-        .await?;
-    while link.hear().await?["t"] != "ack" {}
-    Ok((link, clock::now()))
+fn burst_figures(connections: usize, outcomes: &[Burst; 2]) -> Vec<Figure> {
+    let load = format!("burst of {connections} TLS connections");
+    let both = Comparison { load, outcomes };
+    let failed = both.figure("failed", "connections", |run| run.failed as f64);
+    let mut figures = vec![
+        failed.aim(0.0),
+        both.seconds_with_aim("time to subscribed, p99", |run| run.times.p99()),
+        both.figure("p99 latency of established subscribers", "ms", |run| {
+            run.established_p99.as_secs_f64() * 1e3
+        }),
+    ];
+    figures.extend(both.cpu(connections, |run| run.cpu));
+    figures
 }

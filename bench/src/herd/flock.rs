@@ -45,6 +45,9 @@ pub(crate) struct Flocking {
     network: u8,
     /// The certificate of a server that uses TLS.
     certificate: Option<PathBuf>,
+    /// Write no documents, because the server only acknowledges subscriptions.
+    #[arg(long)]
+    no_writes: bool,
 }
 
 /// What all clients share.
@@ -97,8 +100,7 @@ pub(crate) async fn flock(flocking: Flocking) -> anyhow::Result<()> {
     flock.shed.store(0, Ordering::Relaxed);
     flock.dials.store(0, Ordering::Relaxed);
     println!("gathered");
-    let killed = tokio::task::spawn_blocking(|| std::io::stdin().lock().lines().next()).await?;
-    let killed = killed.context("the parent says when it killed")??.parse()?;
+    let killed = line_from_parent().await?.parse()?;
     flock.killed.store(killed, Ordering::Relaxed);
     let writing = tokio::spawn(keep_writing(flock.clone()));
     all(&mut stands, |stand| matches!(stand, Stand::Back(_))).await?;
@@ -108,6 +110,8 @@ pub(crate) async fn flock(flocking: Flocking) -> anyhow::Result<()> {
         _ => None,
     });
     println!("{}", times.collect::<Vec<_>>().join(" "));
+    // The parent reads the CPU time of both sides first.
+    line_from_parent().await?;
     tell_all(&flock, &watchers, "after").await?;
     let report = flock.checker.verify()?;
     println!(
@@ -120,6 +124,11 @@ pub(crate) async fn flock(flocking: Flocking) -> anyhow::Result<()> {
         report.owed
     );
     Ok(())
+}
+
+async fn line_from_parent() -> anyhow::Result<String> {
+    let line = tokio::task::spawn_blocking(|| std::io::stdin().lock().lines().next()).await?;
+    Ok(line.context("the parent has closed the input")??)
 }
 
 async fn all(
@@ -137,6 +146,9 @@ async fn all(
 
 /// Writes and waits until every client heard of it, or of a gap behind it.
 async fn tell_all(flock: &Flock, watchers: &[Watcher], name: &str) -> anyhow::Result<()> {
+    if flock.flocking.no_writes {
+        return Ok(());
+    }
     let fact = Fact::new(format!("/herd/{name}.md"), 1, "publish");
     let since = flock.checker.now();
     write(flock, name).await?;
@@ -155,6 +167,9 @@ async fn tell_all(flock: &Flock, watchers: &[Watcher], name: &str) -> anyhow::Re
 
 /// Writes to the node again and again, whether it is there or not.
 async fn keep_writing(flock: Arc<Flock>) {
+    if flock.flocking.no_writes {
+        return;
+    }
     for number in 0_u64.. {
         // What is not answered may have been written or not, as the checker knows.
         let _unanswered = write(&flock, &format!("meanwhile-{number}")).await;
