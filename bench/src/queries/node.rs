@@ -68,7 +68,9 @@ impl Node {
         )?;
         for script in fs::read_dir(format!("{REPOSITORY}/bench/clients"))? {
             let script = script?;
-            fs::copy(script.path(), root.join(script.file_name()))?;
+            if script.file_type()?.is_file() {
+                fs::copy(script.path(), root.join(script.file_name()))?;
+            }
         }
         Ok(Self(root))
     }
