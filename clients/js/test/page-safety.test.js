@@ -480,6 +480,35 @@ describe("a page with the loader", { skip }, () => {
     assert.equal(await page.textContent("main"), "");
   });
 
+  const ARTICLE = "A long article. ".repeat(10);
+  const FOLDED = {
+    "a script": `<a href=# onclick="nextSibling.hidden ^= 1">Title</a><p hidden>${ARTICLE}</p>`,
+    details: `<details><summary>Title</summary><p>${ARTICLE}</p></details>`,
+  };
+  for (const [name, row] of Object.entries(FOLDED)) {
+    test(`a row that ${name} has unfolded stays until it is folded`, async (t) => {
+      const { page, write, is } = await open(t, (version) => live(list(2 - version, row)));
+      await page.click("text=Title");
+      await write();
+      await is("stale");
+      assert.ok(await page.isVisible("li p"));
+      await page.click("text=Title");
+      await is("live");
+      assert.equal(await page.textContent("main"), "");
+    });
+  }
+
+  test("a row leaves an unfolded list, also with its short menu open", async (t) => {
+    const row = `${ARTICLE}<details><summary>Menu</summary><b>Delete</b></details>`;
+    const folder = (version) =>
+      `<details><summary>All</summary>${list(2 - version, row)}</details>`;
+    const { page, write } = await open(t, (version) => live(folder(version)));
+    await page.click("text=All");
+    await page.click("text=Menu");
+    await write();
+    await until(async () => (await page.textContent("main")) === "All");
+  });
+
   test("the documented CSP allows the loader, an update and the notice", async (t) => {
     const policy =
       `default-src 'none'; img-src 'self'; script-src 'self' http://127.0.0.1:*/v1/recordings/script.js;

@@ -8,6 +8,7 @@ import { reportTurboWrites } from "./libraries.js";
 import { LivePage } from "./page.js";
 import { watchSubmittedForms } from "./reader/flash.js";
 import { watchInput } from "./reader/input.js";
+import { watchFolded } from "./reader/unfolded.js";
 import { finishReload } from "./reload.js";
 import { untraced } from "./trace.js";
 
@@ -24,6 +25,7 @@ if (!(STARTED in globalThis)) {
   untraced(guardWrites);
   reportTurboWrites();
   watchInput();
+  watchFolded();
   watchSubmittedForms();
   // This precedes deferred scripts and DOMContentLoaded, which may change the page.
   if (document.readyState !== "loading") start();

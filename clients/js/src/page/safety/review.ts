@@ -11,6 +11,7 @@ import { outdatedNodes } from "../morph/apply.js";
 import { type Change, insertedBy } from "../morph/diff.js";
 import type { Edits } from "../reader/edits.js";
 import { isInUse } from "../reader/state.js";
+import { hasUnfoldedText } from "../reader/unfolded.js";
 import { findConflict } from "./conflicts.js";
 import { isInlineScript, scriptHazard } from "./document.js";
 import { type Hazard, hazard } from "./hazard.js";
@@ -99,6 +100,8 @@ export class Review {
     const leaving = outdatedNodes(change, live).filter(isElement);
     const edited = leaving.find((element) => this.#edits.isNeeded(element));
     if (edited) return hazard("edited", edited, "would be removed with unsaved input");
+    const unfolded = leaving.find(hasUnfoldedText);
+    if (unfolded) return hazard("in-use", unfolded, "would be removed while it is being read");
     const used = leaving.find(isInUse);
     return used && hazard("in-use", used, "would be removed with an open dialog, menu or player");
   }
