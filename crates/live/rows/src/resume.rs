@@ -13,7 +13,9 @@ use tracing::warn;
 
 use crate::shared::Shared;
 
-const SAVE_PAUSE_MIN: Duration = Duration::from_millis(10);
+/// A transaction for each commit would take a sixth of the server's CPU. After a crash, the
+/// subscribers of a result that has changed within this time get a snapshot.
+const SAVE_PAUSE_MIN: Duration = Duration::from_millis(250);
 /// Removed results stay in memory until they are stored.
 const SAVE_PAUSE_MAX: Duration = Duration::from_secs(2);
 const SAVE_BYTES_PER_SECOND: f64 = 4e6;
