@@ -17,30 +17,36 @@ pub(crate) const AGGREGATES: &str = "avg|bit_and|bit_or|bit_xor|count|group_conc
 const NUMERIC: &str = "abs|acos|ascii|asin|atan|atan2|bit_count|bit_length|ceil|ceiling|\
     char_length|character_length|cos|cot|crc32|cume_dist|datediff|day|dayofmonth|dayofweek|\
     dayofyear|degrees|dense_rank|exp|extract|field|find_in_set|floor|hour|inet_aton|instr|is_ipv4|\
-    is_ipv6|is_uuid|isnull|json_contains|json_contains_path|json_depth|json_exists|json_length|\
-    json_overlaps|json_valid|length|ln|locate|log|log10|log2|mbrcontains|mbrintersects|mbrwithin|\
-    median|microsecond|minute|mod|month|ntile|octet_length|ord|percent_rank|period_add|\
-    period_diff|pi|position|pow|power|quarter|radians|rank|regexp_instr|regexp_like|round|\
-    row_number|second|sign|sin|sqrt|st_area|st_contains|st_distance|st_distance_sphere|st_equals|\
-    st_intersects|st_latitude|st_length|st_longitude|st_srid|st_within|st_x|st_y|strcmp|tan|\
-    time_to_sec|timestampdiff|to_days|to_seconds|truncate|unix_timestamp|week|weekday|weekofyear|\
-    year|yearweek";
+    is_ipv4_compat|is_ipv4_mapped|is_ipv6|is_uuid|isnull|json_contains|json_contains_path|\
+    json_depth|json_exists|json_length|json_overlaps|json_valid|length|ln|locate|log|log10|log2|\
+    mbrcontains|mbrdisjoint|mbrintersects|mbroverlaps|mbrtouches|mbrwithin|median|microsecond|\
+    minute|mod|month|ntile|octet_length|ord|percent_rank|period_add|period_diff|pi|position|pow|\
+    power|quarter|radians|rank|regexp_instr|regexp_like|round|row_number|second|sign|sin|sqrt|\
+    st_area|st_contains|st_crosses|st_dimension|st_disjoint|st_distance|st_distance_sphere|\
+    st_equals|st_intersects|st_isclosed|st_isempty|st_issimple|st_latitude|st_length|st_longitude|\
+    st_numgeometries|st_numinteriorrings|st_numpoints|st_overlaps|st_srid|st_touches|st_within|\
+    st_x|st_y|strcmp|tan|time_to_sec|timestampdiff|to_days|to_seconds|truncate|uncompressed_length|\
+    unix_timestamp|week|weekday|weekofyear|year|yearweek";
 
 const TEMPORAL: &str = "adddate|addtime|convert_tz|date|date_add|date_sub|from_days|from_unixtime|\
     last_day|makedate|maketime|sec_to_time|str_to_date|subdate|subtime|time|timediff|timestamp|\
     timestampadd";
 
-const OTHER: &str = "any_value|bin|bin_to_uuid|cast|char|chr|coalesce|concat|concat_ws|conv|\
-    convert|date_format|dayname|elt|export_set|first_value|format|from_base64|get_format|greatest|\
-    grouping|hex|if|ifnull|inet6_aton|inet6_ntoa|inet_ntoa|insert|json_array|json_array_append|\
-    json_array_insert|json_compact|json_extract|json_insert|json_keys|json_merge|json_merge_patch|\
-    json_merge_preserve|json_object|json_pretty|json_query|json_quote|json_remove|json_replace|\
-    json_search|json_set|json_table|json_type|json_unquote|json_value|lag|last_value|lcase|lead|\
-    least|left|lower|lpad|ltrim|make_set|md5|mid|monthname|natural_sort_key|nth_value|nullif|oct|\
-    point|quote|regexp_replace|regexp_substr|repeat|replace|reverse|right|rpad|rtrim|sha|sha1|\
-    sha2|soundex|space|st_asbinary|st_asgeojson|st_astext|st_aswkb|st_aswkt|st_buffer|\
-    st_geomfromgeojson|st_geomfromtext|st_geomfromwkb|st_pointfromtext|substr|substring|\
-    substring_index|time_format|to_base64|trim|ucase|unhex|upper|uuid_to_bin";
+const OTHER: &str = "any_value|bin|bin_to_uuid|cast|char|chr|coalesce|compress|concat|concat_ws|\
+    conv|convert|date_format|dayname|elt|export_set|extractvalue|first_value|format|from_base64|\
+    get_format|greatest|grouping|hex|if|ifnull|inet6_aton|inet6_ntoa|inet_ntoa|insert|json_array|\
+    json_array_append|json_array_insert|json_compact|json_extract|json_insert|json_keys|json_merge|\
+    json_merge_patch|json_merge_preserve|json_object|json_pretty|json_query|json_quote|json_remove|\
+    json_replace|json_search|json_set|json_table|json_type|json_unquote|json_value|lag|last_value|\
+    lcase|lead|least|left|linestring|lower|lpad|ltrim|make_set|md5|mid|monthname|multilinestring|\
+    multipoint|multipolygon|natural_sort_key|nth_value|nullif|oct|point|polygon|quote|\
+    regexp_replace|regexp_substr|repeat|replace|reverse|right|rpad|rtrim|sha|sha1|sha2|soundex|\
+    space|st_asbinary|st_asgeojson|st_astext|st_aswkb|st_aswkt|st_buffer|st_centroid|st_convexhull|\
+    st_difference|st_endpoint|st_envelope|st_exteriorring|st_geometryn|st_geometrytype|\
+    st_geomfromgeojson|st_geomfromtext|st_geomfromwkb|st_intersection|st_linefromtext|\
+    st_pointfromtext|st_pointfromwkb|st_pointn|st_polyfromtext|st_startpoint|st_symdifference|\
+    st_union|substr|substring|substring_index|time_format|to_base64|trim|ucase|uncompress|unhex|\
+    updatexml|upper|uuid_to_bin|weight_string";
 
 const CLOCK: &str = "curdate|curtime|now|sysdate";
 
@@ -49,10 +55,11 @@ const CLOCK_WORDS: &str = "current_date|current_time|current_timestamp|localtime
     utc_date|utc_time|utc_timestamp";
 
 /// These depend on chance or on the session, or have an effect.
-const UNPREDICTABLE: &str = "benchmark|charset|collation|connection_id|current_role|current_user|\
-    database|default|found_rows|get_lock|is_free_lock|is_used_lock|last_insert_id|lastval|\
-    load_file|nextval|rand|random_bytes|release_all_locks|release_lock|row_count|schema|\
-    session_user|setval|sleep|sys_guid|system_user|user|uuid|uuid_short|version";
+const UNPREDICTABLE: &str = "aes_decrypt|aes_encrypt|benchmark|charset|coercibility|collation|\
+    connection_id|current_role|current_user|database|default|found_rows|get_lock|is_free_lock|\
+    is_used_lock|last_insert_id|lastval|load_file|nextval|rand|random_bytes|release_all_locks|\
+    release_lock|row_count|schema|session_user|setval|sleep|sys_guid|system_user|user|uuid|\
+    uuid_short|version";
 
 /// The keywords that a bracket can follow.
 const KEYWORDS: &str = "against|all|and|any|as|between|binary|both|by|case|columns|datetime|\

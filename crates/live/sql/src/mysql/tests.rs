@@ -33,6 +33,7 @@ async fn what_orms_write_is_routed_by_its_tenant_and_compared_exactly() {
             where team = 7 order by id limit 18446744073709551615 offset 2",
         "select t.id from tasks t straight_join users u on u.id = t.author where t.team = 7",
         "select exists(select * from `tasks` where `team` = 7) as `exists`",
+        "select uncompress(token) from tasks where team = 7",
     ] {
         let planned = plan(sql, json!([])).await.expect(sql);
         assert!(planned.may_read("team", 7), "{sql}");

@@ -132,9 +132,9 @@ impl Advice {
     /// For a function whose reads the database cannot list.
     pub fn of_opaque_function(function: &str, dialect: Dialect) -> Self {
         let fix = match dialect {
-            Dialect::Mysql => "name its tables in the recording's `tables`",
+            Dialect::Mysql => "name its tables with the recorder's `follow`",
             Dialect::Postgres | Dialect::Sqlite => {
-                "give it a BEGIN ATOMIC body, or name its tables in the recording's `tables`"
+                "give it a BEGIN ATOMIC body, or name its tables with the recorder's `follow`"
             }
         };
         Self::new(

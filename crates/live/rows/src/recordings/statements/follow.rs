@@ -231,7 +231,7 @@ fn is_silent(scope: &Scope, group: &Group, reads: &Relations) -> bool {
 /// Why it may read further tables than its text names.
 fn hidden_reads(scope: &Scope, group: &Group, reads: &Relations) -> Option<Advice> {
     if group.outline.kind == StatementKind::Procedure {
-        let fix = "name those that it reads in the recording's `tables`";
+        let fix = "name those that it reads with the recorder's `follow`";
         return Some(Advice::new("it runs code whose tables are unknown", fix));
     }
     if let Some(function) = &reads.function {
@@ -248,7 +248,7 @@ fn hidden_reads(scope: &Scope, group: &Group, reads: &Relations) -> Option<Advic
                 "it has no plan, so the tables of the row policies of `{}` are unknown",
                 secured.name
             ),
-            "name them in the recording's `tables`",
+            "name them with the recorder's `follow`",
         )
     })
 }
