@@ -110,6 +110,18 @@ describe("in a browser", { skip, concurrency: 4 }, () => {
     assert.deepEqual(report.writes[0].idle.outside, ["Outside: 1"]);
   });
 
+  test("a token passes in a page that the browser revalidates", async (context) => {
+    const site = await new GallerySite({ body: () => `<p>${randomUUID()}</p>` }).serve(context);
+    const { render } = site;
+    site.render = (request) => {
+      const headers = { ETag: `"${site.data.visits}"`, "Cache-Control": "no-cache" };
+      const isCached = request.headers["if-none-match"] === headers.ETag;
+      return isCached ? { status: 304, headers } : { ...render(request), headers };
+    };
+    const report = await site.check(browser, "visit", { actions: [] });
+    assert.ok(report.isPassed, formatReport(report));
+  });
+
   for (const [write, isNeedless] of Object.entries({ visit: true, insert: false })) {
     test(`a reload is reported as ${isNeedless ? "needless" : "needed"}`, async (context) => {
       const page = { ...GALLERY["local times"], mode: "reload" };

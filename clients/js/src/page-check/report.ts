@@ -68,5 +68,8 @@ export function formatReport({ url, writes }: Report): string {
     ...(result.isReloadNeedless ? ['  data-live="morph" would have passed without a reload'] : []),
   ]);
   const passed = writes.filter((result) => result.isPassed);
-  return [...lines, `${url}: ${passed.length} of ${writes.length} writes passed`].join("\n");
+  const idleCount = passed.filter((result) => result.idle.outcome === "unchanged").length;
+  const caveat = idleCount > 0 ? `, but ${idleCount} changed nothing` : "";
+  const summary = `${url}: ${passed.length} of ${writes.length} writes passed${caveat}`;
+  return [...lines, summary].join("\n");
 }

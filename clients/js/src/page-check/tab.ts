@@ -43,6 +43,11 @@ export class Tab {
     await this.settle();
   }
 
+  /** Playwright uses no cache for a page that has a route. */
+  async turnOffCache(): Promise<void> {
+    await this.page.route?.("**/*", (route) => route.continue());
+  }
+
   call<Method extends keyof Probe>(method: Method, ...values: Parameters<Probe[Method]>) {
     const result = withDeadline(this.page.evaluate(callSource(method, values)));
     return result as Promise<Awaited<ReturnType<Probe[Method]>>>;

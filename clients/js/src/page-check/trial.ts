@@ -87,9 +87,10 @@ export class Trial {
     }
   }
 
-  async #open(input?: Input): Promise<Tab> {
+  async #open(input?: Input, isCached = true): Promise<Tab> {
     const tab = new Tab(await this.#context.newPage());
     this.#tabs.add(tab);
+    if (!isCached) await tab.turnOffCache();
     await tab.load(this.#options.url, this.#options.ignore ?? []);
     if (input) await replay(tab, input);
     return tab;
@@ -182,7 +183,8 @@ export class Trial {
     };
     if (differencesGiven(first).length === 0) return [];
     await delay(Math.max(0, loadedAt + CLOCK_STEP_MS - performance.now()));
-    return differencesGiven(await observe(await this.#open(input)));
+    // After a 304, the second load would have the random words of the first.
+    return differencesGiven(await observe(await this.#open(input, false)));
   }
 
   async #screenshot(tab: Tab, name: string): Promise<void> {
