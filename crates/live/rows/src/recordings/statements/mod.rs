@@ -22,7 +22,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
-use database::{CaptureMode, Catalog, Row};
+use database::{CaptureMode, Catalog, Dialect, Row};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use matcher::{Caller, OutputGuard, Query, StatementWrite, resume_id};
 use mutex::lock;
@@ -177,7 +177,7 @@ pub(super) async fn resolve(
         }
     }
     resolved.report_server_polling(shared);
-    resolved.report_request(request, id);
+    resolved.report_request(request, id, scope.catalog.dialect);
     resolved.findings.sort();
     resolved.findings.dedup();
     Ok(resolved)
@@ -253,12 +253,18 @@ impl Resolved {
     }
 
     /// Adds the recorder's warnings, and one for a replica whose position is unknown.
-    fn report_request(&mut self, request: &RecordingRequest, id: RecordingId) {
+    fn report_request(&mut self, request: &RecordingRequest, id: RecordingId, dialect: Dialect) {
         let replica = (self.reads_replica && id.replayed.is_none()).then(|| {
+            let fix = match dialect {
+                Dialect::Postgres => {
+                    "list every standby in `database.replicas`, and see the log for one that does \
+                     not respond"
+                }
+                Dialect::Mysql | Dialect::Sqlite => "have live pages read from the primary",
+            };
             format!(
                 "it read a replica whose position is unknown, so its pages refetch for {} s after \
-                 a write, and miss one that takes longer to arrive; list every standby in \
-                 `database.replicas`, and see the log for one that does not respond",
+                 a write, and miss one that takes longer to arrive; {fix}",
                 ASSUMED_LAG.as_secs()
             )
         });
