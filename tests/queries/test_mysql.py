@@ -7,10 +7,10 @@ from itertools import count
 import pytest
 from live import STREAM_STOPPED, App, only
 from mysql_server import FLAVORS, Mysql
-from ports import free_port
 from read_counts import reads
-from recorder import Recorder, add_token
-from test_recorded_statements import Site
+from recorder import Page, Recorder, add_token
+from test_memory import peak
+from test_recorded_statements import NOT_FOLLOWED, Site
 from waiting import wait_for
 
 MARKER = "create table marker (id int primary key, number int); insert into marker values (1, 0)"
@@ -176,6 +176,30 @@ def test_no_kind_of_write_is_missed(site, write):
     assert page.reason() == "changed"
     site.settle()
     assert site.app.metric("database_interruptions_total") == interruptions
+
+
+@only(*FLAVORS)
+def test_a_compressed_transaction_is_not_inflated_beyond_the_limit(app, request):
+    log_in(app)
+    site = MysqlSite(app)
+    app.sql("create table files (id int primary key, version int, data longblob)")
+    app.sql("insert files values (1, 0, repeat('x', 1e6))")
+    update = "update files set version = version + 1;"
+    app.sql("set /*!80000 binlog_transaction_compression */ /*M! global log_bin_compress */ = on")
+    request.addfinalizer(lambda: app.sql("set @a = 1 /*M!, global log_bin_compress = 0 */"))
+    page = site.open(site.statement("select version from files"))
+    before = peak(app)
+    # Each update logs the data twice, so a few kilobytes of the log hold 80 MB.
+    app.sql(f"flush binary logs; begin; {update * 40} commit")
+    assert page.reason() == "changed"
+    assert peak(app) - before < 30e6
+
+    # One that fits is decoded.
+    skips = app.log().count("too large to decode")
+    page = site.open(site.statement("select version from files"))
+    app.sql(f"begin; {update * 5} commit")
+    assert page.reason() == "changed"
+    assert app.log().count("too large to decode") == skips
 
 
 def test_a_changed_key_cascades_to_a_table_behind_a_view(site):
@@ -360,6 +384,56 @@ def test_a_write_is_noticed_across_a_purged_and_a_disabled_log(tmp_path, request
     assert "add `log_bin` to the server's configuration" in app.doctor()[1]
 
 
+def test_a_page_that_reads_a_replica_is_repeated_until_current(mysql_servers, tmp_path, request):
+    primary = mysql_servers("mariadb")
+    replica = Mysql("mariadb")
+    replica.start("server-id=2", "read-only")
+    request.addfinalizer(replica.stop)
+    with closing(primary.connect()) as connection, connection.cursor() as cursor:
+        cursor.execute("show master status")
+        file, offset, *_ = cursor.fetchone()
+    app = App(tmp_path, mysql=primary)
+    request.addfinalizer(app.stop)
+    app.expected_warnings += [NOT_FOLLOWED]
+    site = MysqlSite(app)
+    named = site.create()
+    cursor = replica.connect().cursor()
+    request.addfinalizer(cursor.connection.close)
+    cursor.execute(f"""change master to master_host = '127.0.0.1', master_port = {primary.port},
+        master_user = 'root', master_log_file = '{file}', master_log_pos = {offset}""")
+
+    def catch_up():
+        [end] = app.select("show master status")
+        cursor.execute("start slave")
+        cursor.execute("select master_pos_wait(%s, %s)", [end["File"], end["Position"]])
+        cursor.execute(f"stop slave; use {app.database_name}")
+
+    def view():
+        recording_id = site.recorder.post()
+        cursor.execute("select database(), concat(@@hostname, ':', @@port), @@read_only")
+        database, server, read_only = cursor.fetchone()
+        connection = {"id": server, "search_path": [database], "replica": bool(read_only)}
+        cursor.execute(named(TASKS))
+        members = {"name": site.route, "connections": [connection], "duration_ms": 0}
+        site.recorder.put(recording_id, site.statement(named(TASKS)), **members)
+        return Page(app, recording_id), cursor.fetchone()[1]
+
+    site.open(site.statement(named(TASKS)))
+    catch_up()
+    page, _ = view()
+    app.sql(named(RETITLE))
+    assert page.last_reason() == "changed"
+    for _ in range(2):
+        site.settle()
+        page, title = view()
+        assert (title, page.reason()) == ("a", "unsure")
+    catch_up()
+    assert view()[1] == "c"
+    report = app.http.get("/v1/console/route", params={"name": site.route}, headers=site.console)
+    [finding] = report.json()["statements"]
+    assert "it read a replica" in finding["cause"] and "database.replicas" not in finding["fix"]
+
+
 def test_tls_is_used_and_verified(mysql_servers, tmp_path):
     app = App(tmp_path, mysql=mysql_servers("mysql"))
     app.sql(f"alter user {log_in(app)}@'127.0.0.1' require ssl")
@@ -402,10 +476,3 @@ def test_a_first_configuration_records_pages(app):
     assert app.run("init", "--database", app.database)[0] == 0
     assert (app.folder / "tidings.toml").read_text().endswith("\n[recordings]\n")
     assert app.run("check")[0] == 0
-
-
-@only("mariadb")
-def test_a_cluster_is_refused(app):
-    app.configure(f'[recordings]\n[bus]\nurl = "nats://127.0.0.1:{free_port()}"')
-    code, output = app.run("check")
-    assert code and "cannot be combined with MySQL or MariaDB" in output, output

@@ -27,6 +27,7 @@ const LAYERS: &[&str] = &[
     "tidings-matcher",
     "tidings-rows",
     "tidings-shapes",
+    "tidings-row-log",
     "tidings-sqlite",
     "tidings-postgres",
     "tidings-mysql",

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use bus::Bus;
 use clap::Args;
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use database::{Capture, CaptureMode, Database};
@@ -50,21 +51,10 @@ pub(crate) fn open(settings: &Settings) -> anyhow::Result<Arc<dyn Database>> {
     })
 }
 
-/// Opens the database of a cluster, which must be Postgres.
+/// Opens the configured database, which is Postgres.
 pub(crate) fn open_postgres(settings: &Settings) -> anyhow::Result<Postgres> {
-    let refusal = |cause: &str| {
-        let fix = "set `database.url` to Postgres, or remove [bus]";
-        let problem = format!("`bus.url` cannot be combined with {cause}; {fix}");
-        Err(ConfigError::Problems(vec![problem]).into())
-    };
-    let url = match settings.database()? {
-        DatabaseUrl::Postgres(url) => url,
-        DatabaseUrl::Sqlite(_) => {
-            return refusal("SQLite, because the other nodes cannot read a file on this one");
-        }
-        DatabaseUrl::Mysql(_) => {
-            return refusal("MySQL or MariaDB, because the nodes cannot share its binary log");
-        }
+    let DatabaseUrl::Postgres(url) = settings.database()? else {
+        anyhow::bail!("this needs a postgres:// `database.url`");
     };
     let mut postgres = Postgres::in_time_zone(
         url,
@@ -84,6 +74,32 @@ pub(crate) fn open_postgres(settings: &Settings) -> anyhow::Result<Postgres> {
         Some(url) => postgres.with_replication_url(url.as_str())?,
         None => postgres,
     })
+}
+
+/// Opens the database as one node of a cluster, which takes turns at reading its changes.
+pub(crate) async fn join(settings: &Settings, bus: &Bus) -> anyhow::Result<Arc<dyn Database>> {
+    match settings.database()? {
+        DatabaseUrl::Sqlite(_) => Err(sqlite_in_cluster()),
+        DatabaseUrl::Postgres(_) => {
+            let postgres = Arc::new(open_postgres(settings)?.join(bus).await?);
+            let candidate = postgres.clone();
+            tokio::spawn(async move { candidate.lead().await });
+            Ok(postgres)
+        }
+        DatabaseUrl::Mysql(url) => {
+            let mysql = Mysql::new(url, settings.query_limits.database)?;
+            let mysql = Arc::new(mysql.join(bus).await?);
+            let candidate = mysql.clone();
+            tokio::spawn(async move { candidate.lead().await });
+            Ok(mysql)
+        }
+    }
+}
+
+fn sqlite_in_cluster() -> anyhow::Error {
+    let problem = "`bus.url` cannot be combined with SQLite, because the other nodes cannot read a \
+        file on this one; set `database.url` to Postgres, or remove [bus]";
+    ConfigError::Problems(vec![problem.to_owned()]).into()
 }
 
 /// Opens the database, creating a missing SQLite file.
@@ -140,10 +156,10 @@ impl Checked {
         if !settings.uses_database() {
             return Ok(None);
         }
-        let database = match settings.bus.is_enabled() {
-            true => Arc::new(open_postgres(settings)?),
-            false => open(settings)?,
-        };
+        if settings.bus.is_enabled() && matches!(settings.database()?, DatabaseUrl::Sqlite(_)) {
+            return Err(sqlite_in_cluster());
+        }
+        let database = open(settings)?;
         let config = settings.rows()?;
         let schema = Box::pin(Schema::load(&*database, &config, &settings.query_limits)).await?;
         if schema.problems.iter().any(is_fatal) {

@@ -11,7 +11,7 @@ use mutex::lock;
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
-use crate::binlog::{Coverage, Decoded, Decoder, Ending, Event, LogEnd};
+use crate::binlog::{Coverage, Decoded, Decoder, Ending, Event, LogEnd, Transaction, decode};
 use crate::client::{Connection, Server};
 use crate::visibility::{Evidence, Horizon};
 
@@ -24,7 +24,7 @@ const PAUSE_MAX: Duration = Duration::from_millis(50);
 
 /// One call of [`database::Database::follow`], as its readers and its sink see it.
 pub(crate) struct Delivery {
-    server: Server,
+    pub(crate) server: Server,
     pub(crate) mode: CaptureMode,
     /// The time for which a reader waits for the stream.
     timeout: Duration,
@@ -73,9 +73,15 @@ impl Delivery {
         }))
     }
 
-    /// Starts `sink`, and takes it to `end` if there is a log. The history is new, since another
-    /// server or a reset log can repeat positions.
-    pub(crate) fn start(&self, sink: Arc<dyn Sink>, end: Option<&LogEnd>) {
+    /// Starts `sink`, and takes it to `end` if there is a log. Unless a cluster has a
+    /// `shared_history`, it takes a new one, since another server or a reset log can repeat
+    /// positions.
+    pub(crate) fn start(
+        &self,
+        sink: Arc<dyn Sink>,
+        shared_history: Option<&str>,
+        end: Option<u64>,
+    ) {
         let state = &mut *lock(&self.state);
         let random = getrandom::u64().expect("the system provides random numbers");
         if self.mode == CaptureMode::Poll {
@@ -83,15 +89,17 @@ impl Delivery {
         } else {
             sink.set_polled(Polled::default());
         }
-        sink.start(&format!("mysql-{random:016x}"), START);
+        let own_history = format!("mysql-{random:016x}");
+        sink.start(shared_history.unwrap_or(&own_history), START);
         state.sink = Some(sink);
         if let Some(end) = end {
             self.skip(state, end);
         }
     }
 
-    /// Takes one commit for all that the log has up to `end`, which invalidates every table.
-    pub(crate) fn skip_to(&self, end: &LogEnd) {
+    /// Takes one commit for all that the log has up to `end`, which invalidates every table. It does
+    /// nothing if the sink is there already.
+    pub(crate) fn skip_to(&self, end: u64) {
         self.skip(&mut lock(&self.state), end);
     }
 
@@ -99,6 +107,21 @@ impl Delivery {
     pub(crate) fn push(&self, decoder: &mut Decoder, event: Event<'_>) -> Result<(), Error> {
         let state = &mut *lock(&self.state);
         if let Some(decoded) = decoder.push(event, &state.coverage)? {
+            self.deliver(state, decoded);
+        }
+        Ok(())
+    }
+
+    /// Like [`push`](Self::push), for a transaction from the log of a cluster. It is ignored if the
+    /// sink has passed it.
+    pub(crate) fn push_transaction(
+        &self,
+        transaction: &Transaction,
+        bytes_max: usize,
+    ) -> Result<(), Error> {
+        let state = &mut *lock(&self.state);
+        if transaction.seq > state.horizon.head() {
+            let decoded = decode(transaction, &state.coverage, bytes_max)?;
             self.deliver(state, decoded);
         }
         Ok(())
@@ -127,14 +150,8 @@ impl Delivery {
 
     /// Fails if `connection` leads to another server than the stream's, whose positions differ.
     pub(crate) fn check_server(&self, connection: &Connection) -> Result<(), Error> {
-        if connection.server == self.server {
-            return Ok(());
-        }
-        self.needs_audit.notify_one();
-        Err(Error::Unavailable(format!(
-            "`database.url` now leads to another server, {}",
-            connection.server.id
-        )))
+        let checked = connection.check_server(&self.server);
+        checked.inspect_err(|_| self.needs_audit.notify_one())
     }
 
     /// Takes a snapshot on `connection`. See [`database::Database::begin_read`].
@@ -166,12 +183,7 @@ impl Delivery {
 
     pub(crate) async fn log_end(&self, connection: &mut Connection) -> Result<LogEnd, Error> {
         self.check_server(connection)?;
-        let head = self.head();
-        let end = LogEnd::read(connection).await?;
-        if end.position < head {
-            return Err(Error::Unavailable("the binary log was reset".into()));
-        }
-        Ok(end)
+        LogEnd::read_after(connection, &self.server, self.head()).await
     }
 
     /// Waits until the sink's commits are visible, and returns a visible position after them.
@@ -207,7 +219,7 @@ impl Delivery {
         self.check_server(connection)?;
         let evidence = Evidence::ask(connection, awaits_xa_commit).await?;
         if let Evidence::LastVisible(seq) = evidence {
-            // It counts only once the stream has shown it, and may not exist.
+            // It counts once the stream has shown it, which may be later or never.
             drop(self.reach(seq, PAUSE_MAX).await);
         }
         let horizon = &mut lock(&self.state).horizon;
@@ -238,10 +250,10 @@ impl Delivery {
         seq
     }
 
-    fn skip(&self, state: &mut State, end: &LogEnd) {
-        if end.position > state.horizon.head() {
+    fn skip(&self, state: &mut State, end: u64) {
+        if end > state.horizon.head() {
             let commit = Commit {
-                seq: end.position,
+                seq: end,
                 invalidated: state.coverage.captured().clone(),
                 ..Commit::default()
             };

@@ -1,6 +1,7 @@
 //! The implementation of [`Database`].
 
 use std::fmt::{self, Debug};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -13,13 +14,15 @@ use mutex::lock;
 
 use crate::binlog::Coverage;
 use crate::client::{Address, Connector, Pool};
+use crate::cluster::Member;
 use crate::delivery::{Delivery, not_running};
 use crate::read::Transaction;
 use crate::schema::{self, Schema};
 use crate::setup;
 
-/// For the monitor, an audit and a caller. Each slow read can need another.
-const CONTROL_CONNECTIONS: usize = 3;
+/// For the stream, the monitors of a leader and a follower, an audit and a caller. Each slow read
+/// can need another.
+const CONTROL_CONNECTIONS: usize = 5;
 
 /// The largest `max_allowed_packet` of a server.
 const SCRIPT_BYTES_MAX: usize = 1 << 30;
@@ -35,6 +38,9 @@ pub struct Mysql {
     pub(crate) health: Mutex<Health>,
     /// When a stream last ended because its commits were not confirmed to be visible.
     pub(crate) unconfirmed_at: Mutex<Option<Instant>>,
+    pub(crate) is_compression_in_use: AtomicBool,
+    /// `None` outside a cluster.
+    pub(crate) member: Option<Member>,
 }
 
 impl Debug for Mysql {
@@ -58,6 +64,8 @@ impl Mysql {
             delivery: Mutex::default(),
             health: Mutex::default(),
             unconfirmed_at: Mutex::default(),
+            is_compression_in_use: AtomicBool::new(false),
+            member: None,
         })
     }
 
@@ -200,10 +208,14 @@ impl Database for Mysql {
     }
 
     fn health(&self) -> Health {
-        lock(&self.health).clone()
+        Health {
+            is_leader: self.member.iter().any(|member| member.log.is_leader()),
+            ..lock(&self.health).clone()
+        }
     }
 
     fn generation(&self) -> Option<String> {
-        None
+        let member = self.member.as_ref()?;
+        Some(lock(&member.history).clone())
     }
 }

@@ -7,7 +7,6 @@
 //! | each audit | A new connection leads to the same server | A new stream |
 //! | | The settings and the schema are the same | A new stream, or polling |
 
-use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -16,19 +15,16 @@ use database::{Capture, CaptureMode, Error, Health, Sink};
 use mutex::lock;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
-use tracing::info;
 
-use crate::binlog::{Coverage, Decoder, Event, Events, LogEnd};
+use crate::backlog::{Backlog, SAMPLE_INTERVAL};
+use crate::binlog::{Coverage, Decoder};
 use crate::client::Connection;
+use crate::cluster::{Follower, NO_LEADER};
 use crate::delivery::Delivery;
 use crate::engine::Mysql;
 use crate::schema::Schema;
 use crate::setup;
-
-const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
-
-/// How many samples can be outstanding. Counting them, and not the time, excuses our own pauses.
-const OUTSTANDING_MAX: usize = 3;
+use crate::source::Source;
 
 const AUDIT_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -42,29 +38,12 @@ const UNCONFIRMED_RETRY: Duration = Duration::from_secs(30);
 
 const UNCONFIRMED: &str = "the database does not confirm that its commits are visible";
 
-/// An event can be this large, however low the limit for a transaction's changes is.
-const EVENT_BYTES_MIN: usize = 1 << 20;
-
-/// The positions that something has yet to reach, with the time at which each was sampled.
-#[derive(Default)]
-struct Backlog(VecDeque<(u64, Instant)>);
-
-impl Backlog {
-    /// Returns true, and starts again, if too many samples are outstanding.
-    fn is_overdue(&mut self, target: u64, reached: u64) -> bool {
-        self.0.push_back((target, Instant::now()));
-        self.0.retain(|(target, _)| *target > reached);
-        let is_overdue = self.0.len() > OUTSTANDING_MAX;
-        if is_overdue {
-            self.0.clear();
-        }
-        is_overdue
-    }
-
-    fn age(&self) -> Duration {
-        let oldest = self.0.front();
-        oldest.map_or(Duration::ZERO, |(_, sampled_at)| sampled_at.elapsed())
-    }
+/// Where commits come from.
+enum Feed<'a> {
+    /// Nowhere, since tables are polled.
+    None,
+    Own(Box<Source<'a>>),
+    Shared(Follower<'a>),
 }
 
 impl Mysql {
@@ -88,9 +67,14 @@ impl Mysql {
         drop(connection);
         let guard = Delivery::begin(server, mode, options.timeout, capture, coverage);
         let delivery = &guard.0;
-        let stream = match mode {
-            CaptureMode::Stream => Some(self.open_stream(delivery).await?),
-            CaptureMode::Poll => None,
+        let feed = match (mode, &self.member) {
+            (CaptureMode::Poll, _) => Feed::None,
+            (CaptureMode::Stream, None) => {
+                Feed::Own(Box::new(Source::open(self, &delivery.server, 0).await?))
+            }
+            (CaptureMode::Stream, Some(member)) => {
+                Feed::Shared(Follower::open(self, member, delivery).await?)
+            }
         };
         *lock(&self.health) = Health {
             polling_cause,
@@ -101,16 +85,27 @@ impl Mysql {
         {
             // A read that the sink starts at once waits here for the delivery.
             let mut current = lock(&self.delivery);
-            delivery.start(sink, stream.as_ref().map(|(start, _)| start));
+            match &feed {
+                Feed::None => delivery.start(sink, None, None),
+                Feed::Own(source) => delivery.start(sink, None, Some(source.start)),
+                Feed::Shared(follower) => {
+                    delivery.start(sink, Some(&follower.history), Some(follower.start));
+                }
+            }
             *current = Some(delivery.clone());
         }
-        let Some((start, events)) = stream else {
-            return self.audit_regularly(delivery).await;
-        };
         let must_skip = Notify::new();
+        let stream = async {
+            match feed {
+                Feed::None => std::future::pending().await,
+                Feed::Own(source) => self.stream(delivery, *source, &must_skip).await,
+                Feed::Shared(follower) => follower.run(delivery, options.transaction_bytes).await,
+            }
+        };
+        let sampling = Box::pin(self.sample_regularly(delivery, &must_skip));
         tokio::select! {
-            failed = Box::pin(self.stream(delivery, start, events, &must_skip)) => failed,
-            failed = Box::pin(self.sample_regularly(delivery, &must_skip)) => failed,
+            failed = Box::pin(stream) => failed,
+            failed = sampling, if mode == CaptureMode::Stream => failed,
             failed = Box::pin(self.audit_regularly(delivery)) => failed,
         }
     }
@@ -131,41 +126,29 @@ impl Mysql {
             Some(obstacle) => Some(obstacle),
             None => setup::access_obstacle(&self.connector, connection).await?,
         };
+        if let Some(member) = &self.member {
+            member.can_stream.send_replace(obstacle.is_none());
+            if obstacle.is_none() && member.lacks_leader().await? {
+                return Ok(Some(NO_LEADER.to_owned()));
+            }
+        }
         let cause = obstacle.as_ref().and_then(|text| text.split("; ").next());
         Ok(cause.map(|cause| format!("{cause}, as `tidings doctor` explains")))
     }
 
-    async fn open_stream(&self, delivery: &Delivery) -> Result<(LogEnd, Events), Error> {
-        let bytes_max = self
-            .connector
-            .options
-            .transaction_bytes
-            .max(EVENT_BYTES_MIN);
-        let mut connection = Box::pin(self.connector.connect(bytes_max)).await?;
-        let start = delivery.log_end(&mut connection).await?;
-        let events = Box::pin(Events::open(connection, &start)).await?;
-        Ok((start, events))
-    }
-
-    async fn stream(
-        &self,
+    async fn stream<'a>(
+        &'a self,
         delivery: &Delivery,
-        mut start: LogEnd,
-        mut events: Events,
+        mut source: Source<'a>,
         must_skip: &Notify,
     ) -> Result<Infallible, Error> {
         loop {
-            let decoder = Decoder::new(start.position, self.connector.options.transaction_bytes);
-            let cause = tokio::select! {
-                failed = decode(events, decoder, delivery) => match failed {
-                    Err(Error::TooLarge) => "has an event that is too large to decode",
-                    failed => return failed,
-                },
-                () = must_skip.notified() => "is ahead of the stream by seconds",
-            };
-            info!("the binary log {cause}; skipping to its end, and reading every result again");
-            (start, events) = self.open_stream(delivery).await?;
-            delivery.skip_to(&start);
+            let mut decoder = Decoder::new(source.start, self.connector.options.transaction_bytes);
+            while let Some(event) = source.next(must_skip).await? {
+                delivery.push(&mut decoder, (&event).into())?;
+            }
+            source = Source::open(self, &delivery.server, delivery.head()).await?;
+            delivery.skip_to(source.start);
         }
     }
 
@@ -182,7 +165,13 @@ impl Mysql {
             let end = delivery.log_end(&mut connection).await?;
             let head = delivery.head();
             if undelivered.is_overdue(end.position, head) {
-                must_skip.notify_one();
+                if self.member.is_some() {
+                    delivery.skip_to(end.position);
+                    // MariaDB's evidence counts only for positions that the leader has published.
+                    unconfirmed = Backlog::default();
+                } else {
+                    must_skip.notify_one();
+                }
             }
             if unconfirmed.is_overdue(head, delivery.confirm(&mut connection).await?) {
                 *lock(&self.unconfirmed_at) = Some(Instant::now());
@@ -232,21 +221,5 @@ impl Mysql {
             true => Ok(()),
             false => Err(Error::SchemaChanged),
         }
-    }
-}
-
-async fn decode(
-    mut events: Events,
-    mut decoder: Decoder,
-    delivery: &Delivery,
-) -> Result<Infallible, Error> {
-    loop {
-        let event = events.next().await?;
-        let event = Event {
-            type_code: event.header().event_type_raw(),
-            end: event.header().log_pos(),
-            body: event.data(),
-        };
-        delivery.push(&mut decoder, event)?;
     }
 }

@@ -6,17 +6,21 @@
 //! 3. `binlog` turns the binary log into commits, which `delivery` passes to the sink.
 //! 4. `visibility` works out which of them a snapshot must include, and `read` takes one.
 //! 5. `follow` runs the stream, and watches its lag, the server and the schema.
+//! 6. Its events come from a `source` of its own or, in a `cluster`, from that of one node.
 //!
 //! Whatever is in doubt invalidates tables, so it costs reads, but never a missed change.
 
+mod backlog;
 mod binlog;
 mod client;
+mod cluster;
 mod delivery;
 mod engine;
 mod follow;
 mod read;
 mod schema;
 mod setup;
+mod source;
 mod value;
 mod visibility;
 

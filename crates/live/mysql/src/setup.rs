@@ -8,7 +8,7 @@ use crate::binlog::{Events, LogEnd};
 use crate::client::{Connection, Connector, Flavor};
 
 const VARIABLES: &str = "show global variables where variable_name in ('log_bin', 'binlog_format',
-    'binlog_order_commits', 'binlog_row_image', 'binlog_transaction_compression',
+    'binlog_order_commits', 'binlog_row_image',
     'log_replica_updates', 'log_slave_updates', 'read_only', 'wsrep_on')";
 
 /// The test of the privileges receives only the first event, which is tiny.
@@ -107,13 +107,6 @@ pub(crate) async fn inefficiencies(connection: &mut Connection) -> Result<Vec<St
         warnings.push(format!(
             "`binlog_row_image` is {image}, so each write has its table's results read again; {}",
             set(flavor, "binlog_row_image", "FULL")
-        ));
-    }
-    if variables.is("binlog_transaction_compression", "ON") {
-        warnings.push(format!(
-            "`binlog_transaction_compression` is ON, so Tidings holds each transaction in memory \
-             whole, whatever its size; {}",
-            set(flavor, "binlog_transaction_compression", "OFF")
         ));
     }
     Ok(warnings)

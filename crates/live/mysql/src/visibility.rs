@@ -12,7 +12,7 @@
 //!
 //! Commits in flight that the stream has not delivered only make the result lower.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use database::Error;
 
@@ -21,6 +21,9 @@ use crate::client::{Connection, Flavor, unexpected_response};
 
 /// More commits than can be in flight, where each needs a connection.
 const RECENT_LEN: usize = 8192;
+
+/// The nearest claims are kept, since the stream reaches them first.
+const CLAIMS_LEN: usize = 64;
 
 /// What the stream has delivered, and how much of it every new snapshot includes.
 #[derive(Debug)]
@@ -31,6 +34,9 @@ pub(crate) struct Horizon {
     last_xa_commit: u64,
     confirmed: u64,
     recent: VecDeque<(u64, Ending)>,
+    /// The positions that MariaDB has reported before the stream has shown them, each with the head
+    /// at that time. Without them, a stream that lags under constant writes would confirm nothing.
+    claims: BTreeMap<u64, u64>,
 }
 
 /// What the server says about its commits.
@@ -50,6 +56,7 @@ impl Horizon {
             last_xa_commit: 0,
             confirmed: start,
             recent: VecDeque::new(),
+            claims: BTreeMap::new(),
         }
     }
 
@@ -72,6 +79,11 @@ impl Horizon {
     pub(crate) fn push(&mut self, seq: u64, ending: Ending) {
         self.confirmed = self.visible();
         self.head = seq;
+        for (claimed, asked_at) in self.claims.extract_if(..=seq, |_, _| true) {
+            if claimed == seq {
+                self.confirmed = self.confirmed.max(asked_at);
+            }
+        }
         if ending != Ending::Bookkeeping {
             self.last_write = seq;
         }
@@ -94,6 +106,13 @@ impl Horizon {
                 .filter(|(seq, ending)| *seq <= asked_at && *ending == Ending::Xid)
                 .nth(count)
                 .map(|(seq, _)| *seq),
+            Evidence::LastVisible(last) if last > self.head => {
+                self.claims.insert(last, asked_at);
+                if self.claims.len() > CLAIMS_LEN {
+                    self.claims.pop_last();
+                }
+                None
+            }
             Evidence::LastVisible(last) => newest_first
                 .any(|(seq, _)| *seq == last)
                 .then_some(last.min(asked_at)),
@@ -181,6 +200,17 @@ mod tests {
         }
         assert_eq!(horizon.visible(), 1);
         horizon.confirm(Evidence::LastVisible(10), 20);
+        assert_eq!(horizon.visible(), 10);
+    }
+
+    #[test]
+    fn a_stream_that_lags_confirms_a_position_when_it_reaches_it() {
+        let mut horizon = delivered(&[(10, Ending::Xid)]);
+        horizon.confirm(Evidence::LastVisible(15), 10);
+        horizon.confirm(Evidence::LastVisible(30), 10);
+        horizon.push(20, Ending::Xid);
+        assert_eq!(horizon.visible(), 1, "no commit has ended at 15");
+        horizon.push(30, Ending::Xid);
         assert_eq!(horizon.visible(), 10);
     }
 

@@ -566,7 +566,7 @@ impl Database for Postgres {
     }
 
     fn health(&self) -> Health {
-        let is_leader = |member: &Member| member.is_leader.load(Ordering::Relaxed);
+        let is_leader = |member: &Member| member.log.is_leader();
         Health {
             is_leader: self.member.as_ref().is_some_and(is_leader),
             ..lock(&self.health).clone()

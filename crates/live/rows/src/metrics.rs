@@ -44,7 +44,7 @@ impl Metrics {
             "Restarts of the change stream",
             it.interruptions,
         );
-        let help = "1 on the node that reads a cluster's replication slot";
+        let help = "1 on the node that reads a cluster's replication slot or binary log";
         database.register("leader", help, it.leader);
         database.register("mutations", "Mutations applied", it.mutations);
         database.register(

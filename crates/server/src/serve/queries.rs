@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use bus::Bus;
-use database::{Database, Error};
+use database::Error;
 use prometheus_client::registry::Registry;
 use rows::{HandleKey, Problem, Rows};
 use sqlite::ResumeFile;
@@ -65,7 +65,7 @@ pub(super) async fn start(
     let resume = ResumeFile::open(&path, ResumeFile::BYTES_MAX)
         .with_context(|| format!("open {}", path.display()))?;
     let database = match bus {
-        Some(bus) => join(settings, bus).await?,
+        Some(bus) => engine::join(settings, bus).await?,
         None => checked.database.clone(),
     };
     let rows = Rows::new(
@@ -92,7 +92,7 @@ pub(super) async fn start(
     tokio::spawn(async move { follower.run().await });
     match tokio::time::timeout(START_WAIT, rows.started()).await {
         Ok(Ok(()) | Err(Error::SchemaChanged | Error::Locked)) => {}
-        // The node that reads the slot may be failing over.
+        // The node that reads the changes may be failing over.
         Ok(Err(error @ (Error::Unavailable(_) | Error::Stalled(_) | Error::StorageFull(_))))
             if bus.is_some() =>
         {
@@ -130,12 +130,4 @@ fn default_key(directory: &Path) -> anyhow::Result<HandleKey> {
         tracing::warn!(%error, "cannot write {}, so handles end at a restart", path.display());
     }
     Ok(HandleKey::new(&secret))
-}
-
-/// Opens the database as one node of a cluster, which takes turns at reading the replication slot.
-async fn join(settings: &Settings, bus: &Bus) -> anyhow::Result<Arc<dyn Database>> {
-    let postgres = Arc::new(engine::open_postgres(settings)?.join(bus).await?);
-    let candidate = postgres.clone();
-    tokio::spawn(async move { candidate.lead().await });
-    Ok(postgres)
 }

@@ -1,11 +1,16 @@
-//! The binary log. Only `stream` does I/O.
+//! The binary log. Only `stream` and `compression` do I/O.
 //!
-//! `stream` receives events, and `decoder` groups them into commits. It asks `coverage` which
-//! tables matter, `statement` what a logged SQL text does, and `rows` and `column` for the values.
+//! `stream` receives events, unless `compression` finds them too large. `framer` groups them into
+//! transactions, and `decoder` turns those into commits. It asks `coverage` which tables matter,
+//! `statement` what a logged SQL text does, and `rows` and `column` for the values. In a cluster,
+//! `assembler` stands between the framer of one node and the decoders of all.
 
+mod assembler;
 mod column;
+mod compression;
 mod coverage;
 mod decoder;
+mod framer;
 mod reader;
 mod rows;
 mod statement;
@@ -13,8 +18,11 @@ mod stream;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use assembler::{Assembler, Transaction};
+pub(crate) use compression::CompressionGuard;
 pub(crate) use coverage::Coverage;
-pub(crate) use decoder::{Decoded, Decoder, Ending, Event};
+pub(crate) use decoder::{Decoded, Decoder, decode};
+pub(crate) use framer::{Ending, Event};
 pub(crate) use stream::{Events, LogEnd};
 
 /// A transaction is never split between files, so one can exceed their usual limit of 1 GiB.

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use database::TableId;
+use database::{Error, TableId};
 
 use super::coverage::Coverage;
 
+/// What the first words of a statement reveal.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Effect {
+pub(super) enum Class {
     Begin,
     Commit,
     /// It ends the transaction, some of whose logged rows stay.
@@ -16,16 +17,43 @@ pub(super) enum Effect {
     PartialRollback,
     /// It commits the rows of an earlier transaction.
     XaCommit,
-    Invalidate(BTreeSet<TableId>),
-    SchemaChange,
+    Harmless,
+    /// Through triggers, views and functions, it can write to any table of any database.
+    Write,
+    /// See [`invalidated_by`].
+    Other,
 }
 
-/// `database` is the session's default.
-pub(super) fn effect(sql: &str, database: &str, coverage: &Coverage) -> Effect {
+pub(super) fn classify(sql: &str) -> Class {
+    let [first, second] = keywords(sql);
+    match (&*first, &*second) {
+        ("begin", _) | ("xa", "start") => Class::Begin,
+        ("commit", _) => Class::Commit,
+        ("rollback", "") => Class::Rollback,
+        ("rollback", _) => Class::PartialRollback,
+        ("xa", "commit") => Class::XaCommit,
+        ("xa" | "savepoint" | "release" | "flush" | "grant" | "revoke", _)
+        // MariaDB's ANALYZE UPDATE runs its statement.
+        | ("analyze", "table" | "tables")
+        // Sessions in the format STATEMENT log these too.
+        | ("create" | "drop", "temporary")
+        // Their texts have hashes of passwords, which must not reach the log of a cluster.
+        | ("create" | "alter", "user")
+        | ("set", "password") => Class::Harmless,
+        ("insert" | "replace" | "update" | "delete" | "select" | "with", _) => Class::Write,
+        _ => Class::Other,
+    }
+}
+
+/// The tables that a statement of [`Class::Other`] can change, if `database` is the session's
+/// default. Fails with [`Error::SchemaChanged`] if it can change their definitions.
+pub(super) fn invalidated_by(
+    sql: &str,
+    database: &str,
+    coverage: &Coverage,
+) -> Result<BTreeSet<TableId>, Error> {
+    let [first, second] = keywords(sql);
     let sql = sql.to_ascii_lowercase();
-    let mut keywords = words(skip_comments(&sql));
-    let first = keywords.next().unwrap_or_default();
-    let second = keywords.next().unwrap_or_default();
     let all_words = std::cell::LazyCell::new(|| BTreeSet::from_iter(words(&sql)));
     // Another name can be spelled in several ways, by its quotes and the client's character set.
     let mentions = |name: &str| {
@@ -33,32 +61,25 @@ pub(super) fn effect(sql: &str, database: &str, coverage: &Coverage) -> Effect {
     };
     let may_be_ours = || coverage.is_ours(database) || mentions(&coverage.database);
     let names_our_object = || may_be_ours() && coverage.names.iter().any(|name| mentions(name));
-    let nothing = Effect::Invalidate(BTreeSet::new());
-    match (first, second) {
-        ("begin", _) | ("xa", "start") => Effect::Begin,
-        ("commit", _) => Effect::Commit,
-        ("rollback", "") => Effect::Rollback,
-        ("rollback", _) => Effect::PartialRollback,
-        ("xa", "commit") => Effect::XaCommit,
-        ("xa" | "savepoint" | "release" | "analyze" | "flush" | "grant" | "revoke", _) => nothing,
-        // Sessions in the format STATEMENT log these too.
-        ("create" | "drop", "temporary") => nothing,
+    match (&*first, &*second) {
         ("truncate", _) => {
             let tables = coverage.tables.iter();
             let named = tables.filter(|(name, _)| may_be_ours() && mentions(name));
-            Effect::Invalidate(named.filter_map(|(_, table)| table.id).collect())
+            Ok(named.filter_map(|(_, table)| table.id).collect())
         }
         ("create" | "drop", "database" | "schema" | "or") if mentions(&coverage.database) => {
-            Effect::SchemaChange
+            Err(Error::SchemaChanged)
         }
-        // Through triggers, views and functions, these can write to any table of any database.
-        ("insert" | "replace" | "update" | "delete" | "select" | "with", _) => {
-            Effect::Invalidate(coverage.captured.clone())
-        }
-        _ if names_our_object() => Effect::SchemaChange,
-        ("create" | "alter" | "drop" | "rename" | "optimize" | "repair", _) => nothing,
-        _ => Effect::Invalidate(coverage.captured.clone()),
+        _ if names_our_object() => Err(Error::SchemaChanged),
+        ("create" | "alter" | "drop" | "rename" | "optimize" | "repair", _) => Ok(BTreeSet::new()),
+        _ => Ok(coverage.captured.clone()),
     }
+}
+
+/// The first two words, in lower case.
+fn keywords(sql: &str) -> [String; 2] {
+    let mut words = words(skip_comments(sql));
+    std::array::from_fn(|_| words.next().unwrap_or_default().to_ascii_lowercase())
 }
 
 const fn is_word_letter(letter: char) -> bool {
@@ -77,7 +98,7 @@ fn skip_comments(mut sql: &str) -> &str {
     loop {
         sql = sql.trim_start();
         let (rest, end) = match sql.as_bytes() {
-            [b'/', b'*', b'!', ..] | [b'/', b'*', b'm', b'!', ..] => return sql,
+            [b'/', b'*', b'!', ..] | [b'/', b'*', b'm' | b'M', b'!', ..] => return sql,
             [b'/', b'*', ..] => (&sql[2..], "*/"),
             [b'-', b'-', ..] | [b'#', ..] => (sql, "\n"),
             _ => return sql,

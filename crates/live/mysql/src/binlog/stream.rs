@@ -4,8 +4,8 @@ use database::Error;
 use futures_util::StreamExt;
 use mysql_async::{BinlogStream, BinlogStreamRequest};
 
-use super::position;
-use crate::client::{Connection, Flavor, classify, unexpected_response};
+use super::{Event, position};
+use crate::client::{Connection, Flavor, Server, classify, unexpected_response};
 
 /// The server notices that we have left only when it sends something, so it is asked for a
 /// heartbeat every five seconds. Without the capability, MariaDB rewrites its GTID events.
@@ -16,7 +16,7 @@ const SETTINGS: &str = "set @master_heartbeat_period = 5000000000, \
 #[derive(Clone, Debug)]
 pub(crate) struct LogEnd {
     pub(crate) position: u64,
-    file: String,
+    pub(crate) file: String,
     offset: u64,
     /// `binlog_do_db`, with commas.
     included: String,
@@ -43,10 +43,34 @@ impl LogEnd {
         })
     }
 
+    /// Fails unless the log is that of `server`, and still reaches to `head`.
+    pub(crate) async fn read_after(
+        connection: &mut Connection,
+        server: &Server,
+        head: u64,
+    ) -> Result<Self, Error> {
+        connection.check_server(server)?;
+        let end = Self::read(connection).await?;
+        if end.position < head {
+            return Err(Error::Unavailable("the binary log was reset".into()));
+        }
+        Ok(end)
+    }
+
     /// False if the server's filters keep the writes to `database` out of the log.
     pub(crate) fn includes(&self, database: &str) -> bool {
         let is_in = |list: &str| list.split(',').any(|name| name == database);
         is_in(&self.included) || self.included.is_empty() && !is_in(&self.excluded)
+    }
+}
+
+impl<'a> From<&'a mysql_async::binlog::events::Event> for Event<'a> {
+    fn from(event: &'a mysql_async::binlog::events::Event) -> Self {
+        Self {
+            type_code: event.header().event_type_raw(),
+            end: event.header().log_pos(),
+            body: event.data(),
+        }
     }
 }
 
@@ -62,7 +86,6 @@ impl Events {
         connection.into_binlog(request).await.map(Self)
     }
 
-    /// Cancel-safe.
     pub(crate) async fn next(&mut self) -> Result<mysql_async::binlog::events::Event, Error> {
         // The events of a compressed transaction come without I/O, which would otherwise yield.
         tokio::task::coop::consume_budget().await;

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use database::{Change, Commit, Error, Row, TableId, Value};
 
 use super::coverage::CoveredTable;
-use super::statement::{Effect, effect};
-use super::{Coverage, Decoded, Decoder, Ending, Event, position};
+use super::framer::Part;
+use super::{Assembler, Coverage, Decoded, Decoder, Ending, Event, Transaction, decode, position};
+use crate::cluster::Record;
 use crate::schema::{Casing, Encoding};
 
 const PROJECTS: TableId = 0;
@@ -93,8 +94,13 @@ fn xid() -> Raw {
 }
 
 fn query(sql: &str) -> Raw {
-    let header = [0, 0, 0, 0, 0, 0, 0, 0, 3, 0, 0, 0, 0];
-    (2, [&header, &b"app\0"[..], sql.as_bytes()].concat())
+    query_in("app", sql)
+}
+
+fn query_in(database: &str, sql: &str) -> Raw {
+    let header = [0, 0, 0, 0, 0, 0, 0, 0, database.len() as u8, 0, 0, 0, 0];
+    let parts = [&header, database.as_bytes(), &[0], sql.as_bytes()];
+    (2, parts.concat())
 }
 
 fn map(table: &str) -> Raw {
@@ -275,37 +281,137 @@ fn positions_grow_beyond_4_gib_and_into_the_next_file() {
 
 #[test]
 fn statements_are_judged_by_their_words() {
-    let coverage = coverage(&[PROJECTS, TASKS]);
-    let invalidate = |ids: &[TableId]| Effect::Invalidate(BTreeSet::from_iter(ids.iter().copied()));
-    for (database, sql, expected) in [
-        ("app", "/* a */ TRUNCATE `tasks`", invalidate(&[TASKS])),
-        ("other", "truncate tasks", invalidate(&[])),
-        ("other", "truncate app.tasks", invalidate(&[TASKS])),
-        (
-            "other",
-            "-- a\nupdate b set c = 1",
-            invalidate(&[PROJECTS, TASKS]),
-        ),
-        ("app", "alter table tasks_old add a int", invalidate(&[])),
-        ("app", "grant select on tasks to a", invalidate(&[])),
-        (
-            "app",
-            "rename table a to b, c to Tasks",
-            Effect::SchemaChange,
-        ),
+    let all = Some(&[PROJECTS, TASKS][..]);
+    let schema_change = None;
+    for (database, sql, invalidated) in [
+        ("app", "/* a */ TRUNCATE `tasks`", Some(&[TASKS][..])),
+        ("other", "truncate tasks", Some(&[])),
+        ("other", "truncate app.tasks", Some(&[TASKS])),
+        ("other", "-- a\nupdate b set c = 1", all),
+        ("app", "ANALYZE UPDATE b set c = 1", all),
+        ("app", "ANALYZE TABLE tasks", Some(&[])),
+        ("app", "alter table tasks_old add a int", Some(&[])),
+        ("app", "grant select on tasks to a", Some(&[])),
+        ("app", "rename table a to b, c to Tasks", schema_change),
+        ("app", "/*!40000 ALTER TABLE tasks FORCE */", schema_change),
+        ("app", "/*M! DROP TABLE tasks */", schema_change),
         (
             "app",
-            "/*!40000 ALTER TABLE tasks DISABLE KEYS */",
-            Effect::SchemaChange,
+            "set statement a=1 for drop table tasks",
+            schema_change,
         ),
-        (
-            "app",
-            "set statement a = 1 for drop table tasks",
-            Effect::SchemaChange,
-        ),
-        ("", "DROP DATABASE `app`", Effect::SchemaChange),
-        ("other", "drop database other", invalidate(&[])),
+        ("", "DROP DATABASE `app`", schema_change),
+        ("other", "drop database other", Some(&[])),
     ] {
-        assert_eq!(effect(sql, database, &coverage), expected, "{sql}");
+        let decoded = Log::new(4, usize::MAX).push(&[gtid(), query_in(database, sql)]);
+        let expected = invalidated.map(|ids| BTreeSet::from_iter(ids.iter().copied()));
+        assert_eq!(
+            decoded.map(|decoded| decoded.unwrap().commit.invalidated),
+            expected.ok_or(Error::SchemaChanged),
+            "{sql}"
+        );
     }
+}
+
+/// The record that the leader of a cluster appends for one transaction.
+fn assemble(events: &[Raw], bytes_max: usize) -> Vec<u8> {
+    let start = position("log.1", 4).unwrap();
+    let mut assembler = Assembler::new(start, "app", bytes_max);
+    let mut record = Record::at("a".into(), start);
+    let all = [&[gtid(), query("BEGIN")], events, &[xid()]].concat();
+    for (count, (type_code, body)) in (1..).zip(&all) {
+        let event = Event {
+            type_code: *type_code,
+            end: 4 + count * EVENT_LEN,
+            body,
+        };
+        record.transactions.extend(assembler.push(event).unwrap());
+    }
+    record.to = record.transactions[0].seq;
+    record.encode()
+}
+
+fn follow(record: &[u8]) -> Result<Commit, Error> {
+    let transaction = &Record::decode(record)?.transactions[0];
+    Ok(decode(transaction, &coverage(&[PROJECTS, TASKS]), usize::MAX)?.commit)
+}
+
+#[test]
+fn a_follower_decodes_what_a_single_server_does() {
+    let rollback = || query("ROLLBACK TO `a`");
+    for events in [
+        vec![map("tasks"), insert(1), map("tasks"), update(1, 2)],
+        vec![map("projects"), delete(1)],
+        vec![map("tasks"), rollback(), insert(1), rollback()],
+        vec![insert(1)],
+        vec![query("delete from a")],
+        vec![query("truncate tasks")],
+    ] {
+        let expected = Log::new(4, usize::MAX).commit(&events);
+        assert_eq!(follow(&assemble(&events, usize::MAX)), Ok(expected));
+    }
+}
+
+#[test]
+fn a_record_has_no_rows_of_other_databases_and_no_passwords() {
+    let (type_code, mut other_map) = map("tasks");
+    other_map[9..12].copy_from_slice(b"crm");
+    let events = [
+        (type_code, other_map),
+        rows(30, &[BOTH_COLUMNS], &[image(1, "hunter2")]),
+        query("update crm.tasks set name = 'hunter2'"),
+        query("CREATE USER a IDENTIFIED BY 'hunter2'"),
+    ];
+    let record = assemble(&events, usize::MAX);
+    assert!(!String::from_utf8_lossy(&record).contains("hunter2"));
+    let commit = follow(&assemble(&events[..2], usize::MAX)).unwrap();
+    assert_eq!((commit.changes.len(), commit.invalidated.len()), (0, 0));
+}
+
+#[test]
+fn a_record_summarizes_the_rows_beyond_its_limit() {
+    let mut events = vec![map("projects"), delete(1)];
+    events.extend((0..1000).flat_map(|id| [map("projects"), insert(id)]));
+    let record = assemble(&events, 1000);
+    assert!(record.len() < 100, "{}", record.len());
+    let commit = follow(&record).unwrap();
+    assert_eq!(commit.invalidated, [PROJECTS, TASKS].into());
+    let too_long = assemble(&[query("truncate other")], 1);
+    assert_eq!(follow(&too_long), Err(Error::SchemaChanged));
+}
+
+#[test]
+fn a_record_of_format_129_is_read() {
+    // The origin, the range, and four transactions: a position, an ending and the parts of each.
+    let stored = b"\x81\x01a\x05\x09\x04\
+        \x06\x00\x06\x00\x01M\x01\x1e\x01R\x02\x03\x04\x01d\x01s\x05\
+        \x07\x01\x00\x08\x02\x00\x09\x03\x00";
+    let parts = vec![
+        Part::TableMap(b"M".into()),
+        Part::Rows {
+            type_code: 30,
+            body: b"R".into(),
+        },
+        Part::Doubt,
+        Part::AnyWrite,
+        Part::Statement {
+            database: "d".into(),
+            sql: "s".into(),
+        },
+        Part::AnyStatement,
+    ];
+    let transaction = |seq, ending, parts| Transaction { seq, ending, parts };
+    let expected = Record {
+        origin: "a".into(),
+        from: 5,
+        to: 9,
+        transactions: vec![
+            transaction(6, Ending::Xid, parts),
+            transaction(7, Ending::XaCommit, Vec::new()),
+            transaction(8, Ending::Statement, Vec::new()),
+            transaction(9, Ending::Bookkeeping, Vec::new()),
+        ],
+    };
+    assert_eq!(expected.encode(), stored);
+    assert_eq!(Record::decode(stored), Ok(expected));
 }

@@ -44,7 +44,7 @@ pub(crate) struct Server {
     /// Its host name and port, as recorders report them.
     pub(crate) id: String,
     /// Its `server_uuid` or `server_id`.
-    replication_id: String,
+    pub(crate) replication_id: String,
 }
 
 pub(crate) struct Connector {
@@ -201,6 +201,17 @@ impl Connection {
     /// The number by which the server's process list knows it.
     pub(crate) fn id(&self) -> u32 {
         self.conn.id()
+    }
+
+    /// Fails if it leads to another server than `expected`, whose positions differ.
+    pub(crate) fn check_server(&self, expected: &Server) -> Result<(), Error> {
+        if self.server == *expected {
+            return Ok(());
+        }
+        Err(Error::Unavailable(format!(
+            "`database.url` now leads to another server, {}",
+            self.server.id
+        )))
     }
 
     /// Runs statements of our own.

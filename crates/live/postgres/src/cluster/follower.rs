@@ -4,15 +4,14 @@ use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
 
-use broker::OUTAGE_GRACE;
-use bus::{Bus, Event};
 use database::{Error, Row, identity};
 use mutex::lock;
+use row_log::Reader;
 use sha2::{Digest, Sha256};
 use tokio::sync::watch;
 
 use super::record::Record;
-use super::{Member, origin, slot, unavailable};
+use super::{Member, origin, slot};
 use crate::baseline::Baseline;
 use crate::delivery::Delivery;
 use crate::engine::Postgres;
@@ -26,8 +25,7 @@ use crate::{publication, text};
 
 /// A position in the log. Each earlier commit is visible in the database, or is in `unseen`.
 pub(super) struct Follower {
-    bus: Bus,
-    records: bus::Follower,
+    records: Reader,
     origin: String,
     /// The end of the last record, or 0 before the first.
     seq: u64,
@@ -56,7 +54,7 @@ impl Member {
         monitor: &Monitor<'_>,
         delivery: &Arc<Delivery>,
     ) -> Result<Infallible, Error> {
-        let slot = slot::name(self.bus.name(), replication.database_oid);
+        let slot = slot::name(self.log.bus().name(), replication.database_oid);
         let origin = origin(&replication);
         drop(replication);
         // A node that polls meanwhile already plans its queries, which keep their generations.
@@ -96,14 +94,13 @@ fn generation(origin: &str, schema: &[Row], publication: &[Vec<Row>]) -> String 
 
 impl Follower {
     async fn open(
-        Member { bus, log, .. }: &Member,
+        member: &Member,
         origin: String,
         slot: &str,
         monitor: &Monitor<'_>,
     ) -> Result<Self, Error> {
         let mut follower = Self {
-            bus: bus.clone(),
-            records: log.follow(Some(log.head().await.map_err(unavailable)?.cursor)),
+            records: member.log.reader().await?,
             origin,
             seq: 0,
             unfinished: None,
@@ -247,33 +244,7 @@ impl Follower {
     }
 
     async fn receive(&mut self) -> Result<Record, Error> {
-        // Counting ticks leaves out the time for which this process was paused.
-        let (mut seconds, mut silent_ticks) = (seconds(), 0);
-        let data = loop {
-            tokio::select! {
-                biased;
-                next = self.records.next() => match next {
-                    Event::Record(record) => break record.payload,
-                    // The next record shows whether any position is missing.
-                    Event::Reset(..) => continue,
-                },
-                _ = seconds.tick() => silent_ticks += 1,
-            }
-            // Its subscribers are better served by another node than by polling.
-            if silent_ticks >= OUTAGE_GRACE.as_secs()
-                && let Some(problem) = self.bus.problem()
-            {
-                return Err(Error::Stalled(problem));
-            }
-            // Otherwise the commits that wait meanwhile make this node poll.
-            if silent_ticks == OUTAGE_GRACE.as_secs() {
-                tracing::warn!(
-                    "no node has published row changes for {silent_ticks} s; check NATS, and the \
-                     nodes' logs for replication errors"
-                );
-            }
-        };
-        let record = Record::decode(&data)?;
+        let record = self.records.receive().await?;
         if record.origin != self.origin {
             let message = "Postgres has restarted, or the nodes use different databases";
             return Err(Error::Unavailable(message.into()));

@@ -5,37 +5,27 @@
 //! transaction, so every follower finds a range missing and reads its results again.
 
 use std::convert::Infallible;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use database::Error;
+use row_log::{BATCH_BYTES, Writer};
 use tokio::time::sleep;
 use tracing::{info, warn};
 
 use super::record::Assembler;
-use super::{Member, NAME, origin, slot, unavailable};
+use super::{Member, origin, slot};
 use crate::client::connection::Connection;
 use crate::engine::Postgres;
 use crate::failure::Failure;
 use crate::replication::{Received, Replication, SILENCE_SECONDS, acknowledge, seconds, silent};
 
-/// Longer than the interval at which other nodes try for the lease, so that they get a turn.
-const FAILURE_PAUSE: Duration = Duration::from_secs(1);
+const UNREACHABLE_PAUSE: Duration = Duration::from_secs(1);
 
 /// How many turns a node starts at one position before it replaces the slot. A failover or a lost
 /// connection costs one.
 const TURNS_PER_POSITION_MAX: u32 = 3;
 
 const PUBLICATION_POLL: Duration = Duration::from_millis(100);
-
-/// A record takes no further transactions beyond this size.
-const BATCH_BYTES: usize = 1 << 20;
-
-/// Keeps a record well within the log's size, whatever `transaction_bytes` is.
-const TRANSACTION_BYTES_MAX: usize = 64 << 20;
-
-/// Keeps a record well within the 1,000 messages that NATS stores atomically.
-const TRANSACTION_MESSAGES_MAX: usize = 256;
 
 impl Postgres {
     /// Takes this node's turns at reading the cluster's slot, until the future is dropped. Returns
@@ -47,7 +37,7 @@ impl Postgres {
         if self.control.options.capture == database::CaptureMode::Poll {
             return;
         }
-        let mut last_error = None;
+        let mut candidate = member.log.candidate("the cluster's replication slot");
         let mut turns = Turns::default();
         loop {
             // A slot that is older than the publication cannot be decoded.
@@ -59,33 +49,18 @@ impl Postgres {
                     continue;
                 }
                 Err(_reported_by_the_follower) => {
-                    sleep(FAILURE_PAUSE).await;
+                    sleep(UNREACHABLE_PAUSE).await;
                     continue;
                 }
             }
-            let lease = member.bus.elect(NAME).await;
-            let error = tokio::select! {
-                biased;
-                () = lease.lost() => None,
-                Err(error) = Box::pin(self.read_slot(member, &mut turns)) => Some(error),
-            };
-            drop(lease);
-            let was_reading = member.is_leader.swap(false, Ordering::Relaxed);
-            match &error {
-                None => info!("no longer reading the cluster's replication slot"),
-                Some(_) if !was_reading && error == last_error => {}
-                Some(error) => warn!(%error, "cannot read the cluster's replication slot"),
-            }
-            if error.is_some() {
-                sleep(FAILURE_PAUSE).await;
-            }
-            last_error = error;
+            let copy = Box::pin(self.read_slot(member, &mut turns));
+            candidate.take_turn(copy).await;
         }
     }
 
     async fn read_slot(&self, member: &Member, turns: &mut Turns) -> Result<Infallible, Error> {
         let mut replication = Replication::connect(&self.replication).await?;
-        let name = slot::name(member.bus.name(), replication.database_oid);
+        let name = slot::name(member.log.bus().name(), replication.database_oid);
         let origin = origin(&replication);
         replication.configure(&self.control.options).await?;
         let position = slot::take_over(&self.control, &name).await?;
@@ -106,9 +81,8 @@ impl Postgres {
             let connection = replication.start(&name).await?;
             // No other node can move the position while this connection has the slot.
             let from = slot::confirmed(&self.control, &name).await?;
-            let limit = member.bus.client().max_payload() * TRANSACTION_MESSAGES_MAX;
-            let limit = limit.min(TRANSACTION_BYTES_MAX);
-            let limit = limit.min(self.control.options.transaction_bytes);
+            let configured = self.control.options.transaction_bytes;
+            let limit = member.log.transaction_bytes_max(configured);
             let reader = SlotReader {
                 connection,
                 assembler: Assembler::new(origin, from, limit),
@@ -116,8 +90,7 @@ impl Postgres {
                 stored: from,
             };
             info!(slot = name, "reading the cluster's replication slot");
-            member.is_leader.store(true, Ordering::Relaxed);
-            reader.copy(member).await
+            reader.copy(member.log.writer().await?).await
         };
         let Err(failure): Result<Infallible, Failure> = copy.await;
         // The publication did not exist at the slot's position, and never will.
@@ -157,8 +130,7 @@ struct SlotReader {
 
 impl SlotReader {
     /// Appends one record at a time. Whatever arrives meanwhile goes into the next.
-    async fn copy(mut self, member: &Member) -> Result<Infallible, Failure> {
-        let mut end = member.log.head().await.map_err(unavailable)?.cursor;
+    async fn copy(mut self, mut writer: Writer<'_>) -> Result<Infallible, Failure> {
         let (mut seconds, mut silent_ticks) = (seconds(), 0);
         while silent_ticks < SILENCE_SECONDS {
             let is_heartbeat = tokio::select! {
@@ -172,9 +144,9 @@ impl SlotReader {
             }
             if is_heartbeat || self.assembler.has_progress() {
                 let record = self.assembler.take();
-                // This fails if a successor has appended, which fences a leader that was paused.
-                let appended = member.log.append(record.encode().into(), Some(&end)).await;
-                (end, self.stored) = (appended.map_err(unavailable)?, record.to);
+                let position = record.to;
+                writer.append(record).await?;
+                self.stored = position;
             }
             if is_heartbeat {
                 acknowledge(&mut self.connection, self.stored, true);

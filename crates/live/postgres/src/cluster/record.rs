@@ -11,20 +11,8 @@ use serde::{Deserialize, Serialize};
 use crate::pgoutput::{Reassembler, truncate_message};
 use crate::reader::{Malformed, Reader};
 
-const FORMAT: u8 = 1;
-
-/// The transactions that committed after `from`, up to and including `to`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Record {
-    /// Identifies the database, its timeline and the start of its server.
-    pub origin: String,
-    /// The position before the record.
-    pub from: u64,
-    /// The position after it. Equal to `from` in a heartbeat.
-    pub to: u64,
-    /// In commit order.
-    pub transactions: Vec<Transaction>,
-}
+/// Its origin identifies the database, its timeline and the start of its server.
+pub type Record = row_log::Record<Transaction>;
 
 /// One committed transaction.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,26 +26,8 @@ pub struct Transaction {
     pub messages: Vec<Vec<u8>>,
 }
 
-impl Record {
-    /// Encodes it as `docs/formats.md` describes.
-    pub fn encode(&self) -> Vec<u8> {
-        postcard::to_extend(self, vec![FORMAT]).expect("a record is plain data")
-    }
-
-    /// Fails if the record is damaged or has another format.
-    pub fn decode(data: &[u8]) -> Result<Self, Error> {
-        let problem = match data {
-            [FORMAT, body @ ..] => match postcard::from_bytes(body) {
-                Ok(record) => return Ok(record),
-                Err(error) => format!("is damaged: {error}"),
-            },
-            [format, ..] => format!("has the unknown format {format}; upgrade this node"),
-            [] => "is empty".to_owned(),
-        };
-        Err(Error::Unavailable(format!(
-            "a record in the cluster's stream of row changes {problem}"
-        )))
-    }
+impl row_log::Transaction for Transaction {
+    const FORMAT: u8 = 1;
 }
 
 /// Collects the messages of a replication connection into consecutive records.
@@ -86,12 +56,7 @@ impl Assembler {
     /// Starts after the position `from`. `limit` bounds the row changes of one transaction.
     pub fn new(origin: String, from: u64, limit: usize) -> Self {
         Self {
-            record: Record {
-                origin,
-                from,
-                to: from,
-                transactions: Vec::new(),
-            },
+            record: Record::at(origin, from),
             reassembler: Reassembler::new(limit),
             relations: BTreeMap::new(),
             limit,
@@ -163,18 +128,12 @@ impl Assembler {
 
     /// Returns everything that was committed since the last call.
     pub fn take(&mut self) -> Record {
-        let next = Record {
-            origin: self.record.origin.clone(),
-            from: self.record.to,
-            to: self.record.to,
-            transactions: Vec::new(),
-        };
-        std::mem::replace(&mut self.record, next)
+        self.record.take()
     }
 
     /// True if the next record would advance the position.
     pub const fn has_progress(&self) -> bool {
-        self.record.to > self.record.from
+        self.record.has_progress()
     }
 
     fn commit(&mut self, seq: u64, message: &[u8]) -> Result<(), Malformed> {
