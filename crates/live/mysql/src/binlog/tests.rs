@@ -282,16 +282,18 @@ fn positions_grow_beyond_4_gib_and_into_the_next_file() {
 #[test]
 fn statements_are_judged_by_their_words() {
     let all = Some(&[PROJECTS, TASKS][..]);
+    let tasks = Some(&[TASKS][..]);
+    let nothing = Some(&[][..]);
     let schema_change = None;
     for (database, sql, invalidated) in [
-        ("app", "/* a */ TRUNCATE `tasks`", Some(&[TASKS][..])),
-        ("other", "truncate tasks", Some(&[])),
-        ("other", "truncate app.tasks", Some(&[TASKS])),
+        ("app", "/* a */ TRUNCATE `tasks`", tasks),
+        ("other", "truncate tasks", nothing),
+        ("other", "truncate app.tasks", tasks),
         ("other", "-- a\nupdate b set c = 1", all),
         ("app", "ANALYZE UPDATE b set c = 1", all),
-        ("app", "ANALYZE TABLE tasks", Some(&[])),
-        ("app", "alter table tasks_old add a int", Some(&[])),
-        ("app", "grant select on tasks to a", Some(&[])),
+        ("app", "ANALYZE TABLE tasks", nothing),
+        ("app", "alter table tasks_old add a int", nothing),
+        ("app", "grant select on tasks to a", nothing),
         ("app", "rename table a to b, c to Tasks", schema_change),
         ("app", "/*!40000 ALTER TABLE tasks FORCE */", schema_change),
         ("app", "/*M! DROP TABLE tasks */", schema_change),
@@ -301,7 +303,7 @@ fn statements_are_judged_by_their_words() {
             schema_change,
         ),
         ("", "DROP DATABASE `app`", schema_change),
-        ("other", "drop database other", Some(&[])),
+        ("other", "drop database other", nothing),
     ] {
         let decoded = Log::new(4, usize::MAX).push(&[gtid(), query_in(database, sql)]);
         let expected = invalidated.map(|ids| BTreeSet::from_iter(ids.iter().copied()));
