@@ -97,8 +97,8 @@ impl Delivery {
         }
     }
 
-    /// Takes one commit for all that the log has up to `end`, which invalidates every table. It does
-    /// nothing if the sink is there already.
+    /// Takes one commit for all that the log has up to `end`, which invalidates every table. It
+    /// does nothing if the sink is there already.
     pub(crate) fn skip_to(&self, end: u64) {
         self.skip(&mut lock(&self.state), end);
     }
