@@ -22,6 +22,7 @@ use serde_json::{Value, json};
 use tidings_http::tls::{self, TlsStream};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpSocket;
+use tokio::sync::Semaphore;
 use wire::websocket::{self, Decoder, Message};
 use wire::{Cursor, Epoch, Seq};
 
@@ -32,6 +33,10 @@ const BACKLOG: u32 = 65_535;
 
 /// Room for a client's `subscribe` frame.
 const MESSAGE_BYTES_MAX: usize = 256;
+
+/// As many as Tidings allows one address. Without a limit, the handshakes of a burst would all
+/// advance together, and on a slow machine all reach their clients' deadline together.
+static HANDSHAKES: Semaphore = Semaphore::const_new(512);
 
 static SUBSCRIBERS: Mutex<Vec<UnboundedSender<Event>>> = Mutex::new(Vec::new());
 
@@ -53,6 +58,7 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<()> {
         let (socket, config) = (listener.accept().await?.0, config.clone());
         socket.set_nodelay(true)?;
         tokio::spawn(async move {
+            let _permit = HANDSHAKES.acquire().await?;
             let stream = TlsStream::accept(socket, config).await?;
             let (is_http2, stream) = (stream.is_http2(), TokioIo::new(stream));
             let service = service_fn(respond);
