@@ -24,7 +24,7 @@ def test_a_view_of_ten_statements_runs_eleven_on_the_tables_and_none_on_the_cata
 
     def logged_view():
         start = log.stat().st_size
-        visitors.view_live(is_rendered=False)
+        visitors.view_live()
         text = log.read_bytes()[start:].decode()
         return re.findall(r"LOG:  execute \S+ (.*(?:\n\t.*)*)", text)
 

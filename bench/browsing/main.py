@@ -1,0 +1,43 @@
+"""The parts `browsing` and `mysql`. It needs Linux, and `tests/support` in `PYTHONPATH`.
+
+`deployment` starts the servers and the Django application in `tracker`. `visitors` opens its pages,
+each a `page`, and writes to their rows. `costs`, `delays` and `databases` take the figures.
+"""
+
+import asyncio
+import gc
+import resource
+from argparse import ArgumentParser
+from pathlib import Path
+
+import costs
+import databases
+import delays
+from run import Run
+
+
+async def browsing(run: Run) -> None:
+    await costs.views(run)
+    await delays.measure(run)
+    await costs.idle_pages(run)
+
+
+PARTS = {"browsing": browsing, "mysql": databases.measure}
+
+
+def main() -> None:
+    parser = ArgumentParser(description=__doc__)
+    parser.add_argument("part", choices=PARTS)
+    parser.add_argument("binary", type=Path)
+    parser.add_argument("--baseline", type=Path)
+    parser.add_argument("--quick", action="store_true")
+    arguments = parser.parse_args()
+    _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
+    # A collection among thousands of pages would count as their delay.
+    gc.set_threshold(100_000)
+    asyncio.run(PARTS[arguments.part](Run(arguments.binary, arguments.baseline, arguments.quick)))
+
+
+if __name__ == "__main__":
+    main()

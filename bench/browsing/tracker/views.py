@@ -1,0 +1,69 @@
+"""The pages. Each of a signed-in user also reads its session, that user, and the notices."""
+
+from typing import Any
+from uuid import uuid4
+
+from django.contrib.auth.decorators import login_required
+from django.http import HttpRequest, HttpResponse
+from django.shortcuts import get_object_or_404, render
+from django.urls import path
+from django.views.decorators.cache import cache_page
+
+from .models import Issue, Note, Notice, Project
+
+
+def page(request: HttpRequest, template: str, **context: Any) -> HttpResponse:
+    notices = Notice.objects.order_by("-id")[:5]
+    return render(request, template, {"user": request.user, "notices": notices, **context})
+
+
+def list_context(project_id: int) -> dict[str, Any]:
+    project = get_object_or_404(Project, pk=project_id)
+    issues = project.issues.select_related("assignee").prefetch_related("comments", "labels")
+    return {
+        "project": project,
+        "open_count": project.issues.filter(is_done=False).count(),
+        "issues": issues.order_by("priority", "id")[:25],
+    }
+
+
+@login_required
+def issue_list(request: HttpRequest, project_id: int) -> HttpResponse:
+    return page(request, "list.html", **list_context(project_id))
+
+
+@cache_page(600)
+def public_list(request: HttpRequest, project_id: int) -> HttpResponse:
+    response = render(request, "list.html", list_context(project_id))
+    response["Render-Id"] = uuid4().hex
+    return response
+
+
+@login_required
+def issue_detail(request: HttpRequest, issue_id: int) -> HttpResponse:
+    issue = get_object_or_404(Issue.objects.select_related("project", "assignee"), pk=issue_id)
+    comments = issue.comments.select_related("author").order_by("id")
+    return page(request, "detail.html", issue=issue, comments=comments)
+
+
+@login_required
+def report(request: HttpRequest, project_id: int) -> HttpResponse:
+    """Its template counts the comments of each issue: an N+1 loop."""
+    project = get_object_or_404(Project, pk=project_id)
+    return page(request, "report.html", project=project, issues=project.issues.order_by("id")[:5])
+
+
+@login_required
+def notes(request: HttpRequest, **key: Any) -> HttpResponse:
+    return page(request, "notes.html", notes=Note.objects.filter(**key).order_by("id"))
+
+
+urlpatterns = [
+    path("projects/<int:project_id>/", issue_list),
+    path("public/<int:project_id>/", public_list),
+    path("issues/<int:issue_id>/", issue_detail),
+    path("reports/<int:project_id>/", report),
+    path("notes/integer/<int:tenant>/", notes),
+    path("notes/UUID/<uuid:tenant_uuid>/", notes),
+    path("notes/text/<slug:tenant_slug>/", notes),
+]
