@@ -56,7 +56,7 @@ async def browse(visitors: Visitors, projects: range) -> Cost:
         write = visitors.rename_issues(group[0])
         if visitors.followers:
             await write.until_shown(pages[:1])
-            await pages[0].until(lambda page=pages[0]: page.is_resting)
+            await pages[0].until(lambda page: page.is_resting)
         visitors.close(pages)
     await visitors.rest()
     return Cost.so_far(visitors).per(start, len(projects))
@@ -67,11 +67,15 @@ async def views(run: Run) -> None:
     async with AsyncExitStack() as stack:
         sides = [await stack.enter_async_context(visit("postgres", binary)) for binary in binaries]
         plain, live, *earlier = await view_costs(run, sides, VIEWS_PER_TURN)
-    old = earlier[0] if earlier else None
     report("view, Postgres CPU", "ms", live.database, floor=plain.database)
-    old_ratio = old and old.database / plain.database
-    report("view, Postgres CPU ratio", "×", live.database / plain.database, old_ratio, aim=1.6)
-    report("view, server CPU", "ms", live.server, old and old.server, aim=old and old.server / 2)
+    ratio = live.database / plain.database
+    if earlier:
+        [old] = earlier
+        report("view, Postgres CPU ratio", "×", ratio, floor=old.database / plain.database, aim=1.6)
+        report("view, server CPU", "ms", live.server, floor=old.server, aim=old.server / 2)
+    else:
+        report("view, Postgres CPU ratio", "×", ratio, aim=1.6)
+        report("view, server CPU", "ms", live.server)
 
 
 async def idle_pages(run: Run) -> None:

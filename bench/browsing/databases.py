@@ -126,7 +126,7 @@ async def check_notes(visitors: Visitors) -> None:
     visitors.app.sql(f"delete from tracker_tenant where id <= {last}")
     async with asyncio.timeout(PATIENCE_S):
         for page in pages:
-            await page.until(lambda page=page: "No notes" in page.body)
+            await page.until(lambda page: "No notes" in page.body)
     visitors.close(pages)
 
 

@@ -13,7 +13,7 @@ from typing import NamedTuple
 from page import Page
 from run import Run, report
 from tracker.keys import first_issue
-from visitors import Visitors, Write, visit
+from visitors import Visitors, visit
 
 CACHED_VIEWERS = 1000
 UNCACHED_VIEWERS = 200
@@ -70,7 +70,7 @@ async def beside_crowd(
     """
     write = visitors.rename_issues(1)
     all_current = asyncio.create_task(write.until_shown(crowd, cap_s))
-    while not all_current.done() and current_count(crowd, write) < len(crowd) // 10:
+    while not all_current.done() and sum(map(write.is_shown, crowd)) < len(crowd) // 10:
         await asyncio.sleep(0.05)
     other_write = visitors.rename_issues(2)
     current_s = await other_write.until_shown([other], cap_s)
@@ -79,10 +79,6 @@ async def beside_crowd(
         Figure("other page signalled", "s", signal_s, 1),
         Figure("other page current", "s", current_s, 1),
     ]
-
-
-def current_count(pages: list[Page], write: Write) -> int:
-    return sum(page.revision >= write.revision for page in pages)
 
 
 async def after_lock(run: Run, visitors: Visitors, cap_s: float | None) -> Rounds:

@@ -27,6 +27,8 @@ class Page:
         self.user = user
         self.headers: dict[str, str] = {}
         self.body = ""
+        # The number of the latest write that it shows.
+        self.revision = 0
         self.requests = 0
         self.signal_times: list[float] = []
         # True while its subscription is acknowledged, and has had no signal.
@@ -37,13 +39,8 @@ class Page:
         # An earlier subscription, which stays until the next is acknowledged.
         self._held_scope: str | None = None
 
-    @property
-    def revision(self) -> int:
-        """The number of the latest write that it shows."""
-        return max(map(int, re.findall(r"revision (\d+)", self.body)), default=0)
-
-    async def until(self, condition: Callable[[], bool]) -> None:
-        while not condition():
+    async def until(self, condition: Callable[["Page"], bool]) -> None:
+        while not condition(self):
             self._progress.clear()
             await self._progress.wait()
 
@@ -61,6 +58,7 @@ class Page:
         status, *fields = head.split("\r\n")
         assert " 200 " in status, f"{self.path} responded with {status!r}"
         self.headers = dict(field.split(": ", 1) for field in fields)
+        self.revision = max(map(int, re.findall(r"revision (\d+)", self.body)), default=0)
         self.requests += 1
         self._progress.set()
 

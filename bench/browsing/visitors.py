@@ -26,6 +26,9 @@ class Write:
     revision: int
     sent_at: float
 
+    def is_shown(self, page: Page) -> bool:
+        return page.revision >= self.revision
+
     async def until_shown(self, pages: Iterable[Page], cap_s: float | None = None) -> float:
         """Returns the seconds until the last page shows it, up to `cap_s`.
 
@@ -34,7 +37,7 @@ class Write:
         with suppress(TimeoutError):
             async with asyncio.timeout_at(self.sent_at + (cap_s or PATIENCE_S)):
                 for page in pages:
-                    await page.until(lambda page=page: page.revision >= self.revision)
+                    await page.until(self.is_shown)
                 return monotonic() - self.sent_at
         assert cap_s, f"{page.path} is still stale after {PATIENCE_S} s"
         return cap_s
@@ -61,7 +64,7 @@ class Visitors:
             await page.load()
             if self.app.process:
                 self.followers[page] = self._tasks.create_task(page.follow(self.app.url))
-                await page.until(lambda: page.is_resting or bool(page.signal_times))
+                await page.until(lambda page: page.is_resting or bool(page.signal_times))
         return page
 
     async def open_all(self, visits: Iterable[tuple[str, int | None]]) -> list[Page]:
@@ -87,7 +90,7 @@ class Visitors:
         async with asyncio.timeout(PATIENCE_S):
             while True:
                 for page in self.followers:
-                    await page.until(lambda page=page: page.is_resting)
+                    await page.until(lambda page: page.is_resting)
                 requests = self.requests()
                 await asyncio.sleep(QUIET_S)
                 if self.requests() == requests and all(page.is_resting for page in self.followers):
