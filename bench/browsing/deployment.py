@@ -19,6 +19,8 @@ from waiting import wait_or_kill
 
 HERE = Path(__file__).resolve().parent
 WORKERS = 4
+# Gunicorn's default, which it does not apply to a socket that it is given.
+BACKLOG = 2048
 
 # The tests' servers have less than these defaults.
 MYSQL_SETTINGS = {
@@ -78,7 +80,7 @@ def start_tidings(app: App, binary: Path) -> dict[str, str]:
 @contextmanager
 def gunicorn(folder: Path, env: dict[str, str]) -> Iterator[int]:
     """Yields its port, where requests wait until the workers have started."""
-    with socket.create_server(("127.0.0.1", 0)) as listener:
+    with socket.create_server(("127.0.0.1", 0), backlog=BACKLOG) as listener:
         port = listener.getsockname()[1]
         command = [sys.executable, "-B", "-m", "gunicorn", "--preload", f"--workers={WORKERS}"]
         command += [f"--bind=fd://{listener.fileno()}", "--no-control-socket", "--log-level=error"]
