@@ -1,14 +1,11 @@
 //! The parts that are measured by a script in `bench/clients`, which drives Chromium.
 
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
-use anyhow::{Context, ensure};
-use serde_json::Value;
+use anyhow::Context;
 
 use crate::report::{Figure, Section};
-
-const UNITS: [&str; 6] = ["KiB", "MiB", "ms", "renders", "rows", "s"];
 
 pub(crate) fn library(binary: &Path, is_quick: bool) -> anyhow::Result<Section> {
     Ok(Section {
@@ -44,30 +41,11 @@ pub(crate) fn client(binary: &Path, is_quick: bool) -> anyhow::Result<Section> {
     })
 }
 
-/// Runs a script that prints each figure as a line of JSON.
 fn run(script: &str, binary: &Path, is_quick: bool) -> anyhow::Result<Vec<Figure>> {
-    let output = Command::new("node")
-        .arg(script)
+    let mut node = Command::new("node");
+    node.arg(script)
         .args(is_quick.then_some("--quick"))
-        .env("TIDINGS_BIN", binary)
-        .stderr(Stdio::inherit())
-        .output()
-        .context("run node")?;
-    ensure!(
-        output.status.success(),
-        "{script} failed; it needs Chromium, and `npm ci` in clients/js"
-    );
-    let lines = String::from_utf8(output.stdout)?;
-    let figure = |line| parse(line).with_context(|| format!("invalid figure: {line}"));
-    lines.lines().map(figure).collect()
-}
-
-fn parse(line: &str) -> Option<Figure> {
-    let json: Value = serde_json::from_str(line).ok()?;
-    let unit = UNITS.into_iter().find(|unit| json["unit"] == *unit)?;
-    Some(Figure {
-        floor: json["floor"].as_f64(),
-        aim: json["aim"].as_f64(),
-        ..Figure::new(json["name"].as_str()?, unit, json["value"].as_f64()?)
-    })
+        .env("TIDINGS_BIN", binary);
+    crate::script::figures(&mut node)
+        .with_context(|| format!("{script} needs Chromium, and `npm ci` in clients/js"))
 }

@@ -7,6 +7,7 @@
 mod bare;
 mod blaster;
 mod browser;
+mod browsing;
 mod clock;
 mod cluster;
 mod comeback;
@@ -30,6 +31,7 @@ mod results;
 mod resuming_socket;
 mod runner;
 mod scenario;
+mod script;
 mod soak;
 mod spread;
 mod tls;
@@ -56,7 +58,7 @@ struct Arguments {
     /// The server to measure.
     #[arg(long, default_value_os_t = target_dir().join("release/tidings"))]
     binary: PathBuf,
-    /// Another build of the server, for `compare`, `documents`, `orm` and `untidy`.
+    /// Another build of the server, for `browsing`, `compare`, `documents`, `orm` and `untidy`.
     #[arg(long)]
     baseline: Option<PathBuf>,
     /// Write the results and a preview of the page here, and leave the repository unchanged.
@@ -93,6 +95,8 @@ fn target_dir() -> PathBuf {
 enum Part {
     /// Every part that the benchmark page shows, except `soak`.
     All,
+    /// Views, idle pages, crowds and locks, in a Django application with the default settings.
+    Browsing,
     /// Every `cluster-*` part, and `relay`.
     Cluster,
     /// Appends on three JetStream replicas, beside one message per append.
@@ -140,6 +144,8 @@ enum Part {
     /// A live page's update beside Idiomorph, and the cost of its loader.
     LivePage,
     Memory,
+    /// The application of `browsing` on MySQL and MariaDB, beside Postgres.
+    Mysql,
     /// Long lists, new forms, a migration and other tenants' writes, with the SQL of ORMs.
     Orm,
     /// Other servers beside ours; takes long, so it runs when it is named.
@@ -231,8 +237,8 @@ impl Part {
 
     /// The members of `all`, most important first.
     const PAGE: &str = "endpoints-load endpoints-open endpoints-cost endpoints-stampede \
-        endpoints-memory tracker tracker-reads tracker-load tracker-restart tracker-label shop \
-        untidy tracker-skip \
+        endpoints-memory browsing mysql tracker tracker-reads tracker-load tracker-restart \
+        tracker-label shop untidy tracker-skip \
         tracker-drizzle orm large-result tls documents topics tls-restart query-latency \
         events-append query-restart events-watch latency cluster-latency cluster-failover \
         cluster-append query-matcher comeback proxy throughput library restore client live-page \
@@ -362,6 +368,7 @@ async fn measure(part: Part, arguments: &Arguments) -> anyhow::Result<Section> {
     };
     let progress: &dyn Fn(&str) = &|text| eprintln!("  {text}");
     let section = match part {
+        Part::Browsing => browsing::browsing(arguments)?,
         Part::Client => browser::client(binary, is_quick)?,
         Part::ClusterAppend => {
             on_one_thread(events::append::replicated::measure(binary, is_quick))?
@@ -386,6 +393,7 @@ async fn measure(part: Part, arguments: &Arguments) -> anyhow::Result<Section> {
         Part::Library => browser::library(binary, is_quick)?,
         Part::LivePage => browser::live_page(binary, is_quick)?,
         Part::Memory => scenario::memory(binary, extent).await?,
+        Part::Mysql => browsing::mysql(arguments)?,
         Part::Peers => peers::measure(binary, is_quick, progress)?,
         Part::Proxy => forward::forward(binary, extent.turns, progress).await?,
         Part::QueryLatency => queries::latency::measure(binary, is_quick, progress).await?,
