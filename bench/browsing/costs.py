@@ -11,7 +11,7 @@ from usage import cpu_ms
 from visitors import WARM_UP_PAGES, Visitors, own_page, visit
 
 VIEWS_PER_WRITE = 20
-VIEWS_PER_TURN = 100
+VIEWS_PER_TURN = 80
 IDLE_PAGES = (300, 3000)
 # The default of `limits.web.heartbeat_ms`, so that each window has every page's heartbeat.
 IDLE_WINDOW_S = 15

@@ -18,10 +18,10 @@ from waiting import PATIENCE_S
 DATABASES = {"postgres": "Postgres", "mysql": "MySQL", "mariadb": "MariaDB"}
 PAGES = 100
 VIEWS_PER_TURN = 60
-COMMITS = 200
-COMMIT_INTERVAL_S = 0.05
+COMMITS = 150
+# Longer than a render, so that no signal waits for the default `refetch_budget`.
+COMMIT_INTERVAL_S = 0.1
 BULK_ROWS = 1_000_000
-BULK_COMMIT_INTERVAL_S = 0.1
 WATCHED_TENANTS = range(1, 11)
 # Nothing shows that Tidings has found a write irrelevant. A relevant one takes a hundredth of this.
 SETTLE_S = 1
@@ -146,7 +146,7 @@ async def bulk_insert(run: Run, visitors: Visitors, pages: list[Page], figures: 
     running_at = monotonic()
     for page in cycle(pages):
         changes.append(asyncio.create_task(change(visitors, page)))
-        await asyncio.sleep(BULK_COMMIT_INTERVAL_S)
+        await asyncio.sleep(COMMIT_INTERVAL_S)
         if not inserting.done():
             running_at = monotonic()
         elif monotonic() > running_at + 3:
