@@ -1,6 +1,6 @@
 //! The stream of committed changes.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::catalog::{Catalog, Table, TableId};
@@ -105,9 +105,27 @@ pub struct Commit {
     /// Tables with further changes that are not listed, as after TRUNCATE or above
     /// [`Options::transaction_bytes`](crate::Options::transaction_bytes).
     pub invalidated: BTreeSet<TableId>,
+    /// For some of those tables, what is known of the unlisted changes, as after a MySQL cascade.
+    /// Each such row has matched one pattern before, and matches one after unless it is deleted.
+    /// A pattern has [`Value::Unchanged`] for any value. Dropping an entry only costs reads.
+    pub patterns: BTreeMap<TableId, Vec<Row>>,
     /// In SQLite, a key for each write after its first, up to a limit. A reader may have seen
     /// values between those writes, which no change shows.
     pub rewritten: Vec<(TableId, Row)>,
+}
+
+impl Commit {
+    /// The [`patterns`](Self::patterns) of an invalidated table. Without any, all rows can differ.
+    pub fn patterns_of(&self, table: TableId) -> &[Row] {
+        self.patterns.get(&table).map_or(&[], Vec::as_slice)
+    }
+
+    /// The approximate memory that its changes and patterns use.
+    pub fn bytes(&self) -> usize {
+        let patterns = self.patterns.values().flatten();
+        let changes = self.changes.iter().map(Change::bytes);
+        changes.chain(patterns.map(|row| Value::bytes(row))).sum()
+    }
 }
 
 /// Removes the row with `old_key`, if there is one, and then adds `row`.

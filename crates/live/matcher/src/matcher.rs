@@ -436,8 +436,8 @@ impl Matcher {
         for &table in &commit.invalidated {
             self.index.hot_rows.clear();
             for id in self.index.get(Term::Table(table)) {
-                get(&mut self.instances, id).invalidate(table);
-                touched.push(id);
+                let instance = get(&mut self.instances, id);
+                touched.extend(instance.invalidate(table, commit).then_some(id));
             }
         }
         let mut found = Vec::new();
@@ -452,6 +452,10 @@ impl Matcher {
                 instance.apply(change, commit.seq, &mut self.index);
                 touched.extend((was_untouched && instance.effect != Effect::None).then_some(id));
             }
+        }
+        if !commit.invalidated.is_empty() {
+            // An unlisted change can follow the listed ones.
+            self.index.hot_rows.clear();
         }
         touched
     }

@@ -311,13 +311,19 @@ impl Instance {
         }
     }
 
-    /// Notes that one of its tables changed in an unknown way.
-    pub(super) fn invalidate(&mut self, table: TableId) {
+    /// Notes that `commit` has unlisted changes to `table`. Returns false if they cannot matter.
+    pub(super) fn invalidate(&mut self, table: TableId, commit: &Commit) -> bool {
+        let contents = self.contents.as_ref().filter(|_| self.window.is_none());
+        let patterns = commit.patterns_of(table);
+        if contents.is_some_and(|contents| contents.read_set.rules_out(table, patterns)) {
+            return false;
+        }
         self.effect = Effect::Stale;
         self.effect_table = table;
         if let Some(contents) = &mut self.contents {
             contents.read_set.invalidate_table(table);
         }
+        true
     }
 
     /// Notes that the commit which arrived at `received` has made it stale. A running read may
@@ -348,7 +354,7 @@ impl Instance {
     pub(super) fn replay(&mut self, commit: &Commit, limits: &Limits, index: &mut Index) -> Effect {
         for table in commit.invalidated.iter().rev() {
             if self.terms.contains(&Term::Table(*table).id()) {
-                self.invalidate(*table);
+                self.invalidate(*table, commit);
             }
         }
         for change in &commit.changes {

@@ -59,8 +59,8 @@ pub(super) enum Write {
     Change(Change),
     /// See [`Commit::rewritten`].
     Rewrite(Row),
-    /// See [`Commit::invalidated`].
-    Invalidation,
+    /// See [`Commit::patterns_of`].
+    Invalidation(Vec<Row>),
 }
 
 impl Write {
@@ -69,7 +69,7 @@ impl Write {
             + match self {
                 Self::Change(change) => change.bytes(),
                 Self::Rewrite(key) => Value::bytes(key),
-                Self::Invalidation => 0,
+                Self::Invalidation(rows) => rows.iter().map(|row| Value::bytes(row)).sum(),
             }
     }
 }
@@ -129,7 +129,8 @@ impl CommitLog {
             }
         };
         for table in &commit.invalidated {
-            add(*table, &|| Write::Invalidation);
+            let patterns = commit.patterns_of(*table);
+            add(*table, &|| Write::Invalidation(patterns.to_vec()));
         }
         for change in &commit.changes {
             add(change.table, &|| Write::Change(change.clone()));

@@ -357,7 +357,7 @@ impl<'a> TableChange<'a> {
             }
             Write::Change(change) => read_set.is_touched_by_inverse(index, change),
             Write::Rewrite(key) => !has_same_rows || read_set.lists_key(index, key),
-            Write::Invalidation => true,
+            Write::Invalidation(patterns) => !read_set.rules_out(self.id, patterns),
         })
     }
 }

@@ -221,7 +221,8 @@ impl RecordedResult {
                 is_touched.then_some((Reason::Unsure, Trigger::RewrittenRow))
             }
             _ if entry.seq > self.read_at => None,
-            Write::Invalidation => Some((Reason::Changed, Trigger::WriteDuringRequest)),
+            Write::Invalidation(patterns) if read_set.rules_out(table, patterns) => None,
+            Write::Invalidation(_) => Some((Reason::Changed, Trigger::WriteDuringRequest)),
             Write::Change(change) if !read_set.is_touched_by_inverse(index, change) => None,
             Write::Change(change) if change.old_key.is_some() && change.old_row.is_none() => {
                 Some((Reason::Unsure, Trigger::NoOldValues))

@@ -98,16 +98,17 @@ impl Digests {
     /// Takes the next commit of the stream.
     pub(crate) fn record(&mut self, commit: &Commit) {
         let all_of = |table: TableId| (table, 0)..=(table, u64::MAX);
-        for id in &commit.invalidated {
-            for (_, table) in self.tables.range_mut(all_of(*id)) {
-                table.clear();
-            }
-        }
         let mut has_recorded = false;
         for change in &commit.changes {
             for (_, table) in self.tables.range_mut(all_of(change.table)) {
                 table.record(change, commit.seq);
                 has_recorded = true;
+            }
+        }
+        // An unlisted change can follow the listed ones.
+        for id in &commit.invalidated {
+            for (_, table) in self.tables.range_mut(all_of(*id)) {
+                table.clear();
             }
         }
         if has_recorded {
@@ -126,12 +127,12 @@ impl Digests {
             table.insert(&trace.table_row(row), head);
         }
         for commit in later {
-            if commit.invalidated.contains(&reach.id) {
-                table.clear();
-            }
             let changes = commit.changes.iter();
             for change in changes.filter(|change| change.table == reach.id) {
                 table.record(change, head);
+            }
+            if commit.invalidated.contains(&reach.id) {
+                table.clear();
             }
         }
         self.tables.insert((reach.id, id), table);

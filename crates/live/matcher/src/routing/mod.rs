@@ -36,6 +36,7 @@ mod hot_rows;
 mod index;
 mod join;
 mod key_filter;
+mod patterns;
 mod read_set;
 mod shown;
 mod store;

@@ -175,7 +175,7 @@ impl ReadSet {
     /// Applies a commit that was not routed through the index.
     pub(crate) fn replay(&mut self, commit: &Commit) {
         for table in &commit.invalidated {
-            if self.depends_on(*table) {
+            if self.depends_on(*table) && !self.rules_out(*table, commit.patterns_of(*table)) {
                 self.invalidate_table(*table);
             }
         }

@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use database::{Change, Commit, ResumeId, Row, Session, Statement, Visibility};
+use database::{Commit, ResumeId, Row, Session, Statement, Visibility};
 
 use super::read::{Read, Tracing};
 use crate::limits::Limits;
@@ -187,12 +187,13 @@ impl Recent {
             return;
         }
         if self.bytes > bytes_max {
+            commit.patterns.clear();
             let changes = std::mem::take(&mut commit.changes);
             commit
                 .invalidated
                 .extend(changes.iter().map(|change| change.table));
         }
-        self.bytes += commit.changes.iter().map(Change::bytes).sum::<usize>();
+        self.bytes += commit.bytes();
         self.commits.push_back(Logged {
             before,
             commit: commit.into(),
@@ -223,12 +224,7 @@ impl Recent {
             .commits
             .pop_front_if(|logged| logged.commit.seq <= oldest)
         {
-            self.bytes -= logged
-                .commit
-                .changes
-                .iter()
-                .map(Change::bytes)
-                .sum::<usize>();
+            self.bytes -= logged.commit.bytes();
         }
         commits
     }

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use database::{Change, Commit, Row, Table, TableId, Value, Visibility};
+use fastrand::Rng;
 use rusqlite::types::{ToSqlOutput, ValueRef};
 use rusqlite::{Connection, params_from_iter};
 use serde::{Deserialize, Serialize};
@@ -25,7 +26,8 @@ pub(super) enum Stream {
     /// Likewise, under `REPLICA IDENTITY FULL`.
     PostgresWithOldRows,
     /// One by one, with old rows, and possibly before they are visible. They become visible in
-    /// their order, but a snapshot has only bounds for its position.
+    /// their order, but a snapshot has only bounds for its position. Most commits that are not
+    /// listed have patterns for some edits, and list the others.
     Mysql(Bounds),
 }
 
@@ -247,6 +249,7 @@ impl Database {
             changes,
             invalidated,
             rewritten: counts.into_keys().collect(),
+            ..Commit::default()
         }
     }
 
@@ -277,15 +280,24 @@ impl Database {
                 row,
             }
         };
-        let listed = transaction
-            .edits
-            .iter()
-            .filter(|edit| !invalidated.contains(&edit.table));
+        let mut rng = Rng::with_seed(seq);
+        let has_cascades = is_mysql && rng.u8(..8) > 0;
+        let mut patterns = BTreeMap::<_, Vec<_>>::new();
+        let mut listed = Vec::new();
+        for edit in &transaction.edits {
+            if !invalidated.contains(&edit.table) || has_cascades && edit.has_key() && rng.bool() {
+                listed.push(edit);
+            } else if has_cascades {
+                let known = patterns.entry(edit.table).or_default();
+                known.extend(edit.patterns(&mut rng));
+            }
+        }
         Commit {
             seq,
             xid: if is_mysql { 0 } else { seq as u32 },
-            changes: listed.map(change).collect(),
+            changes: listed.into_iter().map(change).collect(),
             invalidated,
+            patterns,
             ..Commit::default()
         }
     }
@@ -363,6 +375,21 @@ impl Edit {
             old,
             new: new.map(Rc::new),
         })
+    }
+
+    fn has_key(&self) -> bool {
+        !catalog().tables[self.table].key.is_empty()
+    }
+
+    /// Its rows without some of their values, as after a cascade.
+    fn patterns(&self, rng: &mut Rng) -> Vec<Row> {
+        let mut blur = |value: &Value| match rng.u8(..4) {
+            0 => Value::Unchanged,
+            _ => value.clone(),
+        };
+        let rows = self.old.iter().chain(&self.new);
+        rows.map(|row| row.iter().map(&mut blur).collect())
+            .collect()
     }
 
     fn keys(&self) -> impl Iterator<Item = (TableId, Row)> {

@@ -169,6 +169,17 @@ impl Schedule {
         self
     }
 
+    /// Leaves half of the commits unlisted, which on MySQL gives them patterns.
+    pub(super) fn with_cascades(mut self, seed: u64) -> Self {
+        let mut rng = Rng::with_seed(!seed);
+        for step in &mut self.steps {
+            if let Step::Commit { is_listed, .. } | Step::Undo { is_listed, .. } = step {
+                *is_listed = rng.bool();
+            }
+        }
+        self.on_mysql(Bounds::Both)
+    }
+
     /// Adds switches between streaming and polling, and sometimes a budget.
     pub(super) fn with_polling(mut self, seed: u64) -> Self {
         let mut rng = Rng::with_seed(!seed);

@@ -120,7 +120,7 @@ impl Open {
         }
         let commit = Commit {
             is_visible: ending == Ending::Bookkeeping,
-            ..self.changes.into_commit(seq)
+            ..self.changes.into_commit(seq, coverage)
         };
         Decoded { commit, ending }
     }

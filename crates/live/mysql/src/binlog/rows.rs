@@ -1,6 +1,6 @@
 //! Collects the changes of one transaction from its row events.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use database::{Change, Commit, Row, TableId, Value};
@@ -9,6 +9,14 @@ use super::column::Storage;
 use super::coverage::{Coverage, CoveredTable};
 use super::reader::Reader;
 use crate::schema::Encoding;
+use crate::schema::cascade::{Values, Write};
+
+/// The rows of one transaction whose cascades are narrowed. The matcher tests the patterns of each
+/// against every result on the child.
+const CASCADING_ROWS_MAX: usize = 64;
+
+/// InnoDB's limit for an index, so no foreign key refers to a longer value.
+const KEY_BYTES_MAX: usize = 3_072;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Operation {
@@ -35,6 +43,8 @@ pub(super) struct Changes {
     changes: Vec<Change>,
     bytes: usize,
     invalidated: BTreeSet<TableId>,
+    /// The writes that can cascade to captured tables, each with the name of its own.
+    cascading: Vec<(String, Write)>,
 }
 
 #[derive(Debug)]
@@ -85,14 +95,13 @@ impl Changes {
             return Some(());
         };
         let covered = &table.covered;
-        if operation == Operation::Delete {
-            self.invalidate(&covered.on_delete);
-        }
         let decoded = self.decode(&table, reader, operation, format, bytes_max);
         if decoded.is_none() {
             self.invalidate(&covered.id);
-            if operation == Operation::Update {
-                self.invalidate(covered.on_update.values().flatten());
+            match operation {
+                Operation::Insert => {}
+                Operation::Update => self.invalidate(covered.on_update.values().flatten()),
+                Operation::Delete => self.invalidate(&covered.on_delete),
             }
         }
         Some(())
@@ -114,11 +123,27 @@ impl Changes {
         self.invalidate(&tables);
     }
 
-    pub(super) fn into_commit(self, seq: u64) -> Commit {
+    pub(super) fn into_commit(mut self, seq: u64, coverage: &Coverage) -> Commit {
+        let mut patterns = BTreeMap::<_, Vec<_>>::new();
+        for (parent, write) in std::mem::take(&mut self.cascading) {
+            for (table, pattern) in coverage.cascade(&parent, write) {
+                match pattern {
+                    Some(pattern) => patterns.entry(table).or_default().push(pattern),
+                    None => self.invalidate(&[table]),
+                }
+            }
+        }
+        patterns.retain(|table, _| !self.invalidated.contains(table));
+        for rows in patterns.values_mut() {
+            rows.sort_unstable();
+            rows.dedup();
+        }
+        self.invalidated.extend(patterns.keys());
         Commit {
             seq,
             changes: self.changes,
             invalidated: self.invalidated,
+            patterns,
             ..Commit::default()
         }
     }
@@ -149,7 +174,11 @@ impl Changes {
         };
         let in_before = present(operation != Operation::Insert)?;
         let in_after = present(operation != Operation::Delete)?;
-        let can_cascade = operation == Operation::Update && !covered.on_update.is_empty();
+        let can_cascade = match operation {
+            Operation::Insert => false,
+            Operation::Update => !covered.on_update.is_empty(),
+            Operation::Delete => !covered.on_delete.is_empty(),
+        };
         while !reader.0.is_empty() {
             let id = covered.id.filter(|id| !self.invalidated.contains(id));
             if id.is_none() && !can_cascade {
@@ -165,8 +194,8 @@ impl Changes {
             if reader.0.len() == remaining {
                 return None;
             }
-            if let (Some(before), Some(after)) = (&before, &after) {
-                self.cascade_update(covered, before, after);
+            if let Some(before) = before.as_ref().filter(|_| can_cascade) {
+                self.cascade(table, before, after.as_deref());
             }
             if let Some(id) = id {
                 let change = table.to_change(id, before.as_deref(), after.as_deref());
@@ -176,12 +205,30 @@ impl Changes {
         Some(())
     }
 
-    fn cascade_update(&mut self, table: &CoveredTable, before: &[Cell<'_>], after: &[Cell<'_>]) {
-        for (&column, descendants) in &table.on_update {
-            if after[column] != Cell::Absent && after[column] != before[column] {
-                self.invalidate(descendants);
-            }
+    /// Takes a row that was deleted, or updated to `after`.
+    fn cascade(&mut self, table: &MappedTable, before: &[Cell<'_>], after: Option<&[Cell<'_>]>) {
+        let covered = &table.covered;
+        let has_changed = |column: &usize| {
+            after.is_some_and(|row| ![Cell::Absent, before[*column]].contains(&row[*column]))
+        };
+        let changed = covered.on_update.keys().copied().filter(has_changed);
+        if after.is_some() && changed.clone().next().is_none() {
+            return;
         }
+        if self.cascading.len() >= CASCADING_ROWS_MAX || covered.is_versioned {
+            self.invalidate(changed.flat_map(|column| &covered.on_update[&column]));
+            self.invalidate(covered.on_delete.iter().filter(|_| after.is_none()));
+            return;
+        }
+        let is_short = |column: &usize| match before[*column] {
+            Cell::Stored(bytes) => bytes.len() <= KEY_BYTES_MAX,
+            Cell::Absent | Cell::Null => true,
+        };
+        let write = Write {
+            old: table.values(before, (0..before.len()).filter(is_short)),
+            new: after.map(|after| table.values(after, changed)),
+        };
+        self.cascading.push((covered.name.clone(), write));
     }
 
     fn add(&mut self, table: TableId, change: Option<Change>, bytes_max: usize) {
@@ -197,6 +244,13 @@ impl Changes {
 }
 
 impl MappedTable {
+    /// The values of `columns`, with [`Value::Unchanged`] for one that is unknown.
+    fn values(&self, image: &[Cell<'_>], columns: impl IntoIterator<Item = usize>) -> Values {
+        let value = |column| self.value(image, column).unwrap_or(Value::Unchanged);
+        let entries = columns.into_iter().map(|column| (column, value(column)));
+        entries.collect()
+    }
+
     /// Returns `None` if the table has no key, or an image lacks a captured column.
     fn to_change(
         &self,
@@ -220,16 +274,19 @@ impl MappedTable {
     }
 
     fn to_row(&self, image: &[Cell<'_>]) -> Option<Row> {
-        let columns = self.columns.iter().flatten().zip(&self.covered.encodings);
-        let values = columns
-            .zip(image)
-            .map(|((storage, encoding), cell)| match cell {
-                _ if *encoding == Encoding::Unknown => Some(Value::Unchanged),
-                Cell::Absent => None,
-                Cell::Null => Some(Value::Null),
-                Cell::Stored(bytes) => storage.decode(encoding, bytes),
-            });
+        let values = (0..image.len()).map(|column| self.value(image, column));
         values.collect()
+    }
+
+    fn value(&self, image: &[Cell<'_>], column: usize) -> Option<Value> {
+        match (&self.covered.encodings[column], image[column]) {
+            (Encoding::Unknown, _) => Some(Value::Unchanged),
+            (_, Cell::Absent) => None,
+            (_, Cell::Null) => Some(Value::Null),
+            (encoding, Cell::Stored(bytes)) => {
+                self.columns.as_ref()?[column].decode(encoding, bytes)
+            }
+        }
     }
 }
 

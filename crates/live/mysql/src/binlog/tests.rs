@@ -9,6 +9,7 @@ use super::coverage::CoveredTable;
 use super::framer::Part;
 use super::{Assembler, Coverage, Decoded, Decoder, Ending, Event, Transaction, decode, position};
 use crate::cluster::Record;
+use crate::schema::cascade::{Action, ForeignKey, KeyColumn};
 use crate::schema::{Casing, Encoding};
 
 const PROJECTS: TableId = 0;
@@ -18,7 +19,7 @@ const BOTH_COLUMNS: u8 = 0b11;
 
 type Raw = (u8, Vec<u8>);
 
-/// Each table is `(id int primary key, name varchar(9))`. Changes to `projects` cascade to `tasks`.
+/// Each table is `(id int primary key, name varchar(9))`. `tasks.id` refers to `projects.id`.
 fn coverage(captured: &[TableId]) -> Arc<Coverage> {
     let table = |id| CoveredTable {
         id: captured.contains(&id).then_some(id),
@@ -27,13 +28,27 @@ fn coverage(captured: &[TableId]) -> Arc<Coverage> {
         ..CoveredTable::default()
     };
     let projects = CoveredTable {
+        name: "projects".into(),
         on_delete: [TASKS].into(),
         on_update: [(0, [TASKS].into())].into(),
         ..table(PROJECTS)
     };
     let tables = [("projects", projects), ("tasks", table(TASKS))];
     let tables = BTreeMap::from(tables.map(|(name, table)| (name.to_owned(), Arc::new(table))));
+    let column = KeyColumn {
+        child: 0,
+        parent: 0,
+        is_comparable: true,
+    };
+    let key = ForeignKey {
+        child: "tasks".into(),
+        parent: Some("projects".into()),
+        columns: vec![column],
+        on_delete: Action::Cascade,
+        on_update: Action::Cascade,
+    };
     Arc::new(Coverage {
+        foreign_keys: vec![key],
         database: "app".into(),
         casing: Casing::Sensitive,
         names: tables.keys().cloned().collect(),
@@ -172,7 +187,25 @@ fn only_a_delete_or_a_new_key_cascades() {
     assert_eq!(outcome(&[map("projects"), update(1, 1)]), (1, vec![]));
     assert_eq!(outcome(&[map("projects"), update(1, 2)]), (1, vec![TASKS]));
     let events = [map("tasks"), insert(1), map("projects"), delete(1)];
-    assert_eq!(outcome(&events), (1, vec![TASKS]), "the task may be gone");
+    assert_eq!(outcome(&events), (2, vec![TASKS]));
+}
+
+#[test]
+fn a_cascade_has_the_keys_of_its_parents_unless_more_is_in_doubt() {
+    let keys = |events: &[Raw]| {
+        let commit = Log::new(4, usize::MAX).commit(&[&[map("projects")], events].concat());
+        assert!(commit.invalidated.contains(&TASKS));
+        let patterns = commit.patterns_of(TASKS).iter();
+        Vec::from_iter(patterns.map(|pattern| pattern.to_vec()))
+    };
+    let key = |id| vec![Value::Int(id), Value::Unchanged];
+    assert_eq!(keys(&[delete(3), update(1, 2)]), [key(1), key(2), key(3)]);
+    assert_eq!(keys(&[rows(32, &[0b01], &[vec![0, 1, 0, 0, 0]])]), [key(1)]);
+    let without_key = rows(32, &[0b10], &[vec![0, 1, b'a']]);
+    for doubt in [without_key, rows(168, &[], &[]), query("truncate tasks")] {
+        assert!(keys(&[delete(1), doubt]).is_empty());
+    }
+    assert!(keys(&Vec::from_iter((0..100).map(delete))).is_empty());
 }
 
 #[test]

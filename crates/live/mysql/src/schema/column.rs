@@ -89,6 +89,18 @@ impl Declaration {
         }
     }
 
+    /// True if a value of `other` can stand for the equal values of this column. InnoDB compares
+    /// stored bytes, which differ from the values for an enum with other labels or a padded `char`.
+    pub(super) fn compares_like(&self, other: &Self) -> bool {
+        let encoding = self.encoding();
+        let is_exact = match encoding {
+            Encoding::Unknown | Encoding::Float => false,
+            Encoding::Time => self.column_type == other.column_type,
+            _ => self.data_type == other.data_type,
+        };
+        is_exact && encoding == other.encoding() && self.collation == other.collation
+    }
+
     pub(super) fn encoding(&self) -> Encoding {
         // A read computes its value anew, which in MariaDB can depend on the clock.
         match self.extra.contains("VIRTUAL") {
@@ -170,6 +182,21 @@ mod tests {
             let column = declare("varchar(9)", collation).to_column();
             assert_eq!(column.comparison, comparison, "{collation}");
         }
+    }
+
+    #[test]
+    fn a_key_is_comparable_only_with_one_that_is_stored_alike() {
+        let bin = |column_type| declare(column_type, "utf8mb4_bin");
+        for (own, other, expected) in [
+            ("varchar(9)", "varchar(20)", true),
+            ("varchar(9)", "char(9)", false),
+            ("enum('a','b')", "enum('b','a')", false),
+            ("datetime(1)", "datetime(2)", false),
+            ("decimal(5,2)", "decimal(5,2)", false),
+        ] {
+            assert_eq!(bin(own).compares_like(&bin(other)), expected, "{own}");
+        }
+        assert!(!bin("char(9)").compares_like(&declare("char(9)", "utf8mb4_general_ci")));
     }
 
     #[test]

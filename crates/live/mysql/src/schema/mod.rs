@@ -2,13 +2,14 @@
 
 pub(crate) mod cascade;
 mod column;
+mod foreign_keys;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use database::{Catalog, Dialect, Error, Session, Table};
 
-use self::cascade::{Action, Reference};
+use self::cascade::ForeignKey;
 use self::column::Declaration;
 pub(crate) use self::column::Encoding;
 use crate::client::Connection;
@@ -29,19 +30,6 @@ const INDEXES: &str = "select table_name, index_name, non_unique, column_name
 const VIEWS: &str = "select table_name, view_definition
     from information_schema.views where table_schema = database()";
 
-const REFERENCES: &str = "select table_name, constraint_name, lower(column_name),
-        referenced_table_schema, referenced_table_name, lower(referenced_column_name)
-    from information_schema.key_column_usage
-    where table_schema = database() and referenced_table_name is not null";
-
-const ACTIONS: &str = "select table_name, constraint_name, delete_rule, update_rule
-    from information_schema.referential_constraints where constraint_schema = database()";
-
-/// The server hides the foreign keys of the columns that our user may not select.
-const PARTLY_GRANTED: &str = "select distinct table_name from information_schema.column_privileges
-    where table_schema = database() and privilege_type = 'SELECT'
-        and replace(grantee, '''', '') = current_user()";
-
 const FUNCTIONS: &str = "select lower(routine_name), last_altered from information_schema.routines
     where routine_schema = database() and routine_type = 'FUNCTION'";
 
@@ -50,10 +38,10 @@ pub(crate) struct Schema {
     pub(crate) catalog: Catalog,
     pub(crate) database: String,
     pub(crate) casing: Casing,
-    /// Each table's columns in the order of the log, with their names in lower case. Here and
-    /// below, a table's name is [normalized](Casing::normalize).
-    pub(crate) layouts: BTreeMap<String, Vec<(String, Encoding)>>,
-    pub(crate) references: Vec<Reference>,
+    /// Each table's columns in the order of the log. Here and below, a table's name is
+    /// [normalized](Casing::normalize).
+    pub(crate) layouts: BTreeMap<String, Vec<Encoding>>,
+    pub(crate) foreign_keys: Vec<ForeignKey>,
     /// MariaDB's system-versioned tables, whose deletes are logged as updates.
     pub(crate) versioned: BTreeSet<String>,
 }
@@ -104,13 +92,13 @@ impl Schema {
         let mut schema = Self {
             catalog: Catalog::new(Dialect::Mysql, Vec::new()),
             layouts: tables.iter().map(layout).collect(),
-            references: Vec::new(),
+            foreign_keys: Vec::new(),
             versioned: BTreeSet::new(),
             database,
             casing,
         };
-        schema.references = schema.load_references(connection).await?;
-        let exposed = cascade::descendants_of_unknown(&schema.references);
+        schema.foreign_keys = foreign_keys::load(connection, &schema, &tables).await?;
+        let exposed = cascade::descendants_of_unknown(&schema.foreign_keys);
         for (name, parts) in &tables {
             let is_exposed = exposed.contains(&*casing.normalize(name));
             let table = parts.to_table(&schema.database, name, is_exposed);
@@ -138,43 +126,6 @@ impl Schema {
         };
         catalog.database_id.clone_from(&connection.server.id);
         Ok(schema)
-    }
-
-    async fn load_references(&self, connection: &mut Connection) -> Result<Vec<Reference>, Error> {
-        let mut actions = BTreeMap::new();
-        for [table, name, on_delete, on_update] in connection.query(ACTIONS).await? {
-            let rules = (Action::parse(&on_delete), Action::parse(&on_update));
-            actions.insert((table, name), rules);
-        }
-        let normalize = |name: &str| self.casing.normalize(name);
-        let mut references = Vec::new();
-        for row in connection.query(REFERENCES).await? {
-            let [child, name, child_column, database, parent, parent_column] = row;
-            let parent = normalize(&parent);
-            let is_known = normalize(&database) == normalize(&self.database)
-                && self.layouts.contains_key(&parent);
-            let rules = actions.get(&(child.clone(), name)).copied();
-            let (on_delete, on_update) = rules.unwrap_or((Action::Unknown, Action::Unknown));
-            references.push(Reference {
-                child: normalize(&child),
-                child_column,
-                parent: is_known.then_some(parent),
-                parent_column,
-                on_delete,
-                on_update,
-            });
-        }
-        for [child] in connection.query(PARTLY_GRANTED).await? {
-            references.push(Reference {
-                child: normalize(&child),
-                child_column: String::new(),
-                parent: None,
-                parent_column: String::new(),
-                on_delete: Action::Unknown,
-                on_update: Action::Unknown,
-            });
-        }
-        Ok(references)
     }
 }
 
@@ -244,9 +195,8 @@ async fn load_tables(connection: &mut Connection) -> Result<BTreeMap<String, Par
 }
 
 impl Parts {
-    fn layout(&self) -> Vec<(String, Encoding)> {
-        let entry = |column: &Declaration| (column.name.to_lowercase(), column.encoding());
-        self.columns.iter().map(entry).collect()
+    fn layout(&self) -> Vec<Encoding> {
+        self.columns.iter().map(Declaration::encoding).collect()
     }
 
     /// `is_exposed` is true if a cascade from a table outside the catalog can change it.

@@ -130,6 +130,28 @@ fn only_the_readers_of_a_locked_table_wait_for_it() {
 }
 
 #[test]
+fn a_cascade_counts_only_if_its_pattern_can_match() {
+    let cascade = |recording: &mut Recording, seq, team| {
+        let commit = Commit {
+            seq,
+            is_visible: true,
+            invalidated: [0].into(),
+            patterns: [(0, vec![[Value::Unchanged, Value::Int(team)].into()])].into(),
+            ..Commit::default()
+        };
+        recording.matcher.commit(commit, Instant::now());
+        recording.matcher.is_queued(recording.output.id)
+    };
+    for (team, is_own) in [(1, true), (2, false)] {
+        let mut recording = Recording::new(&[]);
+        cascade(&mut recording, 11, team);
+        recording.read(&[1], Duration::ZERO);
+        assert_eq!(recording.signals().len(), usize::from(is_own), "a window");
+        assert_eq!(cascade(&mut recording, 12, team), is_own);
+    }
+}
+
+#[test]
 fn a_touch_that_leaves_the_rows_as_they_are_does_not_signal() {
     let mut recording = Recording::new(&[]);
     recording.read(&[1], Duration::ZERO);

@@ -28,10 +28,12 @@ use crate::Trigger;
 /// The seeds that CI runs.
 const FIXED_SEEDS: u64 = 3_000;
 
-pub(super) const ON_MYSQL: [Generate; 3] = [
+pub(super) const ON_MYSQL: [Generate; 5] = [
     |seed| generate(seed).on_mysql(Bounds::Both),
     |seed| generate(seed).with_polling(seed).on_mysql(Bounds::Both),
     |seed| with_large_tenants(seed).on_mysql(Bounds::Both),
+    |seed| generate(seed).with_cascades(seed),
+    |seed| with_large_tenants(seed).with_cascades(seed),
 ];
 
 #[test]
@@ -85,7 +87,7 @@ fn writes_to_other_rows_cost_at_most_one_refetch_and_none_with_old_values() {
 
 #[test]
 fn pages_stay_right_although_a_snapshot_may_or_may_not_include_a_commit() {
-    for (generate, divisor) in ON_MYSQL.into_iter().zip([3, 15, 30]) {
+    for (generate, divisor) in ON_MYSQL.into_iter().zip([3, 15, 30, 3, 30]) {
         let simulated = simulate(generate, 0..FIXED_SEEDS / divisor);
         let (_, tally) = simulated.unwrap_or_else(|seed| report(generate, seed, false));
         assert!(tally[&Outcome::ComparedAfterWindow] > 0, "{tally:?}");
