@@ -28,6 +28,7 @@ create table tasks (
     state enum('open', 'shut'), token binary(2), due datetime, price decimal(5, 2), meta json,
     seen timestamp(3) null, key by_team (team), fulltext (title));
 create view open_tasks as select id, team, title from tasks where state = 'open';
+create view liked as select id from uses where code = '👍';
 create function task_count() returns int deterministic no sql return (select count(*) from tasks);
 insert into marker values (1, 0);
 insert into orgs values ('acme', 'A'), ('other', 'O');
@@ -247,6 +248,13 @@ def test_what_is_in_doubt_is_followed_more_widely(site):
     ]:
         assert_finding(site.show(sql), precision, words)
     site.check(["update tasks set title = 'third' where id = 1"])
+
+
+def test_a_name_or_a_literal_that_only_the_server_knows_is_not_routed(site):
+    site.show("select id from liked")
+    if site.app.mysql.flavor == "mysql":
+        site.show("with Uses as (select id from marker) select id from uses")
+    site.check(["insert into uses values (4, '👍', '')"])
 
 
 def test_a_function_with_an_effect_is_never_run(site):

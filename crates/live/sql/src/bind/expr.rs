@@ -116,6 +116,9 @@ impl Binder<'_> {
 
     fn literal(&mut self, literal: &ValueWithSpan, sql: String) -> Arc<Expr> {
         let (op, ty) = match &literal.value {
+            Value::SingleQuotedString(text) if self.may_have_lost_characters(text) => {
+                (Op::Other, ValueType::of(Type::Text))
+            }
             Value::SingleQuotedString(text) => {
                 return self.string(string_value(text, self.catalog.dialect), sql);
             }
@@ -139,6 +142,14 @@ impl Binder<'_> {
             _ => (Op::Other, ValueType::of(Type::Any)),
         };
         self.node(op, Vec::new(), ty, sql)
+    }
+
+    /// MySQL prints a view's definition in `utf8mb3`, with `?` in place of an emoji or a raw byte.
+    fn may_have_lost_characters(&self, string: &str) -> bool {
+        match self.catalog.dialect {
+            Dialect::Mysql => self.context.depth > 1 && string.contains(['?', '\u{fffd}']),
+            Dialect::Postgres | Dialect::Sqlite => false,
+        }
     }
 
     /// Binds `t.tags[1]` or `(address).street`.

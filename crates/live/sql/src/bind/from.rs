@@ -74,6 +74,9 @@ impl Binder<'_> {
         let Some(index) = cte else {
             return self.stored_table(name);
         };
+        if self.may_differ(ident, &self.context.ctes[index].name) {
+            self.unsupported("a name that differs from that of a CTE only in case");
+        }
         self.context.ctes[index].is_used = true;
         let query = self.context.ctes[index].query.clone();
         (
@@ -243,11 +246,14 @@ impl Binder<'_> {
 
     /// True if the database may tell `alias` from an earlier one, although the binder does not.
     fn may_confuse_alias(&self, alias: &Ident) -> bool {
-        let differs_in_case = |other: &Occurrence| {
-            other.alias != self.spelling(alias) && self.is_name(alias, &other.alias)
-        };
+        let mut earlier = self.tree.occurrences.iter();
+        earlier.any(|other| self.may_differ(alias, &other.alias))
+    }
+
+    /// True if the server's settings decide whether `ident` refers to the relation `name`.
+    fn may_differ(&self, ident: &Ident, name: &str) -> bool {
         match self.catalog.dialect {
-            Dialect::Mysql => self.tree.occurrences.iter().any(differs_in_case),
+            Dialect::Mysql => name != self.spelling(ident) && self.is_name(ident, name),
             Dialect::Postgres | Dialect::Sqlite => false,
         }
     }

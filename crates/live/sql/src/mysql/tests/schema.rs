@@ -22,6 +22,10 @@ const TASKS: &str = "id int, team int, owner int, done int, author varchar, titl
 const OVERDUE: &str = "select `app`.`tasks`.`id` AS `id` from `app`.`tasks` \
     where (`app`.`tasks`.`due` < now())";
 
+/// As the server prints it for `title = '👍'`.
+const LIKED: &str = "select `app`.`tasks`.`id` AS `id` from `app`.`tasks` \
+    where (`app`.`tasks`.`title` = '?')";
+
 /// A plan, with the values of one execution unless they do not fit.
 pub(super) struct Planned {
     pub(super) plan: QueryPlan,
@@ -41,6 +45,7 @@ pub(super) async fn plan_in(
         table("tasks", TASKS, None),
         table("users", "id varchar, org int", None),
         table("overdue", "id int", Some(OVERDUE)),
+        table("liked", "id int", Some(LIKED)),
     ];
     let schema = Schema(Catalog::new(Dialect::Mysql, tables));
     let form = Form::of_recorded(sql, params.as_array().unwrap(), Dialect::Mysql)?;
