@@ -121,6 +121,14 @@ async fn text_differs_only_beyond_case_and_trailing_spaces() {
 }
 
 #[tokio::test]
+async fn a_question_mark_in_a_view_can_stand_for_other_text() {
+    let liked = plan("select id from liked", json!([])).await.unwrap();
+    assert!(liked.may_read_text("title", "a"));
+    let asked = tasks("title = '?'", json!([])).await;
+    assert!(!asked.may_read_text("title", "a"));
+}
+
+#[tokio::test]
 async fn text_keys_join_and_make_an_order_unique() {
     let sql = "select u.id, t.title from users u join tasks t on t.author = u.id where u.org = 1";
     let planned = plan(sql, json!([])).await.unwrap();
@@ -214,6 +222,7 @@ async fn what_is_in_doubt_goes_by_its_tables() {
         "select id from tasks where token = _binary'\u{fffd}'",
         "select id from tasks where team = 7 and done xor owner",
         "select t.id from tasks t where exists (select 1 from users T where t.id = 1)",
+        "with Tasks as (select id from users) select id from tasks",
     ] {
         assert!(plan(sql, json!([])).await.is_err(), "{sql}");
         let reads = Outline::of(sql, Dialect::Mysql).reads;
@@ -267,6 +276,16 @@ fn an_outline_has_the_tables_that_are_read_and_written() {
             "",
         ),
         ("set @a = (select b from a)", "a", ""),
+        ("set @a = (table a)", "a", ""),
+        ("do @a := (select b from a)", "a", ""),
+        (
+            "create temporary table t (b int(1)) select b from a",
+            "a",
+            "",
+        ),
+        ("create table t select b from a", "", ""),
+        ("select * from a for system_time all, b", "a b", ""),
+        ("select * from { oj a left join b on 1 }", "a b", ""),
         ("set names utf8mb4", "", ""),
         ("show full fields from a", "", ""),
         ("select 1 from information_schema.tables", "", ""),

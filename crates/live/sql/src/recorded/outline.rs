@@ -48,6 +48,8 @@ pub struct Outline {
     pub reads: BTreeSet<RelationName>,
     /// The relations that it changes.
     pub writes: BTreeSet<RelationName>,
+    /// The other relations that a write reads. A temporary table can pass their rows on.
+    pub sources: BTreeSet<RelationName>,
     /// The columns that it sets, in lower case, if it is one plain UPDATE.
     pub assigned: Option<BTreeSet<String>>,
     /// True if it starts with DELETE.
@@ -128,14 +130,18 @@ impl Outline {
             // Unlike a new row's key, updated rows are data that the page can show.
             outline.reads.extend(outline.writes.iter().cloned());
         } else if is_write && !is_query && !is_script && !has_returning {
-            outline.reads.clear();
+            outline.sources = std::mem::take(&mut outline.reads);
+            outline.calls.clear();
+        } else if fills_temporary_table(&text) && !is_script {
+            // Most brackets follow the types of its columns.
             outline.calls.clear();
         }
         let mut tokens = text.lexemes.iter().map(|lexeme| &lexeme.token);
         if is_mysql(&text) && tokens.any(|token| *token == mysql::EXECUTABLE_COMMENT) {
             outline.add_words(sql);
         }
-        if text.is(0, "call|do|execute|handler") {
+        // MySQL's DO only evaluates expressions.
+        if text.is(0, "call|execute|handler") || text.is(0, "do") && !is_mysql(&text) {
             outline.kind = StatementKind::Procedure;
         } else if is_query && !is_write && !is_script {
             outline.kind = StatementKind::Select;
@@ -278,8 +284,9 @@ impl Level {
             && (is("copy|truncate") && !is_export || is_mysql(text) && is("insert|replace"));
         if text.follows(position, "index|key") && is("for")
             || text.follows(position, "index|key for")
+            || is("for system_time")
         {
-            // MySQL's `USE INDEX FOR JOIN (a)` is part of a FROM clause.
+            // `USE INDEX FOR JOIN (a)` and `FOR SYSTEM_TIME ALL` are part of a FROM clause.
             return;
         }
         self.is_in_from |= is_update && is_mysql(text);
@@ -299,7 +306,7 @@ impl Level {
             self.is_in_from = true;
             self.expected = Some(Role::Read);
         } else if is(",") && self.is_in_from
-            || is("table")
+            || is("table") && !text.follows(position, "temp|temporary")
             || is_export
             || is("in") && names_table(text, position + 1)
         {
@@ -346,10 +353,15 @@ const fn is_mysql(text: &Text) -> bool {
 /// True if it returns nothing from a table. MySQL's `SET @a = (SELECT …)` does so later.
 fn is_control(text: &Text) -> bool {
     match text.dialect {
-        Dialect::Mysql if text.is(0, "set") => !text.has_keyword("select"),
+        _ if fills_temporary_table(text) => false,
+        Dialect::Mysql if text.is(0, "set") => !text.has_keyword("select|("),
         Dialect::Mysql => text.is(0, CONTROL_WORDS) || text.is(0, MYSQL_CONTROL_WORDS),
         Dialect::Postgres | Dialect::Sqlite => text.is(0, CONTROL_WORDS),
     }
+}
+
+fn fills_temporary_table(text: &Text) -> bool {
+    text.is(0, "create") && text.has_keyword("temp|temporary table") && text.has_keyword("select")
 }
 
 /// See [`Outline::calls`].
@@ -378,10 +390,10 @@ fn names_table(text: &Text, position: usize) -> bool {
 /// True for a word that can precede a relation's name, as in `UPDATE OR REPLACE jobs`.
 fn is_modifier(text: &Text, position: usize) -> bool {
     match text.dialect {
-        Dialect::Mysql => text.is(
-            position,
-            "delayed|high_priority|ignore|into|lateral|low_priority|table",
-        ),
+        Dialect::Mysql => {
+            let words = "delayed|high_priority|ignore|into|lateral|low_priority|table|{";
+            text.is(position, words) || text.follows(position, "{")
+        }
         Dialect::Postgres | Dialect::Sqlite => {
             text.is(position, "lateral|only|or|table") || text.follows(position, "update or")
         }

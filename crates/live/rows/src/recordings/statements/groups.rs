@@ -46,8 +46,24 @@ impl Group {
         match &self.source {
             _ if self.session.target == Target::Other => Relations::default(),
             Source::Named(name) => scope.named(name, search_path),
+            _ if self.writes_temporary_table(scope) => {
+                let sources = &self.outline.sources | &self.outline.writes;
+                Relations {
+                    unknown: None,
+                    ..scope.find(&sources, [], search_path)
+                }
+            }
             _ => scope.find(&self.outline.reads, &self.outline.calls, search_path),
         }
+    }
+
+    /// True if it writes a table that the catalog lacks, which a later statement can read.
+    fn writes_temporary_table(&self, scope: &Scope) -> bool {
+        let Outline { reads, writes, .. } = &*self.outline;
+        let written = || scope.find(writes, [], self.session.search_path());
+        reads.is_empty()
+            && writes.iter().any(|table| table.schema.is_none())
+            && written().unknown.is_some()
     }
 }
 
