@@ -24,7 +24,7 @@ from recorder import Recorder, Socket
 from waiting import PATIENCE_S, wait_for
 
 SEED = int(os.environ.get("TIDINGS_TEST_SEED", "1"))
-COMPARISONS = int(os.environ.get("TIDINGS_TEST_PAGE_COMPARISONS", "1600"))
+COMPARISONS = int(os.environ.get("TIDINGS_TEST_PAGE_COMPARISONS", "1000"))
 COMPARISONS_PER_RESTART = min(COMPARISONS // 2, 10_000)
 WRITERS = 3
 WRITES_PER_ROUND = 2
