@@ -17,8 +17,8 @@ from waiting import PATIENCE_S
 # The first is the floor of the others.
 DATABASES = {"postgres": "Postgres", "mysql": "MySQL", "mariadb": "MariaDB"}
 PAGES = 100
-VIEWS_PER_TURN = 60
-COMMITS = 150
+VIEWS_PER_TURN = 40
+COMMITS = 120
 # Longer than a render, so that no signal waits for the default `refetch_budget`.
 COMMIT_INTERVAL_S = 0.1
 BULK_ROWS = 1_000_000

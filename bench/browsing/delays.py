@@ -16,7 +16,7 @@ from tracker.keys import first_issue
 from visitors import Visitors, visit
 
 CACHED_VIEWERS = 1000
-UNCACHED_VIEWERS = 200
+UNCACHED_VIEWERS = 100
 LOCK_S = 6
 LOCKED_PAGES = 40
 # A baseline can take a minute for each of these figures.
