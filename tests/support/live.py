@@ -69,7 +69,8 @@ class App:
         self.folder, self.is_postgres, self.process = folder, bool(postgres), None
         self.mysql = mysql
         self.database = f"sqlite:{folder}/app.db"
-        self.env = dict(os.environ)
+        # A stall of the machine must not make a recorded statement count as slow.
+        self.env = os.environ | {"TIDINGS_DATABASE_SLOW_READ_MS": "60000"}
         # The command through which Tidings is run.
         self.wrapper = []
         self.expected_warnings = []

@@ -115,8 +115,8 @@ pub struct Matcher {
     commit_log: CommitLog,
     echoes: Echoes,
     watches: Watches,
-    /// The names of the recorded statements that are too slow to run.
-    slow_statements: BTreeSet<String>,
+    /// The names of the recorded statements that are too slow to run, and when that expires.
+    slow_statements: BTreeMap<String, Instant>,
 }
 
 impl Matcher {
@@ -159,7 +159,7 @@ impl Matcher {
             commit_log: CommitLog::default(),
             echoes: Echoes::default(),
             watches: Watches::default(),
-            slow_statements: BTreeSet::new(),
+            slow_statements: BTreeMap::new(),
         }
     }
 

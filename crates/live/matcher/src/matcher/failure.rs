@@ -78,11 +78,11 @@ impl Matcher {
         let template = read.select().0.clone();
         let has_statement_failed = is_culprit && read.is_at_statement() && !is_outage(error);
         if has_statement_failed && *error == Error::Timeout {
-            self.note_duration(&read.query, Duration::MAX);
+            self.note_duration(&read.query, Duration::MAX, now);
         }
         read.contents.read_set.unregister(id, &mut self.index);
         if has_statement_failed && let Some(recorded) = &mut get(&mut self.instances, id).recorded {
-            recorded.is_trace_only = true;
+            recorded.has_failed |= *error != Error::Timeout;
             return self.enqueue(id);
         }
         if is_culprit && fallback.is_none() && !drops_spare_rows && unlisted.is_none() {

@@ -212,7 +212,9 @@ impl Instance {
             .recorded
             .as_ref()
             .zip(self.query.plan.recorded.as_ref());
-        recorded.is_some_and(|(result, plan)| result.is_trace_only || plan.touch_reason.is_some())
+        recorded.is_some_and(|(result, plan)| {
+            result.has_failed || result.is_slow || plan.touch_reason.is_some()
+        })
     }
 
     /// Reports that its read set has neither the rows of `table` nor a filter of their keys.

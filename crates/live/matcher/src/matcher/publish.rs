@@ -187,7 +187,7 @@ impl Matcher {
     fn account(&mut self, read: &Read, duration: Duration, now: Instant) {
         self.failing.remove(&read.id);
         self.note_no_lock(read.id);
-        self.note_duration(&read.query, duration);
+        self.note_duration(&read.query, duration, now);
         let instance = get(&mut self.instances, read.id);
         instance.speed = Speed::of(duration);
         instance.update_lag_after_read();

@@ -16,8 +16,12 @@ use crate::results::guard::OutputGuard;
 use crate::routing::Id;
 use crate::scheduling::{Logged, Read};
 
-/// A statement that has taken this long is not run again.
+/// A statement is slow once it has taken this long, or `slow_read` if that is longer.
 const SLOW_STATEMENT: Duration = Duration::from_secs(1);
+
+/// A slow statement is tried again after this long, because a stall or a lock may have delayed it.
+/// If it is still slow, the attempt can cost its pages two needless refetches.
+const SLOW_STATEMENT_RETENTION: Duration = Duration::from_mins(10);
 
 /// Beyond this many, the slow statements are forgotten, and found again.
 const SLOW_STATEMENTS_MAX: usize = 10_000;
@@ -69,6 +73,8 @@ impl Matcher {
         self.commit_log.sweep(now);
         self.echoes.sweep(now);
         self.watches.sweep(now);
+        self.slow_statements
+            .retain(|_, expires_at| now < *expires_at);
         self.find_all_echoes();
     }
 
@@ -189,21 +195,22 @@ impl Matcher {
     }
 
     /// Notes how long a recorded statement has taken.
-    pub(super) fn note_duration(&mut self, query: &Query, duration: Duration) {
-        if query.is_recorded() && duration >= SLOW_STATEMENT {
+    pub(super) fn note_duration(&mut self, query: &Query, duration: Duration, now: Instant) {
+        if query.is_recorded() && duration >= SLOW_STATEMENT.max(self.limits.slow_read) {
             if self.slow_statements.len() >= SLOW_STATEMENTS_MAX {
                 self.slow_statements.clear();
             }
-            self.slow_statements.insert(query.name.clone());
+            let expires_at = now + SLOW_STATEMENT_RETENTION;
+            self.slow_statements.insert(query.name.clone(), expires_at);
         }
     }
 
-    /// Before a read, leaves a statement that has proved slow to its trace.
+    /// Before a read, leaves a statement to its trace for as long as it counts as slow.
     pub(super) fn avoid_slow_statement(&mut self, id: Id) {
         let instance = get(&mut self.instances, id);
+        let is_slow = self.slow_statements.contains_key(&instance.query.name);
         if let Some(recorded) = &mut instance.recorded
-            && self.slow_statements.contains(&instance.query.name)
-            && !std::mem::replace(&mut recorded.is_trace_only, true)
+            && std::mem::replace(&mut recorded.is_slow, is_slow) != is_slow
         {
             instance.unregister(&mut self.index);
         }

@@ -14,8 +14,10 @@ use crate::routing::ReadSet;
 
 #[derive(Debug, Default)]
 pub(crate) struct RecordedResult {
-    /// True once the statement has failed or been too slow, so that only its trace is read.
-    pub(crate) is_trace_only: bool,
+    /// True once the statement has failed, so that only its trace is read.
+    pub(crate) has_failed: bool,
+    /// True if the last read has left the statement to its trace for being slow.
+    pub(crate) is_slow: bool,
     /// That of the last read.
     fingerprint: Option<Fingerprint>,
     /// The last read includes no later commit. Each of those has been routed to the read set.
@@ -46,7 +48,7 @@ impl RecordedResult {
     pub(crate) fn interrupt(&mut self) {
         self.touch = None;
         self.is_touch_pending = false;
-        self.is_trace_only = false;
+        self.has_failed = false;
         if let Some(fingerprint) = &mut self.fingerprint {
             fingerprint.distrust_trace();
         }

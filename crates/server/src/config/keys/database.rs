@@ -185,7 +185,9 @@ pub(super) const KEYS: &[Key] = &[
         "database",
         "slow_read_ms",
         Kind::Millis(1, DAY_MS, |s| &mut s.query_limits.slow_read),
-        "A read for a live query that takes this long is logged, at most once a minute per query.",
+        "A read for a live query that takes this long is logged, at most once a minute per query. \
+         A recorded statement that takes this long, and at least a second, is not run for ten \
+         minutes, so its pages refetch more often.",
     ),
     key(
         "database",

@@ -243,7 +243,7 @@ fn only_a_polled_result_outlasts_a_lock_of_minutes() {
 }
 
 #[test]
-fn a_slow_statement_is_not_run_again() {
+fn a_slow_statement_is_left_to_its_trace() {
     let mut recording = Recording::new(&[]);
     assert!(recording.read(&[1], Duration::from_secs(1)));
     set(&mut recording.matcher, 11, 2, 1);
@@ -252,6 +252,33 @@ fn a_slow_statement_is_not_run_again() {
         ..recording.matcher.start_position()
     });
     recording.require_trace(&[1, 2]);
+}
+
+#[test]
+fn a_slow_statement_is_tried_again_after_ten_minutes() {
+    for has_timed_out in [false, true] {
+        let mut recording = Recording::new(&[]);
+        if has_timed_out {
+            recording.fail(Error::Timeout);
+        }
+        recording.read(&[1], Duration::from_secs(1));
+        for (minutes, seq, is_run) in [(9, 11, false), (10, 12, true)] {
+            let later = Instant::now() + Duration::from_mins(minutes);
+            recording.matcher.sweep(later);
+            set(&mut recording.matcher, seq, seq.into(), 1);
+            let ids = Vec::from_iter([1].into_iter().chain(11..=i64::from(seq)));
+            assert_eq!(recording.read(&ids, Duration::ZERO), is_run);
+        }
+    }
+}
+
+#[test]
+fn a_statement_within_a_raised_slow_read_limit_is_run_again() {
+    let mut recording = Recording::new(&[]);
+    recording.matcher.limits.slow_read = Duration::from_secs(5);
+    recording.read(&[1], Duration::from_secs(4));
+    set(&mut recording.matcher, 11, 2, 1);
+    assert!(recording.read(&[1, 2], Duration::ZERO));
 }
 
 #[test]
