@@ -316,7 +316,12 @@ impl Settings {
     /// The full name of a declaration that needs a database.
     fn database_user(&self) -> Option<String> {
         let live = self.live.tables.first().map(|_| "live.tables".to_owned());
-        let recorded = self.recordings().map(|_| "recordings.tables".to_owned());
+        // The section alone turns recordings on, so a file need not have the key.
+        let name = match self.locations.get("recordings") {
+            Some(_) => "recordings",
+            None => "recordings.tables",
+        };
+        let recorded = self.recordings().map(|_| name.to_owned());
         let declared = self.queries.first_name().or(live).or(recorded);
         declared.or_else(|| self.channels.first_database_key())
     }
