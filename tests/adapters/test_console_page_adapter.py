@@ -13,6 +13,7 @@ def test_the_page_leads_from_the_overview_to_the_fix_and_shows_names_as_text(app
     app.expected_warnings.append(NOT_FOLLOWED)
     console = Console(app, 'tables = ["tasks", "users"]')
     pages = [console.follow(console.recorder.statement(USER, 1))]
+    console.refetch("/profile", "name = 'bo'", is_shown=False)
     for _ in range(4):
         pages.append(console.visit())
         assert pages[-1].reason() == "unsure"
@@ -36,6 +37,7 @@ def test_the_page_leads_from_the_overview_to_the_fix_and_shows_names_as_text(app
         token = console.headers["Authorization"].removeprefix("Bearer ")
         run(f"sessionStorage.token = {json.dumps(token)}; location.reload()")
         expect("/me", name, "Not fully followed")
+        expect('ignore = ["users.name in /profile"]', "Changed nothing", "100%")
         click(name)
         expect(name, "Not followed", "<i id=markup>")
         click("Overview")

@@ -68,6 +68,19 @@ class Console:
         self.recorder.put(recording_id, write, self.recorder.statement(USER, 1), name="/me")
         return Page(self.app, recording_id)
 
+    def report_unchanged(self, page):
+        """Reports that the refetch for the page's signal has changed nothing."""
+        assert Page(self.app, page.scope.replace("recording:", "unchanged/")).reasons() == []
+
+    def refetch(self, route, change, *, is_shown):
+        """Has a change to the user refetch three pages of the route."""
+        pages = [self.recorder.view(USER, 1, name=route, duration_ms=1) for _ in range(3)]
+        self.app.sql(f"update users set {change}")
+        for page in pages:
+            assert page.reason() == "changed"
+            if not is_shown:
+                self.report_unchanged(page)
+
 
 def series(app, name):
     """The values of a metric of recordings that are not 0, by its label's value."""
@@ -80,11 +93,13 @@ def test_refetches_are_counted_by_column_and_the_line_for_a_noisy_one_silences_i
     recorder = console.recorder
     console.follow(recorder.statement(TASKS, 2))
     for column, value in [("title", "'Jam'"), *(("views", views) for views in range(1, 11))]:
-        assert "/board" not in console.routes() or console.advice("/board") == {}
         page = recorder.view(TASKS, 1, name="/board", duration_ms=20)
         assert console.route("/board")["open_pages"] >= 1
         app.sql(f"update tasks set {column} = {value} where id = 1")
         assert page.reason() == "changed"
+        if column == "views":
+            console.report_unchanged(page)
+            assert ("Needless refetches" in console.advice("/board")) == (value >= 3)
         page.socket.socket.close()
     wait_for(lambda: console.route("/board")["open_pages"] == 0)
 
@@ -257,15 +272,57 @@ def test_causes_are_ranked_by_the_refetches_that_have_changed_nothing(app):
         assert {page.reason() for page in pages} == {"changed"}
     idle = console.recorder.view(USER, 1, name="/me")
     for page in [*pages[:3], pages[0], idle]:
-        report = Page(app, page.scope.replace("recording:", "unchanged/"))
-        assert report.reasons() == []
+        console.report_unchanged(page)
 
     causes = console.route("/me")["causes"]
     counts = [(c["columns"], c["refetches"]["total"], c["unchanged"]["total"]) for c in causes]
     assert counts == [(["visits"], 4, 3), (["name"], 6, 0)]
+    assert "Needless refetches" not in console.advice("/me")
+    console.report_unchanged(pages[3])
     assert console.advice("/me")["Needless refetches"]["fix"] == 'ignore = ["users.visits in /me"]'
     app.sql("update users set visits = 2")
     assert idle.reason() == "changed"
+
+
+@only("sqlite")
+def test_one_setting_has_the_needless_columns_of_all_routes(app):
+    console = Console(app, 'ignore = ["hidden"]')
+    console.follow(console.recorder.statement(USER, 1))
+    console.refetch("/a", "visits = 1", is_shown=False)
+    console.refetch("/a", "name = 'bo'", is_shown=False)
+    console.refetch("/b", "visits = 2", is_shown=False)
+    console.refetch("/b", "visits = 3, name = 'cy'", is_shown=True)
+    assert console.routes()["/b"]["unchanged"]["total"] == 3
+    advice = console.get("activity").json()["ignore_advice"]
+    assert "`users.visits` (6)" in advice["text"]
+    entries = ["hidden", "users.name in /a", "users.visits in /a", "users.visits in /b"]
+    assert tomllib.loads(advice["fix"]) == {"ignore": entries}
+    console.configure(advice["fix"])
+    assert console.get("activity").json()["ignore_advice"] is None
+
+
+@only("sqlite")
+def test_a_page_that_follows_frequent_writes_is_not_restless(app):
+    console = Console(app)
+    console.follow(console.recorder.statement(USER, 1))
+    for visits in range(1, 31):
+        page = console.recorder.view(USER, 1, name="/me", duration_ms=1)
+        app.sql(f"update users set visits = {visits}")
+        assert page.reason() == "changed"
+        page.socket.socket.close()
+    wait_for(lambda: console.route("/me")["open_pages"] == 0)
+    route = console.route("/me")
+    assert (route["changed"]["total"], route["is_restless"]) == (30, False)
+    assert [advice["fix"] for advice in route["advice"] if advice["fix"]] == []
+
+
+@only("sqlite")
+def test_check_names_the_section_that_needs_a_database(app):
+    app.sql(SCHEMA)
+    (app.folder / "tidings.toml").write_text('[recordings]\nignore = ["users.visits"]')
+    code, output = app.run("check")
+    assert code != 0 and "tidings.toml:1: recordings: no database is configured" in output
+    assert app.run("check", "--database", app.database)[0] == 0
 
 
 def test_delays_by_the_budget_and_cache_hits_have_advice(app):

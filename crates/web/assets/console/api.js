@@ -101,6 +101,7 @@
  * @property {Count} changed
  * @property {Count} unsure
  * @property {Count} expired
+ * @property {Count} unchanged
  * @property {Count} delayed
  * @property {number} mean_delay_seconds
  * @property {boolean} is_restless
@@ -122,6 +123,7 @@
  * @property {string[]} disabled
  * @property {QueryActivity[]} queries
  * @property {{ title: string, lagging: Lagging }[] | null} lagging_statements Of recordings.
+ * @property {Advice | null} ignore_advice For all routes.
  * @property {RouteActivity[] | null} routes Null if recordings are off.
  */
 

@@ -8,7 +8,7 @@ import { RESTLESS, recentRefetches, routeTable } from "./route-table.js";
 import { open, pageParams, poll, view } from "./shell.js";
 import { sqlBlock } from "./sql.js";
 
-/** @import { RouteReport } from "./api.js" */
+/** @import { Advice, RouteReport } from "./api.js" */
 
 const OFF = "Recordings are off. Add `[recordings]` to the configuration to make pages live.";
 const EMPTY = "No request has been recorded yet. Open a page that has the script.";
@@ -49,11 +49,18 @@ const PRECISIONS = {
 function showList() {
   open("Live pages");
   poll(async () => {
-    const { routes, lagging_statements } = await report("activity");
+    const { routes, ignore_advice, lagging_statements } = await report("activity");
     if (!routes?.length) return update(view, prose(routes ? EMPTY : OFF, "empty"));
     const list = card("Last five minutes", "", routeTable(routes));
-    update(view, list, prose(LEGEND, "soft"), laggingCard(lagging_statements ?? []));
+    const advice = ignore_advice && adviceNotice(ignore_advice);
+    update(view, advice, list, prose(LEGEND, "soft"), laggingCard(lagging_statements ?? []));
   });
+}
+
+/** @param {Advice} advice */
+function adviceNotice({ title, text, fix, statement }) {
+  const setting = fix && element("pre", "", fix);
+  return notice("warning", title, prose(text), setting, statement && sqlBlock(statement));
 }
 
 /** @param {NonNullable<import("./api.js").Activity["lagging_statements"]>} statements */
@@ -77,15 +84,7 @@ function showRoute(name) {
   open(link(urlOf("console/pages"), "Live pages"), element("span", "soft", " / "), name);
   poll(async () => {
     const route = await report("route", { name });
-    const advice = route.advice.map(({ title, text, fix, statement }) =>
-      notice(
-        "warning",
-        title,
-        prose(text),
-        fix && element("pre", "", fix),
-        statement && sqlBlock(statement),
-      ),
-    );
+    const advice = route.advice.map(adviceNotice);
     const restless = route.is_restless && notice("bad", RESTLESS.title, prose(RESTLESS.text));
     update(view, restless, ...advice, figures(route), causes(route), statements(route));
   });

@@ -2,7 +2,7 @@
 
 import { urlOf } from "./api.js";
 import { badge, element, link, notice, prose, table } from "./dom.js";
-import { count, duration } from "./format.js";
+import { count, duration, percent } from "./format.js";
 
 /** @import { RouteActivity } from "./api.js" */
 /** @typedef {{ tone: import("./dom.js").Tone, title: string, text: string }} Problem */
@@ -13,7 +13,7 @@ const NOTICES_MAX = 3;
 export const RESTLESS = {
   tone: "bad",
   title: "Does not come to rest",
-  text: "Its pages keep refetching, and each refetch costs the application a request.",
+  text: "Most of its refetches lead straight to another, although no change was found.",
 };
 
 /** @param {RouteActivity} route */
@@ -81,6 +81,7 @@ export function routeTable(routes) {
       ["Changed", "number optional"],
       ["Unsure", "number optional"],
       ["Expired", "number optional"],
+      ["Changed nothing", "number"],
     ],
     ranked(routes).map(cellsOf),
   );
@@ -88,7 +89,7 @@ export function routeTable(routes) {
 
 /** @param {RouteActivity} route */
 function cellsOf(route) {
-  const { name, requests, changed, unsure, expired } = route;
+  const { name, requests, changed, unsure, expired, unchanged } = route;
   const title = element(
     "div",
     "title",
@@ -103,5 +104,6 @@ function cellsOf(route) {
     count(requests.recent),
     duration(route.mean_duration_seconds ?? Number.NaN),
     ...[changed, unsure, expired].map(({ recent }) => count(recent)),
+    percent(unchanged.recent / Math.max(recentRefetches(route), unchanged.recent)),
   ];
 }

@@ -61,6 +61,7 @@ fn activity(call: &Call) -> Value {
     json!({
         "health": readiness.map(|readiness| readiness.details()),
         "disabled": rows.map(rows::Rows::declaration_problems).unwrap_or_default(),
+        "ignore_advice": rows.and_then(rows::Rows::ignore_advice),
         "lagging_statements": rows.map(rows::Rows::lagging_statements),
         "queries": rows.map(rows::Rows::activity).unwrap_or_default(),
         "routes": rows.and_then(rows::Rows::route_activity),

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | the route's own writes to `users.last_seen` woke it | `ignore = ["users.last_seen"]` |
 //! | 12 pages were unsure about an update of `issues` | `ALTER TABLE … REPLICA IDENTITY FULL` |
-//! | 15 of 19 refetches for `users.last_login` changed nothing | ignore it in this route |
+//! | all 19 refetches for `users.last_login` changed nothing | ignore it in this route |
 //! | writes to `issues.title` changed 3 pages | none: that is what the pages are for |
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,22 +13,19 @@ use matcher::Trigger;
 use serde::Serialize;
 
 use super::route::{Cause, CauseReport, RouteReport, RouteSummary};
+use super::{OTHER_ROUTES, needless};
 use crate::config::RecordingsConfig;
+use crate::live::tables::ignored_in_route;
 
 /// From this many recent refetches, it is worth asking whether pages need their cause.
 const FREQUENT_REFETCHES_MIN: u64 = 10;
-
-/// The same for each open page, before a column is proposed for `ignore`.
-const REPEATS_PER_PAGE: u64 = 3;
-
-/// From this many recent refetches that have changed nothing, their cause is named.
-const UNCHANGED_REFETCHES_MIN: u64 = 3;
 
 /// After this many, a route's own writes of unknown columns are taken for inserts or deletes.
 const OWN_TABLE_REFETCHES_MIN: u64 = 4;
 
 const IGNORE_EFFECT: &str = "An ignored column still counts where a statement filters, joins or \
-    sorts by it. Set this under `[recordings]` in tidings.toml, and run `tidings reload`:";
+    sorts by it. Set this under `[recordings]` in tidings.toml. `tidings dev` applies it at \
+    once; otherwise run `tidings reload`:";
 
 const OLD_VALUES_EFFECT: &str = "They add WAL to each update and delete. On Postgres 18, undo this \
     before you add a virtual generated column, or updates fail. It briefly locks the \
@@ -62,8 +59,8 @@ pub(super) fn for_route(report: &RouteReport, config: &RecordingsConfig) -> Vec<
     let summary = &report.summary;
     let own_writes = refetch_writes(summary).or_else(|| own_writes(&recent, config));
     let mut advice = Vec::from_iter(own_writes);
-    let wasteful = wasteful_writes(&recent, summary, config);
-    advice.extend(wasteful.or_else(|| frequent_writes(&recent, summary, config)));
+    let route = (&*summary.name, report.causes.as_slice());
+    advice.extend(needless_refetches([route], config));
     for cause in recent {
         advice.extend(for_cause(cause, summary.is_restless));
     }
@@ -206,62 +203,41 @@ fn coarse_writes(report: &CauseReport, count: &str) -> String {
     format!(
         "Writes to `{table}` have caused {count}, although the result of this statement may have \
          stayed the same. If it is listed below, apply the fix there. Otherwise it has \
-         failed, has taken a second or more, or lacks a unique order. With fewer rows of \
+         failed, has recently been slow, or lacks a unique order. With fewer rows of \
          `{table}` to read, Tidings could compare those instead."
     )
 }
 
-/// Names the columns whose refetches have mostly changed nothing. That is the pages' word, and
-/// another page of the route can show them, so the operator decides.
-fn wasteful_writes(
-    recent: &[&CauseReport],
-    summary: &RouteSummary,
+/// One setting for the needless columns of these routes. That is the pages' word, and another page
+/// of a route can show them, so the operator decides.
+pub(super) fn needless_refetches<'a>(
+    routes: impl IntoIterator<Item = (&'a str, &'a [CauseReport])>,
     config: &RecordingsConfig,
 ) -> Option<Advice> {
-    let report = recent.iter().find(|report| {
-        let unchanged = report.unchanged.recent;
-        (report.cause.trigger == Trigger::Write && !report.cause.columns.is_empty())
-            && unchanged >= UNCHANGED_REFETCHES_MIN
-            && 2 * unchanged > report.refetches.recent
-    })?;
-    let columns = ignore_entries(report.cause.table.as_deref()?, &report.cause.columns);
+    let mut entries = Vec::new();
+    let mut counts = BTreeMap::<String, u64>::new();
+    // A final `*` would extend an entry to other routes.
+    let is_exact = |route: &str| route != OTHER_ROUTES && !route.ends_with('*');
+    for (route, causes) in routes.into_iter().filter(|(route, _)| is_exact(route)) {
+        let ignored = ignored_in_route(&config.ignore, route);
+        for (column, count) in needless::columns(causes) {
+            if !config.ignore.contains(&column) && !ignored.contains(&column.as_str()) {
+                entries.push(format!("{column} in {route}"));
+                *counts.entry(column).or_default() += count;
+            }
+        }
+    }
+    let counts = counts.iter();
+    let columns = Vec::from_iter(counts.map(|(column, count)| format!("`{column}` ({count})")));
     let text = format!(
-        "Changes to {} have caused {}, and pages report that {} changed nothing. If no page of \
-         this route shows them, ignore them here. {IGNORE_EFFECT}",
-        code_list(&columns),
-        plural(report.refetches.total, "refetch", "refetches"),
-        report.unchanged.total,
+        "Pages report that refetches for these columns have changed nothing: {}. A page that \
+         nobody has opened can still show one, so remove each entry whose route shows its column. \
+         {IGNORE_EFFECT}",
+        columns.join(", "),
     );
     Some(Advice {
-        fix: Some(ignore_in_route(&columns, summary, config)?),
+        fix: Some(ignore_line(&entries, config)?),
         ..Advice::new("Needless refetches", text)
-    })
-}
-
-/// Names the columns that cause most of a route's refetches. We cannot know whether a page shows
-/// them, so it names nothing for rows that come and go, or for one write that signals many pages.
-fn frequent_writes(
-    recent: &[&CauseReport],
-    summary: &RouteSummary,
-    config: &RecordingsConfig,
-) -> Option<Advice> {
-    let total: u64 = recent.iter().map(|report| report.refetches.recent).sum();
-    let least = FREQUENT_REFETCHES_MIN.max(REPEATS_PER_PAGE * summary.open_pages);
-    let report = recent.iter().find(|report| {
-        let count = report.refetches.recent;
-        report.cause.trigger == Trigger::Write && count >= least && 2 * count > total
-    })?;
-    let cause = Some(&report.cause).filter(|cause| !cause.columns.is_empty())?;
-    let columns = ignore_entries(cause.table.as_deref()?, &cause.columns);
-    let text = format!(
-        "Changes to {} have caused {}. If this route shows them, leave it as it is. Otherwise \
-         ignore them here, or without `in` for every route. {IGNORE_EFFECT}",
-        code_list(&columns),
-        plural(report.refetches.total, "refetch", "refetches"),
-    );
-    Some(Advice {
-        fix: Some(ignore_in_route(&columns, summary, config)?),
-        ..Advice::new("Frequent writes", text)
     })
 }
 
@@ -299,15 +275,6 @@ fn ignore_entries<'a>(table: &str, columns: impl IntoIterator<Item = &'a String>
     entries
 }
 
-fn ignore_in_route(
-    columns: &[String],
-    summary: &RouteSummary,
-    config: &RecordingsConfig,
-) -> Option<String> {
-    let in_route = |column: &String| format!("{column} in {}", summary.name);
-    ignore_line(&Vec::from_iter(columns.iter().map(in_route)), config)
-}
-
 /// The present setting with `entries` added, or `None` if it has them all.
 fn ignore_line(entries: &[String], config: &RecordingsConfig) -> Option<String> {
     let present = &config.ignore;
@@ -318,7 +285,11 @@ fn ignore_line(entries: &[String], config: &RecordingsConfig) -> Option<String> 
     // TOML has the escapes of JSON.
     let all = present.iter().chain(added);
     let all = all.map(|entry| serde_json::Value::from(entry.as_str()).to_string());
-    Some(format!("ignore = [{}]", Vec::from_iter(all).join(", ")))
+    let all = Vec::from_iter(all);
+    Some(match all.len() {
+        ..=2 => format!("ignore = [{}]", all.join(", ")),
+        _ => format!("ignore = [\n  {},\n]", all.join(",\n  ")),
+    })
 }
 
 fn code_list(names: &[String]) -> String {

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use matcher::Trigger;
+use matcher::{Reason, Signal, Trigger};
 
 use super::count::{Counter, Minute};
 
@@ -42,13 +42,13 @@ impl Loops {
     }
 
     /// Counts a signal that any page has received.
-    pub(super) fn add_refetch(&mut self, trigger: Trigger, now: Minute) {
-        self.route.repeats.add(can_repeat(trigger).into(), now);
+    pub(super) fn add_refetch(&mut self, signal: &Signal, now: Minute) {
+        self.route.repeats.add(can_repeat(signal).into(), now);
     }
 
     /// Counts a signal of a recording with these results.
-    pub(super) fn add_signal(&mut self, results_digest: u64, trigger: Trigger, now: Minute) {
-        if !can_repeat(trigger) {
+    pub(super) fn add_signal(&mut self, results_digest: u64, signal: &Signal, now: Minute) {
+        if !can_repeat(signal) {
             return;
         }
         let suspects = &mut self.suspects;
@@ -64,11 +64,6 @@ impl Loops {
         suspect.repeats.add(1, now);
     }
 
-    /// The recent recordings that were followed.
-    pub(super) fn recordings(&self, now: Minute) -> u64 {
-        self.route.recordings.get(now).recent
-    }
-
     /// True if three in four recent recordings, of the route or of one page, have led to another.
     pub(super) fn exists(&self, now: Minute) -> bool {
         self.suspects.values().chain([&self.route]).any(|tally| {
@@ -79,10 +74,11 @@ impl Loops {
 }
 
 /// True if the recording of a refetch can get the same signal, although its page is current.
-const fn can_repeat(trigger: Trigger) -> bool {
-    match trigger {
+const fn can_repeat(signal: &Signal) -> bool {
+    match signal.trigger {
+        // If another request has changed the result, the page is not current.
+        Trigger::WriteDuringRequest => matches!(signal.reason, Reason::Unsure),
         Trigger::OwnWrite
-        | Trigger::WriteDuringRequest
         | Trigger::RewrittenRow
         | Trigger::LongWindow
         | Trigger::Failure

@@ -1,14 +1,16 @@
 //! Why pages refetch, by route.
 //!
-//! `route` counts, `loops` finds pages that never rest, `advice` turns the counts into fixes, and
-//! `metrics` has the totals. Backends choose the names of routes and their statements, so every
-//! collection and text is bounded. Nothing here contains a parameter, a literal or an ID.
+//! `route` counts, `loops` finds pages that never rest, `needless` finds columns that no page
+//! shows, `advice` turns the counts into fixes, and `metrics` has the totals. Backends choose the
+//! names of routes and their statements, so every collection and text is bounded. Nothing here
+//! contains a parameter, a literal or an ID.
 
 mod advice;
 mod count;
 mod lagging;
 mod loops;
 mod metrics;
+mod needless;
 mod route;
 
 use std::collections::BTreeMap;
@@ -111,6 +113,16 @@ impl Rows {
         let now = Instant::now();
         let summaries = routes.iter().map(|route| route.summary(now));
         Some(Vec::from_iter(summaries))
+    }
+
+    /// One `ignore` setting for the needless refetches of all routes, if there are any.
+    pub fn ignore_advice(&self) -> Option<impl Serialize + use<>> {
+        let config = self.0.recordings_config().ok()?;
+        let routes = lock(&self.0.recordings.stats.routes).clone();
+        let now = Instant::now();
+        let causes = Vec::from_iter(routes.values().map(|route| route.causes(now)));
+        let names = routes.keys().map(|name| &**name);
+        advice::needless_refetches(names.zip(causes.iter().map(Vec::as_slice)), &config)
     }
 
     /// The recorded statements whose results are polled, slowed or behind at present.

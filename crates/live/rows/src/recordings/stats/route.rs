@@ -40,9 +40,6 @@ const FINDING_RETENTION: Duration = Duration::from_mins(15);
 /// A shorter wait can be a busy moment of the machine, rather than the budget.
 const DELAY_MIN: Duration = Duration::from_millis(250);
 
-/// A page with this many recent refetches has had one about every ten seconds.
-const RESTLESS_REFETCHES_PER_PAGE: u64 = 30;
-
 /// A route that does not rest is logged once its own writes have caused this many refetches.
 const LOGGED_OWN_WRITES: u64 = 10;
 
@@ -70,6 +67,7 @@ struct State {
     changed: Counter,
     unsure: Counter,
     expired: Counter,
+    unchanged: Counter,
     delayed: Counter,
     delay_sum_ms: Counter,
     causes: BTreeMap<Cause, CauseStats>,
@@ -108,7 +106,7 @@ pub(super) struct Cause {
 pub(super) struct RouteSummary {
     pub(super) name: Arc<str>,
     requests: Count,
-    pub(super) open_pages: u64,
+    open_pages: u64,
     mean_duration_seconds: Option<f64>,
     pub(super) cache_hits: Count,
     pub(super) writing_refetches: Count,
@@ -116,6 +114,8 @@ pub(super) struct RouteSummary {
     changed: Count,
     unsure: Count,
     expired: Count,
+    /// The refetches that have changed nothing, as their pages report.
+    unchanged: Count,
     /// The refetches that have waited for the budget, and their mean recent wait.
     pub(super) delayed: Count,
     pub(super) mean_delay_seconds: f64,
@@ -129,7 +129,6 @@ pub(super) struct RouteSummary {
 pub(super) struct RouteReport {
     #[serde(flatten)]
     pub(super) summary: RouteSummary,
-    /// The most wasteful first, and then the most frequent.
     pub(super) causes: Vec<CauseReport>,
     /// The worst first.
     statements: Vec<StatementReport>,
@@ -255,7 +254,7 @@ impl RouteStats {
                 Reason::Expired => &mut state.expired,
             };
             by_reason.add(1, minute);
-            state.loops.add_refetch(signal.trigger, minute);
+            state.loops.add_refetch(signal, minute);
             if waited >= DELAY_MIN {
                 state.delayed.add(1, minute);
                 state.delay_sum_ms.add(waited.as_millis() as u64, minute);
@@ -285,6 +284,7 @@ impl RouteStats {
     pub(crate) fn record_unchanged(&self, signal: &Signal) {
         let cause = Cause::of(signal);
         self.update(|state, minute| {
+            state.unchanged.add(1, minute);
             if let Some(stats) = state.causes.get_mut(&cause) {
                 stats.unchanged.add(1, minute);
             }
@@ -297,7 +297,7 @@ impl RouteStats {
             state.own_writes.add(1, minute);
             is_new_loop = !state.is_loop_logged
                 && state.own_writes.get(minute).recent >= LOGGED_OWN_WRITES
-                && state.is_restless(minute);
+                && state.loops.exists(minute);
             state.is_loop_logged |= is_new_loop;
         });
         if is_new_loop {
@@ -317,7 +317,8 @@ impl RouteStats {
     }
 
     pub(super) fn is_restless(&self, now: Instant) -> bool {
-        lock(&self.state).is_restless(Minute::between(self.created_at, now))
+        let minute = Minute::between(self.created_at, now);
+        lock(&self.state).loops.exists(minute)
     }
 
     pub(super) fn summary(&self, now: Instant) -> RouteSummary {
@@ -341,18 +342,18 @@ impl RouteStats {
             changed: state.changed.get(minute),
             unsure: state.unsure.get(minute),
             expired: state.expired.get(minute),
+            unchanged: state.unchanged.get(minute),
             delayed,
             mean_delay_seconds: delay_sum_seconds / delayed.recent.max(1) as f64,
-            is_restless: state.is_restless(minute),
+            is_restless: state.loops.exists(minute),
             unfollowed_statements: unfollowed,
             polled_statements: polled,
             coarse_statements: state.findings.len() - unfollowed - polled,
         }
     }
 
-    /// Its report, without advice.
-    pub(super) fn report(&self, now: Instant) -> RouteReport {
-        let summary = self.summary(now);
+    /// The most wasteful first, and then the most frequent.
+    pub(super) fn causes(&self, now: Instant) -> Vec<CauseReport> {
         let minute = Minute::between(self.created_at, now);
         let state = lock(&self.state);
         let causes = state.causes.iter();
@@ -363,6 +364,14 @@ impl RouteStats {
             unchanged: stats.unchanged.get(minute),
         }));
         causes.sort_by_key(|cause| Reverse((cause.unchanged, cause.refetches)));
+        causes
+    }
+
+    /// Its report, without advice.
+    pub(super) fn report(&self, now: Instant) -> RouteReport {
+        let summary = self.summary(now);
+        let causes = self.causes(now);
+        let state = lock(&self.state);
         let findings = state.findings.iter();
         let statements = findings.map(|(finding, seen_at)| StatementReport {
             precision: match finding.precision {
@@ -397,7 +406,7 @@ impl PageStats {
     pub(crate) fn record_signal(&self, signal: &Signal) {
         self.route.update(|state, minute| {
             let loops = &mut state.loops;
-            loops.add_signal(self.results_digest, signal.trigger, minute);
+            loops.add_signal(self.results_digest, signal, minute);
         });
     }
 }
@@ -406,16 +415,6 @@ impl Drop for OpenPage {
     fn drop(&mut self) {
         self.0.totals.open_pages.dec();
         self.0.update(|state, _| state.open_pages -= 1);
-    }
-}
-
-impl State {
-    /// True if a page loops, or if all refetch about every ten seconds for any reason.
-    fn is_restless(&self, now: Minute) -> bool {
-        let refetches = self.changed.get(now).recent + self.unsure.get(now).recent;
-        let first_views = self.loops.recordings(now).saturating_sub(refetches);
-        let pages = self.open_pages.max(first_views).max(1);
-        self.loops.exists(now) || refetches >= RESTLESS_REFETCHES_PER_PAGE * pages
     }
 }
 
