@@ -13,6 +13,10 @@ use super::request::{NewRecording, RecordingRequest};
 use super::{follow, statements};
 use crate::shared::Shared;
 
+/// What a cache hit costs beyond the duration that its recorder reports, which omits the web
+/// server, this call and the response. Without it, a whole crowd queues in the application at once.
+const HIT_OVERHEAD: Duration = Duration::from_millis(3);
+
 /// A step of a refetch, for all nodes. If it is lost, a page refetches once more or later.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Notice(pub(super) Step);
@@ -104,7 +108,7 @@ pub(super) fn accept_cached(shared: &Shared, request: &NewRecording) -> Option<R
     };
     if let Some(cost) = request.duration() {
         let key = replaced.key();
-        let cost_us = cost.as_micros() as u64;
+        let cost_us = (cost + HIT_OVERHEAD).as_micros() as u64;
         announce(shared, Step::Hit { key, cost_us });
     }
     Some(cached)
