@@ -1,5 +1,7 @@
 //! The default budget, on a simulated clock that counts milliseconds.
 
+mod bounds;
+
 use proptest::prelude::*;
 
 use super::*;
@@ -13,6 +15,7 @@ const fn millis(count: u64) -> Duration {
 
 struct Simulation {
     pacer: Pacer<&'static str>,
+    budget: f64,
     origin: Instant,
     now: Instant,
     /// When the last sample ended.
@@ -24,6 +27,7 @@ impl Simulation {
         let origin = Instant::now();
         Self {
             pacer: Pacer::new(origin),
+            budget: 1.0,
             origin,
             now: origin,
             sampled_ms: 0,
@@ -82,11 +86,19 @@ impl Simulation {
     fn next(&mut self) -> Option<(u64, Due<&'static str>)> {
         loop {
             self.now = self.now.max(self.pacer.next_due()?);
-            let turn = self.pacer.pop(1.0, self.now, |item| *item != "closed");
+            let turn = self
+                .pacer
+                .pop(self.budget, self.now, |item| *item != "closed");
             if let Some(due) = turn.and_then(|turn| turn.due) {
                 return Some(((self.now - self.origin).as_millis() as u64, due));
             }
         }
+    }
+
+    /// Takes the turns that are due without a wait, and returns their number.
+    fn turns_now(&mut self) -> usize {
+        let next = || self.pacer.pop(self.budget, self.now, |_| true);
+        std::iter::from_fn(next).take(1_000).count()
     }
 
     fn take(&mut self, count: usize) -> Vec<(u64, &'static str)> {
@@ -142,11 +154,7 @@ fn a_slow_refetch_delays_only_its_own_route() {
     let mut simulation = Simulation::with_boards(6_000);
     simulation.measure("/inbox", &[5]);
     simulation.signal(2, "board", unadjusted);
-    while simulation
-        .pacer
-        .pop(1.0, simulation.now, |_| true)
-        .is_some()
-    {}
+    simulation.turns_now();
 
     simulation.signal(1, "inbox", on_route("/inbox"));
     assert_eq!(simulation.drain(), [(100, "inbox"), (5_005, "board")]);
@@ -257,12 +265,7 @@ fn the_viewers_of_a_cached_page_follow_its_renewal_at_the_price_of_a_hit() {
     simulation.pacer.note_hit(ENTRY, millis(1));
     simulation.signal(1_000, "viewer", of_one_entry);
     assert_eq!(simulation.take(2), [(0, "viewer"), (450, "viewer")]);
-    assert!(
-        simulation
-            .pacer
-            .pop(1.0, simulation.now, |_| true)
-            .is_none()
-    );
+    assert_eq!(simulation.turns_now(), 0);
     assert_eq!(
         simulation.pacer.sweep(simulation.now, |_| true),
         (998, millis(450))
