@@ -17,7 +17,7 @@ TENANT = """create schema {0}; create table {0}.tasks (like tasks including all)
 
 
 @only("postgres")
-def test_a_view_of_ten_statements_runs_eleven_on_the_tables_and_none_on_the_catalog(app, cluster):
+def test_a_view_of_ten_statements_runs_eight_on_the_tables_and_none_on_the_catalog(app, cluster):
     app.sql(f"alter database {app.db.info.dbname} set log_statement = 'all'")
     visitors = Visitors(app, teams=10)
     log = Path(cluster.folder, "log")
@@ -32,8 +32,8 @@ def test_a_view_of_ten_statements_runs_eleven_on_the_tables_and_none_on_the_cata
     statements = min((logged_view() for _ in range(10)), key=len)
     tables = r'from ("public"\.)?"?(users|tasks|comments|labels|entries|notices)'
     reads = [sql for sql in statements if re.search(tables, sql, re.IGNORECASE)]
-    # The shared list is not read again, and the join needs a trace for each table.
-    assert len(reads) == 11, reads
+    # The shared list is not read again, the loop has one trace, and the join one for each table.
+    assert len(reads) == 8, reads
     assert not [sql for sql in statements if "pg_class" in sql]
 
 

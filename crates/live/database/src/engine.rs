@@ -143,6 +143,15 @@ pub trait Database: Debug + Send + Sync {
     /// the sink has received every commit that the snapshot includes.
     async fn begin_read<'a>(&'a self) -> Result<Box<dyn ReadTransaction + 'a>, Error>;
 
+    /// Like [`begin_read`](Self::begin_read), but can run the statements of `ahead` in the round
+    /// trip that takes the snapshot. It then fails if one of them does.
+    async fn begin_read_ahead<'a>(
+        &'a self,
+        _ahead: &mut ReadAhead,
+    ) -> Result<Box<dyn ReadTransaction + 'a>, Error> {
+        self.begin_read().await
+    }
+
     /// Runs `statements` in a [transaction](Self::begin_read) of their own.
     async fn read(&self, statements: Vec<Statement>) -> Result<Snapshot, Error>;
 
@@ -275,6 +284,21 @@ pub trait ReadTransaction: Send {
     async fn finish(self: Box<Self>) -> Result<(), Error>;
 }
 
+/// The statements that a transaction is likely to run first, and their outcome.
+#[derive(Debug, Default)]
+pub struct ReadAhead {
+    /// As for [`ReadTransaction::run_as`].
+    pub statements: Vec<(Option<Arc<Session>>, Statement)>,
+    /// The largest result of each.
+    pub bytes_max: usize,
+    /// The time allowed for all together.
+    pub time_max: Duration,
+    /// The rows of each in the transaction's snapshot, if they have run in it.
+    pub results: Option<Vec<Vec<Row>>>,
+    /// How long they have run, also if one has failed.
+    pub elapsed: Duration,
+}
+
 /// Limits that protect the database and the server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Options {
@@ -331,7 +355,7 @@ pub struct Description {
 }
 
 /// SQL and the values of its numbered parameters. Postgres receives them as text.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Statement {
     /// One statement that uses every parameter.
     pub sql: Arc<str>,

@@ -19,7 +19,7 @@ pub use catalog::{Catalog, Column, Comparison, Table, TableId, quote};
 pub use dialect::Dialect;
 pub use engine::{
     CaptureMode, Database, Description, Health, OUTBOX_RETENTION, Options, RECEIPT_RETENTION,
-    ReadTransaction, Receipt, Render, Replayed, Snapshot, Statement, Write, Written,
+    ReadAhead, ReadTransaction, Receipt, Render, Replayed, Snapshot, Statement, Write, Written,
 };
 pub use error::{Error, ScriptError, ScriptPlace};
 pub use reads::{Call, Code, CodeKind, Reads, RoleReads, SettingUse, Volatility};

@@ -25,7 +25,9 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use broker::OUTAGE_GRACE;
-use database::{CaptureMode, Commit, Error, Polled, Row, Sink, Statement, TableId, Visibility};
+use database::{
+    CaptureMode, Commit, Error, Polled, ReadAhead, Row, Sink, Statement, TableId, Visibility,
+};
 use mutex::lock;
 use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
@@ -258,8 +260,11 @@ impl Delivery {
         self: Arc<Self>,
         reads: &'a Pool,
         control: &'a Pool,
+        ahead: &mut ReadAhead,
     ) -> Result<Transaction<'a>, Error> {
-        let streamed = async |stream: Arc<Progress>| stream.begin_read(reads, control).await;
+        let lent = &mut *ahead;
+        let streamed =
+            |stream: Arc<Progress>| async move { stream.begin_read(reads, control, lent).await };
         let (connection, visibility) = match self.while_streaming(streamed).await? {
             Some(begun) => begun,
             None => self.begin_poll(reads).await?,
@@ -269,7 +274,7 @@ impl Delivery {
             visibility,
             delivery: self,
             control,
-            has_read: false,
+            has_read: ahead.results.is_some(),
         })
     }
 

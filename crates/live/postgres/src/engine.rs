@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use database::{
-    Capture, CaptureMode, Catalog, Database, Description, Error, Health, Options, ReadTransaction,
-    Reads, Receipt, Replayed, RoleReads, ScriptError, Session, Sink, Snapshot, Statement, Table,
-    Visibility, Write, Written,
+    Capture, CaptureMode, Catalog, Database, Description, Error, Health, Options, ReadAhead,
+    ReadTransaction, Reads, Receipt, Replayed, RoleReads, ScriptError, Session, Sink, Snapshot,
+    Statement, Table, Visibility, Write, Written,
 };
 use mutex::lock;
 use tokio::sync::watch;
@@ -496,7 +496,15 @@ impl Database for Postgres {
     }
 
     async fn begin_read<'a>(&'a self) -> Result<Box<dyn ReadTransaction + 'a>, Error> {
-        let transaction = self.delivery()?.begin_read(&self.reads, &self.control);
+        self.begin_read_ahead(&mut ReadAhead::default()).await
+    }
+
+    async fn begin_read_ahead<'a>(
+        &'a self,
+        ahead: &mut ReadAhead,
+    ) -> Result<Box<dyn ReadTransaction + 'a>, Error> {
+        let delivery = self.delivery()?;
+        let transaction = delivery.begin_read(&self.reads, &self.control, ahead);
         Ok(Box::new(transaction.await?))
     }
 

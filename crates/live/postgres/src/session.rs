@@ -77,9 +77,19 @@ pub(crate) async fn run(
     statements: &[(Option<Arc<Session>>, Statement)],
     bytes_max: usize,
 ) -> Result<Vec<Vec<Row>>, Error> {
+    Ok(run_after_queued(connection, statements, bytes_max).await?.1)
+}
+
+/// Like [`run`], but first returns the rows of the last statement that was queued before.
+pub(crate) async fn run_after_queued(
+    connection: &mut Connection,
+    statements: &[(Option<Arc<Session>>, Statement)],
+    bytes_max: usize,
+) -> Result<(Vec<Row>, Vec<Vec<Row>>), Error> {
     // The position of each of `statements` in the pipeline.
     let mut positions = Vec::with_capacity(statements.len());
-    let mut queued = 0;
+    let mut queued = connection.queued_count();
+    let previous = queued.checked_sub(1);
     for group in statements.chunk_by(|left, right| left.0 == right.0) {
         let session = group[0].0.as_deref();
         let (enter, leave) = session.map(boundaries).transpose()?.unwrap_or_default();
@@ -94,10 +104,12 @@ pub(crate) async fn run(
         queued += leave.len();
     }
     match connection.run(bytes_max).await {
-        Ok(response) => {
+        Ok(mut response) => {
+            let previous = previous.and_then(|position| response.results.get_mut(position));
+            let previous = previous.map(std::mem::take).unwrap_or_default();
             let results = response.results.into_iter().enumerate();
             let wanted = results.filter(|(position, _)| positions.binary_search(position).is_ok());
-            Ok(wanted.map(|(_, rows)| rows).collect())
+            Ok((previous, wanted.map(|(_, rows)| rows).collect()))
         }
         Err(failure) => {
             let index = positions.binary_search(&failure.completed).ok();

@@ -4,11 +4,15 @@
 //! it first. A snapshot is taken again if it lacks a streamed commit. The reader then waits for
 //! the stream to pass the end of the log, or only its flushed part if [`Delivered`] proves that
 //! the rest has no commit of the snapshot.
+//!
+//! A round trip costs Postgres more than a small statement, so the first statements of a read can
+//! go with the snapshot. Their rows count only once it has passed both tests.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use database::{Error, Row, Statement, Visibility};
+use database::{Error, ReadAhead, Row, Statement, Visibility};
 use mutex::lock;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
@@ -20,6 +24,7 @@ use crate::delivered::{Delivered, XidSnapshot};
 use crate::extend::Streamed;
 use crate::flush::flush_up_to;
 use crate::reader::Malformed;
+use crate::session;
 use crate::text::Fields;
 
 pub(crate) const SNAPSHOT: &str =
@@ -50,6 +55,9 @@ pub(crate) struct Progress {
     position: watch::Receiver<u64>,
     /// Streamed transactions that no snapshot has included yet.
     unseen: Arc<Mutex<Vec<u32>>>,
+    /// True if the last read that needed one of those took its first snapshot too early. With a
+    /// synchronous standby most do, and reading ahead would run their statements twice.
+    is_visibility_late: AtomicBool,
     pub(crate) delivered: Mutex<Delivered>,
     /// The snapshot that preceded the last successful [`verify_after`](Self::verify_after).
     verified: Mutex<Option<Visibility>>,
@@ -116,6 +124,7 @@ impl Progress {
             verified: Mutex::default(),
             position,
             unseen,
+            is_visibility_late: false.into(),
             flushed: 0.into(),
         }
     }
@@ -192,6 +201,29 @@ impl Progress {
         Ok((sample, results))
     }
 
+    /// A connection whose slot is verified has a session, and so a known process to preempt.
+    fn can_read_ahead(&self, connection: &Lease<'_>, ahead: &ReadAhead) -> bool {
+        let mut sessions = ahead.statements.iter().flat_map(|(session, _)| session);
+        !ahead.statements.is_empty()
+            && connection.verified_slot.as_ref() == Some(&self.slot)
+            && sessions.all(|session| session.unset_settings.is_empty())
+    }
+
+    /// Fixes the snapshot of a new transaction, and returns the rows of `ahead` in it.
+    async fn read_ahead(
+        &self,
+        connection: &mut Lease<'_>,
+        ahead: &mut ReadAhead,
+    ) -> Result<(Sample, Vec<Vec<Row>>), Error> {
+        connection.queue_prepared(&[statement(SNAPSHOT, &[])])?;
+        let began = Instant::now();
+        let run = session::run_after_queued(connection, &ahead.statements, ahead.bytes_max);
+        let outcome = timeout(ahead.time_max, run).await;
+        ahead.elapsed = began.elapsed();
+        let (snapshot, results) = outcome.map_err(|_| Error::Timeout)??;
+        Ok((self.sample(&snapshot)?, results))
+    }
+
     /// Like [`Sample::parse`], and notes which streamed transactions have become visible.
     pub(crate) fn sample(&self, rows: &[Row]) -> Result<Sample, Error> {
         let sample = Sample::parse(rows)?;
@@ -203,17 +235,37 @@ impl Progress {
         &self,
         reads: &'a Pool,
         control: &Pool,
+        ahead: &mut ReadAhead,
     ) -> Result<(Lease<'a>, Visibility), Error> {
         // A copy, because a later snapshot than ours may remove entries.
         let required = lock(&self.unseen).clone();
         let (mut first_miss, mut delay) = (None, Duration::from_millis(1));
         loop {
             let mut connection = reads.begin(READ).await?;
-            let (sample, _) = self.take_snapshot(&mut connection, &[]).await?;
+            let may_miss = !required.is_empty() && self.is_visibility_late.load(Ordering::Relaxed);
+            let is_promising = first_miss.is_none() && !may_miss;
+            let (sample, results) = if is_promising && self.can_read_ahead(&connection, ahead) {
+                let (sample, results) = self.read_ahead(&mut connection, ahead).await?;
+                (sample, Some(results))
+            } else {
+                (self.take_snapshot(&mut connection, &[]).await?.0, None)
+            };
             let is_missing = |xid: &&u32| !sample.visibility.includes(0, **xid);
-            let Some(xid) = required.iter().find(is_missing) else {
+            let missing = required.iter().find(is_missing);
+            if first_miss.is_none() && !required.is_empty() {
+                self.is_visibility_late
+                    .store(missing.is_some(), Ordering::Relaxed);
+            }
+            let Some(xid) = missing else {
                 // Another node of a cluster may have reported any flushed position to a client.
-                self.reach(control, &sample, sample.wal_flushed).await?;
+                let reach = Box::pin(self.reach(control, &sample, sample.wal_flushed));
+                if results.is_some() {
+                    // The statements hold their locks meanwhile.
+                    connection.give_way(async { Ok(reach.await?) }).await?;
+                } else {
+                    reach.await?;
+                }
+                ahead.results = results;
                 return Ok((connection, sample.visibility));
             };
             connection.rollback().await?;

@@ -123,12 +123,7 @@ async fn run_on_spare(
         ))))
     };
     // The first connection keeps its locks meanwhile, so it must still give way to a migration.
-    let backend = connection.backend.clone();
-    let outcome = match connection.preemptible.as_mut().zip(backend) {
-        Some((preemptible, backend)) => preemptible.run(&backend, read).await,
-        None => read.await,
-    };
-    Ok(outcome?)
+    Ok(connection.give_way(read).await?)
 }
 
 /// Takes the results of a [rewrite check](crate::transaction::rewrite_check) and the commit.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use database::{Error, Visibility};
+use database::{Error, ReadAhead, Visibility};
 use futures_channel::oneshot;
 use matcher::{Matcher, Round, Work};
 use tokio::task::JoinSet;
@@ -158,24 +158,38 @@ async fn read(shared: &Shared, round: &mut Round) -> Result<(Visibility, Duratio
         ),
         None => (BATCHED_BYTES_MAX, BATCH_TIMEOUT),
     };
-    let mut transaction = shared.database.begin_read().await?;
+    let mut ahead = ReadAhead {
+        statements: round.guess(&shared.limits),
+        bytes_max,
+        time_max,
+        ..ReadAhead::default()
+    };
+    let begun = shared.database.begin_read_ahead(&mut ahead).await;
+    let mut transaction = begun.inspect_err(|_| round.elapsed = ahead.elapsed)?;
     let visibility = transaction.visibility().clone();
     let commits = shared.matcher(|matcher| matcher.commits_since(round));
     round.start(&commits.ok_or_else(interrupted)?, &visibility);
     round.set_data_version(transaction.data_version());
     let began = Instant::now();
+    let mut earlier = Duration::ZERO;
+    if let Some(results) = ahead.results {
+        earlier = ahead.elapsed;
+        round.elapsed = earlier;
+        round.adopt(&ahead.statements, results, &shared.limits);
+    }
+    let elapsed = || earlier + began.elapsed();
     loop {
         let statements = round.statements(&shared.limits);
         if statements.is_empty() {
-            let duration = began.elapsed();
+            let duration = elapsed();
             return transaction.finish().await.map(|()| (visibility, duration));
         }
         let results = timeout(
-            time_max.saturating_sub(began.elapsed()),
+            time_max.saturating_sub(elapsed()),
             transaction.run_as(statements, bytes_max),
         )
         .await;
-        round.elapsed = began.elapsed();
+        round.elapsed = elapsed();
         round.advance(results.map_err(|_| Error::Timeout)??, &shared.limits);
     }
 }

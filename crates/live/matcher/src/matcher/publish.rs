@@ -47,13 +47,14 @@ impl Matcher {
         };
         self.record_round(&round, now);
         let count = round.reads.len();
+        let target = round.duration_target();
         let restored = round.restored.into_iter();
         self.restored
             .extend(restored.filter(|(id, _)| self.instances.contains_key(id)));
         match outcome {
-            Ok((_, duration)) => self.queue.record(&round.lane, count, *duration),
+            Ok((_, duration)) => self.queue.record(&round.lane, count, *duration, target),
             Err(Error::Timeout | Error::TooLarge) => {
-                self.queue.record(&round.lane, count, Duration::MAX)
+                self.queue.record(&round.lane, count, Duration::MAX, target)
             }
             Err(_) => {}
         }

@@ -2,6 +2,7 @@
 
 mod cursors;
 mod recordings;
+mod single_read;
 
 use database::{Change, Error, Value, Visibility};
 

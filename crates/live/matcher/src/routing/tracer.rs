@@ -80,16 +80,12 @@ impl Tracer {
         }
         let builds_filter = set.prepare_filter();
         let mut tracer = Self {
-            pending: BTreeMap::new(),
-            counts: vec![0; plan.reaches.len()],
-            sought: vec![0; plan.reaches.len()],
-            converted: 0,
             result_rows: shown.records.len(),
             is_whole: builds_filter
                 || set.extent == Extent::ReadSet
                 || set.store.size() > set.size_max,
-            untraced_joins: Vec::new(),
             digest: keeps_digest.then(Box::default),
+            ..Self::empty(set)
         };
         let mut dirty = std::mem::take(&mut set.dirty);
         set.extent = Extent::Partitions;
@@ -97,13 +93,7 @@ impl Tracer {
         if tracer.is_whole {
             set.store.clear();
             dirty.clear();
-            for (index, reach) in plan.reaches.iter().enumerate() {
-                for (number, path) in reach.paths.iter().enumerate() {
-                    if set.usable(path.link.as_ref()).is_none() {
-                        tracer.want(set, index, number, Row::default(), WHOLE);
-                    }
-                }
-            }
+            tracer.want_roots(set);
         }
         if let Some(partitioning) = partitioning.filter(|plan| set.is_traced[plan.anchor]) {
             let evicted = shown.evicted.filter(|_| !tracer.is_whole);
@@ -121,6 +111,37 @@ impl Tracer {
             }
         }
         tracer
+    }
+
+    /// Has the first [`statements`](Self::statements) of a whole trace, but cannot load them,
+    /// because it leaves `set` as it is.
+    pub(crate) fn preview(set: &ReadSet) -> Self {
+        let mut tracer = Self::empty(set);
+        tracer.want_roots(set);
+        tracer
+    }
+
+    fn empty(set: &ReadSet) -> Self {
+        Self {
+            pending: BTreeMap::new(),
+            counts: vec![0; set.plan.reaches.len()],
+            sought: vec![0; set.plan.reaches.len()],
+            converted: 0,
+            result_rows: 0,
+            is_whole: true,
+            untraced_joins: Vec::new(),
+            digest: None,
+        }
+    }
+
+    fn want_roots(&mut self, set: &ReadSet) {
+        for (index, reach) in set.plan.reaches.iter().enumerate() {
+            for (number, path) in reach.paths.iter().enumerate() {
+                if set.usable(path.link.as_ref()).is_none() {
+                    self.want(set, index, number, Row::default(), WHOLE);
+                }
+            }
+        }
     }
 
     /// The statements for the next level.

@@ -20,8 +20,6 @@ use std::time::{Duration, Instant};
 use auth::{Claims, Identity};
 use database::identity::Digest;
 
-/// How long a batch should take, judging by the lane's last one.
-const BATCH_DURATION: Duration = Duration::from_millis(20);
 const BATCH_LEN_MAX: usize = 64;
 
 /// A read that takes this long would be noticed by a page that waits behind it.
@@ -198,9 +196,10 @@ impl<T> Queue<T> {
         }
     }
 
-    /// Records that the database took `duration` for a batch of `len` jobs.
-    pub(crate) fn record(&mut self, name: &str, len: usize, duration: Duration) {
-        let fitting = BATCH_DURATION.div_duration_f64(duration) * len as f64;
+    /// Records that the database took `duration` for a batch of `len` jobs. The next should take
+    /// `target`.
+    pub(crate) fn record(&mut self, name: &str, len: usize, duration: Duration, target: Duration) {
+        let fitting = target.div_duration_f64(duration) * len as f64;
         let lane = self.lane(name);
         lane.batch_len = (fitting as usize).clamp(1, BATCH_LEN_MAX);
         let is_fast = Speed::of(duration / len as u32) == Speed::Fast;
@@ -281,6 +280,7 @@ impl<T> Lane<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::scheduling::round::BATCH_DURATION;
 
     fn start_all(queue: &mut Queue<u32>, now: Instant) -> Vec<Vec<u32>> {
         std::iter::from_fn(|| Some(queue.pop(now)?.1)).collect()
@@ -301,7 +301,7 @@ mod tests {
         assert_eq!(start_all(&mut queue, now), [[30]]);
 
         assert_eq!(queue.pause("report", now).count(), 8);
-        queue.record("search", 1, BATCH_DURATION / 4);
+        queue.record("search", 1, BATCH_DURATION / 4, BATCH_DURATION);
         for lane in ["search", "search", "report", "board"] {
             queue.release(lane);
         }
@@ -316,7 +316,7 @@ mod tests {
         let run_board = |queue: &mut Queue<u32>, duration| {
             queue.push(&"board".into(), Caller(1), 99, false);
             assert_eq!(start_all(queue, now), [[99]]);
-            queue.record("board", 1, duration);
+            queue.record("board", 1, duration, BATCH_DURATION);
             queue.release("board");
         };
         run_board(&mut queue, MODERATE_READ / 50);
@@ -332,7 +332,7 @@ mod tests {
             run_board(&mut queue, durations[round % 2]);
             counts.push(started.len());
             for (lane, _) in started {
-                queue.record(&lane, 1, SLOW_READ);
+                queue.record(&lane, 1, SLOW_READ, BATCH_DURATION);
                 queue.fix_speed(&lane, Speed::Slow);
                 queue.release(&lane);
             }
@@ -347,7 +347,7 @@ mod tests {
         let mut queue = Queue::new(4);
         queue.push(&"board".into(), Caller(1), 0, false);
         assert_eq!(start_all(&mut queue, now), [[0]]);
-        queue.record("board", 1, MODERATE_READ / 50);
+        queue.record("board", 1, MODERATE_READ / 50, BATCH_DURATION);
         queue.release("board");
         for (lane, speed, job) in [
             ("report", Speed::Slow, 1),

@@ -9,6 +9,9 @@
 //! A recorded statement often needs only [one of the two](sql::SingleRead) reads: its trace takes
 //! rows from the result, or `Totals` computes the result from the trace.
 
+mod first_step;
+pub(super) mod group;
+
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -23,8 +26,8 @@ use crate::results::record::Record;
 use crate::results::window::Window;
 use crate::routing::{Checksum, Id, Overflow, ReadSet, Shown, ShownRows, Tracer, Unlisted};
 
-/// The most partitions that are read one by one. Without an index, each costs as much as them all.
-const PARTITIONS_MAX: usize = 4;
+/// A statement, and the session in which it runs unless that is ours.
+pub(crate) type SessionStatement = (Option<Arc<Session>>, Statement);
 
 /// What is read for an instance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -119,6 +122,8 @@ pub(crate) struct Read {
     pub(crate) is_first: bool,
     /// True if its time counts against the budget.
     pub(crate) is_budgeted: bool,
+    /// True if a trace that it shared with its [`group`] has been of no use.
+    traces_alone: bool,
     inputs: Arc<[Row]>,
     step: Step,
 }
@@ -167,49 +172,10 @@ impl Read {
             is_batched: false,
             reads_spare_rows: true,
             error: None,
+            traces_alone: false,
             inputs,
             step: Step::Whole,
         }
-    }
-
-    /// Chooses the first step, once the read set has every commit that the snapshot includes.
-    pub(super) fn start(&mut self) {
-        let read_set = &mut self.contents.read_set;
-        self.was_stale = !read_set.is_clean();
-        if self.was_stale {
-            self.purpose = Purpose::Update;
-        }
-        if self.fingerprint.is_some() {
-            // Only whole reads and traces can be compared.
-            read_set.invalidate();
-            let has_constants = read_set.constants.len() == read_set.plan.constants.len();
-            if self.target == Target::Trace && has_constants {
-                self.step = self.start_trace(None);
-            } else if has_constants && self.can_compute_totals() {
-                self.step = Step::Totals(self.new_tracer(None));
-            }
-            return;
-        }
-        let Contents { rows, read_set, .. } = &*self.contents;
-        let count_max = (rows.records.len() / 4).clamp(1, PARTITIONS_MAX);
-        if let Some(dirty) = read_set.dirty_partitions()
-            && (1..=count_max).contains(&dirty.len())
-            && self
-                .partitioning()
-                .is_some_and(|plan| plan.select_one.is_some())
-        {
-            self.step = Step::Partitions(dirty.iter().cloned().collect());
-        }
-    }
-
-    /// Later reads run the statement, so that a wrong total would cause a refetch, and not hide
-    /// every change.
-    fn can_compute_totals(&self) -> bool {
-        let plan = self.query.plan.recorded.as_ref();
-        self.is_first
-            && self.polled_at.is_none()
-            && self.contents.tracing == Tracing::On
-            && plan.is_some_and(|plan| plan.single_read.has_totals())
     }
 
     /// True if the current step runs statements of ours on single tables.
@@ -222,7 +188,7 @@ impl Read {
 
     /// The session of the current step. A trace ignores row-level security, because a row that is
     /// hidden now can become visible.
-    pub(super) fn session(&self) -> Option<Arc<Session>> {
+    fn session(&self) -> Option<Arc<Session>> {
         if self.is_tracing() || matches!(self.step, Step::Done) {
             return None;
         }
@@ -230,7 +196,7 @@ impl Read {
     }
 
     /// The statements of the current step. There are none once the read is complete.
-    pub(super) fn statements(&self, limits: &Limits) -> Vec<Statement> {
+    fn statements(&self, limits: &Limits) -> Vec<Statement> {
         let inputs = &self.query.plan.inputs;
         let fill = |template: &Template| inputs.statement(template, &self.inputs);
         let read_set = &self.contents.read_set;
@@ -271,7 +237,7 @@ impl Read {
 
     /// Takes the results of [`statements`](Self::statements), which have run for `duration`, and
     /// moves to the next step.
-    pub(super) fn advance(&mut self, results: Vec<Vec<Row>>, duration: Duration, limits: &Limits) {
+    fn advance(&mut self, results: Vec<Vec<Row>>, duration: Duration, limits: &Limits) {
         let width = self.select().1;
         let next = match std::mem::replace(&mut self.step, Step::Done) {
             Step::Partitions(dirty) => self.load_partitions(&dirty, results, limits),

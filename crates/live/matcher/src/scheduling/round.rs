@@ -11,18 +11,28 @@
 //! ```
 //!
 //! The board is then published at 12, and queued again for issue 9.
+//!
+//! To save a round trip, the database can run a *guess* along with the snapshot: here the statement
+//! for issue 7 alone. Its rows are used only if the read then begins with exactly that statement.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use database::{Commit, ResumeId, Row, Session, Statement, Visibility};
+use database::{Commit, ResumeId, Row, Visibility};
 
-use super::read::{Read, Tracing};
+use super::read::{Read, SessionStatement, Tracing, group};
 use crate::limits::Limits;
 use crate::query::Query;
 use crate::results::history::History;
 use crate::routing::{Id, Listing};
+
+/// How long a batch should take, judging by the lane's last one.
+pub(super) const BATCH_DURATION: Duration = Duration::from_millis(20);
+
+/// The same for recorded statements. A distant or busy database needs more than 20 ms for those of
+/// one page, and would have to begin a transaction for each part.
+const RECORDED_BATCH_DURATION: Duration = Duration::from_millis(100);
 
 /// The reads that share one connection and one snapshot.
 #[derive(Debug)]
@@ -43,8 +53,8 @@ pub struct Round {
     pub(crate) listings: Vec<Listing>,
     /// The listings that are not needed, until that step has begun.
     listed: Option<BTreeSet<u64>>,
-    /// The number of statements that each read has in the current step.
-    counts: Vec<usize>,
+    /// The numbers of reads and statements that each [`group`] has in the current step.
+    groups: Vec<(usize, usize)>,
 }
 
 impl Round {
@@ -65,7 +75,7 @@ impl Round {
             step_began: Duration::ZERO,
             listings: Vec::new(),
             listed: Some(listed),
-            counts: Vec::new(),
+            groups: Vec::new(),
         }
     }
 
@@ -73,6 +83,12 @@ impl Round {
     pub fn only_query(&self) -> Option<&Query> {
         let [read] = &self.reads[..] else { return None };
         Some(&read.query)
+    }
+
+    /// The statements with which the reads begin, unless the snapshot has commits that they lack.
+    pub fn guess(&mut self, limits: &Limits) -> Vec<SessionStatement> {
+        self.reads.iter_mut().for_each(Read::guess_start);
+        self.current_statements(limits)
     }
 
     /// Applies those of the commits since the round began that its snapshot includes.
@@ -105,15 +121,28 @@ impl Round {
         }
     }
 
+    /// Right after [`start`](Self::start), takes the `results` that the [`guess`](Self::guess) has
+    /// in the round's snapshot. Returns the number of reads for which it was wrong.
+    pub fn adopt(
+        &mut self,
+        mut guess: &[SessionStatement],
+        results: Vec<Vec<Row>>,
+        limits: &Limits,
+    ) -> usize {
+        let mut wrong_count = 0;
+        self.load(results.into_iter(), limits, |reads, count| {
+            let own = guess.split_off(..count).unwrap_or_default();
+            let is_right =
+                group::all(reads).count() == 1 && own == group::statements(reads, limits);
+            wrong_count += if is_right { 0 } else { reads.len() };
+            is_right
+        });
+        wrong_count
+    }
+
     /// The statements of the next round trip. There are none once every read is complete.
-    pub fn statements(&mut self, limits: &Limits) -> Vec<(Option<Arc<Session>>, Statement)> {
-        let mut all = Vec::new();
-        self.counts.clear();
-        for read in &self.reads {
-            let statements = read.statements(read.query.limits(limits));
-            self.counts.push(statements.len());
-            all.extend(std::iter::repeat(read.session()).zip(statements));
-        }
+    pub fn statements(&mut self, limits: &Limits) -> Vec<SessionStatement> {
+        let mut all = self.current_statements(limits);
         if all.is_empty()
             && let [read] = &self.reads[..]
             && read.error.is_none()
@@ -132,19 +161,49 @@ impl Round {
 
     /// Takes the rows of those statements.
     pub fn advance(&mut self, results: Vec<Vec<Row>>, limits: &Limits) {
-        let step_began = std::mem::replace(&mut self.step_began, self.elapsed);
-        let duration = self.elapsed.saturating_sub(step_began) / self.reads.len() as u32;
         let mut results = results.into_iter();
         for (listing, rows) in self.listings.iter_mut().zip(results.by_ref()) {
             listing.rows = rows;
         }
-        for (read, count) in self.reads.iter_mut().zip(&self.counts) {
-            let query = read.query.clone();
-            read.advance(
-                results.by_ref().take(*count).collect(),
-                duration,
-                query.limits(limits),
-            );
+        self.load(results, limits, |_, _| true);
+    }
+
+    /// How long it should take, if its lane has more work.
+    pub(crate) fn duration_target(&self) -> Duration {
+        if self.reads.iter().all(|read| read.query.is_recorded()) {
+            RECORDED_BATCH_DURATION
+        } else {
+            BATCH_DURATION
+        }
+    }
+
+    fn current_statements(&mut self, limits: &Limits) -> Vec<SessionStatement> {
+        let mut all = Vec::new();
+        self.groups.clear();
+        for reads in group::all(&self.reads) {
+            let statements = group::statements(reads, limits);
+            self.groups.push((reads.len(), statements.len()));
+            all.extend(statements);
+        }
+        all
+    }
+
+    /// Passes its results to each group for which `are_valid`, given their number, returns true.
+    fn load(
+        &mut self,
+        mut results: impl Iterator<Item = Vec<Row>>,
+        limits: &Limits,
+        mut are_valid: impl FnMut(&[Read], usize) -> bool,
+    ) {
+        let step_began = std::mem::replace(&mut self.step_began, self.elapsed);
+        let duration = self.elapsed.saturating_sub(step_began) / self.reads.len() as u32;
+        let mut rest = &mut self.reads[..];
+        for &(len, count) in &self.groups {
+            let reads = rest.split_off_mut(..len).unwrap_or_default();
+            let own = results.by_ref().take(count).collect();
+            if are_valid(reads, count) {
+                group::advance(reads, own, duration, limits);
+            }
         }
     }
 }

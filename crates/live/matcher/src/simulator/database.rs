@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use database::{Change, Commit, Row, Table, TableId, Value, Visibility};
+use database::{Change, Commit, Row, Statement, Table, TableId, Value, Visibility};
 use fastrand::Rng;
 use rusqlite::types::{ToSqlOutput, ValueRef};
 use rusqlite::{Connection, params_from_iter};
@@ -471,6 +471,16 @@ impl Sqlite {
         rows.unwrap().map(Result::unwrap).collect()
     }
 
+    pub(super) fn select_all<S>(
+        &mut self,
+        state: &Rc<State>,
+        statements: &[(S, Statement)],
+    ) -> Vec<Vec<Row>> {
+        let select =
+            |(_, statement): &(S, Statement)| self.select(state, &statement.sql, &statement.params);
+        statements.iter().map(select).collect()
+    }
+
     fn load(&mut self, state: &Rc<State>) {
         let loaded = std::mem::replace(&mut self.loaded, state.clone());
         if Rc::ptr_eq(&loaded, state) {
@@ -506,7 +516,7 @@ pub(super) fn from_json(json: &Json) -> Value {
     }
 }
 
-fn to_sql(value: &Value) -> ToSqlOutput<'_> {
+pub(crate) fn to_sql(value: &Value) -> ToSqlOutput<'_> {
     ToSqlOutput::Borrowed(match value {
         Value::Int(int) => ValueRef::Integer(*int),
         Value::Float(float) => ValueRef::Real(*float),
@@ -515,7 +525,7 @@ fn to_sql(value: &Value) -> ToSqlOutput<'_> {
     })
 }
 
-fn from_sql(value: ValueRef<'_>) -> Value {
+pub(crate) fn from_sql(value: ValueRef<'_>) -> Value {
     match value {
         ValueRef::Integer(int) => Value::Int(int),
         ValueRef::Real(float) => Value::Float(float),

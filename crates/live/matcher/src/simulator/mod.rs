@@ -22,7 +22,7 @@
 //! stream, `subscriber` applies frames, `workload` has the tables and queries, `posted` writes
 //! their values into their SQL, and `recordings` adds pages that refetch.
 
-mod database;
+pub(crate) mod database;
 mod posted;
 mod recordings;
 mod run;
@@ -68,7 +68,11 @@ const LARGE_TENANTS: [Generate; 2] = [Schedule::with_large_tenants, recordings::
 #[test]
 fn schedules_keep_every_result_equal_to_its_sql() {
     let number = |name| Some(env::var(name).ok()?.parse::<u64>().expect(name));
-    let ordinary: [Generate; 2] = [Schedule::generate, recordings::generate];
+    let ordinary: [Generate; 3] = [
+        Schedule::generate,
+        Schedule::reading_ahead,
+        recordings::generate,
+    ];
     let generators = [&ordinary[..], &LARGE_TENANTS, &recordings::ON_MYSQL].concat();
     if let Some(seed) = number("TIDINGS_SIMULATOR_SEED") {
         for generate in generators {
@@ -85,6 +89,16 @@ fn schedules_keep_every_result_equal_to_its_sql() {
         let (costs, _) = simulated.unwrap_or_else(|seed| report(Schedule::generate, seed, false));
         check_costs(&costs);
     }
+}
+
+#[test]
+fn rows_that_are_read_ahead_count_only_after_a_right_guess() {
+    let generate = Schedule::reading_ahead;
+    let simulated = simulate(generate, 0..FIXED_SEEDS / 10);
+    let (_, tally) = simulated.unwrap_or_else(|seed| report(generate, seed, false));
+    let wrong = tally[&Outcome::WrongGuess];
+    assert!(wrong >= FIXED_SEEDS / 250, "{tally:?}");
+    assert!(tally[&Outcome::RightGuess] >= 10 * wrong, "{tally:?}");
 }
 
 #[test]

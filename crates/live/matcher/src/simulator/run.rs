@@ -326,7 +326,15 @@ impl<'a> Run<'a> {
                     self.finish(index, Err(fault::interrupted()));
                     return Ok(false);
                 };
+                let guess = round.guess(&self.limits);
                 round.start(&commits, &snapshot.visibility);
+                if self.schedule.setup.reads_ahead {
+                    let results = self.sqlite.select_all(&snapshot.state, &guess);
+                    let wrong = round.adopt(&guess, results, &self.limits);
+                    let right = round.reads.len() - wrong;
+                    *self.tally.entry(Outcome::WrongGuess).or_default() += wrong as u64;
+                    *self.tally.entry(Outcome::RightGuess).or_default() += right as u64;
+                }
                 *stage = Stage::Reading(snapshot.clone());
             }
             Stage::Reading(snapshot) => {
@@ -336,15 +344,15 @@ impl<'a> Run<'a> {
                     self.finish(index, Ok(visibility));
                     return Ok(false);
                 }
-                let results = Vec::from_iter(statements.iter().map(|(_, statement)| {
-                    self.sqlite
-                        .select(&snapshot.state, &statement.sql, &statement.params)
-                }));
+                let results = self.sqlite.select_all(&snapshot.state, &statements);
                 let [statement_count, row_count] = self.costs.entry(lane.to_string()).or_default();
                 *statement_count += results.len() as u64;
                 *row_count += results.iter().map(Vec::len).sum::<usize>() as u64;
                 if statements[0].1.sql.contains(") > (?") {
                     *self.tally.entry(Outcome::ContinuedListing).or_default() += 1;
+                }
+                if statements[0].1.sql.contains(") OR (") {
+                    *self.tally.entry(Outcome::JointTrace).or_default() += 1;
                 }
                 round.advance(results, &self.limits);
             }

@@ -28,6 +28,9 @@ pub(super) struct Setup {
     pub(super) transaction_bytes: usize,
     #[serde(default)]
     pub(super) read_budget: Option<f64>,
+    /// True if each round's guess runs along with its snapshot.
+    #[serde(default)]
+    pub(super) reads_ahead: bool,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -144,6 +147,13 @@ impl Schedule {
             }
         }
         Self { setup, steps }
+    }
+
+    /// The schedule of `seed`, on a database that reads ahead.
+    pub(super) fn reading_ahead(seed: u64) -> Self {
+        let mut schedule = Self::generate(seed);
+        schedule.setup.reads_ahead = true;
+        schedule
     }
 
     /// The schedule of `seed`, with migrations among its steps.
@@ -343,6 +353,7 @@ impl Generator {
             connections: rng.choice([1, 2, 4, 6]).unwrap(),
             transaction_bytes: if rng.u8(..8) == 0 { 200 } else { usize::MAX },
             read_budget: None,
+            reads_ahead: false,
         }
     }
 

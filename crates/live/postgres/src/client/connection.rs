@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::io::{self, ErrorKind};
 use std::pin::{Pin, pin};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use postgres_protocol::message::frontend;
 use tokio::io::{AsyncReadExt, AsyncWrite};
 use tokio::time::timeout;
 
-use super::prepared::Prepared;
+use super::prepared::{Named, Prepared};
 use super::tls::Transport;
 use crate::failure::Failure;
 use crate::preempt::{Backend, Preemptible};
@@ -48,7 +48,7 @@ pub(crate) struct Response {
     pub(crate) results: Vec<Vec<Row>>,
     /// The type OIDs of the last statement's parameters, if it was only described.
     pub(crate) params: Vec<u32>,
-    /// The names and type OIDs of the last statement's columns.
+    /// The names and type OIDs of the columns of the last statement that was described.
     pub(crate) columns: Vec<(String, u32)>,
     pub(crate) changed_rows: u64,
     /// True if a result exceeded the limit, and so may lack rows.
@@ -74,7 +74,8 @@ enum Pending {
     Bind {
         is_reused: bool,
     },
-    Execute,
+    /// With the statement, if the types of its columns can be kept.
+    Execute(Option<Arc<Named>>),
 }
 
 /// Why the prepared statements of a connection cannot be used any more.
@@ -241,9 +242,9 @@ impl Connection {
     pub(crate) fn queue_prepared(&mut self, statements: &[Statement]) -> Result<(), Failure> {
         // Only at the start of a pipeline, because the server skips messages after an error.
         while self.is_idle
-            && let Some(name) = self.prepared.evict()
+            && let Some(evicted) = self.prepared.evict()
         {
-            frontend::close(b'S', &name, &mut self.output)?;
+            frontend::close(b'S', &evicted.name, &mut self.output)?;
         }
         statements
             .iter()
@@ -264,8 +265,8 @@ impl Connection {
         };
         let known = is_named.then(|| self.prepared.get(sql)).flatten();
         let is_reused = known.is_some();
-        let name = known.or_else(|| is_named.then(|| self.prepared.insert(sql))?);
-        let name = name.as_deref().unwrap_or_default();
+        let named = known.or_else(|| is_named.then(|| self.prepared.insert(sql))?);
+        let name = named.as_ref().map_or("", |named| &named.name);
         let output = &mut self.output;
         if !is_reused {
             frontend::parse(name, sql, [], output).map_err(unencodable)?;
@@ -278,11 +279,24 @@ impl Connection {
                 "{count} parameters are more than the Postgres protocol allows"
             ))
         })?;
-        frontend::describe(b'P', "", output)?;
+        // A pooler prepares it again on each backend, where a migration can give it other types.
+        let named = named.filter(|_| self.has_session);
+        if named
+            .as_ref()
+            .is_none_or(|named| named.column_types.get().is_none())
+        {
+            frontend::describe(b'P', "", output)?;
+        }
         frontend::execute("", 0, output)?;
         self.pending
-            .extend([Pending::Bind { is_reused }, Pending::Execute]);
+            .extend([Pending::Bind { is_reused }, Pending::Execute(named)]);
         Ok(())
+    }
+
+    /// The number of results that the queued statements will have.
+    pub(crate) fn queued_count(&self) -> usize {
+        let is_execution = |pending: &&Pending| matches!(pending, Pending::Execute(_));
+        self.pending.iter().filter(is_execution).count()
     }
 
     /// Queues a request for the parameters and columns of `sql`.
@@ -326,6 +340,17 @@ impl Connection {
         response
     }
 
+    /// Awaits `work`, but fails if the open transaction keeps another session from its lock.
+    pub(crate) async fn give_way<T>(
+        &mut self,
+        work: impl Future<Output = Result<T, Failure>>,
+    ) -> Result<T, Failure> {
+        match self.preemptible.as_mut().zip(self.backend.as_ref()) {
+            Some((preemptible, backend)) => preemptible.run(backend, work).await,
+            None => work.await,
+        }
+    }
+
     /// Runs the queued statements and one of our own, and returns the rows of the latter.
     pub(crate) async fn query(&mut self, sql: &str, params: &[Value]) -> Result<Vec<Row>, Failure> {
         self.queue(&[statement(sql, params)])?;
@@ -356,9 +381,18 @@ impl Connection {
         failure
     }
 
+    /// The types of the columns of the running statement, if they are kept.
+    fn kept_types(&self) -> Option<&OnceLock<Vec<u32>>> {
+        match self.pending.front()? {
+            Pending::Execute(named) => Some(&named.as_ref()?.column_types),
+            Pending::Parse(_) | Pending::Bind { .. } => None,
+        }
+    }
+
     async fn response(&mut self, limit: usize, overflow: Overflow) -> Result<Response, Failure> {
         let mut response = Response::default();
         let (mut rows, mut bytes) = (Vec::new(), 0);
+        let mut types = Vec::new();
         let mut failure = None;
         loop {
             let message = match self.receive(limit).await {
@@ -370,11 +404,18 @@ impl Connection {
                 // ParseComplete and BindComplete.
                 b'1' | b'2' => drop(self.pending.pop_front()),
                 b't' => response.params = (0..body.u16()?).flat_map(|_| body.u32()).collect(),
-                b'T' => response.columns = columns(body)?,
-                b'n' => response.columns.clear(),
+                // RowDescription and NoData.
+                b'T' | b'n' => {
+                    response.columns = columns(body)?;
+                    types = Vec::from_iter(response.columns.iter().map(|(_, oid)| *oid));
+                    if let Some(kept) = self.kept_types() {
+                        kept.get_or_init(|| types.clone());
+                    }
+                }
                 b'D' if message.is_truncated || bytes > limit => response.has_overflowed = true,
                 b'D' => {
-                    let row = row(body, &response.columns)?;
+                    let kept = self.kept_types().and_then(OnceLock::get);
+                    let row = row(body, kept.unwrap_or(&types))?;
                     bytes += Value::bytes(&row).max(1);
                     response.has_overflowed |= bytes > limit;
                     rows.push(row);
@@ -418,7 +459,8 @@ fn unencodable<E>(_: E) -> Error {
 
 fn columns(mut body: Reader<'_>) -> Result<Vec<(String, u32)>, Malformed> {
     let mut columns = Vec::new();
-    for _ in 0..body.u16()? {
+    // NoData has an empty body.
+    for _ in 0..body.u16().unwrap_or(0) {
         let (name, _origin, oid, _format) =
             (body.string()?, body.take(6)?, body.u32()?, body.take(8)?);
         columns.push((name, oid));
@@ -426,9 +468,9 @@ fn columns(mut body: Reader<'_>) -> Result<Vec<(String, u32)>, Malformed> {
     Ok(columns)
 }
 
-fn row(mut body: Reader<'_>, columns: &[(String, u32)]) -> Result<Row, Malformed> {
+fn row(mut body: Reader<'_>, types: &[u32]) -> Result<Row, Malformed> {
     let mut row = Vec::with_capacity(body.u16()?.into());
-    for &(_, oid) in columns {
+    for &oid in types {
         row.push(match body.u32()? {
             u32::MAX => Value::Null,
             length => text::decode(text::result_type(oid), body.take(length as usize)?)?,

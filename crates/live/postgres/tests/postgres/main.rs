@@ -7,6 +7,7 @@ mod connections;
 mod decoder;
 mod fixture;
 mod large_transactions;
+mod read_ahead;
 mod reads;
 mod stream;
 mod transactions;

@@ -142,6 +142,16 @@ impl Trace<'_> {
         self.conditions.push(condition);
     }
 
+    /// Keeps the rows that match `predicate` with any of `all` the bindings.
+    pub fn filter_any<'b>(
+        &mut self,
+        predicate: &Predicate,
+        all: impl Iterator<Item = Bindings<'b>>,
+    ) {
+        let parts = Vec::from_iter(all.map(|bindings| self.condition(&predicate.0, bindings)));
+        self.conditions.push(format!("({})", parts.join(" OR ")));
+    }
+
     /// Keeps the rows whose `columns` equal one of `tuples`, and other combinations of their
     /// values.
     pub fn look_up(&mut self, columns: &[usize], tuples: &[&Row]) {

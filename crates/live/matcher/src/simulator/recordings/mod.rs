@@ -64,6 +64,17 @@ fn a_result_that_is_read_only_once_misses_no_change() {
 }
 
 #[test]
+fn totals_that_share_a_trace_miss_no_change() {
+    let generate = schedule::with_loops;
+    let simulated = simulate(generate, 0..FIXED_SEEDS / 6);
+    let (_, tally) = simulated.unwrap_or_else(|seed| report(generate, seed, false));
+    assert!(
+        tally[&Outcome::JointTrace] >= FIXED_SEEDS / 100,
+        "{tally:?}"
+    );
+}
+
+#[test]
 fn writes_to_other_rows_cost_at_most_one_refetch_and_none_with_old_values() {
     let mut sqlite = Sqlite::new();
     for (stream, refetches_max) in [

@@ -27,6 +27,11 @@ pub(crate) enum Outcome {
     ComparedAfterWindow,
     /// A listing for a key filter has needed a further page.
     ContinuedListing,
+    /// Several totals have been traced in one statement.
+    JointTrace,
+    /// A read has begun with the statements that were run along with its snapshot.
+    RightGuess,
+    WrongGuess,
 }
 
 pub(crate) struct Page {

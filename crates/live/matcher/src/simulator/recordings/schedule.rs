@@ -43,6 +43,21 @@ pub(super) fn with_single_reads(seed: u64) -> Schedule {
     generate_from(seed, statements::choose_single_read, 1 + (seed % 2) as u8)
 }
 
+/// A schedule in which each page reads one total for three keys.
+pub(super) fn with_loops(seed: u64) -> Schedule {
+    let mut schedule = generate_from(seed, statements::choose_total, 1);
+    let widen = |step| match step {
+        Step::Open { page, statements } => {
+            let statements = [3, 2, 1].map(|key| (statements[0].0.clone(), key)).into();
+            let open = Step::Open { page, statements };
+            vec![open, Step::Serve(page), Step::Serve(page)]
+        }
+        other => vec![other],
+    };
+    schedule.steps = schedule.steps.into_iter().flat_map(widen).collect();
+    schedule
+}
+
 /// `scale` multiplies the number of rows.
 fn generate_from(seed: u64, choose: fn(&mut Rng) -> &'static str, scale: u8) -> Schedule {
     let mut rng = Rng::with_seed(seed);
@@ -51,7 +66,10 @@ fn generate_from(seed: u64, choose: fn(&mut Rng) -> &'static str, scale: u8) -> 
     let mut application = Application::new(rng, &names);
     let generator = &mut application.generator;
     generator.size *= scale;
-    let setup = generator.setup();
+    let setup = Setup {
+        reads_ahead: !seed.is_multiple_of(3),
+        ..generator.setup()
+    };
     let kinds = generator.kinds();
     let window_percent = generator.rng.choice([10, 50, 100]).unwrap();
     let mut steps = vec![generator.fill()];

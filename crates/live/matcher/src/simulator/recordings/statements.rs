@@ -66,6 +66,8 @@ const SINGLE_READS: &[(&str, &str)] = &[
     ("once_count_all", "select count(*) n from comments"),
     ("once_count_values", "select count(assignee) n from issues where project = :n"),
     ("once_sum", "select sum(assignee) total from issues where project = :n and rank > 1"),
+    ("once_count_above", "select count(*) n from issues where rank > :n and label = 'a'"),
+    ("once_keyless", "select count(*) n from tags where issue = :n"),
     ("once_inexact", "select count(*) n from issues where project = :n and rank % 2 = 0"),
     ("once_distinct", "select count(distinct assignee) n from issues where project = :n"),
     ("once_having", "select count(*) n from issues where project = :n having max(assignee) > 1"),
@@ -137,6 +139,11 @@ fn texts() -> impl Iterator<Item = (&'static str, &'static str)> {
 
 pub(super) fn choose_single_read(rng: &mut Rng) -> &'static str {
     rng.choice(SINGLE_READS).unwrap().0
+}
+
+pub(super) fn choose_total(rng: &mut Rng) -> &'static str {
+    let names = ["once_count", "once_count_above", "once_sum"];
+    rng.choice(names).unwrap()
 }
 
 /// Ties and ignored tables have many rules for their few statements, so each gets its own share.
