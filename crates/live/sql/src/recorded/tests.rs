@@ -1,5 +1,7 @@
 //! Plans recorded statements on a SQLite schema.
 
+mod single_read;
+
 use std::collections::BTreeSet;
 use std::time::Duration;
 
