@@ -24,6 +24,12 @@ const SETTLE_REFETCHES_MAX: usize = 2;
 /// What a round's statements are said to take, which sets the size of batches.
 const READ_DURATION: Duration = Duration::from_millis(1);
 
+/// The parts of a statement that show which rare step it belongs to.
+const MARKS: [(&str, Outcome); 2] = [
+    (") > (?", Outcome::ContinuedListing),
+    (") OR (", Outcome::JointTrace),
+];
+
 pub(super) struct Run<'a> {
     schedule: &'a Schedule,
     sqlite: &'a mut Sqlite,
@@ -348,11 +354,9 @@ impl<'a> Run<'a> {
                 let [statement_count, row_count] = self.costs.entry(lane.to_string()).or_default();
                 *statement_count += results.len() as u64;
                 *row_count += results.iter().map(Vec::len).sum::<usize>() as u64;
-                if statements[0].1.sql.contains(") > (?") {
-                    *self.tally.entry(Outcome::ContinuedListing).or_default() += 1;
-                }
-                if statements[0].1.sql.contains(") OR (") {
-                    *self.tally.entry(Outcome::JointTrace).or_default() += 1;
+                let first_sql = &statements[0].1.sql;
+                for (_, outcome) in MARKS.iter().filter(|(mark, _)| first_sql.contains(mark)) {
+                    *self.tally.entry(*outcome).or_default() += 1;
                 }
                 round.advance(results, &self.limits);
             }
