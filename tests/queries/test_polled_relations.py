@@ -270,7 +270,10 @@ def test_a_recording_compares_the_rows_of_its_polls(app):
 
     without_values = site.statement(f"{sql} limit ?")
     del without_values["params"]
-    assert site.open(without_values).reason() == "unsure"
+    page = site.open(without_values)
+    # On SQLite, two such polls count as equal until anything in the database is written.
+    site.settle()
+    assert page.reason() == "unsure"
     assert [finding.partition(":")[0] for finding in site.findings()] == ["polled", "tables"]
 
 
