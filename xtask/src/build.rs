@@ -110,6 +110,10 @@ impl<'a> Build<'a> {
         // `--lib` overrides a library's `test = false`.
         let mut libraries = crates.to_vec();
         libraries.retain(|member| !member.tested_targets("lib").is_empty());
+        if self.extends_quick_start {
+            let simulator = libraries.extract_if(.., |member| member.name() == "matcher");
+            self.optimised_unit_tests(&Vec::from_iter(simulator))?;
+        }
         targets.extend(libraries.first().map(|_| "--lib".to_owned()));
         if targets.is_empty() {
             return Ok(());
@@ -117,6 +121,19 @@ impl<'a> Build<'a> {
         let mut command = self.cargo(&["test", "--no-run"]);
         command.args(package_flags(self.workspace, &libraries));
         command.args(targets);
+        self.run(command)
+    }
+
+    /// Unoptimised, the simulator runs for minutes. It has a command of its own, because the other
+    /// tests link the quick start's build of its crate.
+    fn optimised_unit_tests(&mut self, libraries: &[&Crate]) -> anyhow::Result<()> {
+        let mut command = self.cargo(&["test", "--no-run", "--lib"]);
+        command.args(package_flags(self.workspace, libraries));
+        for Crate { package, .. } in libraries {
+            command.arg(format!(
+                "--config=profile.dev.package.{package}.opt-level=1"
+            ));
+        }
         self.run(command)
     }
 
