@@ -13,6 +13,7 @@ from recorder import Page, Recorder
 from test_mysql import (
     FAILED_READ,
     MIGRATIONS,
+    NUMBERS,
     POLLED,
     RETITLE,
     TASKS,
@@ -60,13 +61,24 @@ def start_node(app, bus_url):
         yield start
 
 
+def knows_route(site, route):
+    report = site.app.http.get("/v1/console/route", params={"name": route}, headers=site.console)
+    return report.is_success
+
+
 def open_quiet_page(issuer, holder, site, sql):
     """Returns a page without a signal, which takes a start position that both nodes understand."""
 
     def attempt():
+        route = f"/{next(NUMBERS)}"
         recording_id = issuer.post()
-        holder.put(recording_id, holder.statement(sql), duration_ms=0)
+        holder.put(recording_id, holder.statement(sql), name=route, duration_ms=0)
+        # While a node waits for the statements, it acknowledges a page that it does not follow yet.
+        # So a part fetches them first.
+        part = Page(site.app, f"{recording_id}/part")
+        wait_for(lambda: knows_route(site, route))
         page = Page(site.app, recording_id)
+        part.socket.socket.close()
         site.settle()
         if not page.reasons():
             return page
