@@ -50,6 +50,8 @@ const CONFIG = `
 url = "sqlite:app.db"
 [recordings]
 tables = ["*"]
+# Under load, requests are slow, and the default would hold signals back for seconds.
+refetch_budget = 1000
 `;
 
 const tidings = new Tidings(CONFIG);
@@ -102,7 +104,7 @@ async function openSite(site) {
   const url = `${origin}${site.file ? `/${name}` : ""}/teams/${team}`;
   await site.tab.open(browser, url, { TIDINGS_URL: tidings.url, OTHER_ORIGIN: site.gateway.url });
   await site.tab.shows(`first of ${team}`);
-  await site.tab.rest();
+  await site.tab.becomesLive();
 }
 
 before(async () => {
@@ -201,9 +203,7 @@ step(
   "a form that copies its data keeps an edit, and the page catches up afterwards",
   async ({ tab, team, gateway }) => {
     await tab.page.fill("textarea", "Edited");
-    const isSignalled = tab.nextSignal();
-    addNote(team, "during the edit");
-    await isSignalled;
+    await tab.signalledBy(() => addNote(team, "during the edit"));
     await tab.runTimers(20);
     assert.deepEqual([await tab.page.inputValue("textarea"), gateway.requests], ["Edited", []]);
     await tab.page.fill("textarea", "Team");
@@ -284,7 +284,7 @@ describe("withFallback", { skip, concurrency: true }, () => {
     const globals = { TIDINGS_URL: tidings.url, hasReload };
     await tab.open(browser, `${apiUrl}/fallback/teams/${team}`, globals);
     await tab.shows("first");
-    await tab.rest();
+    await tab.becomesLive();
     const loads = () => tab.page.evaluate(() => sessionStorage.loads.length);
     const notice = tab.page.locator("[data-tidings-notice]");
     return { tab, page: tab.page, loads, notice };
@@ -302,7 +302,7 @@ describe("withFallback", { skip, concurrency: true }, () => {
       addNote(team, "second");
       await isReloaded;
       await tab.shows("first,second");
-      await tab.rest();
+      await tab.becomesLive();
       assert.deepEqual([await loads(), tab.problems], [2, []]);
     });
 
@@ -319,7 +319,7 @@ describe("withFallback", { skip, concurrency: true }, () => {
 
     test(`a page ${kind} is left alone after its own write`, async () => {
       const { tab, page, loads, notice } = await openPage(team + 2, hasReload);
-      await Promise.all([tab.nextSignal(), page.getByText("Add").click()]);
+      await tab.signalledBy(() => page.getByText("Add").click());
       await tab.shows("first,added");
       await tab.rest();
       assert.deepEqual([await loads(), await notice.count(), tab.problems], [1, 0, []]);
@@ -352,9 +352,7 @@ describe("withFallback", { skip, concurrency: true }, () => {
     });
     await page.fill("#draft", "Unsent");
     await tab.rest();
-    const isSignalled = tab.nextSignal();
-    addNote(3002, "second");
-    await isSignalled;
+    await tab.signalledBy(() => addNote(3002, "second"));
     await tab.runTimers(100);
     assert.deepEqual([await loads(), await notice.count()], [1, 0]);
   });
@@ -397,6 +395,7 @@ describe("XMLHttpRequest", { skip, concurrency: true }, () => {
 
   test("a request that is aborted in flight ends, and the page stays live", async (t) => {
     const { tab, outcome } = await openReader(t, "/api/notes/1");
+    await tab.becomesLive();
     await tab.page.evaluate(() => {
       const request = new XMLHttpRequest();
       request.open("GET", path);
@@ -412,6 +411,7 @@ describe("XMLHttpRequest", { skip, concurrency: true }, () => {
 
   test("a request that is aborted while it waits to be repeated ends", async (t) => {
     const { gateway, tab, outcome } = await openReader(t, "/api/notes/2");
+    await tab.becomesLive();
     gateway.isBroken = true;
     addNote(2, "first");
     await until(() => gateway.requests.filter(({ isRefetch }) => isRefetch).length === 2);

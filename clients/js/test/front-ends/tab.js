@@ -13,6 +13,7 @@ function observePage(globals) {
   Object.assign(globalThis, globals, { timerCount: 0 });
   const { fetch, setTimeout, clearTimeout } = globalThis;
   const { send } = XMLHttpRequest.prototype;
+  const { text } = Response.prototype;
   const pending = new Set();
   // Each wait for a refresh is shorter than this. Longer timers are heartbeats and expiry.
   const WAIT_MAX_MS = 5000;
@@ -33,19 +34,52 @@ function observePage(globals) {
     pending.add(args);
     return fetch(...args).finally(() => pending.delete(args));
   };
+  // The client subscribes to a response once it has read its own copy of the body.
+  Response.prototype.text = function () {
+    pending.add(this);
+    return text.call(this).finally(() => pending.delete(this));
+  };
   XMLHttpRequest.prototype.send = function (body) {
     pending.add(this);
     this.addEventListener("loadend", () => pending.delete(this));
     send.call(this, body);
   };
-  globalThis.isAtRest = () => pending.size === 0;
+  globalThis.isAtRest = () => pending.size === 0 && unanswered.size === 0;
+}
+
+/** Runs in the page too. A page has at most one socket at a time. */
+function observeSocket() {
+  // `unanswered` has "hello" until the server has sent that, and each scope until its `ack`.
+  Object.assign(globalThis, { unanswered: new Set(), hasSubscribed: false, signalCount: 0 });
+  function receive({ t, id, scope, changes = [] }) {
+    if (t === "hello") unanswered.delete("hello");
+    if (t === "ack" && id === "subscribe") {
+      unanswered.delete(scope);
+      globalThis.hasSubscribed = true;
+    }
+    globalThis.signalCount += changes.filter(({ op }) => op === "refetch").length;
+  }
+  globalThis.WebSocket = class extends WebSocket {
+    constructor(url) {
+      super(url);
+      unanswered.add("hello");
+      this.addEventListener("message", ({ data }) => receive(JSON.parse(data)));
+      this.addEventListener("close", () => unanswered.clear());
+    }
+
+    send(text) {
+      const { t, scope } = JSON.parse(text);
+      if (t === "subscribe") unanswered.add(scope);
+      if (t === "unsubscribe") unanswered.delete(scope);
+      super.send(text);
+    }
+  };
 }
 
 export class Tab {
   /** Warnings and errors, except those for failed requests. */
   problems = [];
   failedRequests = 0;
-  #socket;
 
   async open(browser, url, globals) {
     this.page = await (await browser.newContext()).newPage();
@@ -55,7 +89,7 @@ export class Tab {
       const isProblem = ["warning", "error"].includes(message.type());
       if (isProblem && !FAILED_REQUEST.test(message.text())) this.problems.push(message.text());
     });
-    this.page.on("websocket", (socket) => (this.#socket = socket));
+    await this.page.addInitScript(observeSocket);
     await this.page.addInitScript(observePage, globals);
     await this.page.goto(url);
   }
@@ -66,9 +100,12 @@ export class Tab {
     await until(async () => `${await read()}`.endsWith(title), `the page shows ${title}`);
   }
 
-  nextSignal() {
-    const isSignal = ({ payload }) => payload.includes('"refetch"');
-    return this.#socket.waitForEvent("framereceived", isSignal);
+  /** Runs `write`, and waits until the page has received another signal. */
+  async signalledBy(write) {
+    const count = () => this.page.evaluate(() => signalCount);
+    const before = await count();
+    await write();
+    await until(async () => (await count()) > before, "the page is signalled");
   }
 
   /** Waits until `count` more of the page's timers have run, or it is at rest. */
@@ -77,9 +114,14 @@ export class Tab {
     await until(() => this.page.evaluate((end) => timerCount >= end || isAtRest(), end));
   }
 
-  /** Waits until no request is in flight, and no refresh is scheduled. */
+  /** Waits until no request or subscription is in flight, and no refresh is scheduled. */
   async rest() {
     await until(() => this.page.evaluate(() => isAtRest()), "the page is at rest");
+  }
+
+  /** Waits until a new document has subscribed, and rests. It also rests while its modules load. */
+  async becomesLive() {
+    await until(() => this.page.evaluate(() => hasSubscribed && isAtRest()), "the page is live");
   }
 
   /** Fails if `work` replaces an element, shows a placeholder (a `<p>`), or loses typed text or the focus. */
