@@ -12,9 +12,10 @@ use crate::simulator::workload::plan_as;
 
 const SCHEMA: &str = "
     create table tasks (id integer primary key, team integer, owner integer, title text);
-    create table users (id integer primary key, name text);
+    create table users (id integer primary key, name text, boss integer);
+    create table bosses (id integer primary key, name text);
     insert into tasks values (1, 1, 5, 'a'), (2, 1, 6, 'b');
-    insert into users values (5, 'Ann'), (6, 'Bob')";
+    insert into users values (5, 'Ann', 1), (6, 'Bob', 1)";
 
 const LIST: &str = "select id, team, title from tasks where team = :team";
 const COUNT: &str = "select count(*) n from tasks where team = :team";
@@ -105,6 +106,28 @@ fn a_result_replaces_the_trace_of_each_table_whose_rows_it_has() {
     let joined = "select t.title, u.id, u.name from tasks t
         left join users u on u.id = t.owner where t.team = :team";
     assert_eq!(Followed::streamed(joined).read(), [STATEMENT, TRACE]);
+}
+
+#[test]
+fn a_result_with_ties_replaces_the_trace_only_if_it_is_below_its_limit() {
+    let read = |limit| Followed::streamed(&format!("{LIST} order by title limit {limit}")).read();
+    assert_eq!(read(3), [STATEMENT]);
+    assert_eq!(read(1), [STATEMENT, TRACE]);
+}
+
+#[test]
+fn a_shown_row_is_not_followed_through_a_join_that_it_fails() {
+    let read = |name| {
+        let sql = format!(
+            "select u.id, u.name, u.boss, b.name above from tasks t
+            left join users named on named.id = t.owner and named.name = '{name}'
+            left join bosses b on b.id = named.boss
+            join users u on u.id = t.owner where t.team = :team"
+        );
+        Followed::streamed(&sql).read()
+    };
+    assert_eq!(read("Ann"), [STATEMENT, TRACE, TRACE]);
+    assert_eq!(read("Cy"), [STATEMENT, TRACE]);
 }
 
 #[test]

@@ -1,5 +1,9 @@
 //! When one read can stand for both a statement and its trace.
 
+use std::sync::Arc;
+
+use database::{Comparison, Database};
+
 use super::*;
 
 /// A row of `tasks` in team 7.
@@ -129,4 +133,35 @@ async fn a_table_row_is_taken_only_from_plain_copies_of_all_its_traced_columns()
     }
     assert_eq!(copied[0], Some(result[..2].to_vec()));
     assert_eq!(copied[1..], [const { None }; 6]);
+}
+
+#[tokio::test]
+async fn a_table_row_is_not_taken_if_its_key_can_be_printed_differently() {
+    let mut application = Application::new().await;
+    let users = application.table("users");
+    let table = &mut application.fixture.catalog.tables[users];
+    Arc::make_mut(table).columns[0].comparison = Comparison::None;
+    let planned = application.plan("select id, name from users", &[]).await;
+    let reach = &planned.plan.read.reaches[0];
+    let result = [1, 2].map(Value::Int);
+    assert_eq!(planned.recorded.single_read.table_row(reach, &result), None);
+}
+
+#[tokio::test]
+async fn a_table_row_is_not_taken_from_a_result_with_columns_that_the_catalog_lacks() {
+    let application = Application::new().await;
+    let is_taken = async || {
+        let sql = "select t.*, u.id, u.name from tasks t join users u on u.id = owner";
+        let planned = application.plan(sql, &[]).await;
+        let mut reaches = planned.plan.read.reaches.iter();
+        let users = reaches.find(|reach| reach.table.name == "users").unwrap();
+        let result = vec![Value::Int(1); 9];
+        let row = planned.recorded.single_read.table_row(users, &result);
+        row.is_some()
+    };
+    assert!(is_taken().await);
+    let database = &application.fixture.database;
+    let migration = "alter table tasks add note text";
+    database.execute(migration).await.unwrap();
+    assert!(!is_taken().await);
 }
