@@ -324,6 +324,24 @@ describe("withFallback", { skip, concurrency: true }, () => {
       await tab.rest();
       assert.deepEqual([await loads(), await notice.count(), tab.problems], [1, 0, []]);
     });
+
+    test(`a page ${kind} is left alone while its own write awaits its response`, async () => {
+      const { tab, page, loads, notice } = await openPage(team + 3, hasReload);
+      let respond;
+      await page.route("**/api/notes/*", async (route) => {
+        if (route.request().method() !== "POST") return route.continue();
+        const response = await route.fetch();
+        respond = () => route.fulfill({ response });
+      });
+      await tab.signalledBy(() => page.getByText("Add").click());
+      await until(() => respond);
+      await tab.rest({ heldRequests: 1 });
+      assert.deepEqual([await loads(), await notice.count()], [1, 0]);
+      await respond();
+      await tab.shows("first,added");
+      await tab.rest();
+      assert.deepEqual([await loads(), await notice.count(), tab.problems], [1, 0, []]);
+    });
   }
 
   test("a form that has copied its data catches up with the heading", async () => {

@@ -3,7 +3,7 @@
 import { type Observation, observeRequests } from "../reads/requests.js";
 import { isTemporary } from "../refetch/failures.js";
 import { headersFor } from "../refetch/headers.js";
-import type { RequestHead } from "../refetch/write-guard.js";
+import { type RequestHead, removeExpired } from "../refetch/write-guard.js";
 import { hasLastingChange } from "./members.js";
 import { type Texts, textsOf } from "./texts.js";
 
@@ -11,6 +11,8 @@ import { type Texts, textsOf } from "./texts.js";
 const RESPONSES_MAX = 200;
 /** A change within this time after the page's own write is probably in the page already. */
 const OWN_WRITE_MS = 5000;
+/** Most proxies give up on a response after this time. */
+const PENDING_WRITE_MAX_MS = 60_000;
 
 export interface Loaded {
   method: string;
@@ -43,6 +45,14 @@ export const activity = {
   isRefreshing: false,
 };
 
+/** Until when each of the reader's writes counts as pending. */
+const pendingWrites = new Map<unknown, number>();
+
+/** True while a write of the reader awaits its response. It can have been committed already. */
+export function hasPendingWrite(): boolean {
+  return removeExpired(pendingWrites).size > 0;
+}
+
 export function watchResponses(): void {
   observeRequests(observe);
 }
@@ -56,8 +66,14 @@ function observe([method, href, ownHeaders]: RequestHead, sent: unknown): Observ
   if (previous?.sender === "fallback") return { end: () => undefined };
   if (previous) previous.sender = "page";
   const { isRefreshing } = activity;
+  const isWrite = method !== "GET" && !ownHeaders.has("Tidings-Record") && isApplications(url);
+  // A long poll can be a POST too, and one is then always pending.
+  if (isWrite && navigator.userActivation?.isActive) {
+    pendingWrites.set(headers, performance.now() + PENDING_WRITE_MAX_MS);
+  }
   return {
     end(status, header, text) {
+      pendingWrites.delete(headers);
       const id = header("Tidings-Recording");
       if (previous) previous.sender = undefined;
       if (!id && method !== "GET" && isApplications(url)) activity.wroteAt = performance.now();
@@ -94,7 +110,7 @@ export async function repeat(loaded: Loaded, isAnyChangeShown: boolean): Promise
   const { id, text } = await send(loaded, {});
   const before = loaded.text;
   Object.assign(loaded, { id, text, texts: textsOf(text) });
-  const mayBeOwn = performance.now() - activity.wroteAt < OWN_WRITE_MS;
+  const mayBeOwn = hasPendingWrite() || performance.now() - activity.wroteAt < OWN_WRITE_MS;
   if (!isAnyChangeShown || mayBeOwn || loaded.hasUnseenChange) return;
   if (!hasLastingChange(before, text)) return;
   const again = await probe(loaded).catch(() => text);

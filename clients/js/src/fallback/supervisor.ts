@@ -10,7 +10,7 @@ import { Status } from "../page/status.js";
 import { type Connection, connections } from "../reads/connection.js";
 import type { PageOptions } from "../reads/options.js";
 import { waitForRest } from "../reads/quiet.js";
-import { activity, listeners, probe, repeat, responses } from "./responses.js";
+import { activity, hasPendingWrite, listeners, probe, repeat, responses } from "./responses.js";
 import { currentRoute, findOutdated, type Outdated, readShown, usedResponses } from "./view.js";
 
 /** The time for a framework to show a response, with its transitions. */
@@ -102,6 +102,11 @@ export class Supervisor {
     if (this.#route !== currentRoute()) this.#reader.reset(false);
     this.#route = currentRoute();
     this.#reader.addPresets();
+    if (hasPendingWrite()) {
+      // The page can show its own write only once it has the response.
+      this.#scheduleCheck(RETRY_MS);
+      return;
+    }
 
     const connection = this.#connection();
     const found = connection && findOutdated(connection.reads, Boolean(this.#reload));

@@ -44,7 +44,8 @@ function observePage(globals) {
     this.addEventListener("loadend", () => pending.delete(this));
     send.call(this, body);
   };
-  globalThis.isAtRest = () => pending.size === 0 && unanswered.size === 0;
+  globalThis.isAtRest = (heldRequests = 0) =>
+    pending.size === heldRequests && unanswered.size === 0;
 }
 
 /** Runs in the page too. A page has at most one socket at a time. */
@@ -115,8 +116,9 @@ export class Tab {
   }
 
   /** Waits until no request or subscription is in flight, and no refresh is scheduled. */
-  async rest() {
-    await until(() => this.page.evaluate(() => isAtRest()), "the page is at rest");
+  async rest({ heldRequests = 0 } = {}) {
+    const isResting = () => this.page.evaluate((count) => isAtRest(count), heldRequests);
+    await until(isResting, "the page is at rest");
   }
 
   /** Waits until a new document has subscribed, and rests. It also rests while its modules load. */
