@@ -117,8 +117,10 @@ describe("a page that requests its data", { skip }, () => {
   });
 
   test("a POST, and a GET that no live region shows, are not repeated", async (t) => {
-    const setup = `fetch("/post", { method: "POST" }).then(() => fill("/badge", badge))
-      .then(() => fill("/rows"))`;
+    // Each request is part of the setup, even if the previous one has outlasted that.
+    const setup = `const resumeSetup = () => { globalThis[Symbol.for("tidings.trace")].isOn = true; };
+      fetch("/post", { method: "POST" }).then(resumeSetup).then(() => fill("/badge", badge))
+        .then(resumeSetup).then(() => fill("/rows"))`;
     const next = [["Badge"], ["Tea"]];
     const { site, follows } = await open(t, setup, {
       onData: (state) => Object.assign(state, { titles: next.shift() ?? ["Tea"] }),
