@@ -91,11 +91,12 @@ from django.template.response import TemplateResponse  # noqa: E402
 from django.urls import include, path, register_converter  # noqa: E402
 from django.utils.decorators import sync_and_async_middleware  # noqa: E402
 from django.utils.functional import SimpleLazyObject  # noqa: E402
-from django.views.decorators.cache import cache_control, cache_page  # noqa: E402
+from django.views.decorators.cache import cache_control, cache_page, never_cache  # noqa: E402
 from django.views.decorators.http import etag  # noqa: E402
 from tidings.django import database as recorder_hooks  # noqa: E402
 from tidings.django import exempt, follow, is_refetch  # noqa: E402
 from tidings.recording import sessions as recorder_sessions  # noqa: E402
+from tidings.recording.recorder import _Link  # noqa: E402
 
 
 class Note(models.Model):
@@ -114,7 +115,9 @@ class UnusedNonce(SimpleLazyObject):
 POOL = ThreadPoolExecutor(1)
 MEETING = threading.Barrier(2, timeout=60)
 INSPECTIONS = []
+SENT_IDS = []
 describe_connection = recorder_hooks.describe_session
+put_recording = _Link._put
 
 
 def count_inspection(vendor, raw):
@@ -122,7 +125,13 @@ def count_inspection(vendor, raw):
     return describe_connection(vendor, raw)
 
 
+def put_and_note(link, recording_id, *rest):
+    put_recording(link, recording_id, *rest)
+    SENT_IDS.append(recording_id)
+
+
 recorder_hooks.describe_session = count_inspection
+_Link._put = put_and_note
 recorder_sessions.DESCRIPTION_MAX_AGE_S = 3600
 
 
@@ -328,9 +337,12 @@ class ReadingConverter:
 register_converter(ReadingConverter, "reading")
 
 
+@never_cache
 def state(request):
     sessions = Session.objects.order_by("pk").values_list("pk", "session_data", "expire_date")
-    return JsonResponse({"inspections": len(INSPECTIONS), "sessions": repr(list(sessions))})
+    return JsonResponse(
+        {"inspections": len(INSPECTIONS), "sent_ids": SENT_IDS, "sessions": repr(list(sessions))}
+    )
 
 
 urlpatterns = [

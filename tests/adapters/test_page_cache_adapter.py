@@ -5,7 +5,7 @@ import pytest
 from live import TLS
 from recorder import Page
 from test_recorder_adapter import RECORD, REFETCH, VARIANTS, page_id, running_site
-from waiting import PATIENCE_S
+from waiting import PATIENCE_S, wait_for
 
 VIEWERS = 12
 CACHES = {
@@ -29,6 +29,8 @@ class Viewer:
         self.id = self.response.headers["Tidings-Recording"]
 
     def subscribe(self):
+        # A subscription that overtakes the statements is acknowledged before they are followed.
+        wait_for(lambda: self.id in self.site.state("sent_ids"))
         self.page = Page(self.site.app, self.id)
 
     def refetch(self):

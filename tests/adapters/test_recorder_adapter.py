@@ -58,7 +58,8 @@ class Site:
         return self.record("/raw", steps=json.dumps(steps))
 
     def state(self, name):
-        return httpx.get(self.http.base_url.join("/state"), verify=TLS).json()[name]
+        url = self.http.base_url.join("/state")
+        return httpx.get(url, verify=TLS, timeout=PATIENCE_S).json()[name]
 
 
 @contextmanager
