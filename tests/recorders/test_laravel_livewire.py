@@ -35,7 +35,7 @@ def test_an_update_is_recorded_if_it_asks_although_no_setting_lists_it(site):
     path = f"/teams/{TEAM}"
     assert HEADER not in site.http.post(path, headers=UPDATE).headers
     assert HEADER not in site.http.post(path, headers=RECORD).headers
-    recording = site.http.post(path, headers=UPDATE | RECORD).headers[HEADER]
+    _, recording = site.record(path, UPDATE | RECORD, "POST")
     assert not site.proxy.starts[-1].get("refetch")
     page = site.backend.subscribe(recording)
     site.backend.change("teams", "name", TEAM)
