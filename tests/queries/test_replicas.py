@@ -130,13 +130,15 @@ def test_no_page_stays_stale(standby, listing):
 def test_a_polled_page_is_unsure_for_as_long_as_the_replica_is_behind(standby):
     def lag():
         console = SimpleNamespace(app=app, headers=standby.site.console)
-        return source(console)["replica_lag_seconds"] or 0
+        return source(console)["replica_lag_seconds"]
 
     app = standby.app
     app.env |= {"TIDINGS_DATABASE_CAPTURE": "poll", "TIDINGS_DATABASE_POLL_INTERVAL": "100ms"}
     app.env["TIDINGS_DATABASE_REPLICAS"] = standby.url
     standby.site = Site(app)
     standby.catch_up()
+    # A view that precedes the replica's first report is logged as not followed.
+    wait_for(lambda: lag() is not None)
     pages = [standby.view()]
     standby.pause()
     app.sql(rename(1))
