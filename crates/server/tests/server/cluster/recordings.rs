@@ -102,13 +102,15 @@ fn a_page_is_signalled_whichever_nodes_its_calls_reach() {
     put(&holder, &id, &reading_task(2));
     assert_ne!(Page::open(&watcher, &id).reason(), "expired");
 
+    // The watcher announces these statements before it asks the holder for the next ones.
+    let lost = post(&issuer);
+    put(&watcher, &lost, &reading_task(2));
+
     // A page moves from a node that is killed, and a write happens in between.
     let id = post(&issuer);
     put(&holder, &id, &reading_task(1));
     let _page = Page::open(&watcher, &id);
     let unfinished = post(&issuer);
-    let lost = post(&issuer);
-    put(&watcher, &lost, &reading_task(2));
     let _page = Page::open(&watcher, &lost);
     expect_failover([&issuer, &holder]);
     watcher.kill();
