@@ -385,7 +385,8 @@ describe("withFallback", { skip, concurrency: true }, () => {
   });
 });
 
-describe("XMLHttpRequest", { skip, concurrency: true }, () => {
+// These count refreshes, so no other test writes during their requests.
+describe("XMLHttpRequest", { skip }, () => {
   before(() => bundle("xhr.js"));
 
   /** Opens a page that reads `path` with axios, and lists its `results` and `errors`. */
@@ -431,13 +432,16 @@ describe("XMLHttpRequest", { skip, concurrency: true }, () => {
     const { gateway, tab, outcome } = await openReader(t, "/api/notes/2");
     await tab.becomesLive();
     gateway.isBroken = true;
+    gateway.requests = [];
+    // The page can have refreshed already, if the server was unsure about its first read.
+    const { results } = await outcome();
     addNote(2, "first");
     await until(() => gateway.requests.filter(({ isRefetch }) => isRefetch).length === 2);
     await tab.page.evaluate(() => controller.abort());
     gateway.isBroken = false;
     await until(async () => (await outcome()).results.includes(1));
     await tab.rest();
-    assert.deepEqual(await outcome(), { results: [0, 1], errors: ["ERR_CANCELED"] });
+    assert.deepEqual(await outcome(), { results: [...results, 1], errors: ["ERR_CANCELED"] });
     assert.deepEqual(tab.problems, []);
   });
 
