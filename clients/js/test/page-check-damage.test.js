@@ -177,6 +177,11 @@ test("an age may grow until the fresh load, but may not be that of another event
   const differs = (shown, fresh) => compare({ text: [shown] }, { text: [fresh] }).length > 0;
   assert.equal(differs("Fed 1 hour, 59 minutes ago", "Fed 2 hours ago"), false);
   assert.equal(differs("Fed a minute ago", "Fed 2 minutes ago"), false);
+  for (const recent of ["now", "just now", "less than a minute ago", "a few seconds ago"]) {
+    assert.equal(differs(`Fed ${recent}`, "Fed 2 minutes ago"), false, recent);
+    assert.equal(differs(`Fed ${recent}`, "Fed 20 minutes ago"), true, recent);
+  }
+  assert.equal(differs("Buy now", "Buy"), true);
   assert.equal(differs("Fed 5 minutes ago", "Fed 4 minutes ago"), true);
   assert.equal(differs("Fed 5 minutes ago", "Fed 20 minutes ago"), true);
   assert.equal(differs("Fed 5 minutes ago", "Slept 6 minutes ago"), true);

@@ -2,8 +2,10 @@
 
 const SECONDS: Record<string, number> = { s: 1, m: 60, h: 3600, d: 86_400 };
 const AMOUNT = /\b(\d+ ?|an? )([smhd])(?:econd|inute|our|ay)?s?\b/g;
+/** What Django, Rails and Moment.js print for a row that has just been written. */
+const RECENT = /\b(?:(?:just )?now|less than a minute ago|a few seconds ago)\b/;
 /** Such as "1 hour, 5 minutes ago", or the running clock "1h 5m 20s". */
-const AGE = new RegExp(`(?:${AMOUNT.source},? )+(?:ago|\\d+s)\\b`, "g");
+const AGE = new RegExp(`${RECENT.source}|(?:${AMOUNT.source},? )+(?:ago|\\d+s)\\b`, "g");
 /** The longest time that the check takes from an update to a fresh load, with some to spare. */
 const ELAPSED_MAX_S = 120;
 
