@@ -63,7 +63,7 @@ export function formatReport({ url, writes }: Report): string {
     ...formatTab("idle tab", result.idle),
     ...(result.isPassed && result.idle.outcome === "unchanged" ? [NO_EFFECT] : []),
     ...formatTab("tab with input", result.reader),
-    ...(result.reader ? [] : ["  input was not checked; give an action to check it"]),
+    ...(result.reader ? [] : ["  input was not checked; give `--action` to check it"]),
     ...formatTab("forced morph (not counted)", result.morphed),
     ...(result.isReloadNeedless ? ['  data-live="morph" would have passed without a reload'] : []),
   ]);
