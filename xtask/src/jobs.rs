@@ -29,7 +29,10 @@ impl Job {
             .env("TIDINGS_BIN", target().join("debug/tidings"))
             .env("TIDINGS_ECHO", target().join("debug/examples/echo"))
             .env("TIDINGS_XTASK", target().join("debug/xtask"))
-            .env("TIDINGS_SKIPPED", skipped::path());
+            .env("TIDINGS_SKIPPED", skipped::path())
+            // A certificate that is pinned in the user's home outlives its test, and fails a later
+            // run on the same port. This makes a test without a home of its own fail at once.
+            .env("TIDINGS_HOME", "/dev/null");
         Self {
             name: name.into(),
             command,

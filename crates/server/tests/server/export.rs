@@ -62,6 +62,7 @@ fn an_invalid_token_is_refused_where_it_would_hide_documents() {
         let mut command = Command::new(TIDINGS);
         command
             .args(arguments.split(' '))
+            .env("TIDINGS_HOME", dir.path().join("home"))
             .current_dir(&dir)
             .output()
             .unwrap()
