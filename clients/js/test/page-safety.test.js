@@ -692,6 +692,25 @@ describe("a page with the loader", { skip }, () => {
     assert.equal(await page.inputValue("#draft"), "mine");
   });
 
+  test("turbo: a stream is live although Turbo reads it frames after the script", async (t) => {
+    const { page, write, has } = await openWithFragments(t, "turbo", (version) => ({
+      "/": "<a href=/more data-turbo-stream>More</a><div id=posts></div>",
+      "/more": `<turbo-stream action=append target=posts><template><p>a${version}</p></template></turbo-stream>`,
+    }));
+    await page.evaluate(() => {
+      const { text } = Response.prototype;
+      Response.prototype.text = async function () {
+        const body = await text.call(this);
+        for (let frame = 0; frame < 4; frame++) await new Promise(requestAnimationFrame);
+        return body;
+      };
+    });
+    await page.click("text=More");
+    await has("a1", 2);
+    await write();
+    await has("a2", 2);
+  });
+
   test("turbo: a frame that advances the URL leaves the rest of the page live", async (t) => {
     const { page, site, tidings, write, shows, loads } = await open(
       t,

@@ -13,6 +13,9 @@ import { fill, locate } from "./locate.js";
 import { isInRegion } from "./responses.js";
 import { piecesOf, type Swap } from "./swap.js";
 
+/** Turbo's event does not come if the stream is empty, or was rendered before the script arrived. */
+const STREAM_WAIT_MS = 1000;
+
 export class Fragments {
   /** From the oldest to the newest. */
   all: Fragment[] = [];
@@ -39,9 +42,8 @@ export class Fragments {
     }
     const entry: { swap: Swap; html?: string } = { swap };
     this.#queue.push(entry);
-    swap.html.then(async (html) => {
-      // Turbo reads its own copy of the body, and renders streams after the next paint.
-      if (swap.kind === "stream") await afterPaint();
+    const rendering = swap.kind === "stream" && afterStreamRender(swap.html);
+    Promise.all([swap.html, rendering]).then(([html]) => {
       entry.html = html;
       this.#host.step();
     });
@@ -136,6 +138,13 @@ function isOwnOrigin(url: string): boolean {
   return new URL(url, document.baseURI).origin === location.origin;
 }
 
-function afterPaint(): Promise<void> {
-  return new Promise((resolve) => requestAnimationFrame(() => setTimeout(resolve)));
+/** Turbo reads its own copy of `body`, sends an event, and renders the stream before the next paint. */
+async function afterStreamRender(body: Promise<string>): Promise<void> {
+  const listening = new AbortController();
+  await new Promise((resolve) => {
+    addEventListener("turbo:before-stream-render", resolve, { signal: listening.signal });
+    body.then(() => setTimeout(resolve, STREAM_WAIT_MS));
+  });
+  listening.abort();
+  await new Promise((resolve) => requestAnimationFrame(() => setTimeout(resolve)));
 }
