@@ -117,9 +117,12 @@ class RulesTest < Minitest::Test
   # Returns the value of a variable, and the first word of each warning.
   def read(name)
     warnings = []
-    Tidings::Log.stub(:warn_once, ->(message) { warnings << message[/\w+/] }) do
-      [Tidings::Settings[name.delete_prefix("TIDINGS_").downcase.to_sym], warnings]
-    end
+    # Minitest 6 has no `stub`.
+    original = Tidings::Log.method(:warn_once)
+    Tidings::Log.define_singleton_method(:warn_once) { |message| warnings << message[/\w+/] }
+    [Tidings::Settings[name.delete_prefix("TIDINGS_").downcase.to_sym], warnings]
+  ensure
+    Tidings::Log.define_singleton_method(:warn_once, original)
   end
 
   def squash(sql) = sql.downcase.gsub(/\s/, "")
