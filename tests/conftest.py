@@ -12,7 +12,7 @@ import httpx
 import pytest
 from ports import free_port
 from server_log import assert_quiet
-from waiting import wait_for, wait_or_kill
+from waiting import PATIENCE_S, wait_for, wait_or_kill
 
 # The default spends a tenth of the time on collecting garbage.
 gc.set_threshold(50_000)
@@ -61,7 +61,8 @@ class Server:
 
     def write(self, path, body="# Tea"):
         """Publishes a document."""
-        httpx.put(f"{self.url}/v1/documents{path}", content=body).raise_for_status()
+        url = f"{self.url}/v1/documents{path}"
+        httpx.put(url, content=body, timeout=PATIENCE_S).raise_for_status()
 
 
 @pytest.fixture(scope="module")

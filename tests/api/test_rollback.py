@@ -15,7 +15,7 @@ SCOPES = ["channel:lobby", "doc:/", "events:o/t/1"]
 
 def write_everywhere(server, count):
     """Returns the last cursor of each scope."""
-    with httpx.Client(base_url=f"{server.url}/v1") as http:
+    with httpx.Client(base_url=f"{server.url}/v1", timeout=PATIENCE_S) as http:
         for _ in range(count):
             responses = [
                 http.post("/channels/lobby", json={"event": "message"}),
@@ -27,7 +27,8 @@ def write_everywhere(server, count):
 
 
 def hold_epoch(server):
-    return httpx.get(f"{server.url}/v1/holds/prices").json()["id"].split("-")[0]
+    response = httpx.get(f"{server.url}/v1/holds/prices", timeout=PATIENCE_S)
+    return response.json()["id"].split("-")[0]
 
 
 def first_record(server, scope, since):

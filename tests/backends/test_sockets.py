@@ -47,8 +47,9 @@ def test_a_view_without_a_library_holds_a_socket_and_gets_its_messages(tmp_path)
             for socket in (one, other):
                 assert [hear(socket) for _ in range(50)] == [f"{it}" for it in range(50)]
             url = f"{front.api}/v1/holds/room"
-            event = httpx.post(url, json={"data": "last"}).raise_for_status().json()
-            httpx.post(url, json={"data": "missed"}).raise_for_status()
+            published = httpx.post(url, json={"data": "last"}, timeout=PATIENCE_S)
+            event = published.raise_for_status().json()
+            httpx.post(url, json={"data": "missed"}, timeout=PATIENCE_S).raise_for_status()
         with dial(front, f"/join/room?last_event_id={event['id']}") as back:
             assert hear(back) == "missed"
             assert front.end("room") == 200

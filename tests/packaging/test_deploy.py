@@ -15,7 +15,7 @@ import tools
 import yaml
 from postgres import Postgres
 from server_log import assert_quiet
-from waiting import wait_for, wait_or_kill
+from waiting import PATIENCE_S, wait_for, wait_or_kill
 
 DEPLOY = Path(__file__).parents[2] / "deploy"
 CHART = DEPLOY / "helm/tidings"
@@ -200,7 +200,7 @@ def series(tmp_path_factory):
         api = re.search(r"API +(http://[\d.:]+)", log.read_text())[1]
         # Some series appear with their first request or gap.
         run(tidings, "watch", "/", "--since=000000000000:1", "--until-caught-up", "--url", api)
-        return httpx.get(f"{admin}/metrics").text
+        return httpx.get(f"{admin}/metrics", timeout=PATIENCE_S).text
     finally:
         server.kill()
         wait_or_kill(server)

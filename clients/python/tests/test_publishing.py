@@ -7,6 +7,7 @@ from threading import Thread
 import httpx
 import pytest
 import tidings
+from waiting import PATIENCE_S
 
 CHANNEL = """
 [channels.room]
@@ -47,7 +48,8 @@ def backend_port():
 def test_publish_on_a_channel(start_server):
     server = start_server(CHANNEL)
     url = f"{server.url}/v1/watch?scope=channel:room%3Fid%3D42"
-    with httpx.stream("GET", url, headers={"Accept": "application/x-ndjson"}) as response:
+    headers = {"Accept": "application/x-ndjson"}
+    with httpx.stream("GET", url, headers=headers, timeout=PATIENCE_S) as response:
         cursor = server.client.publish("room", "message", {"text": "é"}, params={"id": 42})
         event = next(it for it in map(json.loads, response.iter_lines()) if "event" in it)
     assert (event["data"], event["cursor"]) == ({"text": "é"}, cursor)
@@ -62,7 +64,8 @@ def test_publish_to_held_streams_and_end_them(start_server, backend_port):
         client.publish_hold("news", "unheard", must_reach=True)
     since = client.hold_position("news")
     client.publish_hold("news", "early")
-    with httpx.stream("GET", server.listener("(?i:proxy)"), params={"since": since}) as response:
+    url = server.listener("(?i:proxy)")
+    with httpx.stream("GET", url, params={"since": since}, timeout=PATIENCE_S) as response:
         client.end_holds("news", {"user": 7})
         published = client.publish_hold("other", {"n": 1}, event="tick", id="a", also=["news"])
         assert (published.receivers, published.repeated) == (1, False)

@@ -169,7 +169,8 @@ def test_no_source_misses_a_change_across_cuts_and_restarts(server, proxy, conne
         server.client.events.append(f"{org}/a/{number}", [Event("tick")])
         http.put(f"{server.url}/v1/documents/{org}/{number}.md", content="text").raise_for_status()
 
-    with httpx.Client(headers={"Authorization": f"Bearer {server.token}"}) as http:
+    headers = {"Authorization": f"Bearer {server.token}"}
+    with httpx.Client(headers=headers, timeout=PATIENCE_S) as http:
         for round in range(10):
             numbers = range(round * 4, round * 4 + 4)
             for number in numbers:
