@@ -1,5 +1,6 @@
 //! Statements that run in the round trip that takes their snapshot.
 
+use std::process::Command;
 use std::time::Duration;
 
 use database::Value::Int;
@@ -71,4 +72,28 @@ async fn a_migration_after_reading_ahead_voids_the_rows() {
     assert!(call.results.is_some());
     cluster.sql("create or replace function f() returns int return 2");
     assert!(transaction.finish().await.is_err());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_read_that_waits_for_the_stream_yields_its_locks_to_a_migration() {
+    testkit::needs!("postgres");
+    let (cluster, db) = start(TABLE);
+    let _stream = Follower::start(&db, &["t"]).await;
+    select(&db, COUNT).await.unwrap();
+    let wal_sender = cluster.sql("select active_pid from pg_replication_slots");
+    let signal = |name| {
+        Command::new("kill")
+            .args(["-s", name, &wal_sender])
+            .status()
+    };
+    assert!(signal("STOP").unwrap().success());
+    cluster.sql("insert into t values (1)");
+
+    let reader = tokio::spawn(async move { db.begin_read_ahead(&mut ahead(COUNT)).await.err() });
+    let holds_lock = "exists (select from pg_locks join pg_stat_activity using (pid)
+        where relation = 't'::regclass and state = 'idle in transaction')";
+    wait_until(&cluster, holds_lock);
+    cluster.sql("alter table t add note text");
+    assert!(signal("CONT").unwrap().success());
+    assert_eq!(reader.await.unwrap(), Some(Error::Locked));
 }
