@@ -6,8 +6,8 @@
 //! `recording:unchanged/ID` reports that the refetch for a signal of `ID` has changed nothing. It
 //! is acknowledged, and has no item.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use feed::{Notifier, Outlet, Token};
@@ -195,5 +195,6 @@ const fn position_after(reason: Reason) -> u64 {
 }
 
 fn cursor(position: u64) -> Cursor {
-    Cursor::new(Epoch::from_random([0; 6]), Seq::new(position))
+    static EPOCH: LazyLock<Epoch> = LazyLock::new(|| Epoch::from_random([0; 6]));
+    Cursor::new(EPOCH.clone(), Seq::new(position))
 }
