@@ -62,11 +62,26 @@ async def browse(visitors: Visitors, projects: range) -> Cost:
     return Cost.so_far(visitors).per(start, len(projects))
 
 
+async def empty_view_cost(run: Run, visitors: Visitors) -> Cost:
+    """The floor of a view: the recorder's calls and the page's socket, with nothing to follow."""
+    groups = 1 if run.is_quick else VIEWS_PER_TURN // VIEWS_PER_WRITE
+    costs = []
+    for _round in run.rounds:
+        start = Cost.so_far(visitors)
+        for _group in range(groups):
+            visitors.close([await visitors.open("/about/", None) for _ in range(VIEWS_PER_WRITE)])
+        await visitors.rest()
+        costs.append(Cost.so_far(visitors).per(start, groups * VIEWS_PER_WRITE))
+    return median_cost(costs)
+
+
 async def views(run: Run) -> None:
     binaries = [None, run.binary, run.baseline] if run.baseline else [None, run.binary]
     async with AsyncExitStack() as stack:
         sides = [await stack.enter_async_context(visit("postgres", binary)) for binary in binaries]
         plain, live, *earlier = await view_costs(run, sides, VIEWS_PER_TURN)
+        empty = await empty_view_cost(run, sides[1])
+    report("view without statements, server CPU", "ms", empty.server)
     report("view, Postgres CPU", "ms", live.database, floor=plain.database)
     ratio = live.database / plain.database
     if earlier:

@@ -58,7 +58,13 @@ def notes(request: HttpRequest, **key: Any) -> HttpResponse:
     return page(request, "notes.html", notes=Note.objects.filter(**key).order_by("id"))
 
 
+def about(request: HttpRequest) -> HttpResponse:
+    """Runs no statement."""
+    return render(request, "base.html")
+
+
 urlpatterns = [
+    path("about/", about),
     path("projects/<int:project_id>/", issue_list),
     path("public/<int:project_id>/", public_list),
     path("issues/<int:issue_id>/", issue_detail),
