@@ -5,12 +5,17 @@ import { randomUUID } from "node:crypto";
 import { after, before, describe, test } from "node:test";
 
 import { compare, madeSince } from "../dist/page-check/differences.js";
+import { probeSource } from "../dist/page-check/probe/index.js";
 import { lostInput, mixedForms } from "../dist/page-check/reader.js";
+import { comesToRest } from "../dist/page-check/rest.js";
+import { Tab } from "../dist/page-check/tab.js";
 import { formatReport } from "../dist/page-check.js";
 import { GALLERY } from "./gallery/index.js";
 import { JQUERY } from "./gallery/markup.js";
 import { GallerySite } from "./gallery/site.js";
-import { launch, skip } from "./support/browser.js";
+import { launch, setVisible, skip } from "./support/browser.js";
+import { until } from "./support/clock.js";
+import { openPage } from "./support/page-site.js";
 
 const onUpdate = (source) => `document.addEventListener("tidings:updated", () => { ${source} });`;
 
@@ -99,6 +104,85 @@ describe("in a browser", { skip, concurrency: 4 }, () => {
     const refetch = 'fetch("/", { headers: { "Tidings-Refetch": "1" } })';
     const page = { body: () => "", script: `setInterval(() => ${refetch}, 1000);` };
     return assertFinds(context, page, "visit", { restMs: 60_000 }, /rest, unexpected/);
+  });
+
+  /** Opens a page with the probe. In `restsAfter`, each step takes the place of one wait. */
+  async function openProbed(context, render) {
+    const newPage = async () => {
+      const page = await browser.newPage();
+      await page.addInitScript(probeSource("[data-tidings-notice]"));
+      return page;
+    };
+    const opened = await openPage({ newPage }, context, render, { hasLoader: true });
+    const tab = new Tab(opened.page);
+    const restsAfter = async (...steps) => {
+      const statusAfterStep = async (isDone, timeoutMs) => {
+        if (timeoutMs > 0) await steps.shift()?.();
+        return tab.until(isDone, 0);
+      };
+      const isAtRest = await comesToRest({ until: statusAfterStep }, 1);
+      if (isAtRest) assert.deepEqual(steps, []);
+      return isAtRest;
+    };
+    const signalUnsure = async () => {
+      await opened.tidings.signal(opened.latest(), "unsure");
+      await until(async () => (await tab.call("status")).isUpdateDue);
+    };
+    return { ...opened, restsAfter, signalUnsure };
+  }
+
+  test("single refetches of a page and of its script's data are no loop", async (context) => {
+    let releaseData;
+    const released = new Promise((resolve) => {
+      releaseData = resolve;
+    });
+    // The data differs in its first three responses, so the script needs two to follow it.
+    const times = [1, 2, 3, 3];
+    const render = async ({ path, headers }) => {
+      const load = 'fetch("/data").then((data) => data.json()).then(([row]) => rows.append(row))';
+      if (path === "/") return `<main id="rows" data-live></main><script>${load}</script>`;
+      await released;
+      return {
+        fragment: JSON.stringify(["First row", times.shift()]),
+        headers: { "Content-Type": "application/json" },
+        isLive: "tidings-record" in headers,
+      };
+    };
+    const { site, tidings, latest, change, restsAfter } = await openProbed(context, render);
+    const followsData = (count) =>
+      until(() => {
+        const ids = site.requests.flatMap(({ path, id }) => (path === "/data" && id) || []);
+        return tidings.subscribed.has(ids[count - 1]);
+      });
+    const refetchPage = () => change("unsure");
+    const loadData = () => {
+      releaseData();
+      return followsData(2);
+    };
+    const refetchData = () => tidings.signal(latest(), "unsure").then(() => followsData(3));
+    assert.equal(await restsAfter(refetchPage, loadData, refetchData), true);
+  });
+
+  test("a second refetch or a reload of the same page is a loop", async (context) => {
+    const { page, change, restsAfter } = await openProbed(context, () => "");
+    const reload = () => page.reload();
+    assert.equal(await restsAfter(change, change), false);
+    assert.equal(await restsAfter(change, reload), false);
+  });
+
+  test("a loop that has backed off for longer than the check waits is found", async (context) => {
+    const { page, signalUnsure, restsAfter } = await openProbed(context, () => "");
+    // A hidden tab keeps its refetch due, as a long delay does.
+    await setVisible(page, false);
+    assert.equal(await restsAfter(signalUnsure), false);
+  });
+
+  test("a loop with a new URL in each request is found", async (context) => {
+    const { page, restsAfter } = await openProbed(context, () => "");
+    const request = (index) =>
+      fetch(`/?${index}`, { headers: { "Tidings-Refetch": "1" } }).then(({ ok }) => ok);
+    const steps = Array.from({ length: 20 }, (_, index) => () => page.evaluate(request, index));
+    assert.equal(await restsAfter(...steps), false);
   });
 
   test("tokens, clocks and text outside the live regions pass", async (context) => {

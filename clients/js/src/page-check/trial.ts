@@ -9,7 +9,8 @@ import type { Options } from "./options.js";
 import type { Context } from "./playwright.js";
 import { enterInput, type Input, lostInput, mixedForms, replay } from "./reader.js";
 import type { Outcome, TabReport, WriteReport } from "./report.js";
-import { type Status, Tab } from "./tab.js";
+import { comesToRest, requestCount } from "./rest.js";
+import { Tab } from "./tab.js";
 
 /** A page does not reload within 3 s of input, so only after that is a notice final. */
 const INPUT_PAUSE_MS = 3500;
@@ -44,8 +45,6 @@ function outcomeOf(before: Snapshot, after: Snapshot): Outcome {
   const hasChanged = hasRefetched && compare(after.facts, before.facts).length > 0;
   return hasUpdated || hasChanged ? "in place" : "unchanged";
 }
-
-const requestCount = (status: Status): number => status.loads + status.refetches;
 
 export class Trial {
   readonly #context: Context;
@@ -108,15 +107,9 @@ export class Trial {
     return { role, tab, input, before: await snapshot(tab) };
   }
 
-  /** One late refetch is normal, as when the server was unsure. A second one is a loop. */
   async #watchRest(tab: Tab, when: string): Promise<Difference[]> {
     const { restMs = 4000 } = this.#options;
-    if (restMs === 0) return [];
-    for (let round = 0; round < 2; round++) {
-      const start = requestCount(await tab.until(() => true, 0));
-      const status = await tab.until((current) => requestCount(current) > start, restMs);
-      if (requestCount(status) === start && !status.isUpdateDue) return [];
-    }
+    if (restMs === 0 || (await comesToRest(tab, restMs))) return [];
     return fault("rest", [`the page keeps refetching or reloading ${when} the write`]);
   }
 

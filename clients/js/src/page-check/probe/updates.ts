@@ -4,6 +4,8 @@
 interface History {
   loads: number;
   refetches: number;
+  /** A key for each load and refetch, which is the same if the request is repeated. */
+  requests: string[];
   updates: number;
   cause: string;
   errors: string[];
@@ -11,13 +13,34 @@ interface History {
 
 export function watchUpdates() {
   const key = "tidings-check";
-  const empty: History = { loads: 0, refetches: 0, updates: 0, cause: "", errors: [] };
+  const empty: History = {
+    loads: 0,
+    refetches: 0,
+    requests: [],
+    updates: 0,
+    cause: "",
+    errors: [],
+  };
   const seen: History = JSON.parse(sessionStorage.getItem(key) ?? "null") ?? empty;
   let isSubscribed = false;
   let isSignalled = false;
   let isPostponed = false;
   let reload: Event | undefined;
+  const unrecorded = new Set<string>();
   seen.loads++;
+  // A reload counts as a refetch of the page.
+  noteRequest(location.href, new Headers({ Accept: "text/html" }));
+
+  /** The headers tell a page from a fragment or from data with the same URL. */
+  function noteRequest(url: string, headers: Headers): void {
+    const { pathname, search } = new URL(url, document.baseURI);
+    const isUnrecorded = headers.get("Tidings-Record") === "1";
+    const ownHeaders = [...headers].filter(([name]) => !name.startsWith("tidings-"));
+    const request = JSON.stringify([pathname, search, ownHeaders, isUnrecorded]);
+    // It can take two requests to get the first recording of a script's data.
+    if (isUnrecorded && !unrecorded.has(request)) unrecorded.add(request);
+    else seen.requests.push(request);
+  }
 
   addEventListener("pagehide", () => sessionStorage.setItem(key, JSON.stringify(seen)));
   addEventListener("error", (event) => seen.errors.push(event.message));
@@ -47,8 +70,10 @@ export function watchUpdates() {
 
   const nativeFetch = fetch;
   window.fetch = (input, options) => {
-    if (new Headers(options?.headers ?? (input as Request).headers).has("Tidings-Refetch")) {
+    const headers = new Headers(options?.headers ?? (input as Request).headers);
+    if (headers.has("Tidings-Refetch")) {
       seen.refetches++;
+      noteRequest(input instanceof Request ? input.url : String(input), headers);
       isSignalled = false;
     }
     return nativeFetch(input, options);
