@@ -498,6 +498,76 @@ describe("a page with the loader", { skip }, () => {
     });
   }
 
+  const SENTENCE = "The meeting is at <b>noon</b> today.";
+  const TOGGLE = 'onclick="nextSibling.hidden ^= 1"';
+  const SHORT_ARTICLE = `<a href=# ${TOGGLE}>Title</a><p hidden>${SENTENCE}</p>`;
+  const SHORTCUT = script(`addEventListener("keydown", ({ key }) => {
+    if (key === "o") document.querySelector("li p").hidden ^= 1;
+  })`);
+  const TOGGLES = {
+    "a click": (page) => page.click("text=Title"),
+    "a key": (page) => page.keyboard.press("o"),
+  };
+  /** Resolves after the timers that the last input has set without a delay. */
+  const nextTask = (page) => page.evaluate(() => new Promise((resolve) => setTimeout(resolve)));
+
+  for (const [name, toggle] of Object.entries(TOGGLES)) {
+    test(`a short article that ${name} has unfolded stays until it is folded`, async (t) => {
+      const pageOf = (version) => live(list(2 - version, SHORT_ARTICLE)) + SHORTCUT;
+      const { page, write, is } = await open(t, pageOf);
+      await toggle(page);
+      await nextTask(page);
+      await page.keyboard.press("ArrowDown");
+      await page.click("li p");
+      await write();
+      await is("stale");
+      assert.ok(await page.isVisible("li p"));
+      await toggle(page);
+      await is("live");
+      assert.equal(await page.textContent("main"), "");
+    });
+  }
+
+  /** By name: a row, and the texts that the reader clicks. */
+  const NO_ARTICLES = {
+    "a menu of links": [`<i ${TOGGLE}>Open</i><p hidden><a href=#>${SENTENCE}</a></p>`, "Open"],
+    "a menu of short items": [
+      `<i ${TOGGLE}>Open</i><ol hidden>${times(5, () => "<li>Move to trash</li>")}</ol>`,
+      "Open",
+    ],
+    "a popup": [
+      `<i ${TOGGLE}>Open</i><p hidden style="position: absolute">${SENTENCE}</p>`,
+      "Open",
+    ],
+    "a button's message": [`<button ${TOGGLE}>Delete</button><p hidden>${SENTENCE}</p>`, "Delete"],
+    "an answered question": [
+      `<i ${TOGGLE}>Delete</i><p hidden>Do you want to remove this row? <b>Yes</b></p>`,
+      "Delete",
+      "Yes",
+    ],
+    "a chosen item": [
+      `<i ${TOGGLE}>Open</i><p hidden style="cursor: pointer">Move this row to the trash</p>`,
+      "Open",
+      "Move this row to the trash",
+    ],
+    "a hint under the pointer": [
+      `<style>li:not(:hover) p { display: none }</style>Row<p>${SENTENCE}</p>`,
+      "Heading",
+    ],
+  };
+  for (const [name, [row, ...clicks]] of Object.entries(NO_ARTICLES)) {
+    test(`a row leaves with ${name}, which is no short article`, async (t) => {
+      const pageOf = (version) => `<h1>Heading</h1>${live(list(2 - version, row))}`;
+      const { page, write } = await open(t, pageOf);
+      for (const text of clicks) await page.getByText(text, { exact: true }).click();
+      await nextTask(page);
+      await page.hover("main > ul > li");
+      assert.ok(await page.isVisible("li :is(p, ol)"));
+      await write();
+      await until(async () => (await page.textContent("main")) === "");
+    });
+  }
+
   test("a row leaves an unfolded list, also with its short menu open", async (t) => {
     const row = `${ARTICLE}<details><summary>Menu</summary><b>Delete</b></details>`;
     const folder = (version) =>
