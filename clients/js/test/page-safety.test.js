@@ -559,8 +559,10 @@ describe("a page with the loader", { skip }, () => {
     test(`a row leaves with ${name}, which is no short article`, async (t) => {
       const pageOf = (version) => `<h1>Heading</h1>${live(list(2 - version, row))}`;
       const { page, write } = await open(t, pageOf);
-      for (const text of clicks) await page.getByText(text, { exact: true }).click();
-      await nextTask(page);
+      for (const text of clicks) {
+        await page.getByText(text, { exact: true }).click();
+        await nextTask(page);
+      }
       await page.hover("main > ul > li");
       assert.ok(await page.isVisible("li :is(p, ol)"));
       await write();
