@@ -20,6 +20,10 @@ const FORMAT_VERSION: &str = "1";
 /// A version's time is rounded down to this, so a lease must last this much longer.
 const TIME_RESOLUTION: Duration = Duration::from_secs(1);
 
+/// A version's time is its file's, which the kernel takes from a clock that is a few ticks behind.
+/// A tick is at most 10 ms.
+const FILE_TIME_LAG_MAX: Duration = Duration::from_millis(100);
+
 /// The longest lease. A task that takes longer renews it.
 pub const LEASE_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
 
@@ -135,7 +139,7 @@ impl State {
 
     /// Returns when the lease expires, given the server's time of the current version.
     pub(super) fn expiry(&self, modified: Timestamp) -> Option<Timestamp> {
-        let duration = self.lease.as_ref()?.duration + TIME_RESOLUTION;
+        let duration = self.lease.as_ref()?.duration + TIME_RESOLUTION + FILE_TIME_LAG_MAX;
         Some(modified.checked_add(duration).unwrap_or(Timestamp::MAX))
     }
 
@@ -222,9 +226,10 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_outlasts_the_rounding_of_its_start() {
+    fn a_lease_outlasts_the_rounding_and_the_lag_of_its_start() {
         let state = State::decode(&metadata(STORED)).unwrap();
-        assert_eq!(state.expiry(Timestamp::UNIX_EPOCH).unwrap().as_second(), 61);
+        let expiry = state.expiry(Timestamp::UNIX_EPOCH).unwrap();
+        assert_eq!(expiry.as_millisecond(), 61_100);
         assert_eq!(state.expiry(Timestamp::MAX), Some(Timestamp::MAX));
     }
 

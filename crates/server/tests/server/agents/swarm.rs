@@ -134,7 +134,8 @@ impl Swarm {
                 let next = fetch(version).await;
                 let elapsed = modified(&next) - modified(&last);
                 if key(&next, "worker") != key(&last, "worker") {
-                    assert!(elapsed > 1 && key(&last, "lease-ms") == "1000", "{path}");
+                    assert_eq!(key(&last, "lease-ms"), "1000", "{path}");
+                    assert!(elapsed > 1, "{path} was taken over after {elapsed} s");
                 }
                 assert_ne!(key(&last, "state"), "closed", "{path}");
                 last = next;
