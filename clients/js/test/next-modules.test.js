@@ -20,8 +20,13 @@ function bundle(name, entry, side) {
   return build({ stdin: { contents, resolveDir }, external: ["next"], ...options, ...side });
 }
 
+test("a client's bundle can re-export Live, and rendering it fails with the fix", async () => {
+  const { outputFiles } = await bundle("Live", "next", CLIENT);
+  const { Live } = await import(`data:text/javascript,${encodeURIComponent(outputFiles[0].text)}`);
+  assert.throws(Live, /Tidings.*layout without 'use client'/);
+});
+
 test("an import on the wrong side fails the build with the fix", async () => {
-  await assert.rejects(bundle("Live", "next", CLIENT), /Tidings.*layout without 'use client'/);
   await assert.rejects(bundle("liveSWR", "swr", SERVER), /Tidings.*file with 'use client'/);
 });
 
