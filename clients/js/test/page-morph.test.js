@@ -11,11 +11,9 @@ const SEED = Number(process.env.TIDINGS_MORPH_SEED ?? 1);
 
 /** Runs in the page. `load` shows the first response, and `show` a later one. */
 function installHelpers(seed) {
-  let mode;
-  const page = (html) => `<!doctype html><main data-live="${mode}">${html}</main>`;
+  const page = (html) => `<!doctype html><main data-live>${html}</main>`;
   globalThis.host = { reader: new script.Reader(), canReload: () => false };
-  globalThis.load = (html, chosenMode = "") => {
-    mode = chosenMode;
+  globalThis.load = (html) => {
     document.body.innerHTML = page(html);
     globalThis.view = new script.PageView(host, { root: script.parse(page(html)), isExact: true });
   };
@@ -63,7 +61,7 @@ function morphRandomTrees({ rounds, hasWidgets }) {
     ])();
   };
   const root = { tag: "div", id: "", attribute: "", children: [tree(4), tree(4), tree(4)] };
-  load(html(root), "morph");
+  load(html(root));
   for (let round = 0; round < rounds; round++) {
     const previous = html(root);
     for (let count = below(4); count >= 0; count--) edit(root);
@@ -74,7 +72,7 @@ function morphRandomTrees({ rounds, hasWidgets }) {
     }
     const shown = $("main").innerHTML;
     show(html(root));
-    const fresh = script.parse(`<main data-live=morph>${html(root)}</main>`).querySelector("main");
+    const fresh = script.parse(`<main data-live>${html(root)}</main>`).querySelector("main");
     const result = $("main").cloneNode(true);
     for (const widget of result.querySelectorAll("aside")) widget.remove();
     for (const element of result.querySelectorAll("[class]")) {
@@ -149,7 +147,7 @@ describe("the update of a live page", { skip }, () => {
     describe(library || "without a library", () => {
       let page;
       const run = (code, argument) => page.evaluate(code, argument);
-      const load = (...args) => run((args) => globalThis.load(...args), args);
+      const load = (html) => run((html) => globalThis.load(html), html);
       const show = (html) => run((html) => globalThis.show(html), html);
       const markup = () => run(() => $("main").innerHTML.replaceAll(' class=""', ""));
 
@@ -223,7 +221,13 @@ describe("the update of a live page", { skip }, () => {
         assert.equal(await page.textContent("div:has(:checked)"), "tea");
       });
 
-      test("a list that a script has narrowed stays, and a change of its rows waits", async () => {
+      test("a list that a script has narrowed stays, and a change of its rows waits", async (t) => {
+        // Only the loader's trace tells that a page does not repeat its setup.
+        await run(() => {
+          const calls = { queries: {}, listeners: new WeakMap(), reads: new WeakMap() };
+          globalThis[Symbol.for("tidings.trace")] = { round: 0, ...calls };
+        });
+        t.after(() => run(() => delete globalThis[Symbol.for("tidings.trace")]));
         const html = (count, ids) => `<h1>${count}</h1><div><ul>${rows(ids)}</ul></div>`;
         await load(html(1, [1, 2]));
         await run(() => $("li").remove());
@@ -374,10 +378,7 @@ describe("the update of a live page", { skip }, () => {
       });
 
       test("the work of scripts stays where the server has changed nothing", async () => {
-        await load(
-          '<h1 class="a">1</h1><time>9:00</time><time>9:30</time><aside>Hi</aside>',
-          "morph",
-        );
+        await load('<h1 class="a">1</h1><time>9:00</time><time>9:30</time><aside>Hi</aside>');
         await run(() => {
           $("h1").classList.add("sticky");
           $("h1").insertAdjacentHTML("afterend", "<div><input></div>");
@@ -390,7 +391,7 @@ describe("the update of a live page", { skip }, () => {
       });
 
       test("rows that a script has added or wrapped are never doubled or outdated", async () => {
-        await load("<ul><li>a</li></ul><ol><li>a</li></ol><b></b>", "morph");
+        await load("<ul><li>a</li></ul><ol><li>a</li></ol><b></b>");
         await run(() => {
           $("ul").insertAdjacentHTML("beforeend", "<li>b</li><li>saving c</li><li>deleted</li>");
           const wrapper = document.createElement("div");

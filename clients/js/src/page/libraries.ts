@@ -2,19 +2,44 @@
 
 import { startWrite } from "../refetch/write-guard.js";
 import { ancestorsOf, childrenOf, dispatch, isElement, KEPT, onEvents, selectAll } from "./dom.js";
+import type { Callbacks } from "./morph/apply.js";
+import { currentTrace } from "./trace.js";
 
 const globals = globalThis as {
   Turbo?: object;
   htmx?: { process?: (element: Element) => void };
+  Idiomorph?: { defaults?: { callbacks?: Callbacks } };
   __svelte?: object;
 };
 
-/** Attributes of Stimulus, Alpine, Livewire and Turbo, which watch the document for new elements. */
-const OBSERVED = /(^|\[)(data-(controller|action|turbo|(?!bs-)[\w-]+-target)|x-|@|wire\\?:)/;
+/** The libraries that watch the document for new elements: their attributes, and whether they run. */
+const OBSERVERS: [attributes: RegExp, isRunning: () => boolean][] = [
+  [
+    /(^|\[)data-(controller|action|(?!bs-)[\w-]+-target)/,
+    // Stimulus and Alpine need no global, but each starts with a query.
+    () => hasQueried(/^\[data-controller\]$/),
+  ],
+  [/(^|\[)(x-|@|wire\\?:)/, () => "Livewire" in globals || hasQueried(/(^|,)\[x-data\]/)],
+  [/(^|\[)data-turbo/, () => "Turbo" in globals],
+];
 
-/** True if a library looks after new elements with this attribute, or that match this selector. */
-export function isSetUpByLibrary(text: string): boolean {
-  return OBSERVED.test(text) || (hasGlobalHtmx() && text.includes("hx-"));
+function hasQueried(pattern: RegExp): boolean {
+  const selectors = currentTrace()?.queries.querySelectorAll?.keys() ?? [];
+  return [...selectors].some((selector) => pattern.test(selector));
+}
+
+/** True if this attribute or selector is one of a library that watches this page for new elements. */
+export function isObservedByLibrary(text: string): boolean {
+  return OBSERVERS.some(([attributes, isRunning]) => attributes.test(text) && isRunning());
+}
+
+/** True if this attribute or selector is one of htmx, and htmx processes each update. */
+export function isProcessedByHtmx(text: string): boolean {
+  return text.includes("hx-") && hasGlobalHtmx();
+}
+
+export function idiomorphCallbacks(): Callbacks {
+  return globals.Idiomorph?.defaults?.callbacks ?? {};
 }
 
 export function hasGlobalHtmx(): boolean {

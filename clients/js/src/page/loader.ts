@@ -7,6 +7,7 @@
 
 import { watchOwnRequests } from "./data/requests.js";
 import { watchResponses } from "./fragments/responses.js";
+import { markShadowHosts } from "./safety/shadow-hosts.js";
 import {
   type Batch,
   COPY,
@@ -58,6 +59,7 @@ if (!(STARTED in globalThis)) {
   traceQueries(trace);
   traceReads(trace);
   traceListeners(trace);
+  markShadowHosts();
   copyAfterParsing(trace);
   loadScript(trace);
 }

@@ -117,7 +117,8 @@ function adoptRegions(baseRoot: Element, nextRoot: Element): void {
     const live = regionsOf(document.documentElement).get(key);
     const next = regionsOf(nextRoot).get(key);
     if (!live || !next || adopt(live, { base, next }, true)) continue;
-    if (modeOf(live) === "morph") base.replaceWith(linkedCopy(live));
+    const mode = modeOf(live);
+    if (mode ? mode === "morph" : !isSetupChecked()) base.replaceWith(linkedCopy(live));
   }
 }
 

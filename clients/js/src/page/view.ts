@@ -11,7 +11,12 @@
 
 import type { Reason } from "../refetch/scheduler.js";
 import { childrenOf, dispatch, isContent } from "./dom.js";
-import { announceElements, isLeftToFramework, turboAllowsMorph } from "./libraries.js";
+import {
+  announceElements,
+  idiomorphCallbacks,
+  isLeftToFramework,
+  turboAllowsMorph,
+} from "./libraries.js";
 import { apply, hasEffect } from "./morph/apply.js";
 import { diff, flatten } from "./morph/diff.js";
 import { createDigest } from "./morph/digest.js";
@@ -110,10 +115,13 @@ export class View {
       rendering.regions.map((region) => region.next),
       this.#host.reader,
     );
+    const callbacks = idiomorphCallbacks();
     const options = {
       digest: createDigest(),
       isKept: (live: Element, next: Element) =>
-        isLeftToFramework(live) || !turboAllowsMorph(live, next),
+        isLeftToFramework(live) ||
+        !turboAllowsMorph(live, next) ||
+        callbacks.beforeNodeMorphed?.(live, next) === false,
       isSame: (live: Node, next: Node, isCertain: boolean) =>
         edits.isSame(live, next, isCertain) && !wouldEmptyComponent(live, next),
     };
@@ -121,8 +129,8 @@ export class View {
     const review = new Review(edits, trace && isSetupChecked() ? new Setup(trace) : undefined);
     for (const change of changes) review.add(change, rendering.hazard);
     // The page's scripts may do the setup by themselves. Try that only if a reload can follow.
-    const mayTry = () => !review.held.size && this.#host.canReload();
-    if (review.needs.length && !mayTry()) review.holdWhatNeedsSetup();
+    const mayTry = review.needs.length > 0 && !review.held.size && this.#host.canReload();
+    if (!mayTry) review.holdWhatNeedsSetup();
     this.#held = [...review.held.values(), ...(rendering.hazard ? [rendering.hazard] : [])];
     this.#waiting = review.held.size ? rendering : undefined;
 
@@ -137,13 +145,13 @@ export class View {
       const updated: Element[] = [];
       const onChange = (element: Element, isNew: boolean) =>
         (isNew ? added : updated).push(element);
-      for (const change of applied) apply(change, { held, onChange });
+      for (const change of applied) apply(change, { held, onChange, callbacks });
       edits.finish(updated);
       announceElements(regions, added, updated);
     });
-    if (!trace?.hasOwnSetup) this.#damage ??= findResizedBox();
+    if (isSetupChecked()) this.#damage ??= findResizedBox();
     if (review.needs.length) {
-      verifySetup(review.needs, regions).then((unmet) => {
+      verifySetup(review.needs, regions, mayTry).then((unmet) => {
         this.#damage ??= unmet;
         this.#host.step();
       });

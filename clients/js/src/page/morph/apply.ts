@@ -6,16 +6,38 @@
 import { childrenOf, detach, isContent, isElement } from "../dom.js";
 import { arrange } from "./arrange.js";
 import { type Change, type Child, isEditedText, isResized } from "./diff.js";
-import { foreignChildren, inertCopy, isSlot, linkedCopy, liveOf, shownFor } from "./links.js";
+import {
+  baseOf,
+  foreignChildren,
+  inertCopy,
+  isSlot,
+  linkedCopy,
+  liveOf,
+  shownFor,
+  unlink,
+} from "./links.js";
 import { isRow, shapeOf } from "./pairing.js";
 
+/** The callbacks of Idiomorph. One that is called before a step prevents it by returning false. */
+export interface Callbacks {
+  beforeNodeAdded?: (node: Node) => unknown;
+  afterNodeAdded?: (node: Node) => void;
+  beforeNodeRemoved?: (node: Node) => unknown;
+  afterNodeRemoved?: (node: Node) => void;
+  /** Belongs in `DiffOptions.isKept`, so that what it prevents is no change. */
+  beforeNodeMorphed?: (live: Node, next: Node) => unknown;
+  afterNodeMorphed?: (live: Node, next: Node) => void;
+  beforeAttributeUpdated?: (name: string, live: Element, kind: "update" | "remove") => unknown;
+}
+
 export interface ApplyOptions {
+  callbacks?: Callbacks;
   held?: Set<Change>;
   /** Receives each element that is new or different. */
   onChange: (element: Element, isNew: boolean) => void;
 }
 
-export function apply(root: Change, { held, onChange }: ApplyOptions): void {
+export function apply(root: Change, { held, onChange, callbacks = {} }: ApplyOptions): void {
   // A move would lose the focus or the selection. Read once, because reading forces a layout.
   const anchors = [document.activeElement, getSelection()?.anchorNode ?? null];
 
@@ -28,13 +50,20 @@ export function apply(root: Change, { held, onChange }: ApplyOptions): void {
       }
     }
     if (change.isRearranged || change.children.some(isLost)) {
-      for (const element of rearrange(change, live, anchors)) onChange(element, true);
+      for (const element of rearrange(change, live, anchors, callbacks)) onChange(element, true);
     }
     for (const child of change.children) {
       if (child.change) visit(child.change);
       else if (isEditedText(child)) updateText(child);
     }
-    for (const name of change.attributes) updateAttribute(live, base, next, name);
+    for (const name of change.attributes) {
+      const kind = next.hasAttribute(name) ? "update" : "remove";
+      if (callbacks.beforeAttributeUpdated?.(name, live, kind) !== false) {
+        updateAttribute(live, base, next, name);
+      }
+      copyAttribute(base, next, name);
+    }
+    callbacks.afterNodeMorphed?.(live, next);
     onChange(live, false);
   }
   visit(root);
@@ -61,7 +90,12 @@ export function outdatedNodes(change: Change, live: Element): Node[] {
 }
 
 /** Adds, removes and moves the children. Returns the new elements. */
-function rearrange(change: Change, live: Element, anchors: (Node | null)[]): Element[] {
+function rearrange(
+  change: Change,
+  live: Element,
+  anchors: (Node | null)[],
+  callbacks: Callbacks,
+): Element[] {
   const { children } = change;
   const foreign = foreignChildren(live);
   const isReset = needsReset(change, live);
@@ -77,17 +111,24 @@ function rearrange(change: Change, live: Element, anchors: (Node | null)[]): Ele
     const node = inertCopy(child.next);
     child.base = linkedCopy(node);
     child.change = undefined;
+    if (callbacks.beforeNodeAdded?.(node) === false) return [];
     created.push(node);
     return node;
   });
-  const order = withOthers(childrenOf(live), before, after, new Set(outdated));
-  for (const node of outdated) detach(node);
+  const spared = new Set(outdated.filter((node) => callbacks.beforeNodeRemoved?.(node) === false));
+  const removed = new Set(outdated.filter((node) => !spared.has(node)));
+  const own = before.filter((node) => !spared.has(node));
+  const order = withOthers(childrenOf(live), own, after, removed);
+  for (const node of spared) unlink(baseOf(node) ?? node);
+  for (const node of removed) detach(node);
   arrange(live, order, anchors);
 
   const bases = children.map((child) => child.base as Node);
   const staying = new Set(bases);
   for (const base of childrenOf(change.base)) if (!staying.has(base)) detach(base);
   arrange(change.base, bases, []);
+  for (const node of removed) callbacks.afterNodeRemoved?.(node);
+  for (const node of created) callbacks.afterNodeAdded?.(node);
   return created.filter(isElement);
 }
 
@@ -155,7 +196,6 @@ function updateAttribute(live: Element, base: Element, next: Element, name: stri
   } else if (!isReadersChoice) {
     copyAttribute(live, next, name);
   }
-  copyAttribute(base, next, name);
 }
 
 function copyAttribute(target: Element, source: Element, name: string): void {

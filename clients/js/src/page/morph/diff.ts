@@ -16,6 +16,7 @@ import { adoptChildren } from "./adopt.js";
 import { changedAttributes, type Digest } from "./digest.js";
 import { isFilled, liveOf, shownFor } from "./links.js";
 import { Pairing } from "./pairing.js";
+import { adoptDeclaration } from "./shadow.js";
 
 /** An element that differs between the two responses, in itself or in a descendant. */
 export interface Change {
@@ -86,6 +87,7 @@ function hasOtherSource(base: Node, next: Node): boolean {
 }
 
 function diffChildren(change: Change, live: Element, options: DiffOptions): void {
+  adoptDeclaration(change.base, change.next, live);
   const nexts = childrenOf(change.next);
   const { partners, certain } = new Pairing(nexts, childrenOf(change.base), options.digest);
   const children = nexts.map((next): Child => {

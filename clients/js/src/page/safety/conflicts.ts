@@ -5,15 +5,25 @@
 
 import { childrenOf, FIELDS, isContent, isElement, isVisible, selectWithin } from "../dom.js";
 import { needsReset, rowsAmong } from "../morph/apply.js";
-import { type Change, flatten, isEditedText, isResized } from "../morph/diff.js";
+import { type Change, flatten, insertedBy, isEditedText, isResized } from "../morph/diff.js";
 import { changedAttributes } from "../morph/digest.js";
 import { baseOf, isSlot, liveOf, shownFor } from "../morph/links.js";
 import { isRow } from "../morph/pairing.js";
+import { DECLARATION, isDeclaration } from "../morph/shadow.js";
 import { CONTROLS, ROW_TICKS } from "../reader/controls.js";
 import { type Hazard, hazard } from "./hazard.js";
+import { hasScriptedShadow } from "./shadow-hosts.js";
 
 /** Attributes from which scripts rarely derive anything. */
 export const PRESENTATION = /^(class|style|title|alt|hidden|disabled|aria-.*)$/;
+/** Attributes that take effect on a component without its help. */
+const HOST_PRESENTATION = /^(class|style|hidden|slot|aria-.*)$/;
+
+/** Finds the conflicts that remain even if the page repeats its setup after the update. */
+export function findLastingConflict(change: Change, live: Element): Hazard | undefined {
+  const finding = inShadowRoot(change, live) ?? inForm(change, live);
+  return finding ? hazard("modified", live, finding) : undefined;
+}
 
 export function findConflict(change: Change, live: Element): Hazard | undefined {
   const listFinding = !live.matches("select") && inList(change, live);
@@ -22,9 +32,27 @@ export function findConflict(change: Change, live: Element): Hazard | undefined 
     inElement(change, live) ??
     inAttributes(change, live) ??
     inChildren(change, live) ??
-    inForm(change, live) ??
     (live.matches("select") && inList(change, live) && "has options that a script has rearranged");
   return finding ? hazard("modified", live, finding) : undefined;
+}
+
+function inShadowRoot(change: Change, live: Element): string | undefined {
+  const { attributes, children, removed } = change;
+  const hasNewDeclaration =
+    removed.some(isDeclaration) ||
+    children.some((child) => child.change && isDeclaration(child.next)) ||
+    insertedBy(change).some((node) => selectWithin(node, DECLARATION).length);
+  if (hasNewDeclaration) return "has a new shadow root, which only a page load creates";
+  if (!hasScriptedShadow(live)) return undefined;
+  const missed = attributes.find((name) => !HOST_PRESENTATION.test(name) && !observes(live, name));
+  if (missed) return `has a shadow root, and a new ${missed} that is not in its observedAttributes`;
+  // Beside an observed attribute, the children are a fallback, as in <relative-time>.
+  if (attributes.some((name) => observes(live, name))) return undefined;
+  const hasNewContent =
+    isResized(change) ||
+    children.some((child) => isContent(child.next) && (child.change || isEditedText(child)));
+  const hasSlot = live.shadowRoot?.querySelector("slot");
+  return hasNewContent && !hasSlot ? "has new content, and no open slot shows it" : undefined;
 }
 
 function inElement({ base }: Change, live: Element): string | undefined {

@@ -12,7 +12,7 @@ import { type Change, insertedBy } from "../morph/diff.js";
 import type { Edits } from "../reader/edits.js";
 import { isInUse } from "../reader/state.js";
 import { hasUnfoldedText } from "../reader/unfolded.js";
-import { findConflict } from "./conflicts.js";
+import { findConflict, findLastingConflict } from "./conflicts.js";
 import { isInlineScript, scriptHazard } from "./document.js";
 import { type Hazard, hazard } from "./hazard.js";
 import type { Need, Setup } from "./setup.js";
@@ -56,7 +56,9 @@ export class Review {
   }
 
   holdWhatNeedsSetup(): void {
-    for (const { need, unit } of this.#needs) this.#hold(unit, need.hazard);
+    for (const { need, unit } of this.#needs) {
+      if (!need.isLeftToLibrary) this.#hold(unit, need.hazard);
+    }
   }
 
   #hold(change: Change, reason: Hazard | undefined): void {
@@ -81,10 +83,8 @@ export class Review {
       return;
     }
     if (mode !== "morph") {
-      this.#hold(
-        unit,
-        frameworkHazard(live) ?? this.#findScript(change) ?? findConflict(change, live),
-      );
+      this.#hold(unit, frameworkHazard(live) ?? findLastingConflict(change, live));
+      if (this.#setup) this.#hold(unit, this.#findScript(change) ?? findConflict(change, live));
       for (const need of this.#setup?.needsOf(change, live) ?? []) {
         this.#needs.push({ need, unit, path });
       }
@@ -107,7 +107,6 @@ export class Review {
   }
 
   #findScript(change: Change): Hazard | undefined {
-    if (!this.#setup) return undefined;
     const scripts = insertedBy(change).flatMap((node) => selectWithin(node, "script"));
     const script = scripts.find(isInlineScript);
     return script && scriptHazard(script);

@@ -10,13 +10,13 @@
  */
 
 import { ancestorsOf, FIELDS, isElement, selectAll, selectWithin } from "../dom.js";
-import { hasGlobalHtmx, isSetUpByLibrary } from "../libraries.js";
+import { hasGlobalHtmx, isObservedByLibrary, isProcessedByHtmx } from "../libraries.js";
 import { type Change, insertedBy, isEditedText } from "../morph/diff.js";
-import { changedAttributes } from "../morph/digest.js";
+import { attributeNames, changedAttributes } from "../morph/digest.js";
 import { baseOf, isFilled, liveOf, shownFor } from "../morph/links.js";
 import type { QueryMethod, Trace } from "../trace.js";
 import { hasModifiedChildren, observes, PRESENTATION } from "./conflicts.js";
-import { type Hazard, hazard } from "./hazard.js";
+import { type Cause, type Hazard, hazard } from "./hazard.js";
 
 /** A script that reads the text of more elements than this searches it, or stores the page. */
 const READ_ELEMENTS_MAX = 50;
@@ -31,6 +31,8 @@ export interface Need {
   hazard: Hazard;
   /** Call after the update. True if the page's scripts have done the setup meanwhile. */
   isMet: () => boolean;
+  /** True if a library is expected to meet it. The update is then made, and verified afterwards. */
+  isLeftToLibrary?: boolean;
 }
 
 interface Query {
@@ -57,7 +59,7 @@ export class Setup {
         roots,
         isBroad: method === "getElementsByTagName",
         isSingle: method === "querySelector" || method === "getElementById",
-      })).filter(({ selector }) => selector && selector !== "*" && !isSetUpByLibrary(selector)),
+      })).filter(({ selector }) => selector && selector !== "*" && !isObservedByLibrary(selector)),
     );
   }
 
@@ -117,17 +119,19 @@ export class Setup {
     const isMatch = (element: Element) => matchesIfValid(element, selector);
     const need = (element: Element, finding: string): Need => ({
       hazard: hazard(
-        selector.includes("hx-") ? "htmx" : "setup",
+        causeFor(selector),
         element,
         `${finding}, and a script has looked for ${selector.slice(0, 80)}`,
       ),
+      // htmx repeats its own queries, which tells them from those of the page.
+      isLeftToLibrary: isProcessedByHtmx(selector),
       isMet: () =>
         [...ancestorsOf(live), ...selectAll(live, ":scope > *")].some((node) =>
           this.#isLater(roots.get(node)),
         ),
     });
 
-    const setting = newSetting(change, live);
+    const setting = newSettings(change, live).find((name) => !isProcessedByHtmx(name));
     const namesElement = /[.#[]/.test(selector) || live.matches("time");
     if (setting && namesElement && isMatch(live)) return need(live, `has a new ${setting}`);
 
@@ -158,16 +162,20 @@ export class Setup {
 
   /** A listener can have kept the old value, and jQuery's `data` always does. */
   #afterListener(change: Change, live: Element): Need | undefined {
-    const setting = newSetting(change, live);
-    const belongsToHtmx =
-      hasGlobalHtmx() && live.getAttributeNames().some((name) => name.includes("hx-"));
+    const types = this.#listenerTypes(live);
+    const usesHtmx = live.getAttributeNames().some(isProcessedByHtmx);
+    // htmx needs one listener for each type of event, so a second one is the page's.
+    const hasOwnListener = usesHtmx ? new Set(types).size < types.length : types.length > 0;
     const hasProperty = Object.keys(live).some((key) => !/^\d|^sizzle|htmx/.test(key));
-    const hasOwnState = hasProperty || (this.#hasListener(live) && !belongsToHtmx);
-    if (!setting || !hasOwnState) return undefined;
-    const cause = setting.includes("hx-") ? "htmx" : "setup";
+    const setting = newSettings(change, live).find(
+      (name) => hasOwnListener || (hasProperty && !isProcessedByHtmx(name)),
+    );
+    if (!setting) return undefined;
+    const finding = `has a new ${setting}, and a script has set it up with the old`;
     return {
-      hazard: hazard(cause, live, `has a new ${setting}, and a script has set it up with the old`),
-      isMet: () => this.#isLater(this.#trace.listeners.get(live)?.at(-1)?.[0]),
+      hazard: hazard(causeFor(setting), live, finding),
+      // htmx adds its own listener again, which says nothing of the page's.
+      isMet: () => !usesHtmx && this.#isLater(this.#trace.listeners.get(live)?.at(-1)?.[0]),
     };
   }
 
@@ -178,6 +186,7 @@ export class Setup {
   #likeOthers(added: Element[], live: Element): Need[] {
     const isPageWalked = this.#trace.queries.getElementsByTagName?.get("*")?.has(document);
     return distinctLooks(added).flatMap((element) => {
+      if (setsItselfUp(element, added)) return this.#besideLibrary(element, live) ?? [];
       const names = element
         .getAttributeNames()
         .filter((name) => isPageWalked && !COMMON.test(name));
@@ -189,7 +198,7 @@ export class Setup {
         const sample = group().filter(baseOf).slice(0, SAMPLE_SIZE);
         return sample.length > 0 && sample.every((other) => this.#isEnhanced(other));
       });
-      if (!alike || setsItselfUp(element, added)) return [];
+      if (!alike) return [];
       const earlier = new Set(alike());
       return {
         hazard: hazard("setup", element, "is new, and a script has set up the others like it"),
@@ -198,13 +207,39 @@ export class Setup {
     });
   }
 
+  /** The page can have added listeners beside those that a library gives a new element. */
+  #besideLibrary(element: Element, live: Element): Need | undefined {
+    const names = attributeNames(element).join();
+    const alike = () =>
+      selectAll(live, lookOf(element)).filter((other) => {
+        const base = baseOf(other);
+        return base && attributeNames(base).join() === names;
+      });
+    const fewestListeners = () =>
+      Math.min(...alike().map((other) => this.#listenerTypes(other).length));
+    const expected = fewestListeners();
+    if (expected === 0 || expected === Infinity) return undefined;
+    return {
+      hazard: hazard("setup", element, "is new, and lacks a listener that the others like it have"),
+      isLeftToLibrary: true,
+      isMet: () => fewestListeners() >= expected,
+    };
+  }
+
   #isLater(round = 0): boolean {
     return round > this.#round;
   }
 
   #hasListener(live: Element): boolean {
+    return this.#listenerTypes(live).length > 0;
+  }
+
+  /** Returns the event type of each listener. Those with the same type and code count once. */
+  #listenerTypes(live: Element): string[] {
+    const listeners = this.#trace.listeners.get(live) ?? [];
+    const added = new Map(listeners.map(([, type, callback]) => [`${type} ${callback}`, type]));
     const isAssigned = (name: string) => !live.hasAttribute(name) && Reflect.get(live, name);
-    return this.#trace.listeners.has(live) || HANDLERS.some(isAssigned);
+    return [...added.values(), ...HANDLERS.filter(isAssigned).map((name) => name.slice(2))];
   }
 
   #isEnhanced(live: Element): boolean {
@@ -220,14 +255,17 @@ export class Setup {
   }
 }
 
-/** Returns a changed attribute of the kind that configures a script, such as `data-url`. */
-function newSetting({ attributes, next }: Change, live: Element): string | undefined {
-  return attributes.find(
+function causeFor(text: string): Cause {
+  return text.includes("hx-") && !hasGlobalHtmx() ? "htmx" : "setup";
+}
+
+/** Returns the changed attributes of the kind that configures a script, such as `data-url`. */
+function newSettings({ attributes, next }: Change, live: Element): string[] {
+  return attributes.filter(
     (name) =>
       /[-:@]|^datetime$/.test(name) &&
       !PRESENTATION.test(name) &&
       !observes(live, name) &&
-      !(name.includes("hx-") && hasGlobalHtmx()) &&
       live.getAttribute(name) !== next.getAttribute(name),
   );
 }
@@ -238,7 +276,7 @@ function setsItselfUp(element: Element, added: Element[]): boolean {
   if (hasGlobalHtmx() && element.matches("a, form") && element.closest(boosted)) return true;
   const isComponent = (own: Element) =>
     (customElements.get(own.localName) && (own === element || own.localName !== "turbo-frame")) ||
-    own.getAttributeNames().some(isSetUpByLibrary);
+    own.getAttributeNames().some((name) => isObservedByLibrary(name) || isProcessedByHtmx(name));
   return ancestorsOf(element).some(
     (own) => isElement(own) && isComponent(own) && added.includes(own),
   );

@@ -23,15 +23,22 @@ export function watchBoxes(changes: Change[]): () => Hazard | undefined {
   };
 }
 
-/** Gives the page's scripts the chance to meet `needs`, and returns the first that they have not. */
-export async function verifySetup(needs: Need[], regions: Element[]): Promise<Hazard | undefined> {
+/**
+ * Gives the page's scripts the chance to meet `needs`, and returns the first that they have not.
+ * `mayRepeat` allows asking them for their whole setup, which can reset what the reader has done.
+ */
+export async function verifySetup(
+  needs: Need[],
+  regions: Element[],
+  mayRepeat: boolean,
+): Promise<Hazard | undefined> {
   const findUnmet = async () => {
     await new Promise((resolve) => setTimeout(resolve));
     return needs.find((need) => !need.isMet())?.hazard;
   };
   const unmet = await findUnmet();
   if (!unmet) return undefined;
-  return repeatSetup(regions) ? findUnmet() : unmet;
+  return mayRepeat && repeatSetup(regions) ? findUnmet() : unmet;
 }
 
 /** Returns false if that has failed, or has left an element with a listener twice. */
