@@ -6,6 +6,7 @@
 import { environment } from "../adapters/http.js";
 import { builtin, currentScope, shared } from "./context.js";
 import { wrapIfPresent } from "./drivers/hooks.js";
+import { hasWritingMethod } from "./handlers/headers.js";
 import { observe } from "./handlers/node-types.js";
 import type { Recording } from "./recording.js";
 import { INCOMPLETE_MAX_AGE_S } from "./statements.js";
@@ -15,6 +16,16 @@ const FOREVER_S = 365 * 86_400;
 /** Next.js serves an expired entry once more, and needs some time to replace it. */
 const REVALIDATION_S = 5;
 const CACHE_HANDLERS = Symbol.for("@next/cache-handlers-map");
+const OUTGOING_CHANNELS = [
+  "http.client.request.created",
+  // Older versions of Node have only this one, which is published later.
+  "http.client.request.start",
+  "undici:request:create",
+];
+
+interface Channels {
+  subscribe?(name: string, listener: (message: unknown) => void): void;
+}
 
 interface DataEntry {
   isStale?: boolean;
@@ -25,6 +36,7 @@ interface DataEntry {
 export function watchBlindSpots(): void {
   shared("blindSpots", () => {
     watchNextCaches();
+    watchOutgoingRequests();
     // `next dev` starts workers of its own during requests.
     if (!environment("NEXT_RUNTIME") || environment("NODE_ENV") !== "development") watchWorkers();
     return true;
@@ -76,12 +88,23 @@ function onLookup<Entry>(cache: unknown, listener: (recording: Recording, entry?
   });
 }
 
+/** A handler can save through another service, and Next.js forwards some requests to itself. */
+function watchOutgoingRequests(): void {
+  const note = (message: unknown): void => {
+    const scope = currentScope();
+    if (!scope || !hasWritingMethod(Object(message).request ?? {})) return;
+    scope.recording.mayHaveHiddenWrites = true;
+  };
+  for (const name of OUTGOING_CHANNELS) {
+    builtin<Channels>("node:diagnostics_channel")?.subscribe?.(name, note);
+  }
+}
+
 function watchWorkers(): void {
   const note = () => {
     const scope = currentScope();
     if (scope) scope.recording.hasDelegated = true;
   };
-  type Channels = { subscribe?(name: string, listener: () => void): void };
   for (const name of ["worker_threads", "child_process"]) {
     builtin<Channels>("node:diagnostics_channel")?.subscribe?.(name, note);
   }

@@ -56,7 +56,8 @@ export function currentScope(): Scope | undefined {
 
 /** The current request's recording, even if it is over or Tidings is unavailable. */
 export function currentRecording(): Recording | undefined {
-  return scopes().getStore()?.recording;
+  const recording = scopes().getStore()?.recording;
+  return recording?.isWritesOnly ? undefined : recording;
 }
 
 /** Runs `work`, and everything that it starts, in `scope`. */

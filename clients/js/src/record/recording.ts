@@ -1,15 +1,20 @@
 /** What one request has read. It makes no calls. */
 
+import type { Affected } from "./rollbacks.js";
 import { Statements } from "./statements.js";
 import { warnOnce } from "./warnings.js";
 
 /** An ID that the server reports as expired, so that the page refetches when Tidings is back. */
 export const PLACEHOLDER = "unavailable";
+/** In place of an ID, for a request of which only `hasWrittenNothing` is wanted. */
+export const WRITES_ONLY = "";
 
 export class Recording {
   readonly id: string;
   readonly isRefetch: boolean;
-  readonly statements = new Statements();
+  /** True if drivers must neither keep statements nor run any of their own. */
+  readonly isWritesOnly: boolean;
+  readonly statements: Statements;
   /** The route's pattern. Code that knows it better than the handler's wrapper can set it. */
   name: string | undefined;
   /** True once no further statement is wanted. */
@@ -24,8 +29,10 @@ export class Recording {
   isOutermost = false;
   /** Returns the digest of the signed-in user, if that is known. */
   findUser: () => string = () => "";
-  /** True once a statement has written. */
-  hasWritten = false;
+  /** The executions of writes, except routine ones. */
+  readonly writes: Affected[] = [];
+  /** True once the request has started something whose writes would not be in `writes`. */
+  mayHaveHiddenWrites = false;
   hasChangedSession: () => boolean = () => false;
   /** True once the request has passed work to another thread or process. */
   hasDelegated = false;
@@ -42,6 +49,23 @@ export class Recording {
     this.id = id;
     this.isRefetch = isRefetch;
     this.isOver = id === PLACEHOLDER;
+    this.isWritesOnly = id === WRITES_ONLY;
+    this.statements = new Statements({ logsWarnings: !this.isWritesOnly });
+  }
+
+  /** True once a statement has written, even if it was rolled back. */
+  get hasWritten(): boolean {
+    return this.writes.length > 0;
+  }
+
+  get hasLastingWrite(): boolean {
+    return this.writes.some((write) => !write.isRolledBack);
+  }
+
+  /** False if that is unknown. */
+  get hasWrittenNothing(): boolean {
+    if (this.id === PLACEHOLDER || this.hasDelegated || this.mayHaveHiddenWrites) return false;
+    return this.statements.hasSeenAll && !this.hasLastingWrite;
   }
 
   /** Makes the page refetch after any write to these tables, or at that age. */

@@ -100,7 +100,18 @@ export class Statements {
   readonly #writeLogs = new Map<object, WriteLog>();
   readonly #writesInFlight = new Set<Promise<void>>();
   readonly #warnings = new Set<string>();
+  readonly #logsWarnings: boolean;
   #bytes = 0;
+
+  constructor({ logsWarnings = true }: { logsWarnings?: boolean } = {}) {
+    this.#logsWarnings = logsWarnings;
+  }
+
+  /** True if the drivers have reported every statement so far. */
+  get hasSeenAll(): boolean {
+    const { isUsed, missingHooks } = instrumentation();
+    return isUsed && !missingHooks?.size && this.isComplete && this.#unfinished.size === 0;
+  }
 
   get isEmpty(): boolean {
     return this.#entries.size + this.#unfinished.size + this.#undescribed.size === 0;
@@ -154,7 +165,7 @@ export class Statements {
     this.isComplete = false;
     const warning = incompleteWarning(cause, fix);
     this.addWarning(warning);
-    warnOnce(warning);
+    if (this.#logsWarnings) warnOnce(warning);
   }
 
   /** The console shows it. It has at most 300 bytes, and no values. */

@@ -48,7 +48,7 @@ export function liveRouter<Router extends { _def: { procedures: object } }>(
 
 function runCall(path: string, procedure: Procedure, call: ProcedureCall): unknown {
   const scope = currentScope();
-  if (!scope || scope.part !== undefined) return procedure(call);
+  if (!scope || scope.recording.isWritesOnly || scope.part !== undefined) return procedure(call);
   const batches = shared("batches", () => new WeakMap<Recording, Batch>());
   const batch = batches.get(scope.recording) ?? new Batch(scope, path);
   batches.set(scope.recording, batch);

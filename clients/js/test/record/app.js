@@ -63,6 +63,15 @@ const ROUTES = {
     });
     return readTeam(db, id);
   },
+  async refused(id) {
+    const failing = async (tx) => {
+      await raw("update counters set label = ''", tx);
+      throw new Error("rolled back");
+    };
+    await assert.rejects(transaction(failing), /rolled back/);
+    await assert.rejects(async () => raw("insert into visits values (1, '')"));
+    return readTeam(db, id);
+  },
   async counted(id) {
     await raw(`update counters set views = views + 1 where id = ${id}`);
     const [{ views, label }] = await raw(`select views, label from counters where id = ${id}`);
@@ -166,7 +175,7 @@ const FRAMEWORKS = {
       const { team } = await context.req.json();
       return context.json(await readTeam(db, team));
     });
-    app.get("/stream/:id", (context) => {
+    app.all("/stream/:id", (context) => {
       const chunks = ReadableStream.from(streamTeam(Number(context.req.param("id"))));
       return new Response(chunks.pipeThrough(new TextEncoderStream()));
     });
@@ -201,7 +210,7 @@ const FRAMEWORKS = {
         return team ? response.json(team) : response.sendStatus(404);
       });
     }
-    return app.get("/stream/:id", ({ params }, response) =>
+    return app.all("/stream/:id", ({ params }, response) =>
       writeStream(response, Number(params.id)),
     );
   },
@@ -213,7 +222,8 @@ const FRAMEWORKS = {
       try {
         const search = async () => readTeam(db, (await json(request)).team);
         const team = await (name === "search" ? search() : ROUTES[name]?.(Number(id)));
-        response.writeHead(team ? 200 : 404).end(JSON.stringify(team));
+        response.writeHead(team ? 200 : 404, { "Content-Type": "application/json" });
+        response.end(JSON.stringify(team));
       } catch (error) {
         console.error(error);
         response.writeHead(500).end();

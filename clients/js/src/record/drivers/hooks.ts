@@ -2,6 +2,8 @@
 
 import { encodeParam } from "../../adapters/params.js";
 import { currentScope, runInScope, type Scope } from "../context.js";
+import type { Recording } from "../recording.js";
+import type { Affected } from "../rollbacks.js";
 import { changesIdentity } from "../sessions.js";
 import {
   type Dialect,
@@ -21,6 +23,8 @@ const WRAPPER = Symbol.for("tidings.record.wrapper");
 /** The stores of express-session have a column `sid`, unlike an application's own `sessions`. */
 const SESSION_WRITE =
   /^\s*(?:(?:insert|replace)[a-z ]* into|update|delete from) \S*sessions?\b.*\bsid\b/is;
+/** Far more than a form rolls back. */
+const WRITES_MAX = 1000;
 
 type Around<This> = (original: Method<This>) => Method<This>;
 
@@ -86,6 +90,7 @@ export type EndWrite = (counts: unknown[] | "failed") => void;
 
 /** Adds the statements of one call to a recording. If it writes, the driver calls the result. */
 export function record({ recording, part }: Scope, script: Script): EndWrite | undefined {
+  if (recording.isWritesOnly) return noteWrites(recording, script);
   const { dialect } = script;
   const all = split(script.sql, dialect);
   const kinds = all.map((sql) => kindOf(sql, dialect));
@@ -96,7 +101,7 @@ export function record({ recording, part }: Scope, script: Script): EndWrite | u
   }
   if (dialect === "postgres" && all.length > 1) checkScript(all, recording.statements);
   const connection = script.describe();
-  const writes: { index: number; sql: string; affected: { rows: number } }[] = [];
+  const writes: { index: number; sql: string; affected: Affected }[] = [];
   for (const [index, text] of all.entries()) {
     if (kinds[index] === "read") {
       const params = all.length === 1 ? paramsOf(script) : undefined;
@@ -104,7 +109,7 @@ export function record({ recording, part }: Scope, script: Script): EndWrite | u
     } else if (kinds[index] === "write") {
       const sql = writeOutline(text, dialect);
       const affected = { rows: 1 };
-      recording.hasWritten ||= !SESSION_WRITE.test(sql);
+      if (!SESSION_WRITE.test(sql)) recording.writes.push(affected);
       const inMode = (sqlMode: string) =>
         /QUOTES|ESCAPES/.test(sqlMode) ? writeOutline(text, dialect, sqlMode) : sql;
       recording.statements.add({ dialect, sql: inMode, affected, part, connection });
@@ -121,9 +126,38 @@ export function record({ recording, part }: Scope, script: Script): EndWrite | u
       const count = counts.length === all.length && hasRowCount(sql, dialect) && counts[index];
       if (counts === "failed") affected.rows = 0;
       else if (Number.isSafeInteger(count)) affected.rows = Number(count);
+      if (counts === "failed" && all.length === 1) affected.isRolledBack = true;
     }
     end();
   };
+}
+
+/** Like `record`, but keeps only whether the call writes or rolls back. */
+export function noteWrites(
+  recording: Recording,
+  { dialect, sql, session }: Pick<Script, "dialect" | "sql" | "session">,
+): EndWrite | undefined {
+  const all = split(sql, dialect);
+  const log = session && recording.statements.writeLog(session);
+  let end: EndWrite | undefined;
+  for (const text of all) {
+    const kind = kindOf(text, dialect);
+    if (kind === "control") log?.note(fromKeyword(text, dialect));
+    if (kind !== "write" || SESSION_WRITE.test(fromKeyword(text, dialect))) continue;
+    // An import must not keep an object for each of its rows.
+    if (recording.writes.length >= WRITES_MAX) {
+      recording.mayHaveHiddenWrites = true;
+      return undefined;
+    }
+    const write: Affected = { rows: 1 };
+    recording.writes.push(write);
+    log?.add(write);
+    end = (counts) => {
+      if (counts === "failed") write.isRolledBack = true;
+    };
+  }
+  // A script that fails can have committed its first statements.
+  return all.length === 1 ? end : undefined;
 }
 
 /** A connection is described before a call, so that description misses a `SET` within it. */

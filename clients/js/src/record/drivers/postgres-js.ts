@@ -15,6 +15,7 @@ import {
   encodeValue,
   keepScope,
   type Method,
+  noteWrites,
   record,
   UncertainValue,
   wrap,
@@ -100,13 +101,13 @@ function register(target: Target): void {
   for (const name of ["begin", "savepoint"]) {
     const hook = pool && name === "begin" ? wrap : wrapIfPresent;
     hook(sql, name, (start) => (...args: unknown[]) => {
-      const statements = currentScope()?.recording.statements;
+      const recording = currentScope()?.recording;
       let rollBack: (() => void) | undefined;
       const withTarget = (work: Method) => (inner: Sql) => {
         const innerSession = pool ? session.lease(true) : session;
         register({ sql: inner, session: innerSession });
         // Version 4 sends the statements that begin and end a transaction without a query.
-        rollBack = statements?.writeLog(innerSession).mark();
+        rollBack = recording?.statements.writeLog(innerSession).mark();
         wrapIfPresent(inner, "rollback", (original) => () => {
           rollBack?.();
           return original.call(inner);
@@ -119,8 +120,12 @@ function register(target: Target): void {
       if (typeof work !== "function") return start.apply(sql, args);
       const modes = isTag ? [] : args.slice(0, -1);
       const transaction = start.call(sql, ...modes, withTarget(work as Method));
-      if (statements) transaction.catch(() => rollBack?.());
-      return transaction;
+      if (!recording) return transaction;
+      // A rejection that the application does not handle must still be reported.
+      return transaction.catch((error: unknown) => {
+        rollBack?.();
+        throw error;
+      });
     });
   }
   wrapIfPresent(sql, "file", (file) => (...args: unknown[]) => {
@@ -141,7 +146,9 @@ function observe(query: Query, target: Target): void {
   const parts = query.parts ?? [query];
   const script = parts.map(roughText).join(";");
   const isWanted = scope && !query.onlyDescribe && !isOnlyControl(script);
-  const connection = isWanted && describe(query, script, target, scope);
+  const isWritesOnly = isWanted && scope.recording.isWritesOnly;
+  if (isWritesOnly) observeWrites(query, script, target, scope);
+  const connection = isWanted && !isWritesOnly && describe(query, script, target, scope);
   target.session.note(script, query.parts?.flatMap((part) => part.args) ?? query.args);
   const { session } = target;
   if (scope && !query.onlyDescribe && !isWanted) {
@@ -179,6 +186,18 @@ function observe(query: Query, target: Target): void {
     (result) => settle(query.parts ? Object(result) : [result]),
     () => settle("failed"),
   );
+}
+
+function observeWrites(query: Query, sql: string, { session }: Target, { recording }: Scope): void {
+  // A file has no text yet.
+  if (sql === "") recording.mayHaveHiddenWrites = true;
+  const end = noteWrites(recording, { dialect: "postgres", sql, session });
+  if (!end) return;
+  // Unlike `onSettled`, this does not hide an unhandled rejection.
+  wrapIfPresent(query, "reject", (reject) => (error: unknown) => {
+    end("failed");
+    reject.call(query, error);
+  });
 }
 
 /** False for a file, whose text is not known yet. */

@@ -167,6 +167,9 @@ function recordModels(
     models: client._runtimeDataModel.models,
     source: client._engineConfig.inlineSchema ?? "",
   };
+  if (scope.recording.isWritesOnly) {
+    return recordOperation(request.protocolQuery, schema, scope, Promise.resolve(undefined));
+  }
   const connection = cache
     .get(inspect)
     .then((members) => members && { ...members, approximate: true });

@@ -68,7 +68,8 @@ export function runRecorded(call: Call, execute: () => unknown): unknown {
   let counts: Parameters<EndWrite>[0] = "failed";
   try {
     const result = execute();
-    counts = call.isLazy ? [] : countChanges(call.database);
+    counts =
+      call.isLazy || currentScope()?.recording.isWritesOnly ? [] : countChanges(call.database);
     return result;
   } finally {
     end(counts);

@@ -1,20 +1,23 @@
 /** Records a function that takes a `Request`, or an event with one, and returns a `Response`. */
 
-import { currentScope, runInScope } from "../context.js";
+import { currentScope, runInScope, shared } from "../context.js";
 import { warnOnce } from "../warnings.js";
 import {
   allowRequestHeaders,
   asksForRecording,
   CONDITIONAL_HEADERS,
+  hasWritingMethod,
   isPreflight,
   NESTED,
   RECORDING_HEADER,
   setSkipped,
+  WROTE_HEADER,
 } from "./headers.js";
 import { guessPattern, parameterNames } from "./names.js";
 import { wholeServer } from "./node.js";
-import { excludingSetting, unlistedRequests } from "./routes.js";
+import { excludingSetting, isInRoutes, unlistedRequests } from "./routes.js";
 import { isSuccess, type RecordOptions, Visit } from "./visit.js";
+import { reportNoWrite, writesOnlyScope } from "./writes.js";
 
 type Handler = (args: unknown[]) => unknown;
 
@@ -31,10 +34,11 @@ interface RequestEvent {
 export function recordFetch(handler: Handler, args: unknown[], options: RecordOptions): unknown {
   const request = [args[0], eventOf(args).request].find(isRequest);
   if (request && isPreflight(request)) return editHeaders(handler(args), allowRequestHeaders);
+  if (!request) return handler(args);
+  if (!asksForRecording(request)) return runUnrecorded(() => handler(args), request, options);
   // A request that a recorded one makes within the process stays in its scope.
-  if (!request || !asksForRecording(request)) return handler(args);
   const outer = currentScope();
-  if (outer) {
+  if (outer && !outer.recording.isWritesOnly) {
     outer.recording.name = options.name ?? outer.recording.name;
     return runNested(handler, args);
   }
@@ -44,9 +48,49 @@ export function recordFetch(handler: Handler, args: unknown[], options: RecordOp
     routes: options.routes ?? wholeServer().routes,
     postReads: options.postReads ?? wholeServer().postReads,
   });
-  if (!setting) return record(handler, args, request, options);
+  if (!setting) {
+    if (outer) outer.recording.mayHaveHiddenWrites = true;
+    return record(handler, args, request, options);
+  }
   unlistedRequests().add(request);
-  return editHeaders(handler(args), (headers) => setSkipped(headers, setting));
+  const result = runUnrecorded(() => handler(args), request, options);
+  return editHeaders(result, (headers) => setSkipped(headers, setting));
+}
+
+/** Only the outermost wrapper reports on writes, and its `routes` apply. */
+function runUnrecorded(work: () => unknown, request: Request, options: RecordOptions): unknown {
+  const seen = shared("unrecorded", () => new WeakSet<Request>());
+  if (!hasWritingMethod(request) || currentScope() || seen.has(request)) return work();
+  seen.add(request);
+  const isListed = isInRoutes(request.url, options.routes ?? wholeServer().routes);
+  return isListed ? watchWrites(work, request) : work();
+}
+
+function watchWrites(work: () => unknown, request: Request): unknown {
+  const scope = writesOnlyScope();
+  const { recording } = scope;
+  const report = (response: unknown): unknown => {
+    recording.isOver = true;
+    if (!isResponse(response)) return response;
+    const { body, status } = response;
+    const headers = new Headers(response.headers);
+    reportNoWrite(recording, request, { status, headers, isEnded: !body });
+    const isSame = headers.get(WROTE_HEADER) === response.headers.get(WROTE_HEADER);
+    return isSame ? response : copy(response, body, headers);
+  };
+  const fail = (error: unknown): never => {
+    recording.isOver = true;
+    throw error;
+  };
+  return runInScope(scope, () => {
+    try {
+      const result = work();
+      const isAsync = typeof Object(result).then === "function";
+      return isAsync ? Promise.resolve(result).then(report, fail) : report(result);
+    } catch (error) {
+      return fail(error);
+    }
+  });
 }
 
 /** SvelteKit's `handle` gets `{ event, resolve }`, and its endpoints the event itself. */
@@ -96,11 +140,11 @@ async function record(
     const unconditional = withoutConditions(args, request);
     result = await runInScope(visit.scope, async () => await handler(unconditional));
   } catch (thrown) {
-    if (isResponse(thrown) && thrown.ok) throw await complete(thrown, visit, finish);
+    if (isResponse(thrown) && thrown.ok) throw await complete(request, thrown, visit, finish);
     await finish();
     throw thrown;
   }
-  if (isResponse(result)) return complete(result, visit, finish);
+  if (isResponse(result)) return complete(request, result, visit, finish);
   if (typeof Object(result).headers?.get !== "function") {
     warnOnce(
       "a handler returned no Response, so it is not live; wrap the framework's middleware in " +
@@ -112,6 +156,7 @@ async function record(
 }
 
 async function complete(
+  request: Request,
   response: Response,
   visit: Visit,
   finish: () => Promise<void>,
@@ -119,6 +164,7 @@ async function complete(
   const headers = new Headers(response.headers);
   visit.annotate(response.status, headers);
   const { body, status } = response;
+  reportNoWrite(visit.scope.recording, request, { status, headers, isEnded: !body });
   if (!body || !isSuccess(status) || visit.scope.recording.isOver) {
     const sent = finish();
     visit.keepRunning(sent);

@@ -3,6 +3,7 @@
 import type { Setting } from "./routes.js";
 
 export const RECORDING_HEADER = "Tidings-Recording";
+export const WROTE_HEADER = "Tidings-Wrote";
 const SKIPPED_HEADER = "Tidings-Skipped";
 const REQUEST_HEADERS = "Tidings-Record, Tidings-Refetch";
 
@@ -25,6 +26,10 @@ export type ResponseHeaders = Pick<Headers, "get" | "set" | "append" | "delete" 
 export function header({ headers }: RequestHead, name: string): string {
   const value = typeof headers.get === "function" ? headers.get(name) : Reflect.get(headers, name);
   return String(value ?? "");
+}
+
+export function hasWritingMethod({ method = "GET" }: RequestHead): boolean {
+  return !["GET", "HEAD", "OPTIONS"].includes(method);
 }
 
 export function asksForRecording(request: RequestHead): boolean {
@@ -77,7 +82,7 @@ export function preventCaching(headers: ResponseHeaders): void {
   }
 }
 
-function extend(headers: ResponseHeaders, name: string, items: string): void {
+export function extend(headers: ResponseHeaders, name: string, items: string): void {
   const value = headers.get(name);
   if (!value?.includes(items)) headers.set(name, value ? `${value}, ${items}` : items);
 }

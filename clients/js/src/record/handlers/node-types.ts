@@ -2,7 +2,7 @@
 
 import type { Scope } from "../context.js";
 
-/** A request has it once a wrapper has seen it. It is undefined if the request is not recorded. */
+/** A request has it once a wrapper has seen it. It is undefined if no statement is wanted. */
 export const SCOPE = Symbol.for("tidings.record.scope");
 export const NEXT_META = Symbol.for("NextInternalRequestMeta");
 

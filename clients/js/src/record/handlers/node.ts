@@ -1,6 +1,6 @@
 /** Records the requests of `node:http`: in one handler, in middleware, or in the whole process. */
 
-import { builtin, runInScope, type Scope, shared } from "../context.js";
+import { builtin, currentScope, runInScope, type Scope, shared } from "../context.js";
 import { warnOnce } from "../warnings.js";
 import type { SessionRule } from "./cookies.js";
 import { observeRouting, observeSession } from "./express.js";
@@ -8,6 +8,7 @@ import {
   allowRequestHeaders,
   asksForRecording,
   CONDITIONAL_HEADERS,
+  hasWritingMethod,
   header,
   isPreflight,
   type ResponseHeaders,
@@ -18,11 +19,12 @@ import { guessPattern } from "./names.js";
 import { NEXT_META, type NodeRequest, type NodeResponse, SCOPE, wrap } from "./node-types.js";
 import { asksForLoader, serveLoader, templatePages } from "./pages.js";
 import { markReload } from "./reload.js";
-import { excludingSetting, type Paths, unlistedRequests } from "./routes.js";
+import { excludingSetting, isInRoutes, type Paths, unlistedRequests } from "./routes.js";
 import { protectSessions } from "./session-middleware.js";
 import { applySpareCookies } from "./spare-cookie.js";
 import { observeUser } from "./user.js";
 import { isSuccess, type RecordOptions, Visit } from "./visit.js";
+import { reportNoWrite, writesOnlyScope } from "./writes.js";
 
 export interface ServerOptions extends RecordOptions {
   /** Also records a browser's requests for pages, which a template's `scriptTag` makes live. */
@@ -95,10 +97,40 @@ export function recordNode(work: () => unknown, args: unknown[], options: Wrappe
   // A query library sends our headers to every route, so a preflight must allow them everywhere.
   if (isPreflight(request)) beforeHeaders(response, (_status, all) => allowRequestHeaders(all));
   // A request without a server is made within the process, perhaps by one that is recorded.
-  if (!request.socket?.server) return work();
+  const isInternal = !request.socket?.server;
+  if (hasWritingMethod(request) && !(isInternal && currentScope())) {
+    const isListed = isInRoutes(request.originalUrl ?? request.url ?? "/", options.routes);
+    if (isListed) return watchWrites(work, request, response);
+  }
+  if (isInternal) return work();
   // The socket can still have the context of an earlier request.
   request[SCOPE] = undefined;
   return runInScope(undefined, work);
+}
+
+function watchWrites(work: () => unknown, request: NodeRequest, response: NodeResponse): unknown {
+  const scope = writesOnlyScope();
+  // This keeps the scope from one layer of Express to the next.
+  observeRouting(request);
+  reportBeforeHeaders(scope, request, response);
+  attach(scope, request, response);
+  return runInScope(scope, work);
+}
+
+function reportBeforeHeaders(
+  { recording }: Scope,
+  request: NodeRequest,
+  response: NodeResponse,
+): void {
+  let isEnded = false;
+  wrap(response, "end", (end, args) => {
+    isEnded = true;
+    return end(...args);
+  });
+  beforeHeaders(response, (status, headers) => {
+    reportNoWrite(recording, request, { status, headers, isEnded });
+    if (recording.isWritesOnly) recording.isOver = true;
+  });
 }
 
 function skipIfUnlisted(request: NodeRequest, response: NodeResponse, paths: Paths): void {
@@ -156,6 +188,7 @@ async function record(
     if (scope.recording.isRefetch) await new Promise((resolve) => setTimeout(resolve));
     return visit.finish(findName);
   });
+  if (hasWritingMethod(request)) reportBeforeHeaders(scope, request, response);
   if (asksForRecording(request)) observeBody(response, visit);
   if (scope.recording.isRefetch) cookieRules = protectSessions(request, response);
   else if (header(request, "hx-request"))
@@ -173,13 +206,17 @@ function observeBody(response: NodeResponse, visit: Visit): void {
   }
 }
 
-function enter(scope: Scope, args: unknown[], work: () => unknown) {
-  const [request, response, next] = args as [NodeRequest, NodeResponse, unknown];
+function attach(scope: Scope, request: NodeRequest, response: NodeResponse): void {
   request[SCOPE] = scope;
   // Their listeners, such as one for the end of the body, would run in the socket's context.
   for (const emitter of [request, response]) {
     wrap(emitter, "emit", (emit, event) => runInScope(scope, () => emit(...event)));
   }
+}
+
+function enter(scope: Scope, args: unknown[], work: () => unknown) {
+  const [request, response, next] = args as [NodeRequest, NodeResponse, unknown];
+  attach(scope, request, response);
   const start = () => {
     try {
       return work();

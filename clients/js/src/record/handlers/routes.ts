@@ -28,6 +28,11 @@ export function excludingSetting(
   return isListed(target, routes) ? undefined : "routes";
 }
 
+/** Unlike `excludingSetting`, this ignores `postReads`, which says nothing about writes. */
+export function isInRoutes(target: string, routes: Paths["routes"]): boolean {
+  return isListed(target, routes ?? listedPaths("TIDINGS_ROUTES"));
+}
+
 function isListed(target: string, routes: readonly string[] | undefined): boolean {
   if (!routes) return true;
   const [encoded = ""] = target.replace(/^\w+:\/\/[^/?#]*/, "").split(/[?#]/);

@@ -16,6 +16,7 @@ import {
   type ResponseHeaders,
   replacedId,
   setRecording,
+  WROTE_HEADER,
 } from "./headers.js";
 import { findWaitUntil } from "./hosts.js";
 import type { Paths } from "./routes.js";
@@ -94,7 +95,7 @@ export class Visit {
   reportWrite(headers: ResponseHeaders): void {
     const { id, hasWritten, hasChangedSession } = this.scope.recording;
     if (this.#isHtmx && (hasWritten || id === PLACEHOLDER || hasChangedSession())) {
-      headers.set("Tidings-Wrote", "1");
+      headers.set(WROTE_HEADER, "1");
     }
   }
 

@@ -1,0 +1,120 @@
+/** `Tidings-Wrote: 0` where Node differs from the other recorders. It needs no Tidings. */
+
+import assert from "node:assert/strict";
+import { createServer, request as httpRequest } from "node:http";
+import { before, describe, test } from "node:test";
+import { setImmediate } from "node:timers/promises";
+
+import { initTRPC } from "@trpc/server";
+import { fetchRequestHandler } from "@trpc/server/adapters/fetch";
+import Database from "better-sqlite3";
+import compression from "compression";
+import express from "express";
+
+import { currentScope } from "../dist/record/context.js";
+import {
+  instrument,
+  isRefetch,
+  liveHandler,
+  liveMiddleware,
+  liveRouter,
+  scriptTag,
+} from "../dist/record.js";
+import { listen } from "./support/recorder-proxy.js";
+
+const POST = { method: "POST", body: "{}" };
+
+const wrote = (response) => response.headers.get("Tidings-Wrote");
+const post = (path = "/", headers = {}) =>
+  new Request(`http://app.test${path}`, { ...POST, headers });
+const refuse = () => Response.json({ error: "too short" });
+
+function serve(t, listener) {
+  const server = createServer(listener);
+  t.after(() => server.close().closeAllConnections());
+  return listen(server);
+}
+
+test("nothing is reported without an instrumented driver", () => {
+  assert.equal(wrote(liveHandler(refuse)(post())), null);
+});
+
+describe("with a driver", () => {
+  const statements = [];
+  const database = new Database(":memory:", { verbose: (sql) => statements.push(sql) });
+  const save = () => database.prepare("insert into notes values (1)").run();
+
+  before(() => instrument(database).exec("create table notes (id); create table sessions (sid)"));
+
+  test("a synchronous handler stays synchronous", () => {
+    assert.equal(wrote(liveHandler(refuse)(post())), "0");
+    assert.throws(() => liveHandler(() => assert.fail("thrown"))(post()), /thrown/);
+  });
+
+  test("a session's write does not count, and no statement is kept or added", () => {
+    const own = ["select id from notes", "insert into sessions (sid) values (1)"];
+    const run = (script) =>
+      liveHandler(() => {
+        statements.length = 0;
+        for (const sql of script) database.prepare(sql).run();
+        assert.deepEqual(statements, script);
+        assert.ok(currentScope().recording.statements.isEmpty);
+        return refuse();
+      })(post());
+    assert.equal(wrote(run(own)), "0");
+    assert.equal(wrote(run([...own, "delete from notes"])), null);
+  });
+
+  test("the outermost wrapper decides", () => {
+    const inner = liveHandler(refuse);
+    assert.equal(wrote(liveHandler(inner)(post())), "0");
+    assert.equal(wrote(liveHandler(inner, { routes: ["/other"] })(post())), null);
+    const saving = liveHandler(() => Response.json(save()));
+    assert.equal(wrote(liveHandler(() => saving(post("/inner")))(post())), null);
+  });
+
+  test("a compressed form is reported, has no tag and is no refetch", async (t) => {
+    const app = express().use(liveMiddleware({ pages: true }), compression({ threshold: 0 }));
+    app.post("/", (_request, response) => response.send(`${scriptTag()}|${isRefetch()}`));
+    const headers = { "Tidings-Refetch": "1" };
+    const response = await fetch(await serve(t, app), { ...POST, headers });
+    assert.deepEqual([wrote(response), await response.text()], ["0", "|false"]);
+  });
+
+  test("tRPC is reported unless it streams", async () => {
+    const trpc = initTRPC.create();
+    const router = liveRouter(
+      trpc.router({ check: trpc.procedure.mutation(() => setImmediate()) }),
+    );
+    const handler = liveHandler((req) => fetchRequestHandler({ endpoint: "", req, router }));
+    const call = (headers) =>
+      handler(post("/check?batch=1", { "Content-Type": "application/json", ...headers }));
+    assert.equal(wrote(await call({})), "0");
+    const streamed = await call({ "trpc-accept": "application/jsonl" });
+    assert.deepEqual([streamed.status, wrote(streamed)], [200, null]);
+  });
+
+  test("a write by another server is not reported as none", async (t) => {
+    const origin = await serve(
+      t,
+      liveHandler((request, response) => {
+        request.resume().on("end", () => {
+          if (request.url === "/save") save();
+          response.setHeader("Content-Type", "application/json").end("{}");
+        });
+      }),
+    );
+    const proxy = await serve(
+      t,
+      liveHandler((request, response) => {
+        if (request.url === "/local") save();
+        const forward = (upstream) => upstream.pipe(response.writeHead(200, upstream.headers));
+        request.pipe(httpRequest(origin + request.url, { method: "POST" }, forward));
+      }),
+    );
+    for (const [path, expected] of Object.entries({ check: "0", save: null, local: null })) {
+      assert.equal(wrote(await fetch(`${proxy}/${path}`, POST)), expected, path);
+    }
+    assert.equal(wrote(await liveHandler(() => fetch(`${origin}/save`, POST))(post())), null);
+  });
+});
