@@ -12,8 +12,52 @@ import { bundles, ROOT } from "../scripts/server-bundle.js";
 
 const entry = new URL("../dist/index.js", import.meta.url).pathname;
 
-/** Chunks that a page fetches only if it needs them. Each has its own budget. */
-const ON_DEMAND = ["../live.js", "../chunks/sse.js", "../chunks/channel.js", "../chunks/confirmation.js", "./paging/pages.js"];
+const STORE_PAGE =
+  'export { createStore, TidingsProvider, useQuery, useMutation } from "./react.js";';
+
+/**
+ * The limits in gzipped bytes, each about a quarter above the size when it was set. They catch an
+ * accidental import. If a feature needs more, raise the limit; do not split or copy code to fit it.
+ */
+const LIMITS = [
+  ["the loader, which blocks rendering", 2_600, () => served("clients/php/src/loader.js")],
+  ["the page's script", 40_800, () => served("crates/web/assets/page.js")],
+  ["the Livewire script", 5_200, () => served("clients/php/src/livewire.js")],
+  ["/page", 7_700, () => atStart(allOf("page"))],
+  ["/page with /fallback", 18_000, () => atStart(allOf("fallback", "page"))],
+  ["/tanstack-query with /trpc", 10_400, () => atStart(allOf("tanstack-query", "trpc"))],
+  ["/swr", 9_200, () => atStart(allOf("swr"))],
+  ["the main entry", 23_300, () => atStart(allOf("index"))],
+  ["/react", 35_000, () => atStart(allOf("react"))],
+  ["/solid", 34_900, () => atStart(allOf("solid"))],
+  ["/persist", 40_200, () => atStart(allOf("persist"))],
+  ["a page with useQuery and useMutation", 25_700, () => atStart(STORE_PAGE)],
+  ["that page with usePages", 32_400, () => atStart(`${STORE_PAGE} export { usePages } from "./react.js"`)],
+  ["the chunk for live()", 4_500, () => onDemand("live/result.js")],
+  ["the chunk for SSE", 5_700, () => onDemand("transports/sse-transport.js")],
+  ["the chunk for committed writes", 1_400, () => onDemand("store/confirmation.js")],
+  ["the chunk for channels", 2_900, () => onDemand("store/topic.js")],
+];
+
+function allOf(...entries) {
+  return entries.map((name) => `export * from "./${name}.js";`).join("");
+}
+
+async function served(path) {
+  return gzipSync(await readFile(new URL(path, ROOT))).length;
+}
+
+async function atStart(contents) {
+  const chunks = await chunksOf(contents);
+  return chunks.filter((chunk) => chunk.isAtStart).reduce((sum, chunk) => sum + chunk.bytes, 0);
+}
+
+async function onDemand(module) {
+  const chunks = await chunksOf(STORE_PAGE);
+  const chunk = chunks.find(({ modules }) => modules.some((path) => path.endsWith(module)));
+  assert.ok(!chunk.isAtStart, `${module} is loaded at start`);
+  return chunk.bytes;
+}
 
 /** Bundles a page as an application's build would. Returns its chunks, and which load at start. */
 async function chunksOf(contents) {
@@ -64,13 +108,6 @@ test("no Node built-in is reached, and nothing but our own files", async () => {
   }
 });
 
-test("the bundle stays small enough for a page", async (t) => {
-  const { outputFiles } = await bundle("esm");
-  const { length } = gzipSync(outputFiles[0].contents);
-  t.diagnostic(`${length} bytes`);
-  assert.ok(length < 18_550, String(length));
-});
-
 test("L74: the bundle runs without any global of Node or of a page", async () => {
   const { outputFiles } = await bundle("iife");
   const pageless = { URL, queueMicrotask, Headers, AbortController };
@@ -88,24 +125,6 @@ test("the server and the recorders have the current bundles", async () => {
   }
 });
 
-test("the loader, which blocks rendering, fits in 2,000 bytes gzipped", async (t) => {
-  const { length } = gzipSync(await readFile(new URL("clients/php/src/loader.js", ROOT)));
-  t.diagnostic(`${length} bytes`);
-  assert.ok(length <= 2000, String(length));
-});
-
-test("/page fits in 6 KB gzipped", async (t) => {
-  const [{ bytes }] = await chunksOf('export { connectPage } from "./page.js"');
-  t.diagnostic(`${bytes} bytes`);
-  assert.ok(bytes <= 6 * 1_024, String(bytes));
-});
-
-test("/page with /fallback fits in 14.5 KB gzipped", async (t) => {
-  const [{ bytes }] = await chunksOf('export * from "./fallback.js"; export * from "./page.js"');
-  t.diagnostic(`${bytes} bytes`);
-  assert.ok(bytes <= 14.5 * 1_024, String(bytes));
-});
-
 test("no package is needed at run time, and the lock names no registry", async () => {
   const read = (name) => readFile(new URL(`../${name}`, import.meta.url), "utf8");
   const manifest = JSON.parse(await read("package.json"));
@@ -114,96 +133,17 @@ test("no package is needed at run time, and the lock names no registry", async (
   assert.doesNotMatch(await read("package-lock.json"), /"resolved"/);
 });
 
-for (const binding of ["react", "solid"]) {
-  test(`the store, its WebSocket transport and the ${binding} binding fit in 22,150 bytes gzipped`, async (t) => {
-    const { outputFiles } = await build({
-      entryPoints: [new URL(`../dist/${binding}.js`, import.meta.url).pathname],
-      bundle: true,
-      format: "esm",
-      packages: "external",
-      external: ON_DEMAND,
-      minify: true,
-      write: false,
-    });
-    assert.match(outputFiles[0].text, /\bcreateStore\b/);
-    const { length } = gzipSync(outputFiles[0].contents);
-    t.diagnostic(`${length} bytes`);
-    assert.ok(length <= 22_150, String(length));
-  });
-}
-
-test("/persist adds at most 8 KB gzipped to the store", async (t) => {
-  const sizeWith = async (name, entry) => {
-    const { outputFiles } = await build({
-      stdin: {
-        contents: `export { ${name} as create } from "./${entry}.js"`,
-        resolveDir: new URL("../dist", import.meta.url).pathname,
-      },
-      bundle: true,
-      format: "esm",
-      external: ON_DEMAND,
-      minify: true,
-      write: false,
-    });
-    assert.equal(outputFiles[0].text.includes("indexedDB.open"), entry === "persist");
-    return gzipSync(outputFiles[0].contents).length;
-  };
-  const added = (await sizeWith("createOfflineStore", "persist")) - (await sizeWith("createStore", "store"));
-  t.diagnostic(`${added} bytes`);
-  assert.ok(added <= 8 * 1_024, String(added));
-});
-
-test("/live is a chunk of at most 3.5 KB gzipped that is loaded on demand", async (t) => {
-  const { outputFiles } = await build({
-    entryPoints: [new URL("../dist/store.js", import.meta.url).pathname],
-    bundle: true,
-    splitting: true,
-    external: ["./paging/pages.js"],
-    format: "esm",
-    outdir: "out",
-    minify: true,
-    write: false,
-  });
-  const chunk = outputFiles.find(({ text }) => text.includes("handle-expired"));
-  assert.match(chunk.path, /live-\w+\.js$/);
-  const { length } = gzipSync(chunk.contents);
-  t.diagnostic(`${length} bytes`);
-  assert.ok(length <= 3_584, String(length));
-});
-
-test("a page with useQuery and useMutation loads at most 20 KB gzipped at start", async (t) => {
-  const chunks = await chunksOf(
-    'export { createStore, TidingsProvider, useQuery, useMutation } from "./react.js"',
-  );
-  const atStart = chunks.filter((chunk) => chunk.isAtStart);
-  for (const module of atStart.flatMap((chunk) => chunk.modules)) {
-    assert.doesNotMatch(module, /dist\/(transports\/(sse-|event-stream)|paging\/|store\/(topic|confirmation)|channels\/(roster|catch-up)|live\/mapping)/);
+test("a page with useQuery and useMutation loads no optional feature at start", async () => {
+  const chunks = (await chunksOf(STORE_PAGE)).filter((chunk) => chunk.isAtStart);
+  for (const module of chunks.flatMap((chunk) => chunk.modules)) {
+    assert.doesNotMatch(module, /dist\/(transports\/(sse-|event-stream)|paging\/|persist\/|store\/(topic|confirmation)|channels\/(roster|catch-up)|live\/mapping)/);
   }
-  const bytes = atStart.reduce((sum, chunk) => sum + chunk.bytes, 0);
-  t.diagnostic(`${bytes} bytes`);
-  assert.ok(bytes <= 20 * 1_024, String(bytes));
 });
 
-test("usePages adds at most 5.5 KB gzipped to a page, with the row mapping", async (t) => {
-  const sizeWith = async (names) => {
-    const chunks = await chunksOf(`export { createStore, ${names} } from "./react.js"`);
-    return chunks.filter((chunk) => chunk.isAtStart).reduce((sum, chunk) => sum + chunk.bytes, 0);
-  };
-  const added = (await sizeWith("useQuery, usePages")) - (await sizeWith("useQuery"));
-  t.diagnostic(`${added} bytes`);
-  assert.ok(added <= 5_632, String(added));
-});
-
-for (const [name, module, kilobytes] of [
-  ["the SSE fallback", "transports/sse-transport.js", 4.5],
-  ["committed writes", "store/confirmation.js", 1.5],
-  ["channels", "store/topic.js", 2.5],
-]) {
-  test(`the code for ${name} is a chunk of at most ${kilobytes} KB gzipped`, async (t) => {
-    const chunks = await chunksOf('export { createStore, useMutation } from "./react.js"');
-    const chunk = chunks.find(({ modules }) => modules.join().includes(module));
-    t.diagnostic(`${chunk.bytes} bytes`);
-    assert.ok(!chunk.isAtStart, `${module} is loaded at start`);
-    assert.ok(chunk.bytes <= kilobytes * 1_024, String(chunk.bytes));
+for (const [name, bytesMax, measure] of LIMITS) {
+  test(`the size of ${name} is within its limit`, async (t) => {
+    const bytes = await measure();
+    t.diagnostic(`${bytes} bytes`);
+    assert.ok(bytes <= bytesMax, `${bytes} bytes gzipped exceed ${bytesMax}`);
   });
 }

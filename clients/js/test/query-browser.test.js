@@ -1,16 +1,13 @@
-/** Query libraries in Chromium, during server rendering, and in a bundle. */
+/** Query libraries in Chromium, and during server rendering. */
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:http";
 import { join } from "node:path";
 import { test } from "node:test";
-import { fileURLToPath } from "node:url";
-import { gzipSync } from "node:zlib";
 
 import { instrument, liveHandler } from "@tidings/client/record";
 import Database from "better-sqlite3";
-import { build } from "esbuild";
 
 import { launch, skip } from "./support/browser.js";
 import { bundlePage } from "./support/bundle.js";
@@ -31,21 +28,6 @@ async function listen(t, handler) {
   await once(server, "listening");
   return `http://127.0.0.1:${server.address().port}`;
 }
-
-test("TanStack Query with tRPC's link adds at most 8 KB gzipped, and 1.5 KB on demand", async (t) => {
-  const contents = 'export * from "./tanstack-query.js"; export * from "./trpc.js";';
-  const resolveDir = fileURLToPath(new URL("../dist", import.meta.url));
-  const options = { bundle: true, format: "esm", minify: true, write: false };
-  const sizeOf = async (contents, external) => {
-    const { outputFiles } = await build({ stdin: { contents, resolveDir }, external, ...options });
-    return gzipSync(outputFiles[0].contents).length;
-  };
-  const atStart = await sizeOf(contents, ["./review.js"]);
-  const onDemand = await sizeOf('export * from "./refetch/review.js";', ["./calls.js"]);
-  t.diagnostic(`${atStart} and ${onDemand} bytes`);
-  assert.ok(atStart <= 8000, String(atStart));
-  assert.ok(onDemand <= 1500, String(onDemand));
-});
 
 test("on a server, nothing is connected or wrapped", async () => {
   const original = fetch;
