@@ -1,11 +1,11 @@
 /** A backend's requests to Tidings. */
 
 import { fetchWithToken } from "../core/bearer.js";
+import { REQUEST_TIMEOUT_MS } from "../core/deadline.js";
 import { badRequest, TidingsError, temporary } from "../core/errors.js";
 import { fieldsOf } from "../core/frames.js";
 import { readBody, readRefusal } from "../core/response.js";
 import { errorOf } from "../core/subscription.js";
-import { REQUEST_TIMEOUT_MS } from "../core/timeouts.js";
 import type { Row } from "../store/rows.js";
 
 export interface ServerOptions {

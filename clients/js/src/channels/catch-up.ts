@@ -7,12 +7,13 @@
  * dropped for one more read, which covers them.
  */
 
-import { delayAfter, type Random } from "../core/backoff.js";
-import { HELD_MAX } from "../core/bounds.js";
+import { delayAfter, type Random, DELAY_MAX_MS } from "../core/backoff.js";
 import type { Clock } from "../core/clock.js";
-import { withDeadline } from "../core/deadline.js";
+import { withDeadline, REQUEST_TIMEOUT_MS } from "../core/deadline.js";
 import type { GapNotice, Notice } from "../core/notice.js";
-import { DELAY_MAX_MS, REQUEST_TIMEOUT_MS } from "../core/timeouts.js";
+
+/** Notices held while a catch-up read runs. */
+const HELD_MAX = 1_000;
 
 /** Reads the application's state again. */
 export type Read<T> = (gap: GapNotice, signal: AbortSignal) => Promise<T>;

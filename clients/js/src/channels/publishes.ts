@@ -8,14 +8,19 @@
  * answered or has timed out. The queue is here, so that an expired event is never sent.
  */
 
-import { FRAME_BYTES_MAX, PUBLISHES_MAX } from "../core/bounds.js";
 import type { Cursor } from "../core/cursor.js";
 import { badRequest, queueFull, TidingsError } from "../core/errors.js";
 import { type ClientFrame, type ErrorFrame, known } from "../core/frames.js";
 import { jsonOf } from "../core/limits.js";
 import { errorOf } from "../core/subscription.js";
-import { ANSWER_LIMIT_MS } from "../core/timeouts.js";
 import type { Transport } from "../transports/transport.js";
+
+/** How long an event waits for a connection and its answer together. */
+const ANSWER_LIMIT_MS = 10_000;
+/** Events without an answer; one more is refused. */
+const PUBLISHES_MAX = 1_000;
+/** The server ends a connection for a longer frame. */
+const FRAME_BYTES_MAX = 256 * 1024;
 
 /** What the server says of an event it has taken; with history, where it stands there. */
 export interface Published {

@@ -1,6 +1,13 @@
 /** How long to wait before trying again. */
 
-import { DELAY_MAX_MS, DIRECTED_SPREAD, RETRY_BASE_MS, RETRY_CAP_MS } from "./timeouts.js";
+/** The first wait. */
+const RETRY_BASE_MS = 500;
+/** The longest wait: a page that comes back from an outage is live within seconds. */
+const RETRY_CAP_MS = 4_000;
+/** Caps a delay from the server at 10 minutes, which also keeps it from overflowing a timer. */
+export const DELAY_MAX_MS = 600_000;
+/** Added to a delay the server chose, at most, so that clients given the same one come apart. */
+const DIRECTED_SPREAD = 0.1;
 
 /** A source of numbers in [0, 1). */
 export type Random = () => number;

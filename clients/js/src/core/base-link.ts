@@ -22,12 +22,16 @@ import { Subscriptions } from "./subscriptions.js";
 import { Session } from "./session.js";
 import { errorOf, type Follower } from "./subscription.js";
 import * as page from "./page.js";
-import { KEEP_MS, REPEAT_MS } from "./timeouts.js";
 import type { Transport, TransportEvents, TransportKind } from "../transports/transport.js";
 import type { LoginCheck } from "./login-check.js";
 import type { Random } from "./backoff.js";
 import type { TokenSource } from "./token.js";
 import type { StreamTransport } from "../transports/sse-transport.js";
+
+/** A part of a page that is replaced by its successor finds the scope still live. */
+const KEEP_MS = 500;
+/** The delay before repeating the frames that the server may have dropped for its rate limit. */
+const REPEAT_MS = 1_000;
 
 /** How to be connected. */
 export interface LinkOptions extends EndpointOptions {

@@ -20,17 +20,24 @@
 
 import { delayAfter, directedDelay, type Random } from "./backoff.js";
 import { CLOSE_GIVEN_UP, CLOSE_NORMAL, CLOSE_REFUSED, PROTOCOL_VERSION } from "./protocol.js";
-import {
-  DIAL_LIMIT_MS,
-  HEARTBEAT_MIN_MS,
-  HEARTBEAT_MS,
-  LATE_MS,
-  LOOK_MS,
-  PROBE_MS,
-  SILENT_HEARTBEATS,
-  STABLE_MS,
-} from "./timeouts.js";
 import { TransportChoice, type Preference, type TransportKind } from "../transports/transport.js";
+
+/** Used until the server's hello says otherwise. */
+const HEARTBEAT_MS = 15_000;
+/** A server that asks for more is not obeyed: its frame budget would end the connection. */
+const HEARTBEAT_MIN_MS = 1_000;
+/** A dial and the greeting after it take no longer than this together. */
+const DIAL_LIMIT_MS = 10_000;
+/** So many silent heartbeats mean a dead link. */
+const SILENT_HEARTBEATS = 2;
+/** How often a live connection looks at the clock. With `PROBE_MS` it stays below five seconds. */
+const LOOK_MS = 2_000;
+/** How long a probed link has to answer. */
+const PROBE_MS = 2_500;
+/** A timer that is late by more than this, by either clock, means that the machine slept. */
+const LATE_MS = 2_000;
+/** A link that lived so long was a success: the next failure starts from the shortest delay. */
+const STABLE_MS = 5_000;
 
 /** Where the connection stands. Frames are applied while `live` and `leaving`. */
 export type Phase =

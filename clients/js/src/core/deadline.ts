@@ -2,6 +2,9 @@
 
 import type { Clock } from "./clock.js";
 
+/** Above the server's 30 s for an action, so that a retry does not overlap one that hangs. */
+export const REQUEST_TIMEOUT_MS = 40_000;
+
 /** Calls `run` after the delay or when `signal` aborts. Returns a function that cancels both. */
 export function after(
   clock: Clock,

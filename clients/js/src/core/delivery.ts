@@ -9,9 +9,11 @@
  * queue.
  */
 
-import { QUEUE_LENGTH_MAX } from "./bounds.js";
 import { callListener } from "./errors.js";
 import { checked } from "./limits.js";
+
+/** Notices waiting for one consumer. */
+const QUEUE_LENGTH_MAX = 1_024;
 
 /** What a delivery needs to know of what it carries. */
 export interface Deliverable {

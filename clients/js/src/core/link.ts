@@ -8,8 +8,7 @@ import { BaseLink, type LinkOptions } from "./base-link.js";
 import { sendRequest } from "./endpoint.js";
 import { closedError } from "./errors.js";
 import { createLoginCheck, isAnonymous } from "./login-check.js";
-import { TOKEN_TIMEOUT_MS } from "./timeouts.js";
-import { principalOf, type Reader, readerOf, type TokenSource } from "./token.js";
+import { principalOf, type Reader, readerOf, TOKEN_TIMEOUT_MS, type TokenSource } from "./token.js";
 
 export { type LinkObserver, type LinkOptions, links } from "./base-link.js";
 

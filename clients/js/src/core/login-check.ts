@@ -14,7 +14,9 @@ import { directedDelay } from "./backoff.js";
 import { fieldsOf, type ServerFrame } from "./frames.js";
 import type { Link } from "./link.js";
 import { readBody } from "./response.js";
-import { LOGIN_CHECK_MS } from "./timeouts.js";
+
+/** The first wait for a renewed login cookie. It doubles, up to `DELAY_MAX_MS`. */
+const LOGIN_CHECK_MS = 500;
 
 export interface LoginCheck {
   handleFrame(frame: ServerFrame): void;

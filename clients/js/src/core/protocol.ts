@@ -1,4 +1,4 @@
-/** The protocol's constants. Without imports in this module, bundlers inline the values. */
+/** The protocol's constants. */
 
 /** The version of the protocol this client speaks. */
 export const PROTOCOL_VERSION = 1;

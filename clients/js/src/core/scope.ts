@@ -1,8 +1,12 @@
 /** Scopes as text: the one spelling this client asks with. */
 
-import { PARAMS_MAX, SCOPE_LENGTH_MAX } from "./bounds.js";
 import { badRequest } from "./errors.js";
 import { jsonOf } from "./limits.js";
+
+/** A scope longer than this is refused here, since the server would end the connection for it. */
+const SCOPE_LENGTH_MAX = 4_096;
+/** Parameters of one channel; the server refuses more. */
+const PARAMS_MAX = 16;
 
 /** Parameters of a channel; numbers and booleans are sent as their text. */
 export type Params = Readonly<Record<string, string | number | boolean>>;

@@ -9,13 +9,15 @@
  */
 
 import type { Random } from "./backoff.js";
-import { SUBSCRIBES_MAX } from "./bounds.js";
 import type { Cursor } from "./cursor.js";
 import type { TidingsError } from "./errors.js";
 import { malformedGap, POSITION_ID } from "./frames.js";
 import type { ClientFrame, ErrorFrame, ServerFrame } from "./frames.js";
 import { isQuery } from "./scope.js";
 import { Subscription, type Follower } from "./subscription.js";
+
+/** Subscribes without an answer yet; the server's budget is a burst of 256 frames. */
+const SUBSCRIBES_MAX = 128;
 
 /** See the module. */
 export class Subscriptions {

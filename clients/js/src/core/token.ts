@@ -3,8 +3,17 @@
 import type { Clock } from "./clock.js";
 import { withDeadline } from "./deadline.js";
 import { fieldsOf, parseJson } from "./frames.js";
-import { RENEW_AFTER_MIN_MS, RENEW_MARGIN_MS, RENEW_SHARE, TIMER_MAX_MS } from "./timeouts.js";
-import { TOKEN_TIMEOUT_MS } from "./timeouts.js";
+
+/** For one call of the token function. It is below `DIAL_LIMIT_MS`, so that the error names it. */
+export const TOKEN_TIMEOUT_MS = 5_000;
+/** A token is renewed when this share of its life is left, but never later than the margin. */
+const RENEW_SHARE = 0.1;
+/** Time for the renewal itself. */
+const RENEW_MARGIN_MS = 10_000;
+/** Lives are not believed to be shorter, so that a token is never asked for in a tight loop. */
+const RENEW_AFTER_MIN_MS = 1_000;
+/** The longest delay a timer takes. */
+const TIMER_MAX_MS = 0x7fff_ffff;
 
 /** What a token function gives: a token, or nothing for a caller without one. */
 type Token = string | null | undefined;

@@ -6,8 +6,8 @@ import type { RowsFrame } from "../core/frames.js";
 import { Link } from "../core/link.js";
 import type { Notice } from "../core/notice.js";
 import type { Follower } from "../core/subscription.js";
-import { RELOAD_MS } from "../core/timeouts.js";
 import type { LiveQuery } from "../live/query.js";
+import { RELOAD_MS } from "../store/queries.js";
 import {
   type Entry,
   equal,

@@ -14,7 +14,7 @@
 
 import { badRequest, TidingsError } from "../core/errors.js";
 import type { Link } from "../core/link.js";
-import { RELOAD_MS } from "../core/timeouts.js";
+import { RELOAD_MS } from "../store/queries.js";
 import { equal, type Row } from "../store/rows.js";
 import { Page, type PageRange, type PageSource } from "./page.js";
 

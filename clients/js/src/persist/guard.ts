@@ -1,7 +1,9 @@
 /** Keeps storage that is missing, blocked, full or corrupt from stopping the store. */
 
 import type { Clock } from "../core/clock.js";
-import { STORAGE_WAIT_MS } from "./limits.js";
+
+/** How long a transaction may take before the store continues without it. */
+const STORAGE_WAIT_MS = 5_000;
 
 export class Guard {
   readonly clock: Clock;

@@ -11,9 +11,11 @@ import {
   type TokenSource,
   tokenGetter,
 } from "../core/token.js";
-import { TOKEN_WAIT_MS } from "./limits.js";
 import type { OfflineOptions } from "./link.js";
 import type { Storage } from "./storage.js";
+
+/** How long a token function has before the device's last user is assumed. */
+const TOKEN_WAIT_MS = 3_000;
 
 type Token = string | undefined;
 

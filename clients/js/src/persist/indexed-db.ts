@@ -10,12 +10,13 @@ import { isFields } from "../core/frames.js";
 import { randomId } from "../core/random-id.js";
 import { equal, type Row } from "../store/rows.js";
 import type { Guard } from "./guard.js";
-import { FORMAT, RETENTION_MS } from "./limits.js";
 import {
+  FORMAT,
   isIntact,
   isNextVersion,
   isObsolete,
   type QueryKey,
+  RETENTION_MS,
   type Result,
   type Storage,
   type StoredWrite,

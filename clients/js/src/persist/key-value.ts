@@ -11,13 +11,14 @@ import { badRequest } from "../core/errors.js";
 import { fieldsOf, isFields, parseJson } from "../core/frames.js";
 import type { Row } from "../store/rows.js";
 import type { Guard } from "./guard.js";
-import { FORMAT, RETENTION_MS } from "./limits.js";
 import {
+  FORMAT,
   isIntact,
   isNextVersion,
   isObsolete,
   type OfflineStorage,
   type QueryKey,
+  RETENTION_MS,
   type Result,
   type Storage,
   type StoredWrite,

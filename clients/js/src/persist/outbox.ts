@@ -15,12 +15,15 @@ import type { Write } from "../store/records.js";
 import type { Host } from "../store/resource.js";
 import { type Rows, reuse } from "../store/rows.js";
 import { restoreEdits, storeEdits } from "./edits.js";
-import { PENDING_MAX, RESULT_WAIT_MS } from "./limits.js";
 import type { OfflineLink } from "./link.js";
 import { copyJson, fromPlain, type Message } from "./messages.js";
 import type { Relay } from "./relay.js";
 import { Sender } from "./sender.js";
 import type { StoredWrite } from "./storage.js";
+
+export const PENDING_MAX = 5_000;
+/** How long the result of a write that has left storage may take to arrive from another tab. */
+const RESULT_WAIT_MS = 5_000;
 
 export interface QueuedWrite {
   /** Also its idempotency key. */

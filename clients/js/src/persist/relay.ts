@@ -16,12 +16,14 @@ import { randomId } from "../core/random-id.js";
 import { isQuery } from "../core/scope.js";
 import type { Follower } from "../core/subscription.js";
 import type { TokenSource } from "../core/token.js";
-import { FORMAT, PUBLISH_MS } from "./limits.js";
 import type { OfflineLink } from "./link.js";
 import { fromPlain, type Message, type Publish, toPlain } from "./messages.js";
 import { Replica } from "./replica.js";
-import type { Result } from "./storage.js";
+import { FORMAT, type Result } from "./storage.js";
 import { Tabs } from "./tabs.js";
+
+/** How long a published event waits for the leader, whose own limit is 10 s. */
+const PUBLISH_MS = 12_000;
 
 type Item = Notice | RowsFrame;
 type Of<T> = Extract<Message, { t: T }>;

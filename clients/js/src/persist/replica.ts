@@ -11,12 +11,16 @@ import type { Cursor } from "../core/cursor.js";
 import type { RowsFrame } from "../core/frames.js";
 import type { Notice, StateNotice, WatchState } from "../core/notice.js";
 import type { Follower } from "../core/subscription.js";
-import { RELOAD_MS } from "../core/timeouts.js";
+import { RELOAD_MS } from "../store/queries.js";
 import { equal, patch, snapshotRows } from "../store/rows.js";
-import { LIVE_WAIT_MS, SAVE_MS } from "./limits.js";
 import type { OfflineLink } from "./link.js";
 import type { Relay } from "./relay.js";
 import type { Result } from "./storage.js";
+
+/** The delay between a change to a result and saving it. */
+const SAVE_MS = 250;
+/** An acknowledgement precedes the patch or gap that shows the rows to be outdated. */
+const LIVE_WAIT_MS = 100;
 
 export class Replica implements Follower {
   readonly scope: string;

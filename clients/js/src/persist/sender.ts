@@ -12,11 +12,15 @@ import type { Link } from "../core/link.js";
 import { retryAfterMs } from "../core/response.js";
 import type { Requester } from "../store/http.js";
 import { postMutation } from "../store/mutations.js";
-import { RENEW_INTERVAL_MS, WRITE_AGE_MAX_MS } from "./limits.js";
 import { toPlain } from "./messages.js";
 import type { Outbox } from "./outbox.js";
 import type { Relay } from "./relay.js";
 import type { StoredWrite } from "./storage.js";
+
+/** Consecutive 401s renew the token at most this often, because each renewal resumes the queue. */
+const RENEW_INTERVAL_MS = 10_000;
+/** 6 days. The server keeps an idempotency key for 7; the difference allows for a wrong clock. */
+const WRITE_AGE_MAX_MS = 518_400_000;
 
 export class Sender {
   readonly #outbox: Outbox;

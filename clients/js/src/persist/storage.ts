@@ -7,6 +7,11 @@ import type { StoredEdit } from "./edits.js";
 import type { Guard } from "./guard.js";
 import type { PlainError } from "./messages.js";
 
+/** The version of the stored format, and of the messages between tabs. */
+export const FORMAT = 1;
+/** 30 days. Unused results, failed writes and other users' writes are deleted at this age. */
+export const RETENTION_MS = 2_592_000_000;
+
 /** A query's synced rows at one cursor, with the members of their snapshot. */
 export type Result = {
   readonly cursor: Cursor;

@@ -9,9 +9,12 @@
 
 import type { Clock } from "../core/clock.js";
 import { randomId } from "../core/random-id.js";
-import { PING_MS, UNANSWERED_PINGS_MAX } from "./limits.js";
 import type { Message } from "./messages.js";
 import type { Relay } from "./relay.js";
+
+const PING_MS = 1_000;
+/** Pings are counted rather than timed, because a hidden tab's timers run once a minute. */
+const UNANSWERED_PINGS_MAX = 4;
 
 export class Tabs {
   /** Identifies the current period of leadership, or is empty if no leader is known. */

@@ -13,12 +13,16 @@
 import type { Cursor } from "../core/cursor.js";
 import { TidingsError } from "../core/errors.js";
 import { isQuery } from "../core/scope.js";
-import { CONFIRM_MS, POLL_LISTS_MAX, POLL_MS } from "../core/timeouts.js";
 import type { List } from "./draft.js";
 import { request } from "./http.js";
+import { CONFIRM_MS } from "./mutations.js";
 import type { Records, Write } from "./records.js";
 import type { Host } from "./resource.js";
 import { equal } from "./rows.js";
+
+/** Together these allow 40 position requests per second; the server's default limit is 64. */
+const POLL_MS = 200;
+const POLL_LISTS_MAX = 8;
 
 const byHost = new WeakMap<Host, Confirmations>();
 

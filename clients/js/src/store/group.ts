@@ -15,10 +15,14 @@
  * waited for until it has caught up, so a slow report does not delay every commit.
  */
 
-import { GROUP_WAIT_MS, SSE_GROUP_WAIT_MS } from "../core/timeouts.js";
 import type { Query } from "./queries.js";
 import type { Host } from "./resource.js";
 import type { RowList } from "./row-list.js";
+
+/** How long a patch waits for the other patches of its transaction. */
+const GROUP_WAIT_MS = 100;
+/** The same over SSE, where a patch usually waits this long. It is two frames at 60 Hz. */
+const SSE_GROUP_WAIT_MS = 33;
 
 /** A query's rows at a position. */
 export interface Update {

@@ -1,13 +1,15 @@
 /** JSON requests with a timeout and bounded retries. */
 
 import { delayAfter, directedDelay } from "../core/backoff.js";
-import { after, withDeadline } from "../core/deadline.js";
+import { after, REQUEST_TIMEOUT_MS, withDeadline } from "../core/deadline.js";
 import { TidingsError, temporary } from "../core/errors.js";
 import { fieldsOf } from "../core/frames.js";
 import type { Link } from "../core/link.js";
 import { readRefusal } from "../core/response.js";
 import { errorOf } from "../core/subscription.js";
-import { REQUEST_TIMEOUT_MS, RETRIES_MAX } from "../core/timeouts.js";
+
+/** With the backoff, this covers an outage of 8 to 15 seconds. */
+const RETRIES_MAX = 6;
 
 export type Requester = Pick<Link, "clock" | "random" | "request">;
 

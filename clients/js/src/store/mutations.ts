@@ -6,13 +6,15 @@ import { after } from "../core/deadline.js";
 import { badRequest, type TidingsError } from "../core/errors.js";
 import { jsonOf } from "../core/limits.js";
 import { randomId } from "../core/random-id.js";
-import { CONFIRM_MS } from "../core/timeouts.js";
 import type { followWrite } from "./confirmation.js";
 import type { Conflict, Transaction } from "./draft.js";
 import { type Requester, request } from "./http.js";
 import { withMissWarnings } from "./misses.js";
 import type { ChangedRecords, Write } from "./records.js";
 import type { Host } from "./resource.js";
+
+/** How long a confirmed write stays on a list that has not reached its position. */
+export const CONFIRM_MS = 10_000;
 
 export interface MutationOptions<P> {
   /** Predicts the mutation's effect. It may run many times, so it must be pure and synchronous. */

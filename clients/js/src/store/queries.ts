@@ -1,14 +1,12 @@
 /** Keeps lists in step with the server: live queries by their frames, one-off queries over HTTP. */
 
 import { createAbortController } from "../core/abort.js";
-import { SNAPSHOT_TRIES } from "../core/bounds.js";
 import type { Cursor } from "../core/cursor.js";
 import type { TidingsError } from "../core/errors.js";
 import type { RowsFrame } from "../core/frames.js";
 import type { Notice } from "../core/notice.js";
 import { isQuery } from "../core/scope.js";
 import type { Follower } from "../core/subscription.js";
-import { RELOAD_MS } from "../core/timeouts.js";
 import type { List } from "./draft.js";
 import type { QueryGroup, Update } from "./group.js";
 import { request } from "./http.js";
@@ -16,6 +14,11 @@ import type { Origin } from "./origins.js";
 import type { Host, Resource } from "./resource.js";
 import { RowList } from "./row-list.js";
 import { equal, NO_ROWS, patchList, type Row, reuse, snapshotRows } from "./rows.js";
+
+/** The delay before requesting a snapshot after an invalid frame. */
+export const RELOAD_MS = 1_000;
+/** Connections in a row that can fail while a query awaits its snapshot. Then the query fails. */
+const SNAPSHOT_TRIES = 5;
 
 export interface QueryState<R = Row> {
   /** `stale` rows may be out of date, and the client is retrying. A `failed` query has no rows. */

@@ -8,13 +8,19 @@
  * A stream is established by its first event, so the server has validated every merged position.
  */
 
-import { SCOPES_LENGTH_MAX, SCOPES_MAX, STREAMS_MAX } from "../core/bounds.js";
 import { type Cursor, epochOf, isCovered, parse as parseCursor } from "../core/cursor.js";
 import type { Fields, ServerFrame, SubscribeFrame } from "../core/frames.js";
 import { known } from "../core/frames.js";
 import type { StreamEvent } from "./event-stream.js";
 import { Feed, type Place } from "./sse-feed.js";
 import { catchUpOf, isSameTopic } from "./sse-scopes.js";
+
+/** Above this, channel streams are merged. Two connections remain for publishing and reads. */
+const STREAMS_MAX = 4;
+/** The server's limit per stream. */
+const SCOPES_MAX = 64;
+/** With `meta`, this keeps the request line within the 8 KB that proxies usually allow. */
+const SCOPES_LENGTH_MAX = 4_000;
 
 /** Returns the feed name of a channel subscription: `channel:` and its options as a query. */
 export function channelFeedName(frame: SubscribeFrame): string {

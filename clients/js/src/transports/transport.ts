@@ -1,8 +1,15 @@
 /** What a transport is to the rest of the client, and which one to try next. */
 
-import { PROVEN_SOCKET_TRIES, SOCKET_TRIES } from "../core/bounds.js";
 import { TidingsError, type ErrorDetails } from "../core/errors.js";
 import type { ClientFrame, ServerFrame } from "../core/frames.js";
+
+/** Sockets that fail in a row before a stream is tried: one may fail as the server restarts. */
+const SOCKET_TRIES = 2;
+/**
+ * The same where sockets have worked: a server that comes back refuses many at first, and they must
+ * not all turn to streams for that. It is about half a minute.
+ */
+const PROVEN_SOCKET_TRIES = 8;
 
 /** The ways to a server. */
 export type TransportKind = "socket" | "sse";
