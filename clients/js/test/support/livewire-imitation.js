@@ -9,6 +9,12 @@ const components = new Map();
 const pending = new Map();
 /** The commits of each request. */
 export const sent = [];
+/** A page whose components have more than a text replaces `show`. */
+export const renderer = {
+  show(el, html) {
+    el.firstChild.textContent = html;
+  },
+};
 
 function trigger(name, event) {
   for (const [own, callback] of hooks) if (own === name) callback(event);
@@ -23,19 +29,19 @@ function initialise(el) {
   trigger("component.init", { component, cleanup() {} });
 }
 
-export function call(name, method) {
+export function call(name, method, ...params) {
   if (!pending.size) setTimeout(send);
-  return new Promise((resolve, reject) => pending.set(name, { method, resolve, reject }));
+  return new Promise((resolve, reject) => pending.set(name, { method, params, resolve, reject }));
 }
 
 async function send() {
   const batch = [...pending].map(([name, action]) => {
     const component = components.get(name);
-    const draft = component.el.querySelector("input")?.value;
+    const draft = component.el.querySelector(":scope > input")?.value;
     const commit = {
       snapshot: JSON.stringify(component.snapshot),
       updates: draft ? { draft } : {},
-      calls: action.method ? [{ method: action.method }] : [],
+      calls: action.method ? [{ method: action.method, params: action.params }] : [],
     };
     return { component, commit, ...action };
   });
@@ -54,16 +60,17 @@ async function send() {
 
   const response = await fetch(url, options);
   on.response?.({ response });
-  if (response.ok) render(batch, await response.json());
+  if (response.redirected) location.href = response.url;
+  else if (response.ok) render(batch, await response.json());
   else report(batch, response.status, on.failure);
 }
 
 function render(batch, texts) {
   for (const { component, commit, resolve } of batch) {
     const html = texts[component.name];
-    const input = component.el.querySelector("input");
+    const input = component.el.querySelector(":scope > input");
     trigger("effect", { component, effects: { html } });
-    if (html) component.el.firstChild.textContent = html;
+    if (html) renderer.show(component.el, html);
     // The server's value wins over one that Livewire believes to have sent.
     if (input && commit.updates.draft) input.value = "";
     resolve();

@@ -1,4 +1,4 @@
-/** Builds and starts the application in `record/next-app`, with the tracker's packages. */
+/** Builds and starts a Next.js application, with the tracker's packages. */
 
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -18,11 +18,11 @@ const NEXT = join(PACKAGES, "next/dist/bin/next");
 export class NextApp {
   #processes = [];
 
-  async install(variables) {
+  async install(variables, source = "test/record/next-app") {
     await mkdir(join(REPOSITORY, "target"), { recursive: true });
     this.folder = await mkdtemp(join(REPOSITORY, "target/next-app-"));
     this.env = { ...process.env, ...variables, REPOSITORY, NEXT_TELEMETRY_DISABLED: "1" };
-    await cp(join(CLIENT, "test/record/next-app"), this.folder, { recursive: true });
+    await cp(join(CLIENT, source), this.folder, { recursive: true });
     await writeFile(join(this.folder, "package.json"), '{ "type": "module" }');
     const modules = join(this.folder, "node_modules");
     for (const name of ["dist", "package.json"]) {

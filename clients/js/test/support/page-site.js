@@ -20,6 +20,8 @@ const LIBRARIES = {
   idiomorph: "idiomorph/dist/idiomorph.js",
 };
 
+let pageScript;
+
 /** Bundles modules of the page's script, with their exports in the global `script`. */
 export async function bundlePage(...names) {
   const folder = new URL("../../src/page/", import.meta.url);
@@ -125,7 +127,8 @@ export class ScriptedTidings {
   #server;
 
   async start() {
-    const script = await bundlePage("main.js");
+    pageScript ??= bundlePage("main.js");
+    const script = await pageScript;
     [this.#server, this.url] = await listen((_request, response) =>
       response.writeHead(200, { "Content-Type": "text/javascript" }).end(script),
     );

@@ -1,0 +1,6 @@
+import { connectPage } from "@tidings/client/page";
+import { load } from "./load.jsx";
+
+const { url, drafts } = globalThis.settings;
+connectPage({ url, refresh: load, drafts });
+load();

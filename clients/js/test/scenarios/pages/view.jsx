@@ -1,0 +1,51 @@
+"use client";
+
+/** The page of the front ends that use React. */
+
+import { useEffect, useState } from "react";
+import { like, submit } from "./api.js";
+
+export function View({ record, settings = globalThis.settings }) {
+  if (!record) return <p>Not available</p>;
+  return (
+    <main>
+      <h1>{record.title}</h1>
+      <ul id="comments">
+        {record.comments.map((comment) => (
+          <li key={comment}>{comment}</li>
+        ))}
+      </ul>
+      <button type="button" onClick={like}>
+        Like
+      </button>
+      {!record.isLocked && <Forms record={record} copiesOnce={settings.copiesOnce} />}
+    </main>
+  );
+}
+
+/** Each new `record` overwrites what the reader has typed, unless the form `copiesOnce`. */
+function Forms({ record, copiesOnce }) {
+  const [values, setValues] = useState(record);
+  useEffect(() => {
+    if (!copiesOnce) setValues(record);
+  }, [record, copiesOnce]);
+  const bind = (name) => ({
+    name,
+    value: values[name],
+    onChange: ({ target }) => setValues({ ...values, [name]: target.value }),
+  });
+  return (
+    <>
+      <form id="edit" onSubmit={submit} onReset={() => setValues(record)}>
+        <input aria-label="Title" {...bind("title")} />
+        <textarea aria-label="Notes" {...bind("notes")} />
+        <button type="submit">Save</button>
+        <button type="reset">Cancel</button>
+      </form>
+      <form id="reply" onSubmit={submit}>
+        <textarea name="comment" aria-label="Comment" />
+        <button type="submit">Send</button>
+      </form>
+    </>
+  );
+}

@@ -1,0 +1,157 @@
+/** Which requests `connectPage` follows, and how it repeats them. Each `main` runs in its page. */
+
+import assert from "node:assert/strict";
+
+import { html, json, script } from "./application.js";
+import { bundled, singlePage } from "./documents.js";
+import { LIVE, NEW, OLD, STALE } from "./tab.js";
+
+const globals = bundled("scenarios/pages/globals.js");
+const reads = {
+  "/count": (_request, { record }) => json({ count: record.count }),
+  "/title": (_request, { record }) => json({ title: record.title }),
+  "/graphql": (_request, { record }) => json({ data: record }),
+  "/private": ({ headers }, { record }) =>
+    headers.cookie?.includes("session=") ? json(record) : { status: 401 },
+};
+
+function pageWith(main, routes) {
+  const source = async () => script(`${(await globals()).body}(${main})(tools)`);
+  return singlePage(source, { reads, routes });
+}
+
+async function expectReload({ app, tab }) {
+  app.change();
+  await tab.shows({ ...LIVE, ...NEW, isReloaded: true });
+}
+
+const partialRefresh = pageWith(async ({ connectPage, url, drafts, show }) => {
+  const read = async (path) => (await fetch(path)).json();
+  const refresh = async () => show("h1", (await read("/title")).title);
+  connectPage({ url, refresh, drafts });
+  show("output", (await read("/count")).count);
+  refresh();
+});
+
+const graphql = pageWith(async ({ connectPage, url, drafts, post, show, query, mutation }) => {
+  connectPage({ url, drafts });
+  if (mutation) await post("/graphql?write", mutation);
+  show("h1", (await (await post("/graphql", query)).json()).data.title);
+});
+
+const TWO_OPERATIONS = "query Read { title } mutation Add { add }";
+const QUERIES = {
+  "a GraphQL query": { query: "{ title }" },
+  "a query with `mutation` in a variable": {
+    query: "query Find($text: String) { title(text: $text) }",
+    variables: { text: "gene mutation (BRCA1)" },
+  },
+  "a query of the field `permutation`": { query: "{ permutation(id: 1) }" },
+  "a query that is selected beside a mutation": { query: TWO_OPERATIONS, operationName: "Read" },
+};
+const MUTATIONS = {
+  "a mutation on two lines": { query: "mutation Add\n{ add }" },
+  "a mutation that is selected beside a query": { query: TWO_OPERATIONS, operationName: "Add" },
+};
+
+/** It connects before there is a body, and has an inline script without data. */
+const EARLY_DOCUMENT = `<!doctype html><head><script>var theme = "dark"</script>
+  <script src="/settings.js"></script><script src="/main.js"></script></head><body></body>`;
+
+export const READS = [
+  {
+    name: "without `refresh`, a change reloads the page",
+    frontEnd: pageWith(async ({ connectPage, url, drafts, readRecord, show }) => {
+      connectPage({ url, drafts });
+      show("h1", (await readRecord()).title);
+    }),
+    run: expectReload,
+  },
+  {
+    name: "a changed number that the refresh leaves out reloads the page, or makes it stale",
+    frontEnd: partialRefresh,
+    async run({ app, tab }) {
+      app.change({ count: 2 });
+      await tab.until(async () => {
+        const { output, state } = await tab.screen();
+        return output === "2" || state === STALE.state;
+      }, "the page shows the number, or is stale");
+    },
+  },
+  {
+    name: "an unchanged read that the refresh leaves out does neither",
+    frontEnd: partialRefresh,
+    async run({ app, tab }) {
+      app.change();
+      await tab.keeps({ ...LIVE, ...NEW });
+    },
+  },
+  {
+    name: "a repeated request to another origin has its cookies",
+    frontEnd: pageWith(async ({ connectPage, withFallback, url, otherOrigin, show }) => {
+      connectPage(withFallback({ url, isRead: (request) => request.url.startsWith(otherOrigin) }));
+      Reflect.set(document, "cookie", "session=1");
+      const response = await fetch(`${otherOrigin}/private`, { credentials: "include" });
+      show("h1", (await response.json()).title);
+    }),
+    async run({ app, tab }) {
+      const requests = app.count("/private");
+      app.change({});
+      await tab.until(requests, "a refetch");
+      await tab.keeps({ ...LIVE, ...OLD });
+    },
+  },
+  {
+    name: "a GET that was given a body is repeated",
+    frontEnd: pageWith(({ connectPage, withFallback, url, show }) => {
+      connectPage(withFallback({ url }));
+      const request = new XMLHttpRequest();
+      request.open("GET", "/record");
+      request.onload = () => show("h1", JSON.parse(request.response).title);
+      request.send("{}");
+    }),
+    run: expectReload,
+  },
+  ...Object.entries(QUERIES).map(([name, query]) => ({
+    name: `${name} is followed`,
+    frontEnd: graphql,
+    settings: { query },
+    run: expectReload,
+  })),
+  ...Object.entries(MUTATIONS).map(([name, mutation]) => ({
+    name: `${name} is neither recorded nor repeated`,
+    frontEnd: graphql,
+    settings: { query: { query: "{ title }" }, mutation },
+    async run({ app, tab }) {
+      const requests = app.count("/graphql");
+      app.change({});
+      await tab.until(requests, "a refetch");
+      await tab.keeps(LIVE);
+      const writes = app.requests.filter(({ url }) => url === "/graphql?write");
+      assert.deepEqual(
+        writes.map(({ id }) => id),
+        [undefined],
+      );
+    },
+  })),
+  {
+    name: "a slow first load causes no warning, and no request counts as a refetch",
+    frontEnd: pageWith(
+      async ({ connectPage, withFallback, url, drafts, post, readRecord, show }) => {
+        connectPage(withFallback({ url, drafts }));
+        await new Promise((resolve) => addEventListener("load", resolve));
+        show("h1", (await readRecord()).title);
+        for (const seconds of [1, 2, 3, 4, 5]) {
+          setTimeout(() => post("/unrelated", {}).then(readRecord), 1000 * seconds);
+        }
+      },
+      { "/": () => html(EARLY_DOCUMENT) },
+    ),
+    async run({ app, tab }) {
+      await tab.elapse(10_000, 250);
+      const refetches = app.requests.filter(({ headers }) => headers["tidings-refetch"]);
+      assert.deepEqual([...tab.warnings, ...refetches.map(({ url }) => url)], []);
+      await tab.keeps(LIVE);
+    },
+  },
+];

@@ -1,0 +1,229 @@
+/**
+ * What every front end does. A scenario starts on a live page with the heading "Old title", which
+ * `app.change()` turns into "New title". It can have `settings` for the page, and `appliesTo`.
+ */
+
+import assert from "node:assert/strict";
+
+import { setVisible } from "../support/browser.js";
+import { until } from "../support/clock.js";
+import { INVALID } from "./application.js";
+import { LIVE, NEW, OLD, STALE } from "./tab.js";
+
+const DRAFT = "My draft";
+const SIGN_OUTS = {
+  "a 401": { status: 401 },
+  "a redirect to the login": { status: 302, headers: { location: "/login" } },
+};
+
+export const SCENARIOS = [];
+
+function scenario(name, run, options) {
+  SCENARIOS.push({ name, run, ...options });
+}
+
+/** Changes the record, and expects the edit form to stay as it is, with the notice. */
+async function expectChangeToWait({ app, tab, frontEnd }, notes = DRAFT) {
+  app.change();
+  await tab.keeps({ ...STALE, ...(frontEnd.morphs ? NEW : OLD), title: "Old title", notes });
+}
+
+// Refetching
+
+scenario("a first load is live, with no warning and no refetch", async ({ app, tab }) => {
+  await tab.keeps({ ...LIVE, announced: "live" });
+  const refetches = app.requests.filter(({ headers }) => headers["tidings-refetch"]);
+  assert.deepEqual([...tab.warnings, ...refetches.map(({ url }) => url)], []);
+});
+
+scenario(
+  "a change appears, although a field has the focus",
+  async ({ app, tab, page, frontEnd }) => {
+    const comments = ["First comment", "Second comment"];
+    await page.getByLabel("Comment").focus();
+    app.change({ title: "New title", comments });
+    const isReloaded = Boolean(frontEnd.onlyReloads);
+    await tab.shows({ ...LIVE, ...NEW, title: "New title", comments, isReloaded });
+  },
+);
+
+scenario("a 429 is repeated only after its Retry-After", async ({ app, tab, frontEnd }) => {
+  const requests = app.count(frontEnd.dataPath);
+  await tab.pauseClock();
+  app.fail({ status: 429, headers: { "retry-after": "120" } });
+  await tab.until(requests, "a refetch");
+  await tab.elapse(20_000);
+  assert.equal(requests(), 1);
+  app.failure = undefined;
+  await tab.elapse(100_000, 20_000);
+  await tab.shows({ ...LIVE, ...NEW });
+});
+
+scenario(
+  "refetches that change nothing slow down, and are reported",
+  async ({ app, tab, frontEnd }) => {
+    const requests = app.count(frontEnd.dataPath);
+    await tab.pauseClock();
+    app.tidings.isAlwaysSignalling = true;
+    app.change({});
+    await tab.until(() => requests() >= 3);
+    await tab.elapse(60_000);
+    // The scheduler allows about 25 refetches in a minute if they change the page, and else about 10.
+    assert.ok(requests() <= (frontEnd.hasVaryingResponses ? 28 : 12), `${requests()} requests`);
+    if (!frontEnd.hasVaryingResponses) {
+      await tab.until(() => app.tidings.unchanged.length >= requests(), "each is reported");
+    }
+    await tab.shows({ ...LIVE, ...OLD, isReloaded: false });
+  },
+);
+
+scenario("an outage of the application keeps the content, and ends", async ({ app, tab }) => {
+  app.fail({ status: 502 });
+  await tab.keeps({ ...OLD, state: "offline", announced: "offline" });
+  app.failure = undefined;
+  await tab.shows({ ...LIVE, ...NEW, announced: "live" });
+});
+
+scenario("an outage of Tidings keeps the content, and ends", async ({ app, tab }) => {
+  app.tidings.setReachable(false);
+  await tab.keeps({ ...OLD, state: "offline", announced: "offline" });
+  app.change();
+  app.tidings.setReachable(true);
+  await tab.shows({ ...LIVE, ...NEW, announced: "live" });
+});
+
+for (const [name, failure] of Object.entries(SIGN_OUTS)) {
+  scenario(`${name} removes the data from the screen`, async ({ app, tab }) => {
+    app.fail(failure);
+    await tab.shows({ comments: [], notes: undefined });
+  });
+}
+
+scenario("a hidden tab waits", async ({ app, tab, page, frontEnd }) => {
+  const requests = app.count(frontEnd.dataPath);
+  await setVisible(page, false);
+  app.change();
+  await tab.keeps(OLD);
+  assert.equal(requests(), 0);
+  await setVisible(page, true);
+  await tab.shows({ ...LIVE, ...NEW });
+});
+
+scenario("a write in flight postpones the refetch", async ({ app, tab, frontEnd }) => {
+  const requests = app.count(frontEnd.dataPath);
+  const writes = app.count("/unrelated");
+  const release = app.hold("/unrelated");
+  await tab.pauseClock();
+  await tab.press("Like");
+  await until(writes, "the write arrives");
+  app.change();
+  await tab.elapse(4000, 250);
+  assert.equal(requests(), 0);
+  release();
+  await tab.shows({ ...LIVE, ...NEW });
+});
+
+// Forms
+
+scenario(
+  "an untouched form that copied its data once becomes current",
+  async ({ app, tab }) => {
+    app.change();
+    await tab.shows({ ...LIVE, ...NEW, title: "New title" });
+  },
+  { settings: { copiesOnce: true } },
+);
+
+const ENDINGS = {
+  saved: (tab) => tab.send("Save"),
+  reset: (tab) => tab.press("Cancel"),
+  undone: (tab) => tab.type("Notes", "Old notes"),
+};
+for (const [ending, end] of Object.entries(ENDINGS)) {
+  scenario(`a change waits until the draft is ${ending}`, async (context) => {
+    const { tab } = context;
+    await tab.type("Notes", DRAFT);
+    await expectChangeToWait(context);
+    await tab.shows({ announced: "stale" });
+    await end(tab);
+    const notes = ending === "saved" ? DRAFT : "Old notes";
+    await tab.shows({ ...LIVE, ...NEW, title: "New title", notes });
+  });
+}
+
+scenario("a form that began empty has a draft until it is sent", async ({ app, tab, frontEnd }) => {
+  await tab.type("Comment", "k");
+  app.change();
+  await tab.keeps({ comment: "k", ...(frontEnd.morphs ? NEW : { ...OLD, ...STALE }) });
+  await tab.send("Send");
+  await tab.shows({ ...LIVE, ...NEW, comment: "", comments: ["First comment", "k"] });
+});
+
+for (const [name, failure] of Object.entries({ "a deletion": { status: 404 }, ...SIGN_OUTS })) {
+  scenario(`a draft outlasts ${name}`, async ({ app, tab }) => {
+    await tab.type("Notes", DRAFT);
+    app.fail(failure);
+    // A library gives up only after its own retries.
+    await tab.elapse(40_000, 4000);
+    await tab.keeps({ ...STALE, notes: DRAFT });
+  });
+}
+
+scenario(
+  "a draft outlasts a refetch that was already in flight",
+  async ({ app, tab, frontEnd }) => {
+    const requests = app.count(frontEnd.dataPath);
+    const release = app.hold(frontEnd.dataPath);
+    app.change();
+    await tab.until(requests, "a refetch");
+    await tab.type("Notes", DRAFT);
+    release();
+    await tab.keeps({ ...STALE, notes: DRAFT });
+    await tab.press("Cancel");
+    await tab.shows({ ...LIVE, ...NEW });
+  },
+);
+
+scenario("a draft outlasts a like, and the saving of another form", async (context) => {
+  const { tab } = context;
+  await tab.type("Notes", DRAFT);
+  await tab.send("Like");
+  await tab.type("Comment", "Second comment");
+  await tab.send("Send");
+  await expectChangeToWait(context);
+});
+
+const REFUSALS = { "a 422": INVALID.with422, "a 200 that wrote nothing": INVALID.with200 };
+for (const [name, notes] of Object.entries(REFUSALS)) {
+  scenario(`a draft outlasts ${name}`, async (context) => {
+    await context.tab.type("Notes", notes);
+    await context.tab.send("Save");
+    await expectChangeToWait(context, notes);
+  });
+}
+
+scenario(
+  "without `drafts`, the notice offers text that a refresh removed",
+  async ({ app, tab }) => {
+    await tab.type("Notes", DRAFT);
+    app.change({ title: "New title", isLocked: true });
+    await tab.keeps({ ...NEW, notes: undefined, offered: DRAFT });
+  },
+  {
+    settings: { drafts: undefined },
+    appliesTo: ({ morphs, onlyReloads }) => !morphs && !onlyReloads,
+  },
+);
+
+scenario(
+  "without `drafts`, a morph or a reload still waits",
+  async ({ app, tab }) => {
+    await tab.type("Notes", DRAFT);
+    app.change({ title: "New title", isLocked: true });
+    await tab.keeps({ ...STALE, notes: DRAFT });
+  },
+  {
+    settings: { drafts: undefined },
+    appliesTo: ({ morphs, onlyReloads }) => morphs || onlyReloads,
+  },
+);
