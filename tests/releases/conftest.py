@@ -8,7 +8,7 @@ import pytest
 RELEASE = os.environ.get("TIDINGS_RELEASE")
 HAS_RECORDINGS = Path(f"{RELEASE}/source/docs/protocol/recordings.md").exists()
 
-collect_ignore = [] if HAS_RECORDINGS else ["test_mixed.py"]
+collect_ignore = [] if HAS_RECORDINGS else ["test_mixed.py", "test_pages.py"]
 
 
 @pytest.fixture

@@ -1,0 +1,122 @@
+/** The page tests of each release, and those of them that fail today on purpose. */
+
+import { fileURLToPath } from "node:url";
+
+const reexport = (path) =>
+  `export * from ${JSON.stringify(fileURLToPath(new URL(path, import.meta.url)))};`;
+
+const SCRIPT = reexport("../../../clients/js/src/page/main.ts");
+const LOADER = reexport("../../../clients/js/src/page/loader.ts");
+const INTERNALS = reexport("./internals.mjs");
+
+const FILES_SINCE_0_3 = [
+  "page-script",
+  "page-morph",
+  "page-live",
+  "query-browser",
+  "query-live",
+  "query-swr",
+  "query-tanstack",
+];
+
+/**
+ * `files` omits those that test internal modules, such as `page-scheduler` and `query-socket`.
+ * `modules` has a stand-in for each internal module that the others import.
+ */
+export const RELEASES = {
+  "1bc4ffb": {
+    files: FILES_SINCE_0_3,
+    modules: {
+      "crates/web/assets/page/main.js": SCRIPT,
+      "crates/web/assets/page/view.js": INTERNALS,
+      "crates/web/assets/page/edits.js": INTERNALS,
+      "crates/library/assets/morph.js": INTERNALS,
+    },
+  },
+  fe0917a: {
+    files: [
+      ...FILES_SINCE_0_3,
+      "page-safety",
+      "page-data",
+      "page-writes",
+      "page-check",
+      "connect-page",
+      "connect-page-script",
+      "editing",
+      "inertia",
+      "livewire",
+      "query-reads",
+    ],
+    modules: {
+      "clients/js/src/page/main.js": SCRIPT,
+      "clients/js/src/page/loader.js": LOADER,
+      "clients/js/src/page/page-view.js": INTERNALS,
+      "clients/js/src/page/response.js": INTERNALS,
+      "clients/js/src/page/morph/digest.js": INTERNALS,
+      "clients/js/src/page/reader/input.js": INTERNALS,
+      "clients/js/src/page/reader/state.js": INTERNALS,
+      "clients/js/dist/page/reload-pace.js": "export let afterReload, nextReloadAt;",
+      "clients/js/dist/refetch/failures.js": "export let hasGraphQLErrors;",
+    },
+  },
+};
+
+/** A `test` is named without its suites. `mayPass` marks one whose failure depends on timing. */
+export const EXCEPTIONS = [
+  {
+    commit: "1bc4ffb",
+    file: "page-morph",
+    test: "a row that a script has removed returns if the response has it",
+    reason: "Since 0.4.0 it returns only when it changes, so that an update undoes no filter.",
+  },
+  {
+    commit: "1bc4ffb",
+    file: "page-morph",
+    test: "rows that a script has added or wrapped are never doubled or outdated",
+    reason: "The rows are right, but since 0.4.0 the script's wrapper stays around them.",
+  },
+  {
+    commit: "1bc4ffb",
+    file: "page-morph",
+    test: "the page's library updates what the user has not touched",
+    reason: "The morph is always ours (decision 26). It calls Idiomorph's default callbacks.",
+  },
+  {
+    commit: "1bc4ffb",
+    file: "page-script",
+    test: "the old subscription is held until the new one is acknowledged",
+    reason: "Its scripted server counts the report of an unchanged refetch as a third recording.",
+    mayPass: true,
+  },
+  {
+    commit: "1bc4ffb",
+    file: "query-browser",
+    test: "TanStack Query with tRPC's link adds at most 8 KB gzipped",
+    reason: "A size is no promise. Today's limits are in bundle.test.js.",
+  },
+  {
+    commit: "fe0917a",
+    file: "query-browser",
+    test: "TanStack Query with tRPC's link adds at most 8 KB gzipped, and 1.5 KB on demand",
+    reason: "A size is no promise. Today's limits are in bundle.test.js.",
+  },
+  {
+    commit: "fe0917a",
+    file: "page-morph",
+    test: "a list that a script has narrowed stays, and a change of its rows waits",
+    reason:
+      "Without the loader, a page may listen to tidings:updated, so it is morphed as in 0.3.0.",
+  },
+  {
+    commit: "fe0917a",
+    file: "page-safety",
+    test: "reloads become rarer while they repeat, and end if no write is known",
+    reason: "It calls an internal function.",
+  },
+  {
+    commit: "fe0917a",
+    file: "connect-page",
+    test: "masked GraphQL errors are a fault, and a record's own errors are not",
+    reason: "It calls an internal function.",
+  },
+];

@@ -1,0 +1,99 @@
+/**
+ * Runs the page tests of each release, unedited, against the working tree:
+ *
+ *     TIDINGS_BIN=target/debug/tidings node tests/releases/pages/run.mjs [COMMIT [FILE...]]
+ *
+ * It fails if a test fails that `releases.mjs` does not excuse, or if an excused one does not fail.
+ */
+
+import { execFileSync } from "node:child_process";
+import * as fs from "node:fs";
+import { tmpdir } from "node:os";
+import { dirname, join, resolve } from "node:path";
+import { run } from "node:test";
+import { fileURLToPath } from "node:url";
+
+import { EXCEPTIONS, RELEASES } from "./releases.mjs";
+
+const ROOT = fileURLToPath(new URL("../../..", import.meta.url));
+const CLIENT = "clients/js";
+/** The gallery, which is the longest file, takes several minutes on a busy machine. */
+const FILE_TIMEOUT_MS = 20 * 60_000;
+
+/** Fills `folder` with the tests of a release, and today's public entries and packages. */
+function stage(commit, folder) {
+  const prepare = (path) => {
+    fs.mkdirSync(dirname(join(folder, path)), { recursive: true });
+    return join(folder, path);
+  };
+  const archive = prepare("tests.tar");
+  const paths = [`${CLIENT}/test`, "*/tolerated-warnings.txt"];
+  execFileSync("git", ["archive", "--output", archive, commit, ...paths], { cwd: ROOT });
+  execFileSync("tar", ["-xf", archive], { cwd: folder });
+  fs.copyFileSync(join(ROOT, CLIENT, "package.json"), prepare(`${CLIENT}/package.json`));
+  const entries = fs.readdirSync(join(ROOT, CLIENT, "dist")).filter((name) => name.endsWith(".js"));
+  const linked = entries.map((name) => `${CLIENT}/dist/${name}`);
+  for (const path of [...linked, `${CLIENT}/node_modules`, "clients/php"]) {
+    fs.symlinkSync(join(ROOT, path), prepare(path));
+  }
+  for (const [path, source] of Object.entries(RELEASES[commit].modules)) {
+    fs.writeFileSync(prepare(path), source);
+  }
+}
+
+/** Returns the `name` of each test in a file, and its `error` if it has failed. */
+async function resultsOf(path) {
+  const results = [];
+  for await (const { type, data } of run({ files: [path], timeout: FILE_TIMEOUT_MS })) {
+    if (type === "test:stderr") process.stderr.write(data.message);
+    if (type === "test:pass" && !data.skip && data.details.type !== "suite") {
+      results.push({ name: data.name });
+    } else if (type === "test:fail" && data.details.error.failureType !== "subtestsFailed") {
+      results.push({ name: data.name, error: data.details.error });
+    }
+  }
+  return results;
+}
+
+/** Prints the outcome of a file. Returns true if it is the one that the table predicts. */
+function report(commit, file, results) {
+  const excused = EXCEPTIONS.filter((row) => row.commit === commit && row.file === file);
+  const failed = results.filter((result) => result.error);
+  const problems = [
+    ...failed
+      .filter(({ name }) => !excused.some(({ test }) => test === name))
+      .map(({ name, error }) => `FAILED: ${name}\n${error.cause?.stack ?? error.message}`),
+    ...excused
+      .filter(({ test, mayPass }) => !mayPass && !failed.some(({ name }) => name === test))
+      .map(({ test }) => `NO LONGER FAILS, so remove its exception: ${test}`),
+  ];
+  if (!results.length) problems.push("NO TEST RAN");
+  const passed = results.length - failed.length;
+  const verdict = problems.length ? "FAIL" : "ok";
+  console.log(`${verdict} ${commit} ${file}: ${passed} of ${results.length} tests pass`);
+  for (const problem of problems) console.log(problem);
+  return problems.length === 0;
+}
+
+const [chosenCommit, ...chosenFiles] = process.argv.slice(2);
+const commits = Object.keys(RELEASES);
+if (chosenCommit && !commits.includes(chosenCommit)) {
+  throw new Error(`${chosenCommit} is not in releases.mjs, which has ${commits.join(", ")}`);
+}
+if (!process.env.TIDINGS_BIN) throw new Error("set TIDINGS_BIN to the working tree's server");
+// With CI=true, a file fails instead of skipping its tests.
+Object.assign(process.env, { CI: "true", TIDINGS_BIN: resolve(process.env.TIDINGS_BIN) });
+execFileSync("npm", ["run", "--silent", "build"], { cwd: join(ROOT, CLIENT), stdio: "inherit" });
+
+for (const commit of chosenCommit ? [chosenCommit] : commits) {
+  const folder = fs.mkdtempSync(join(tmpdir(), `tidings-${commit}-`));
+  try {
+    stage(commit, folder);
+    for (const file of chosenFiles.length ? chosenFiles : RELEASES[commit].files) {
+      const results = await resultsOf(join(folder, CLIENT, "test", `${file}.test.js`));
+      if (!report(commit, file, results)) process.exitCode = 1;
+    }
+  } finally {
+    fs.rmSync(folder, { recursive: true });
+  }
+}
