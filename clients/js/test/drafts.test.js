@@ -1,0 +1,408 @@
+/** What is a draft and what is not, with real libraries. The pages are in `front-ends/drafts`. */
+
+import assert from "node:assert/strict";
+import { after, before, describe, test } from "node:test";
+
+import { install } from "./front-ends/build.js";
+import {
+  markup,
+  react,
+  SHOELACE_HEAD,
+  shoelace,
+  superforms,
+  template,
+  tinymce,
+  UNPOLY_HEAD,
+  vuetify,
+} from "./front-ends/drafts/pages.js";
+import { LIVE, NEW, OLD, openTab, STALE } from "./scenarios/tab.js";
+import { launch, skip } from "./support/browser.js";
+
+const DRAFT = "My draft";
+
+// The reader's steps
+const type =
+  (label, text = DRAFT) =>
+  ({ tab }) =>
+    tab.type(label, text);
+const press =
+  (name, role) =>
+  ({ tab }) =>
+    tab.press(name, role);
+const send =
+  (name) =>
+  ({ tab }) =>
+    tab.send(name);
+const click =
+  (selector) =>
+  ({ page }) =>
+    page.locator(selector).first().click();
+const enter = ({ page }) => page.keyboard.press("Enter");
+const pickBob = (opener) => [click(opener), press("Bob", "option")];
+
+async function typeInFrame({ page }) {
+  await page.waitForFunction(() => globalThis.tinymce.activeEditor?.initialized);
+  await page.locator("iframe").click();
+  await page.evaluate(() =>
+    globalThis.tinymce.activeEditor.getDoc().execCommand("insertText", false, "Hi"),
+  );
+}
+
+async function draw({ page }) {
+  const { x, y } = await page.locator("canvas").boundingBox();
+  await page.mouse.move(x + 10, y + 10);
+  await page.mouse.down();
+  await page.mouse.move(x + 60, y + 40);
+  await page.mouse.up();
+}
+
+// Markup
+const NOTES = '<textarea id="notes" name="notes" aria-label="Notes"></textarea>';
+const DONE = '<input type="checkbox" name="done" aria-label="Done">';
+const DETAILS = "<details><summary>More</summary>Created yesterday</details>";
+const SL_TEXTAREA = '<sl-textarea name="notes" label="Notes"></sl-textarea>';
+const form = (fields) => `<form>${fields}<button>Save</button></form>`;
+const button = (name, code) => `<button type="button" onclick="${code}">${name}</button>`;
+const search = (attributes = "") => `<input aria-label="Search" ${attributes}>`;
+const slSelect = (owner = "Ann") => `<sl-select name="owner" value="${owner}">
+  ${["Ann", "Bob", "Cyd"].map((name) => `<sl-option value="${name}">${name}</sl-option>`).join("")}
+  </sl-select>`;
+
+/** A draft that a button outside its form does not end. */
+function outlasting(code) {
+  return {
+    page: markup(form(NOTES) + button("Go", code)),
+    begin: [type("Notes"), press("Go")],
+    end: [send("Save")],
+  };
+}
+
+/** A draft that a button ends. */
+function endedBy(code, widget = NOTES) {
+  return { page: markup(widget + button("Go", code)), begin: [type("Notes")], end: [press("Go")] };
+}
+
+/** After `begin`, a refresh waits, and the page still shows `kept`. After `end`, it catches up. */
+const DRAFTS = {
+  "React Hook Form, until it is saved": {
+    page: react("hookForm"),
+    begin: [type("Notes")],
+    kept: { notes: DRAFT },
+    end: [send("Save")],
+  },
+  "React Hook Form with a validation error, until it is reset": {
+    page: react("hookForm"),
+    begin: [type("Notes", "x"), press("Save")],
+    kept: { notes: "x", output: "minLength" },
+    end: [press("Cancel")],
+  },
+  "Superforms, in a form that began empty": {
+    page: superforms,
+    begin: [type("Comment")],
+    kept: { comment: DRAFT },
+    end: [send("Send")],
+  },
+  "Superforms with a validation error": {
+    page: superforms,
+    begin: [type("Notes", "x"), send("Save")],
+    kept: { notes: "x", output: "Too short" },
+    end: [type("Notes"), send("Save")],
+  },
+  "a Radix select": {
+    page: react("select"),
+    begin: pickBob("[role=combobox]"),
+    kept: { owner: "Bob" },
+    end: [send("Save")],
+  },
+  "a Radix checkbox": {
+    page: react("checkbox"),
+    begin: [press("Done", "checkbox")],
+    end: [send("Save")],
+  },
+  "a Radix dialog, until it is closed": {
+    page: react("dialog"),
+    begin: [press("Open"), type("Comment")],
+    end: [press("Close")],
+  },
+  "text on an inactive Radix tab": {
+    page: react("tabs"),
+    begin: [type("Notes"), press("History", "tab")],
+    end: [send("Save")],
+  },
+  "a Vuetify dialog, until it is closed": {
+    page: vuetify("dialog"),
+    begin: [press("Open"), type("Comment")],
+    end: [press("Close")],
+  },
+  "a tag in a Vuetify combobox": {
+    page: vuetify("tags"),
+    begin: [type("Tags", "urgent"), enter, click("h1")],
+    end: [send("Save")],
+  },
+  "a Vuetify checkbox": {
+    page: vuetify("checkbox"),
+    begin: [press("Done", "checkbox")],
+    end: [send("Save")],
+  },
+  "a Shoelace select": {
+    page: shoelace(form(slSelect())),
+    begin: [...pickBob("sl-select"), click("h1")],
+    kept: { owner: "Bob" },
+    end: [send("Save")],
+  },
+  "a Shoelace textarea": {
+    page: shoelace(form(SL_TEXTAREA)),
+    begin: [type("Notes")],
+    kept: { notes: DRAFT },
+    end: [send("Save")],
+  },
+  "TinyMCE, which is in a frame": {
+    page: tinymce(form(NOTES)),
+    begin: [typeInFrame, click("h1")],
+    end: [send("Save")],
+  },
+  "a checkbox in data-tidings-draft, until that is removed": {
+    page: markup(
+      `<div id="picks" data-tidings-draft>${DONE}</div>${button("Go", "picks.remove()")}`,
+    ),
+    begin: [press("Done", "checkbox")],
+    end: [press("Go")],
+  },
+  "a hidden step of a wizard": {
+    page: markup(form(NOTES) + button("Turn", "notes.form.hidden ^= true")),
+    begin: [type("Notes"), press("Turn")],
+    end: [press("Turn"), send("Save")],
+  },
+  "text, after an upload": outlasting(
+    "fetch('/unrelated', { method: 'PUT', body: new Blob([1]) })",
+  ),
+  "text, after a beacon": outlasting("navigator.sendBeacon('/unrelated', 'seen')"),
+  "text, after a change of the query string": outlasting("history.pushState(0, '', '?step=2')"),
+  "text, after a change of the path": outlasting("history.pushState(0, '', '/step/2')"),
+  "text without a form, until a request carries it": endedBy("api.save({ notes: notes.value })"),
+  "text without a form, until the page empties it": endedBy("notes.value = ''"),
+  "text, until its form is removed": endedBy("notes.form.remove()", form(NOTES)),
+  "editable HTML, until the page empties it": endedBy(
+    "notes.replaceChildren()",
+    '<p id="notes" contenteditable role="textbox" aria-label="Notes"></p>',
+  ),
+};
+
+/** A page, and steps after which a refresh must not wait. */
+const NOT_DRAFTS = {
+  "a click into a field": [markup(form(NOTES)), click("textarea")],
+  "a field of the type search": [markup(form(search("type=search"))), type("Search")],
+  "a field with the role searchbox": [markup(search("role=searchbox")), type("Search")],
+  "a form with the role search": [markup(`<form role="search">${search()}</form>`), type("Search")],
+  "a field in <search>": [markup(`<search>${search()}</search>`), type("Search")],
+  "text that a query string has carried": [
+    markup(search(`oninput="fetch('/unrelated?' + new URLSearchParams({ q: value }))"`)),
+    type("Search"),
+  ],
+  "a link in a form": [markup(form('<a href="#help">Help</a>')), press("Help", "link")],
+  "a Radix tab in a form": [react("tabs"), press("History", "tab")],
+  "input in data-tidings-draft=off": [
+    markup(`<div data-tidings-draft="off">${form(NOTES + DONE)}</div>`),
+    type("Notes"),
+    press("Done", "checkbox"),
+  ],
+};
+
+/** A page, and steps that only read. No rule can tell some of them from input. */
+const READING = {
+  "Radix: a filter": [react("filter"), ...pickBob("[role=combobox]")],
+  "Radix: an open menu": [react("menu"), press("View")],
+  "Radix: a menu's item": [react("menu"), press("View"), press("Compact", "menuitem")],
+  "Radix: an accordion": [react("accordion"), press("More")],
+  "Radix: an open dialog": [react("dialog"), press("Open")],
+  "Radix: there and back in tabs": [
+    react("tabs"),
+    press("History", "tab"),
+    press("Details", "tab"),
+  ],
+  "Vuetify: tabs": [vuetify("tabs"), press("History", "tab")],
+  "Vuetify: sorting": [vuetify("table"), click("th:has-text('Name')")],
+  "Vuetify: a pager": [vuetify("table"), press("Next page")],
+  "Vuetify: a page size": [vuetify("table"), click(".v-select"), press("25", "option")],
+  "Vuetify: a search": [vuetify("table"), type("Search", "Bob")],
+  "Vuetify: a filter": [vuetify("filter"), ...pickBob(".v-field")],
+  "Vuetify: a closed dialog": [vuetify("dialog"), press("Open"), press("Close")],
+  "Shoelace: a filter": [shoelace(slSelect()), ...pickBob("sl-select")],
+  "<details>": [markup(DETAILS), click("summary")],
+  "a checkbox that filters": [markup(DONE), press("Done", "checkbox")],
+  "a form of filters that is sent by GET": [
+    markup(`<form onsubmit="fetch('/unrelated?' + new URLSearchParams(new FormData(this))); return false">
+      ${search("name=q")}${DONE}<button>Apply</button></form>`),
+    type("Search"),
+    press("Done", "checkbox"),
+    press("Apply"),
+  ],
+  "a pager that changes the URL": [
+    markup(button("Next", "history.pushState(0, '', '?page=2')")),
+    press("Next"),
+  ],
+  "a plain field that filters in the browser": [markup(search()), type("Search")],
+  "sorting a table in a form": [
+    markup(form(`<table><th>${button("Name", "parentNode.ariaSort = 'ascending'")}</table>`)),
+    press("Name"),
+  ],
+};
+const WAITING_SHARE_MAX = 0.15;
+
+/** Pages on which each change needs a reload. */
+const RELOADING = {
+  connectPage: (widget) => markup(widget, { onlyReloads: true }),
+  "page script": (widget) =>
+    template(({ title }) => `<main data-live="reload"><h1>${title}</h1>${widget}</main>`),
+};
+
+/** A widget, and steps after which a reload waits. */
+const USES = {
+  "a checked box": [DONE, press("Done", "checkbox")],
+  "opened details": [DETAILS, click("summary")],
+  "a panel that a script has opened": [
+    `${button("More", "panel.hidden = false")}<p id="panel" hidden>Created yesterday</p>`,
+    press("More"),
+  ],
+  "a drawing": [
+    `<div id="pad" data-keep><canvas
+    onpointermove="if (event.buttons) getContext('2d').fillRect(event.offsetX, event.offsetY, 4, 4)"
+    ></canvas></div>`,
+    draw,
+  ],
+  "the focus in a frame": ['<iframe srcdoc="<body contenteditable>"></iframe>', click("iframe")],
+};
+
+let browser;
+before(async () => {
+  if (skip) return;
+  await install();
+  browser = await launch();
+});
+after(() => browser?.close());
+
+async function perform(context, steps) {
+  for (const step of steps) {
+    await step(context);
+    await context.tab.elapse(500, 250);
+  }
+}
+
+/** Opens a page, takes the reader's steps, and then lets somebody else change the record. */
+async function changeAfter(t, frontEnd, steps, changes) {
+  const context = await openTab(browser, t, frontEnd, frontEnd.settings);
+  await perform(context, steps);
+  context.app.change(changes);
+  return context;
+}
+
+describe("refreshes", { skip, concurrency: 3 }, () => {
+  for (const [name, { page, begin, kept, end }] of Object.entries(DRAFTS)) {
+    test(`a draft: ${name}`, async (t) => {
+      const context = await changeAfter(t, page, begin);
+      await context.tab.keeps({ ...STALE, ...OLD, ...kept });
+      await perform(context, end);
+      await context.tab.shows({ ...LIVE, ...NEW, isReloaded: false });
+    });
+  }
+
+  for (const [name, [page, ...steps]] of Object.entries(NOT_DRAFTS)) {
+    test(`no draft: ${name}`, async (t) => {
+      const { tab } = await changeAfter(t, page, steps);
+      await tab.shows({ ...LIVE, ...NEW, isReloaded: false });
+    });
+  }
+});
+
+describe("interactions that only read", { skip }, () => {
+  const waiting = [];
+
+  describe("each", { concurrency: 3 }, () => {
+    for (const [name, [page, ...steps]] of Object.entries(READING)) {
+      test(`reading: ${name}`, async (t) => {
+        const { tab } = await changeAfter(t, page, steps);
+        await tab.until(async () => {
+          const { heading, hasNotice } = await tab.screen();
+          if (hasNotice) waiting.push(name);
+          return hasNotice || heading === NEW.heading;
+        }, "the page is refreshed, or shows the notice");
+      });
+    }
+  });
+
+  test("reading: few of those make a refresh wait", (t) => {
+    const total = Object.keys(READING).length;
+    const summary = `${waiting.length} of ${total} wait: ${waiting.join("; ")}`;
+    t.diagnostic(summary);
+    assert.ok(waiting.length <= WAITING_SHARE_MAX * total, summary);
+  });
+});
+
+describe("reloads", { skip, concurrency: 3 }, () => {
+  for (const [entry, pageWith] of Object.entries(RELOADING)) {
+    for (const [name, [widget, ...steps]] of Object.entries(USES)) {
+      test(`${entry}: a reload waits after ${name}`, async (t) => {
+        const { tab } = await changeAfter(t, pageWith(widget), steps);
+        await tab.keeps(STALE);
+      });
+    }
+
+    test(`${entry}: a reload follows a click that changes nothing`, async (t) => {
+      const { tab } = await changeAfter(t, pageWith(DETAILS), [click("h1")]);
+      await tab.shows({ ...LIVE, ...NEW, isReloaded: true });
+    });
+  }
+
+  test("connectPage: a reload waits for a selected row of Vuetify's table", async (t) => {
+    const page = vuetify("table", { onlyReloads: true });
+    const { tab } = await changeAfter(t, page, [click("tbody input")]);
+    await tab.keeps(STALE);
+  });
+
+  test("connectPage: a reload does not wait for what was used at another path", async (t) => {
+    const navigate = "history.pushState(0, '', '/other'); root.replaceChildren(); api.readRecord()";
+    const page = RELOADING.connectPage(DETAILS + button("Go", navigate));
+    page.routes = { ...page.routes, "/other": page.routes["/"] };
+    const { tab } = await changeAfter(t, page, [click("summary"), press("Go")]);
+    await tab.shows({ ...LIVE, ...NEW, isReloaded: true });
+  });
+});
+
+describe("libraries beside the page's script", { skip, concurrency: 3 }, () => {
+  const choose = [...pickBob("sl-select"), click("h1")];
+  const ownerForm = ({ title, owner, count }) =>
+    `<h1>${title}</h1>${form(`<input type="hidden" name="version" value="${count}">${slSelect(owner)}`)}`;
+
+  test("page script: a form with a choice in a Shoelace select is not morphed", async (t) => {
+    const changes = { title: "New title", owner: "Cyd", count: 2 };
+    const { tab } = await changeAfter(t, template(ownerForm, SHOELACE_HEAD), choose, changes);
+    await tab.keeps({ ...STALE, ...NEW, owner: "Bob", version: "1" });
+  });
+
+  test("page script: a reload waits for a choice in a Shoelace select", async (t) => {
+    const render = (record) => `<main data-live="reload">${ownerForm(record)}</main>`;
+    const { tab } = await changeAfter(t, template(render, SHOELACE_HEAD), choose);
+    await tab.keeps({ ...STALE, owner: "Bob" });
+  });
+
+  const LINKS = '<a href="/other" up-follow>Follow</a> <a href="/other" up-layer="new">Overlay</a>';
+  const unpoly = template(
+    ({ title }, path) =>
+      `<main>${path === "/" ? `<h1>${title}</h1>${LINKS}` : `<output>${title}</output>`}</main>`,
+    UNPOLY_HEAD,
+  );
+  const arrive = ({ tab }) => tab.shows({ output: "Old title" });
+
+  test("page script: the page behind a link of Unpoly is live", async (t) => {
+    const { tab } = await changeAfter(t, unpoly, [press("Follow", "link"), arrive]);
+    await tab.shows({ ...LIVE, output: "New title" });
+  });
+
+  test("page script: an overlay of Unpoly is updated, or the notice shows", async (t) => {
+    const { tab } = await changeAfter(t, unpoly, [press("Overlay", "link"), arrive]);
+    await tab.until(async () => {
+      const { output, hasNotice } = await tab.screen();
+      return output === "New title" || hasNotice;
+    }, "the overlay is updated, or the notice shows");
+  });
+});

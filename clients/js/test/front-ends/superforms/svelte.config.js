@@ -1,0 +1,1 @@
+export default { kit: { alias: { "@tidings/client": "../../../src" } } };
