@@ -146,6 +146,13 @@ class TeamsController < ActionController::Base
     show
   end
 
+  def refused
+    Team.transaction { Counter.update_all(label: "").then { raise ROLLBACK } }
+    Visit.create!(id: 1)
+  rescue ActiveRecord::RecordNotUnique
+    show
+  end
+
   def counted
     Counter.increment_counter(:views, params[:id])
     render json: Counter.select(:views, :label).find(params[:id])
@@ -422,11 +429,10 @@ Scenarios.routes.draw do
     get "#{action}/:id", to: "rails##{action}"
   end
   post "account/extend", to: "account#renew"
-  post "cached/:id", to: "teams#cached"
   post "search", to: "teams#search"
-  match "teams/:id", to: "teams#show", via: %i[get post]
+  match "teams/:id", to: "teams#show", via: :all
   TeamsController.action_methods.each do |action|
-    get "#{action}/:id", to: "teams##{action}"
+    match "#{action}/:id", to: "teams##{action}", via: %i[get post]
   end
 end
 
