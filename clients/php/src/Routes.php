@@ -41,8 +41,14 @@ final class Routes
         if (Livewire::isUpdate($request)) {
             return null;
         }
-        $path = rawurldecode($request->getBaseUrl() . $request->getPathInfo());
-        return Settings::current()->excluding($request->getRealMethod(), $path);
+        return Settings::current()->excluding($request->getRealMethod(), self::path($request));
+    }
+
+    /** `routes` applies to Livewire too, since any client can send its header to any path. */
+    public static function tracksWrites(Request $request): bool
+    {
+        return Settings::isEnabled()
+            && Settings::current()->tracksWrites($request->getRealMethod(), self::path($request));
     }
 
     public function kind(?string $route): ?RouteKind
@@ -55,5 +61,10 @@ final class Routes
         if ($kind->value > ($this->kind($route)->value ?? 0)) {
             $this->store->put("route $route", $kind->value);
         }
+    }
+
+    private static function path(Request $request): string
+    {
+        return rawurldecode($request->getBaseUrl() . $request->getPathInfo());
     }
 }

@@ -9,10 +9,18 @@ use Closure;
 /** The headers that PHP has yet to send. */
 final class Headers
 {
+    /** @var list<Closure> PHP itself keeps only one callback. */
+    private static array $edits = [];
+
     /** Without a body, PHP runs `$edit` so late that it can use only classes that are loaded. */
     public static function beforeSending(Closure $edit): void
     {
-        header_register_callback($edit);
+        self::$edits[] = $edit;
+        header_register_callback(static function (): void {
+            foreach (self::$edits as $edit) {
+                $edit();
+            }
+        });
     }
 
     /** @return list<string> */

@@ -51,6 +51,7 @@ abstract class Recording
         try {
             return $hook();
         } catch (Throwable $error) {
+            WriteTracker::$current?->assumeWrite();
             self::active()?->gaps->noteMissing('of ' . self::describe($error));
             return null;
         }
