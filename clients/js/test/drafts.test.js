@@ -231,7 +231,8 @@ const READING = {
   "<details>": [markup(DETAILS), click("summary")],
   "a checkbox that filters": [markup(DONE), press("Done", "checkbox")],
   "a form of filters that is sent by GET": [
-    markup(`<form onsubmit="fetch('/unrelated?' + new URLSearchParams(new FormData(this))); return false">
+    markup(`<form
+      onsubmit="fetch('/unrelated?' + new URLSearchParams(new FormData(this))); return false">
       ${search("name=q")}${DONE}<button>Apply</button></form>`),
     type("Search"),
     press("Done", "checkbox"),
@@ -371,7 +372,8 @@ describe("reloads", { skip, concurrency: 3 }, () => {
 describe("libraries beside the page's script", { skip, concurrency: 3 }, () => {
   const choose = [...pickBob("sl-select"), click("h1")];
   const ownerForm = ({ title, owner, count }) =>
-    `<h1>${title}</h1>${form(`<input type="hidden" name="version" value="${count}">${slSelect(owner)}`)}`;
+    `<h1>${title}</h1>
+    ${form(`<input type="hidden" name="version" value="${count}">${slSelect(owner)}`)}`;
 
   test("page script: a form with a choice in a Shoelace select is not morphed", async (t) => {
     const changes = { title: "New title", owner: "Cyd", count: 2 };

@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { isDeepStrictEqual } from "node:util";
 
+import { BROWSER } from "../support/browser.js";
 import { until } from "../support/clock.js";
 import { Application } from "./application.js";
 
@@ -13,6 +14,8 @@ const SHORT_STEP_MS = 250;
 const PATIENCE_MS = 50_000;
 /** Longer than a reload waits for a pause in the reader's input, or a refresh for a write. */
 const WHILE_MS = 8000;
+/** In real time. A first load waits for its bundle, and other tests share the machine. */
+const HANG_MS = 120_000;
 
 export const LIVE = { state: "live", hasNotice: false };
 export const STALE = { state: "stale", hasNotice: true };
@@ -27,6 +30,7 @@ export async function openTab(browser, t, frontEnd, settings) {
   const page = await browser.newPage();
   t.after(() => page.close());
   const tab = new Tab(page, app);
+  page.setDefaultTimeout(HANG_MS);
   await page.clock.install();
   await page.addInitScript(() => {
     document.addEventListener("tidings:state", ({ detail }) => {
@@ -66,7 +70,10 @@ class Tab {
   async type(label, text) {
     const field = this.#page.getByLabel(label, { exact: true });
     await field.click();
-    await field.fill(text);
+    if (BROWSER !== "firefox") return field.fill(text);
+    // There, `fill` sends events that are not trusted.
+    await field.selectText();
+    await this.#page.keyboard.type(text);
   }
 
   press(name, role = "button") {

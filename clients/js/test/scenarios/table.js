@@ -68,7 +68,7 @@ scenario(
     app.change({});
     await tab.until(() => requests() >= 3);
     await tab.elapse(60_000);
-    // The scheduler allows about 25 refetches in a minute if they change the page, and else about 10.
+    // A minute has about 25 refetches if they change the page, and otherwise about 10.
     assert.ok(requests() <= (frontEnd.hasVaryingResponses ? 28 : 12), `${requests()} requests`);
     if (!frontEnd.hasVaryingResponses) {
       await tab.until(() => app.tidings.unchanged.length >= requests(), "each is reported");
