@@ -27,7 +27,7 @@ function stage(commit, folder) {
     return join(folder, path);
   };
   const archive = prepare("tests.tar");
-  const paths = [`${CLIENT}/test`, "*/tolerated-warnings.txt"];
+  const paths = [`${CLIENT}/test`, `${CLIENT}/tsconfig.json`, "*/tolerated-warnings.txt"];
   execFileSync("git", ["archive", "--output", archive, commit, ...paths], { cwd: ROOT });
   execFileSync("tar", ["-xf", archive], { cwd: folder });
   fs.copyFileSync(join(ROOT, CLIENT, "package.json"), prepare(`${CLIENT}/package.json`));
