@@ -8,10 +8,15 @@
  *     the page empties or removes the field   there is nothing left to lose
  */
 
-import { forgetOrder, forgetPress, hasUnsentOrder, watchReordering } from "./reads/reordering.js";
 import { type Observation, observeRequests } from "./reads/requests.js";
-import { sleep } from "./refetch/failures.js";
 import { BUSY_INTERVAL_MS } from "./refetch/limits.js";
+import {
+  forgetOrder,
+  forgetPress,
+  hasUnsentOrder,
+  watchReordering,
+} from "./refetch/reader/reordering.js";
+import { sleep } from "./refetch/verdict.js";
 import type { RequestHead } from "./refetch/write-guard.js";
 
 type Field = HTMLElement & Partial<Pick<HTMLInputElement, "form" | "value" | "defaultValue">>;

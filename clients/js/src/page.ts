@@ -4,8 +4,8 @@ import { Connection, connections } from "./reads/connection.js";
 import { FOLLOW_UP_MS, GET_WAIT_MS, QUIET_MAX_MS } from "./reads/limits.js";
 import { observeRead } from "./reads/observe.js";
 import type { PageOptions, PageRequest } from "./reads/options.js";
-import { noteActivity } from "./reads/quiet.js";
 import { type Observation, observeRequests } from "./reads/requests.js";
+import { noteActivity } from "./refetch/quiet.js";
 import type { RequestHead } from "./refetch/write-guard.js";
 
 export type { PageOptions, PageRequest };

@@ -9,9 +9,9 @@ import {
   serialize,
 } from "swr/_internal";
 
-import { Call } from "./refetch/calls.js";
-import { intercept } from "./refetch/intercept.js";
-import { configure, LiveKey, type LiveOptions } from "./refetch/live-key.js";
+import { Call } from "./queries/calls.js";
+import { configure, LiveKey, type LiveOptions } from "./queries/live-key.js";
+import { intercept } from "./queries/observe.js";
 
 export type { LiveOptions };
 

@@ -1,8 +1,8 @@
 /** Keeps the queries of TanStack Query live, without changes to components or query functions. */
 
-import type { Call } from "./refetch/calls.js";
-import { intercept, isWriting } from "./refetch/intercept.js";
-import { configure, LiveKey, type LiveOptions } from "./refetch/live-key.js";
+import type { Call } from "./queries/calls.js";
+import { configure, LiveKey, type LiveOptions } from "./queries/live-key.js";
+import { intercept, isWriting } from "./queries/observe.js";
 import { WRITE_WAIT_MS } from "./refetch/write-guard.js";
 
 export type { LiveOptions };

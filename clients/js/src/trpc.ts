@@ -1,8 +1,8 @@
 /** Gives each query in a batch of tRPC its own part of the request's recording. */
 
-import { activity, type Exchange, endExchange, replyOf, startExchange } from "./refetch/calls.js";
+import { activity, type Exchange, endExchange, replyOf, startExchange } from "./queries/calls.js";
+import { BATCH_LEN_MAX, partNamer } from "./queries/parts.js";
 import { headersFor, UNAVAILABLE } from "./refetch/headers.js";
-import { BATCH_LEN_MAX, partNamer } from "./refetch/parts.js";
 
 interface Operation {
   type: string;

@@ -3,8 +3,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { hasLastingChange } from "../dist/fallback/members.js";
-import { allOf, normalize, showsOlder, textsOf } from "../dist/fallback/texts.js";
+import { hasLastingChange } from "../dist/reads/members.js";
+import { allOf, normalize, showsOlder, textsOf } from "../dist/refetch/texts.js";
 
 const tasks = (...titles) => ({ tasks: titles.map((title) => ({ title, id: "a9f3" })) });
 

@@ -1,11 +1,11 @@
 /** Keeps the recorded responses that the page has received, so that they can be compared. */
 
+import { hasLastingChange } from "../reads/members.js";
 import { type Observation, observeRequests } from "../reads/requests.js";
-import { isTemporary } from "../refetch/failures.js";
 import { headersFor } from "../refetch/headers.js";
+import { type Texts, textsOf } from "../refetch/texts.js";
+import { isTemporary } from "../refetch/verdict.js";
 import { type RequestHead, removeExpired } from "../refetch/write-guard.js";
-import { hasLastingChange } from "./members.js";
-import { type Texts, textsOf } from "./texts.js";
 
 /** The oldest are forgotten. A view with more requests than this is rare. */
 const RESPONSES_MAX = 200;

@@ -1,15 +1,15 @@
 /** Completes each refresh, and then reloads the page or shows the notice if it is out of date. */
 
-import { onEvents } from "../page/dom.js";
 import { changedElements, watchInput } from "../page/reader/input.js";
 import { Reader } from "../page/reader/state.js";
-import { finishReload } from "../page/reload.js";
-import { Reloader } from "../page/reloader.js";
-import { hazard } from "../page/safety/hazard.js";
-import { Status } from "../page/status.js";
 import { type Connection, connections } from "../reads/connection.js";
 import type { PageOptions } from "../reads/options.js";
-import { waitForRest } from "../reads/quiet.js";
+import { onEvents } from "../refetch/dom.js";
+import { waitForRest } from "../refetch/quiet.js";
+import { hazard } from "../refetch/status/hazard.js";
+import { Status } from "../refetch/status/notice.js";
+import { finishReload } from "../refetch/status/reload.js";
+import { Reloader } from "../refetch/status/reloader.js";
 import { activity, hasPendingWrite, listeners, probe, repeat, responses } from "./responses.js";
 import { currentRoute, findOutdated, type Outdated, readShown, usedResponses } from "./view.js";
 

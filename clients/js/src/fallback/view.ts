@@ -1,10 +1,10 @@
 /** Decides which of the kept responses the page shows, and which of those are out of date. */
 
-import { FIELDS, isVisible, selectAll } from "../page/dom.js";
 import { isEntered } from "../page/reader/input.js";
 import type { Read, Reads } from "../reads/followed.js";
+import { FIELDS, isVisible, selectAll } from "../refetch/dom.js";
+import { allOf, normalize, type Shown, showsOlder } from "../refetch/texts.js";
 import { type Loaded, responses } from "./responses.js";
-import { allOf, normalize, type Shown, showsOlder } from "./texts.js";
 
 export interface Used {
   loaded: Loaded;

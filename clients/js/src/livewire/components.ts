@@ -8,11 +8,11 @@
  * So an action needs no second request, and its flash message stays.
  */
 
-import { waitForRest } from "../reads/quiet.js";
-import { isTemporary, warnNotLive } from "../refetch/failures.js";
 import { Follower } from "../refetch/follower.js";
 import { REFETCH_TIMEOUT_MS } from "../refetch/limits.js";
+import { waitForRest } from "../refetch/quiet.js";
 import { type Reason, Scheduler } from "../refetch/scheduler.js";
+import { isTemporary, warnNotLive } from "../refetch/verdict.js";
 import type { Component } from "./types.js";
 
 export class LiveComponent {

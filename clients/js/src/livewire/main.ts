@@ -3,7 +3,7 @@
  * application serves it, so it also runs while Tidings is down.
  */
 
-import { KEPT } from "../page/dom.js";
+import { KEPT } from "../refetch/dom.js";
 import { Components } from "./components.js";
 import { watchRequests } from "./requests.js";
 import type { Component, Livewire } from "./types.js";

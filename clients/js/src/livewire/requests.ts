@@ -1,9 +1,9 @@
 /** Asks for a recording of each request of a live component, and marks our own as refetches. */
 
 import { FOLLOW_UP_MS, QUIET_MAX_MS } from "../reads/limits.js";
-import { noteActivity } from "../reads/quiet.js";
-import { warnNotLive, whyUnrecorded } from "../refetch/failures.js";
 import { headersFor } from "../refetch/headers.js";
+import { noteActivity } from "../refetch/quiet.js";
+import { warnNotLive, whyUnrecorded } from "../refetch/verdict.js";
 import { startWrite } from "../refetch/write-guard.js";
 import type { Components, LiveComponent } from "./components.js";
 import type { Commit, Livewire, Request } from "./types.js";

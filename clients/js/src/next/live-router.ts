@@ -11,8 +11,8 @@
  * route is refreshed.
  */
 
-import { warnNotLive } from "../refetch/failures.js";
 import { Refetcher } from "../refetch/refetcher.js";
+import { warnNotLive } from "../refetch/verdict.js";
 import { hasDocumentFault } from "./flight.js";
 import { Refresh } from "./refresh.js";
 import { type Load, type Observer, observeRequests } from "./requests.js";

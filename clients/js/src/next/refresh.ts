@@ -10,7 +10,7 @@
  * refresh replaces that transition.
  */
 
-import { backOff, isTemporary } from "../refetch/failures.js";
+import { backOff, isTemporary } from "../refetch/verdict.js";
 import { splitFaults } from "./flight.js";
 
 /** A refresh of a 404 page reloads it, which must not become a fast loop. */

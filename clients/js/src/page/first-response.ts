@@ -10,7 +10,7 @@
  *     <body> gets <footer>                      the parser
  */
 
-import { detach, isElement, selectAll } from "./dom.js";
+import { detach, isElement, selectAll } from "../refetch/dom.js";
 import { baseOf, inertCopy, link, linkInOrder, unlink } from "./morph/links.js";
 import { htmlOf, parse, REFETCH_HEADERS, recordingOf } from "./response.js";
 import { type Batch, COPY, currentTrace } from "./trace.js";

@@ -1,7 +1,15 @@
 /** What the script needs to know of Turbo, htmx (2 and 4), and libraries that own elements. */
 
+import {
+  ancestorsOf,
+  childrenOf,
+  dispatch,
+  isElement,
+  KEPT,
+  onEvents,
+  selectAll,
+} from "../refetch/dom.js";
 import { startWrite } from "../refetch/write-guard.js";
-import { ancestorsOf, childrenOf, dispatch, isElement, KEPT, onEvents, selectAll } from "./dom.js";
 import type { Callbacks } from "./morph/apply.js";
 import { currentTrace } from "./trace.js";
 

@@ -3,13 +3,13 @@
  * when to refetch and to reload, and `view.ts`, which shows a response.
  */
 
+import { finishReload } from "../refetch/status/reload.js";
 import { guardWrites } from "../refetch/write-guard.js";
 import { reportTurboWrites } from "./libraries.js";
 import { LivePage } from "./page.js";
 import { watchSubmittedForms } from "./reader/flash.js";
 import { watchInput } from "./reader/input.js";
 import { watchFolded } from "./reader/unfolded.js";
-import { finishReload } from "./reload.js";
 import { untraced } from "./trace.js";
 
 /** Turbo and htmx run the script again with each page that they load. */

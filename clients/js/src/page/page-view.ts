@@ -1,6 +1,7 @@
 /** Finds the live regions in the responses of a whole page, and compares what is outside them. */
 
-import { selectAll, textOf } from "./dom.js";
+import { selectAll, textOf } from "../refetch/dom.js";
+import { type Hazard, hazard } from "../refetch/status/hazard.js";
 import type { FirstResponse } from "./first-response.js";
 import type { Swap } from "./fragments/swap.js";
 import { adopt, hasTextOf } from "./morph/adopt.js";
@@ -9,7 +10,6 @@ import { alignRandomIds } from "./morph/random-ids.js";
 import { noteFlashedForms } from "./reader/flash.js";
 import { bodyOf, userOf } from "./response.js";
 import { findNewAsset, findNewScript } from "./safety/document.js";
-import { type Hazard, hazard } from "./safety/hazard.js";
 import { modeOf } from "./safety/review.js";
 import { type Host, isSetupChecked, type Region, View } from "./view.js";
 

@@ -3,12 +3,16 @@
  * starts anew when Turbo, htmx or the History API has made it another page.
  */
 
+import { childrenOf, dispatch, onEvents } from "../refetch/dom.js";
 import { Follower } from "../refetch/follower.js";
 import { headersFor } from "../refetch/headers.js";
 import { type Reason, Scheduler } from "../refetch/scheduler.js";
 import { sharedSocket } from "../refetch/socket.js";
+import { type Hazard, hazard } from "../refetch/status/hazard.js";
+import { Status } from "../refetch/status/notice.js";
+import { mayShowRefusal } from "../refetch/status/reload.js";
+import { Reloader } from "../refetch/status/reloader.js";
 import { DataSources } from "./data/sources.js";
-import { childrenOf, dispatch, onEvents } from "./dom.js";
 import { Fragments } from "./fragments/fragments.js";
 import { RESPONSE_EVENTS, watchRequests, watchResponses } from "./fragments/responses.js";
 import { swapOf } from "./fragments/swap.js";
@@ -22,8 +26,6 @@ import { notePolling } from "./morph/adopt.js";
 import { baseOf } from "./morph/links.js";
 import { PageView, regionsOf } from "./page-view.js";
 import { Reader } from "./reader/state.js";
-import { mayShowRefusal } from "./reload.js";
-import { Reloader } from "./reloader.js";
 import {
   fetchAgain,
   parse,
@@ -32,9 +34,7 @@ import {
   reportFailure,
   setRecording,
 } from "./response.js";
-import { type Hazard, hazard } from "./safety/hazard.js";
 import { renewTokens, takeTurn } from "./session.js";
-import { Status } from "./status.js";
 import { currentTrace, traceSetup } from "./trace.js";
 import { reportUnchanged } from "./unchanged.js";
 import type { Host, View } from "./view.js";

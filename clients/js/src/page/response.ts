@@ -1,9 +1,9 @@
 /** Fetches a page or a fragment again, and reads what the recorder has put into a response. */
 
+import { selectAll } from "../refetch/dom.js";
 import { headersFor } from "../refetch/headers.js";
 import { REFETCH_TIMEOUT_MS, RETRY_AFTER_MAX_MS } from "../refetch/limits.js";
 import type { Outcome } from "../refetch/scheduler.js";
-import { selectAll } from "./dom.js";
 import { trustedPolicy } from "./trusted-types.js";
 
 const META = 'meta[name="tidings-recording"]';

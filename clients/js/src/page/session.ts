@@ -3,8 +3,8 @@
  * user or rotates a token.
  */
 
+import { selectAll } from "../refetch/dom.js";
 import { TURN_MAX_MS } from "../refetch/limits.js";
-import { selectAll } from "./dom.js";
 import { isToken } from "./morph/digest.js";
 import { acceptState } from "./reader/input.js";
 

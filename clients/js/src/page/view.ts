@@ -9,8 +9,9 @@
  * What is left is a *hazard*, for which `page.ts` reloads the page or shows the notice.
  */
 
+import { childrenOf, dispatch, isContent } from "../refetch/dom.js";
 import type { Reason } from "../refetch/scheduler.js";
-import { childrenOf, dispatch, isContent } from "./dom.js";
+import type { Cause, Hazard } from "../refetch/status/hazard.js";
 import {
   announceElements,
   idiomorphCallbacks,
@@ -24,7 +25,6 @@ import { baseOf } from "./morph/links.js";
 import { adoptMoves } from "./morph/moves.js";
 import { Edits } from "./reader/edits.js";
 import type { Reader } from "./reader/state.js";
-import type { Cause, Hazard } from "./safety/hazard.js";
 import { Review } from "./safety/review.js";
 import { Setup } from "./safety/setup.js";
 import { verifySetup, watchBoxes } from "./safety/verify.js";

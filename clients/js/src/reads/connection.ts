@@ -1,9 +1,10 @@
 /** One call of `connectPage`: subscribes to the page's reads, and decides when to refresh. */
 
-import { warnNotLive } from "../refetch/failures.js";
 import { REFETCH_TIMEOUT_MS } from "../refetch/limits.js";
+import { noteActivity, waitForRest } from "../refetch/quiet.js";
 import { type Outcome, type Reason, Scheduler } from "../refetch/scheduler.js";
 import { sharedSocket } from "../refetch/socket.js";
+import { warnNotLive } from "../refetch/verdict.js";
 import {
   addRead,
   endRefresh,
@@ -14,7 +15,6 @@ import {
 } from "./followed.js";
 import { ACK_MAX_MS, FOLLOW_UP_MS, NAVIGATION_MS } from "./limits.js";
 import type { PageOptions, PageRequest } from "./options.js";
-import { noteActivity, waitForRest } from "./quiet.js";
 
 /** Those that are connected. */
 export const connections = new Set<Connection>();

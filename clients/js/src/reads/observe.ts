@@ -9,6 +9,9 @@
  * | has failed from the start | either | the page sees it |
  */
 
+import { GRAPHQL_MUTATION } from "../refetch/graphql.js";
+import { headersFor } from "../refetch/headers.js";
+import { noteActivity } from "../refetch/quiet.js";
 import {
   backOff,
   hasGraphQLErrors,
@@ -16,14 +19,11 @@ import {
   sleep,
   warnNotLive,
   whyUnrecorded,
-} from "../refetch/failures.js";
-import { GRAPHQL_MUTATION } from "../refetch/graphql.js";
-import { headersFor } from "../refetch/headers.js";
+} from "../refetch/verdict.js";
 import type { Connection } from "./connection.js";
 import type { Read } from "./followed.js";
 import { FAULTY_BODY_RETRIES, FOLLOW_UP_MS } from "./limits.js";
 import type { PageRequest } from "./options.js";
-import { noteActivity } from "./quiet.js";
 import type { Observation } from "./requests.js";
 
 /** Returns undefined unless it is a read. `body` stands for one that is not text. */

@@ -5,7 +5,7 @@
  * of a server-side caller, whose statements can belong to any call or to all of them.
  */
 
-import { partNamer } from "../refetch/parts.js";
+import { partNamer } from "../queries/parts.js";
 import { builtin, currentScope, runInScope, type Scope, shared } from "./context.js";
 import type { Recording } from "./recording.js";
 

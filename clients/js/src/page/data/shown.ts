@@ -3,7 +3,7 @@
  * menu, or one that counts a visit, must be neither repeated nor the cause of a reload.
  */
 
-import { isContent, isElement, KEPT, textOf } from "../dom.js";
+import { isContent, isElement, KEPT, textOf } from "../../refetch/dom.js";
 import { isWholePageLeftToFramework } from "../libraries.js";
 import { baseOf } from "../morph/links.js";
 import { regionsOf } from "../page-view.js";

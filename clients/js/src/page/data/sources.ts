@@ -8,8 +8,8 @@
  *     so          the page has a hazard, until it is reloaded or its script requests that path again
  */
 
-import { dispatch } from "../dom.js";
-import { type Hazard, hazard } from "../safety/hazard.js";
+import { dispatch } from "../../refetch/dom.js";
+import { type Hazard, hazard } from "../../refetch/status/hazard.js";
 import { beginRound, currentTrace, SETUP_MS } from "../trace.js";
 import type { Host } from "../view.js";
 import { type SentRequest, watchOwnRequests } from "./requests.js";

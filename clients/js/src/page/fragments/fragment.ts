@@ -1,15 +1,15 @@
 /** Keeps one response of Turbo or htmx live, by repeating its request. */
 
+import { childrenOf, isContent } from "../../refetch/dom.js";
 import { Follower } from "../../refetch/follower.js";
 import { type Reason, Scheduler } from "../../refetch/scheduler.js";
-import { childrenOf, isContent } from "../dom.js";
+import { hazard } from "../../refetch/status/hazard.js";
 import { diff } from "../morph/diff.js";
 import { createDigest } from "../morph/digest.js";
 import { createSlot, fillers, isDisplaced, liveOf, unlink } from "../morph/links.js";
 import { alignRandomIds } from "../morph/random-ids.js";
 import { fetchAgain, type Result, reportFailure } from "../response.js";
 import { findNewAsset } from "../safety/document.js";
-import { hazard } from "../safety/hazard.js";
 import { reportUnchanged } from "../unchanged.js";
 import { type Host, View } from "../view.js";
 import { type Piece, piecesOf, type Swap } from "./swap.js";

@@ -4,7 +4,7 @@
  * updates leave it alone. Requests with other methods are never repeated.
  */
 
-import { childrenOf, KEPT, selectAll } from "../dom.js";
+import { childrenOf, KEPT, selectAll } from "../../refetch/dom.js";
 import { swapTargets } from "../morph/adopt.js";
 import { baseOf, liveOf } from "../morph/links.js";
 import type { Host } from "../view.js";

@@ -9,7 +9,7 @@
  *     in its parent         is still there              been put beside it
  */
 
-import { childrenOf, isContent, matches, textOf } from "../dom.js";
+import { childrenOf, isContent, matches, textOf } from "../../refetch/dom.js";
 import { createDigest } from "../morph/digest.js";
 import { baseOf, createSlot, fillers, linkSimilar, liveOf, replacements } from "../morph/links.js";
 import { Pairing } from "../morph/pairing.js";

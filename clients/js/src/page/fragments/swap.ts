@@ -1,6 +1,6 @@
 /** Describes in one form the responses that Turbo, htmx 2 and htmx 4 put into the page. */
 
-import { childrenOf, detach, matches, selectAll } from "../dom.js";
+import { childrenOf, detach, matches, selectAll } from "../../refetch/dom.js";
 import { baseOf } from "../morph/links.js";
 import { bodyOf, hasRecorderHeaders, htmlOf, parse } from "../response.js";
 

@@ -3,7 +3,14 @@
  * `POST` has added or replaced. They are then updated like any other.
  */
 
-import { childrenOf, FIELDS, isContent, isElement, matches, selectWithin } from "../dom.js";
+import {
+  childrenOf,
+  FIELDS,
+  isContent,
+  isElement,
+  matches,
+  selectWithin,
+} from "../../refetch/dom.js";
 import { nodesInOrder } from "../trace.js";
 import type { Child } from "./diff.js";
 import { changedAttributes, type Digest } from "./digest.js";

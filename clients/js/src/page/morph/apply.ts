@@ -3,7 +3,7 @@
  * wins. A change that is held stays in the base, so the next comparison finds it again.
  */
 
-import { childrenOf, detach, isContent, isElement } from "../dom.js";
+import { childrenOf, detach, isContent, isElement } from "../../refetch/dom.js";
 import { arrange } from "./arrange.js";
 import { type Change, type Child, isEditedText, isResized } from "./diff.js";
 import {

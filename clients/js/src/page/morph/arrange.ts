@@ -1,6 +1,6 @@
 /** Puts children in order with the fewest moves, because a move can cost an element its state. */
 
-import { childrenOf, isContent, selectWithin } from "../dom.js";
+import { childrenOf, isContent, selectWithin } from "../../refetch/dom.js";
 
 type Parent = Node & { moveBefore?: (node: Node, before: Node | null) => void };
 

@@ -11,7 +11,7 @@
  * last would undo such work, which `safety/` notices before it is applied.
  */
 
-import { childrenOf, isContent, isElement, KEPT } from "../dom.js";
+import { childrenOf, isContent, isElement, KEPT } from "../../refetch/dom.js";
 import { adoptChildren } from "./adopt.js";
 import { changedAttributes, type Digest } from "./digest.js";
 import { isFilled, liveOf, shownFor } from "./links.js";

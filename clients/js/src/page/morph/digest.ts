@@ -1,6 +1,6 @@
 /** Compares markup, apart from what differs in every response, such as nonces and tokens. */
 
-import { childrenOf, isElement } from "../dom.js";
+import { childrenOf, isElement } from "../../refetch/dom.js";
 import { renamedCode } from "./random-ids.js";
 
 const TOKEN_NAME = /csrf|xsrf|authenticity_token|^_token$|verificationtoken|^tidings-recording$/i;

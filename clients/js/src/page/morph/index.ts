@@ -1,6 +1,6 @@
 /** The morph alone, for the server's own pages, whose content no script changes. */
 
-import { childrenOf } from "../dom.js";
+import { childrenOf } from "../../refetch/dom.js";
 import { apply } from "./apply.js";
 import { diff } from "./diff.js";
 import { createDigest } from "./digest.js";

@@ -7,7 +7,7 @@
  * belongs to another response.
  */
 
-import { childrenOf, isContent, isElement } from "../dom.js";
+import { childrenOf, isContent, isElement } from "../../refetch/dom.js";
 import { nodesInOrder } from "../trace.js";
 import { createDigest } from "./digest.js";
 import { Pairing } from "./pairing.js";

@@ -8,7 +8,7 @@
  * Any other move stays the work of a script, which `safety/` protects.
  */
 
-import { childrenOf, isElement, selectWithin } from "../dom.js";
+import { childrenOf, isElement, selectWithin } from "../../refetch/dom.js";
 import { followingBase } from "./adopt.js";
 import { createDigest } from "./digest.js";
 import { baseOf, liveOf } from "./links.js";

@@ -12,7 +12,7 @@
  * still takes for another record.
  */
 
-import { childrenOf, isContent, isElement, selectWithin } from "../dom.js";
+import { childrenOf, isContent, isElement, selectWithin } from "../../refetch/dom.js";
 import { componentOf } from "../libraries.js";
 import { type Digest, stableCode, stableValue } from "./digest.js";
 

@@ -8,7 +8,7 @@
  * something refers to it, and it is in no URL, value or text.
  */
 
-import { isElement, matches, selectAll } from "../dom.js";
+import { isElement, matches, selectAll } from "../../refetch/dom.js";
 import { nodesInOrder } from "../trace.js";
 
 /** A UUID, or a long word in which letters and digits alternate. */

@@ -3,7 +3,7 @@
  * into a shadow root. So a refetched response has that template, and a copy of the page lacks it.
  */
 
-import { childrenOf, isContent, isElement, matches } from "../dom.js";
+import { childrenOf, isContent, isElement, matches } from "../../refetch/dom.js";
 import { changedAttributes } from "./digest.js";
 
 export const DECLARATION = "template[shadowrootmode]";

@@ -9,10 +9,7 @@
  * long as that leaves its fields alone, apart from the checkboxes of rows that come and go.
  */
 
-import { KEPT, selectAll, selectWithin, textOf } from "../dom.js";
-import { createDigest } from "../morph/digest.js";
-import { baseOf } from "../morph/links.js";
-import { keyOf, shapeOf } from "../morph/pairing.js";
+import { KEPT, selectAll, selectWithin, textOf } from "../../refetch/dom.js";
 import {
   CHOICES,
   CONTROLS,
@@ -23,7 +20,10 @@ import {
   stateOf,
   TICKS,
   unitOf,
-} from "./controls.js";
+} from "../../refetch/reader/controls.js";
+import { createDigest } from "../morph/digest.js";
+import { baseOf } from "../morph/links.js";
+import { keyOf, shapeOf } from "../morph/pairing.js";
 import { acceptState, changedElements, isChanged, isSaved, isSubmitted } from "./input.js";
 import type { Reader } from "./state.js";
 

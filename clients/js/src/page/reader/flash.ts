@@ -1,10 +1,10 @@
 /** Protects rejected input, which an application keeps for the one request after a redirect. */
 
-import { FIELDS, onEvents, selectAll } from "../dom.js";
+import { FIELDS, onEvents, selectAll } from "../../refetch/dom.js";
+import { CHOICES, defaultOf } from "../../refetch/reader/controls.js";
+import { load, store } from "../../refetch/status/storage.js";
 import { liveOf } from "../morph/links.js";
 import { keyOf } from "../morph/pairing.js";
-import { load, store } from "../storage.js";
-import { CHOICES, defaultOf } from "./controls.js";
 import { assumeEdited } from "./input.js";
 
 const SUBMITTED_KEY = "tidings:submitted";

@@ -8,10 +8,10 @@ import {
   onEvents,
   selectAll,
   selectWithin,
-} from "../dom.js";
+} from "../../refetch/dom.js";
+import { CONTROLS, controlsOf, isDirty, stateOf, unitOf } from "../../refetch/reader/controls.js";
 import { watchSubmissions } from "../libraries.js";
 import { baseOf, liveOf } from "../morph/links.js";
-import { CONTROLS, controlsOf, isDirty, stateOf, unitOf } from "./controls.js";
 
 /** Widgets write to these, and the browser keeps no default for them. */
 const WITHOUT_DEFAULT = "[type=hidden], [contenteditable]";

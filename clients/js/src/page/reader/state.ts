@@ -14,10 +14,10 @@ import {
   onEvents,
   selectAll,
   selectWithin,
-} from "../dom.js";
+} from "../../refetch/dom.js";
+import { CHOICES, CONTROLS, stateOf, unitOf } from "../../refetch/reader/controls.js";
 import { baseOf } from "../morph/links.js";
 import { currentTrace, untraced } from "../trace.js";
-import { CHOICES, CONTROLS, stateOf, unitOf } from "./controls.js";
 import { changedElements, isCancelled, isEntered, isSaved } from "./input.js";
 
 /** A reader who has just clicked or scrolled is about to do so again. */

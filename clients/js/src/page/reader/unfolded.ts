@@ -12,9 +12,16 @@
  *     nothing else was clicked since        the reader has answered, or moved on
  */
 
-import { childrenOf, isElement, isVisible, onEvents, selectWithin, textOf } from "../dom.js";
+import {
+  childrenOf,
+  isElement,
+  isVisible,
+  onEvents,
+  selectWithin,
+  textOf,
+} from "../../refetch/dom.js";
+import { CONTROLS } from "../../refetch/reader/controls.js";
 import { untraced } from "../trace.js";
-import { CONTROLS } from "./controls.js";
 
 const LONG_TEXT_CHARS_MIN = 100;
 /** Less text is a label, or is read before an update can remove it. */

@@ -3,15 +3,22 @@
  * Each rule compares a live element with its base, and knows no library.
  */
 
-import { childrenOf, FIELDS, isContent, isElement, isVisible, selectWithin } from "../dom.js";
+import {
+  childrenOf,
+  FIELDS,
+  isContent,
+  isElement,
+  isVisible,
+  selectWithin,
+} from "../../refetch/dom.js";
+import { CONTROLS, ROW_TICKS } from "../../refetch/reader/controls.js";
+import { type Hazard, hazard } from "../../refetch/status/hazard.js";
 import { needsReset, rowsAmong } from "../morph/apply.js";
 import { type Change, flatten, insertedBy, isEditedText, isResized } from "../morph/diff.js";
 import { changedAttributes } from "../morph/digest.js";
 import { baseOf, isSlot, liveOf, shownFor } from "../morph/links.js";
 import { isRow } from "../morph/pairing.js";
 import { DECLARATION, isDeclaration } from "../morph/shadow.js";
-import { CONTROLS, ROW_TICKS } from "../reader/controls.js";
-import { type Hazard, hazard } from "./hazard.js";
 import { hasScriptedShadow } from "./shadow-hosts.js";
 
 /** Attributes from which scripts rarely derive anything. */

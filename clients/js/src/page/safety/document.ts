@@ -1,8 +1,8 @@
 /** Finds the differences between two responses that only a page load can bring into effect. */
 
-import { KEPT, selectAll } from "../dom.js";
+import { KEPT, selectAll } from "../../refetch/dom.js";
+import { type Hazard, hazard } from "../../refetch/status/hazard.js";
 import { stableCode } from "../morph/digest.js";
-import { type Hazard, hazard } from "./hazard.js";
 
 const CLOCK_SKEW_S = 30;
 const ASSETS = "script[src], link[rel~=stylesheet]";

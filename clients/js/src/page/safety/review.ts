@@ -5,7 +5,8 @@
  * shows parts of two responses. What the reader is using holds back only its form or its siblings.
  */
 
-import { ancestorsOf, isElement, selectWithin } from "../dom.js";
+import { ancestorsOf, isElement, selectWithin } from "../../refetch/dom.js";
+import { type Hazard, hazard } from "../../refetch/status/hazard.js";
 import { frameworkOf } from "../libraries.js";
 import { outdatedNodes } from "../morph/apply.js";
 import { type Change, insertedBy } from "../morph/diff.js";
@@ -14,7 +15,6 @@ import { isInUse } from "../reader/state.js";
 import { hasUnfoldedText } from "../reader/unfolded.js";
 import { findConflict, findLastingConflict } from "./conflicts.js";
 import { isInlineScript, scriptHazard } from "./document.js";
-import { type Hazard, hazard } from "./hazard.js";
 import type { Need, Setup } from "./setup.js";
 
 const WITH_MODE = "[data-live=morph i], [data-live=reload i], [data-live=notify i]";

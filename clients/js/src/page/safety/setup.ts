@@ -9,14 +9,14 @@
  * checkboxes is taken to be remembered, and a list of rows that was only counted is not.
  */
 
-import { ancestorsOf, FIELDS, isElement, selectAll, selectWithin } from "../dom.js";
+import { ancestorsOf, FIELDS, isElement, selectAll, selectWithin } from "../../refetch/dom.js";
+import { type Cause, type Hazard, hazard } from "../../refetch/status/hazard.js";
 import { hasGlobalHtmx, isObservedByLibrary, isProcessedByHtmx } from "../libraries.js";
 import { type Change, insertedBy, isEditedText } from "../morph/diff.js";
 import { attributeNames, changedAttributes } from "../morph/digest.js";
 import { baseOf, isFilled, liveOf, shownFor } from "../morph/links.js";
 import type { QueryMethod, Trace } from "../trace.js";
 import { hasModifiedChildren, observes, PRESENTATION } from "./conflicts.js";
-import { type Cause, type Hazard, hazard } from "./hazard.js";
 
 /** A script that reads the text of more elements than this searches it, or stores the page. */
 const READ_ELEMENTS_MAX = 50;

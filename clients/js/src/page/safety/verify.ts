@@ -1,11 +1,11 @@
 /** Checks after an update what cannot be known before it. A failure leads to a reload. */
 
-import { isElement, selectAll } from "../dom.js";
+import { isElement, selectAll } from "../../refetch/dom.js";
+import { type Hazard, hazard } from "../../refetch/status/hazard.js";
 import { requestSetup } from "../libraries.js";
 import type { Change } from "../morph/diff.js";
 import { baseOf } from "../morph/links.js";
 import { beginRound, currentTrace, type Listener } from "../trace.js";
-import { type Hazard, hazard } from "./hazard.js";
 import { modeOf } from "./review.js";
 import type { Need } from "./setup.js";
 

@@ -1,7 +1,7 @@
 /** Reloads the page, and carries across what the next document needs to know. */
 
-import { onWrite } from "../refetch/write-guard.js";
-import { ancestorsOf, isElement, selectAll } from "./dom.js";
+import { ancestorsOf, isElement, selectAll } from "../dom.js";
+import { onWrite } from "../write-guard.js";
 import type { Pace } from "./reload-pace.js";
 import { load, store } from "./storage.js";
 

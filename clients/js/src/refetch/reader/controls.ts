@@ -1,7 +1,7 @@
 /** The values of controls, and the forms that they belong to. */
 
+import { untraced } from "../../page/trace.js";
 import { FIELDS, selectAll } from "../dom.js";
-import { untraced } from "../trace.js";
 
 export const CONTROLS = `${FIELDS}, [contenteditable]`;
 export const TICKS = "[type=checkbox], [type=radio]";

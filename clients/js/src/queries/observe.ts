@@ -1,5 +1,16 @@
 /** Wraps `fetch` and `XMLHttpRequest`, to ask for recordings and to report each response. */
 
+import { GRAPHQL_MUTATION } from "../refetch/graphql.js";
+import { headersFor, UNAVAILABLE } from "../refetch/headers.js";
+import { AFTER_WRITE_MS } from "../refetch/limits.js";
+import {
+  guardWrites,
+  headOf,
+  openedXhrs,
+  type RequestHead,
+  removeExpired,
+  WRITE_WAIT_MS,
+} from "../refetch/write-guard.js";
 import {
   activity,
   type Body,
@@ -10,17 +21,6 @@ import {
   replyOf,
   startExchange,
 } from "./calls.js";
-import { GRAPHQL_MUTATION } from "./graphql.js";
-import { headersFor, UNAVAILABLE } from "./headers.js";
-import { AFTER_WRITE_MS } from "./limits.js";
-import {
-  guardWrites,
-  headOf,
-  openedXhrs,
-  type RequestHead,
-  removeExpired,
-  WRITE_WAIT_MS,
-} from "./write-guard.js";
 
 interface Observation {
   /** Set if the request is to be recorded. */

@@ -1,7 +1,7 @@
 /** Says in the browser's console why a key is not live. */
 
+import { warnNotLive, whyUnrecorded } from "../refetch/verdict.js";
 import { activity, type Call } from "./calls.js";
-import { warnNotLive, whyUnrecorded } from "./failures.js";
 
 const CAPTURED =
   "its `fetch` was captured before Tidings was imported, so it is polled; import Tidings first, " +

@@ -3,9 +3,9 @@
  * can answer it from a request that is in flight, and a write may be followed by a reload anyway.
  */
 
-import { sleep } from "../refetch/failures.js";
-import { removeExpired } from "../refetch/write-guard.js";
-import { QUIET_MAX_MS, TICK_MS } from "./limits.js";
+import { QUIET_MAX_MS, TICK_MS } from "../reads/limits.js";
+import { sleep } from "./verdict.js";
+import { removeExpired } from "./write-guard.js";
 
 /** When each request, click or navigation stops counting. */
 const activities = new Map<unknown, number>();

@@ -3,10 +3,10 @@
  * lack a recording, or have GraphQL's `errors`. A page loads this module with the first such call.
  */
 
+import { UNAVAILABLE } from "../refetch/headers.js";
+import { backOff, hasGraphQLErrors } from "../refetch/verdict.js";
 import type { Call, Completed } from "./calls.js";
 import { explain } from "./explain.js";
-import { backOff, hasGraphQLErrors } from "./failures.js";
-import { UNAVAILABLE } from "./headers.js";
 
 /** New errors in a response with status 200 can be lasting, so they are shown after about 6 s. */
 const FAULT_RETRIES = 3;

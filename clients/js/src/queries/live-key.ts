@@ -1,11 +1,11 @@
 /** One key of a query library: it follows the calls whose results it shows, while it is in use. */
 
 import type { PageRequest } from "../reads/options.js";
+import { RETRY_AFTER_MAX_MS, TURN_MAX_MS } from "../refetch/limits.js";
+import { Refetcher } from "../refetch/refetcher.js";
+import { isAnyTabWriting, WRITE_WAIT_MS } from "../refetch/write-guard.js";
 import { activity, Call } from "./calls.js";
-import { intercept, isWriting } from "./intercept.js";
-import { RETRY_AFTER_MAX_MS, TURN_MAX_MS } from "./limits.js";
-import { Refetcher } from "./refetcher.js";
-import { isAnyTabWriting, WRITE_WAIT_MS } from "./write-guard.js";
+import { intercept, isWriting } from "./observe.js";
 
 export interface LiveOptions {
   /** Where the browser reaches Tidings. */

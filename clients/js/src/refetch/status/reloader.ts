@@ -1,13 +1,13 @@
 /** Chooses the moment at which a page with a hazard is reloaded, if there is one. */
 
-import type { Reason } from "../refetch/scheduler.js";
-import { isAnyTabWriting } from "../refetch/write-guard.js";
-import { dispatch } from "./dom.js";
-import { isSubmitting } from "./libraries.js";
-import type { Reader } from "./reader/state.js";
+import { isSubmitting } from "../../page/libraries.js";
+import type { Reader } from "../../page/reader/state.js";
+import { dispatch } from "../dom.js";
+import type { Reason } from "../scheduler.js";
+import { isAnyTabWriting } from "../write-guard.js";
+import type { Hazard } from "./hazard.js";
 import { reloadAsRefetch, storedPace } from "./reload.js";
 import { afterReload, nextReloadAt } from "./reload-pace.js";
-import type { Hazard } from "./safety/hazard.js";
 
 /** How long a navigation is waited for. No event tells that it was cancelled, or a download. */
 const LEAVING_MS = 10_000;

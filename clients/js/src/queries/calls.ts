@@ -13,7 +13,7 @@
  */
 
 import type { PageRequest } from "../reads/options.js";
-import { UNAVAILABLE } from "./headers.js";
+import { UNAVAILABLE } from "../refetch/headers.js";
 
 /** One request, or one operation in a batch of tRPC. */
 export interface Exchange {

@@ -10,7 +10,7 @@
  * pages format in their own way.
  */
 
-import { parseJson } from "./members.js";
+import { parseJson } from "../reads/members.js";
 
 /** A shorter text, such as "ok", is in many pages by chance. */
 const TEXT_CHARS_MIN = 3;

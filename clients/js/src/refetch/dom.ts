@@ -3,7 +3,7 @@
  * so the script avoids those that are likely names, such as `id`, `children` and `remove`.
  */
 
-import { untraced } from "./trace.js";
+import { untraced } from "../page/trace.js";
 
 export const KEPT = "[data-keep], [data-turbo-permanent], [hx-preserve]";
 export const FIELDS = "input, select, textarea";

@@ -1,9 +1,9 @@
 /** Publishes whether the page is current: as an attribute, as an event, and as a notice. */
 
-import { dispatch, isElement, selectAll } from "./dom.js";
-import type { Reader } from "./reader/state.js";
+import type { Reader } from "../../page/reader/state.js";
+import { dispatch, isElement, selectAll } from "../dom.js";
+import type { Hazard } from "./hazard.js";
 import { reload } from "./reload.js";
-import type { Hazard } from "./safety/hazard.js";
 
 export type State = "live" | "stale" | "offline";
 
