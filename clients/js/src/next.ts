@@ -7,19 +7,23 @@ import { currentRecording } from "./record/context.js";
 import { wholeServer } from "./record/handlers/node.js";
 import { publicUrl } from "./record/settings.js";
 import { warnOnce } from "./record/warnings.js";
+import { type CommonOptions, checkOptions } from "./refetch/options.js";
+
+export type LiveProps = Pick<CommonOptions, "drafts">;
 
 /**
  * Refreshes the current route when something that its layouts, page or metadata have read changes.
  * Render it in the outermost layout that should be live. Its routes are then rendered per request.
  */
-export function Live(): ReactElement {
-  return createElement(Boundary, null, createElement(CurrentRecording));
+export function Live({ drafts }: LiveProps = {}): ReactElement {
+  checkOptions({ url: publicUrl() || "/", drafts });
+  return createElement(Boundary, null, createElement(CurrentRecording, { drafts }));
 }
 
 // From now on, documents are recorded. One whose request is loading this module refreshes once.
 wholeServer().hasLivePages = true;
 
-async function CurrentRecording(): Promise<ReactElement | null> {
+async function CurrentRecording({ drafts }: LiveProps): Promise<ReactElement | null> {
   // This ends a prerender, whose ID would be stored. A `force-static` route gets no headers.
   if (!(await headers()).has("host")) return null;
   // `register` also runs in the edge runtime, where it has no server to record.
@@ -32,5 +36,5 @@ async function CurrentRecording(): Promise<ReactElement | null> {
   }
   const recording = currentRecording();
   if (recording) recording.isInPage = true;
-  return createElement(Subscriber, { url: publicUrl(), render: { id: recording?.id } });
+  return createElement(Subscriber, { url: publicUrl(), drafts, render: { id: recording?.id } });
 }

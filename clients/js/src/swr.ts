@@ -8,15 +8,15 @@ import {
   SWRGlobalState,
   serialize,
 } from "swr/_internal";
-
 import { Call } from "./queries/calls.js";
 import { configure, LiveKey, type LiveOptions } from "./queries/live-key.js";
-import { intercept } from "./queries/observe.js";
+import { observeQueries } from "./queries/observe.js";
+import { review } from "./queries/review.js";
 
 export type { LiveOptions };
 
 // HTTP clients capture `fetch` when they are created, which usually precedes the first render.
-intercept();
+observeQueries();
 
 /** What precedes the key of the first page, in the key of `useSWRInfinite`. */
 const INFINITE = "$inf$";
@@ -61,16 +61,26 @@ export function liveSWR(options: LiveOptions): Middleware {
       if (entry) return entry.call(page, work);
       // With Suspense, the first fetch starts before the hook returns.
       const call = new Call(page, false, []);
-      return call.run(undefined, work, (isFailed) => isFailed || store.fetched.set(page, call));
+      return call.run(undefined, work).then(({ outcome, isFailed }) => {
+        review(call, undefined, isFailed);
+        if (!isFailed) store.fetched.set(page, call);
+        return outcome;
+      });
     };
-    const response = useNext(key, fetcher && (observed as typeof fetcher), config);
+    const onErrorRetry: Config["onErrorRetry"] = (...args) => {
+      if (!entry?.key.isThrottled) merged.onErrorRetry(...args);
+    };
+    const response = useNext(key, fetcher && (observed as typeof fetcher), {
+      ...config,
+      onErrorRetry,
+    } as typeof config);
     // The middleware also runs for `useSWRMutation` and `useSWRSubscription`.
     isQuery = "mutate" in response;
     const isInfinite = "setSize" in response;
     const name = isInfinite ? pageName(key, 0, null) : serialize(key)[0];
     if (isQuery && fetcher && name) {
       const id = isInfinite ? INFINITE + name : name;
-      entry = store.entries.get(id) ?? new Entry(id, store, options.url);
+      entry = store.entries.get(id) ?? new Entry(id, store, options);
       store.entries.set(id, entry);
     }
     const hook: Hook = { key, config: merged, mutate: () => response.mutate() };
@@ -97,7 +107,7 @@ function pageName(getKey: Hook["key"], index: number, previousPage: unknown): st
 class Entry {
   readonly #id: string;
   readonly #store: Store;
-  readonly #key: LiveKey;
+  readonly key: LiveKey;
   readonly #hooks = new Set<{ current: Hook }>();
   /** The call whose result each page shows. */
   #shown = new Map<string, Call | undefined>();
@@ -106,10 +116,10 @@ class Entry {
   #started = 0;
   #inFlight = 0;
 
-  constructor(id: string, store: Store, url: string) {
+  constructor(id: string, store: Store, liveOptions: LiveOptions) {
     this.#id = id;
     this.#store = store;
-    this.#key = new LiveKey(url, {
+    this.key = new LiveKey(liveOptions, {
       key: id,
       refetch: async () => {
         await this.#hook()?.mutate();
@@ -126,11 +136,11 @@ class Entry {
     const unsubscribe = subscribe(this.#id, () => this.#update());
     this.#hooks.add(hook);
     this.#update();
-    this.#key.setActive(true);
+    this.key.setActive(true);
     return () => {
       unsubscribe();
       this.#hooks.delete(hook);
-      this.#key.setActive(this.#hooks.size > 0);
+      this.key.setActive(this.#hooks.size > 0);
     };
   }
 
@@ -139,7 +149,7 @@ class Entry {
     const mutation = this.#mutation();
     const wasMutating = this.#isMutating();
     this.#inFlight += 1;
-    return this.#key.call(this.#shown.get(page), work, (call) => {
+    return this.key.call(this.#shown.get(page), work, (call) => {
       if (call) this.#store.fetched.set(page, call);
       const isStored = number === this.#started && !wasMutating && mutation === this.#mutation();
       if (isStored && page === this.#id) this.#stored = call;
@@ -147,7 +157,7 @@ class Entry {
       setTimeout(() => {
         this.#inFlight -= 1;
         const [, set] = createCacheHelper(this.#store.cache, this.#id);
-        if (!call && this.#key.fail(true)) set({ data: undefined });
+        if (!call && this.key.fail(true)) set({ data: undefined });
         this.#update();
       });
     });
@@ -180,7 +190,7 @@ class Entry {
       shown.set(page, isShown ? call : this.#shown.get(page));
     }
     this.#shown = shown;
-    this.#key.show([...shown.values()], data);
+    this.key.show([...shown.values()], data);
   }
 
   #pagesOf(data: unknown, { key, config }: Hook): [name: string, value: unknown][] {

@@ -2,13 +2,13 @@
 
 import type { Call } from "./queries/calls.js";
 import { configure, LiveKey, type LiveOptions } from "./queries/live-key.js";
-import { intercept, isWriting } from "./queries/observe.js";
+import { isWriting, observeQueries } from "./queries/observe.js";
 import { WRITE_WAIT_MS } from "./refetch/write-guard.js";
 
 export type { LiveOptions };
 
 // HTTP clients capture `fetch` when they are created, which usually precedes the connection.
-intercept();
+observeQueries();
 
 /** A `QueryClient` of version 4 or 5. */
 export interface QueryClientLike {
@@ -68,7 +68,7 @@ export function connectQueryClient(client: QueryClientLike, options: LiveOptions
   if (typeof document === "undefined") return () => {};
   configure(options);
   const connected = client as { [CONNECTION]?: Connection };
-  connected[CONNECTION] ??= new Connection(client, options.url);
+  connected[CONNECTION] ??= new Connection(client, options);
   return connected[CONNECTION].open();
 }
 
@@ -78,10 +78,10 @@ class Connection {
   readonly users = new Set<object>();
   readonly #queries = new Map<Query, LiveQuery>();
 
-  constructor(client: QueryClientLike, url: string) {
+  constructor(client: QueryClientLike, liveOptions: LiveOptions) {
     this.client = client;
     const cache = client.getQueryCache() as QueryCache;
-    const add = (query: Query) => this.#queries.set(query, new LiveQuery(query, this, url));
+    const add = (query: Query) => this.#queries.set(query, new LiveQuery(query, this, liveOptions));
     cache.getAll().forEach(add);
     cache.subscribe(({ type, query, action }) => {
       if (type === "added") add(query);
@@ -132,11 +132,11 @@ class LiveQuery {
   /** The copy of the query that our refetch runs on. */
   #copy: Query | undefined;
 
-  constructor(query: Query, connection: Connection, url: string) {
+  constructor(query: Query, connection: Connection, liveOptions: LiveOptions) {
     this.#query = query;
     this.#connection = connection;
     const { setData, setOptions } = query;
-    this.key = new LiveKey(url, {
+    this.key = new LiveKey(liveOptions, {
       key: query.queryKey[0],
       refetch: () => this.#refetch(),
       isBusy: () =>
@@ -184,7 +184,7 @@ class LiveQuery {
     // In version 4, a hydrated query has no function before its first fetch.
     if (typeof query.options.queryFn !== "function") query.setOptions(this.#observerOptions());
     const retry = (failures: number, error: unknown) =>
-      !this.key.isForbidden && allowsRetry(query.options, failures, error);
+      !this.key.isForbidden && !this.key.isThrottled && allowsRetry(query.options, failures, error);
     const options = { ...query.options, _type: query.queryType, initialData: undefined, retry };
     const config = { ...query, client, cache: client.getQueryCache(), options };
     const copy: Query = new query.constructor(config);

@@ -1,8 +1,9 @@
 /** Gives each query in a batch of tRPC its own part of the request's recording. */
 
-import { activity, type Exchange, endExchange, replyOf, startExchange } from "./queries/calls.js";
+import { activity, type Exchange, endExchange, startExchange } from "./queries/calls.js";
 import { BATCH_LEN_MAX, partNamer } from "./queries/parts.js";
 import { headersFor, UNAVAILABLE } from "./refetch/headers.js";
+import { replyOf } from "./refetch/verdict.js";
 
 interface Operation {
   type: string;
@@ -68,7 +69,7 @@ function observeQueries(request: ReturnType<Link>): ReturnType<Link> {
     const query: Query = { exchange };
     queries.set(context, query);
     const end = ({ response }: Meta = {}, status = response?.status ?? 0) => {
-      const reply = replyOf(status, (name) => response?.headers?.get(name));
+      const reply = { ...replyOf(response), status };
       const { part } = query;
       if (part && reply.id && reply.id !== UNAVAILABLE) reply.id += `/${part}`;
       endExchange(exchange, reply);

@@ -27,13 +27,13 @@ for (const [name, [before, after, text, expected]] of Object.entries(PAGES)) {
   test(`${name} is ${expected ? "" : "not "}out of date`, () => {
     const old = textsOf(JSON.stringify(before));
     const now = textsOf(JSON.stringify(after));
-    const shown = { text: normalize(text), fields: [] };
+    const shown = normalize(text);
     assert.equal(showsOlder(shown, old, now, allOf(now)), expected);
   });
 }
 
 test("a text that another response explains is not out of date", () => {
-  const shown = { text: "signed in as ann", fields: [] };
+  const shown = "signed in as ann";
   assert.equal(showsOlder(shown, textsOf('["Ann"]'), textsOf("[]"), ["ann"]), false);
   assert.equal(showsOlder(shown, textsOf('["Ann"]'), textsOf("[]"), []), true);
 });

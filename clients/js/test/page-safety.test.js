@@ -528,27 +528,40 @@ describe("a page with the loader", { skip }, () => {
     });
   }
 
+  const UNFOLDED = {
+    "one word": `<i ${TOGGLE}>Open</i><p hidden>Yes</p>`,
+    "a popup": `<i ${TOGGLE}>Open</i><p hidden style="position: absolute">${SENTENCE}</p>`,
+    "text that a button has opened and marked as read": `<button
+      onclick="nextSibling.hidden ^= 1; fetch('/', { method: 'POST' })">Open</button><p hidden>Hi</p>`,
+  };
+  for (const [name, row] of Object.entries(UNFOLDED)) {
+    test(`a row stays while it shows ${name}`, async (t) => {
+      const { page, write, is } = await open(t, (version) => live(list(2 - version, row)));
+      await page.click("text=Open");
+      await write();
+      await is("stale");
+      await page.click("text=Open");
+      await is("live");
+      assert.equal(await page.textContent("main"), "");
+    });
+  }
+
+  const DELETE = `onclick="fetch('/', { method: 'DELETE' })"`;
   /** By name: a row, and the texts that the reader clicks. */
   const NO_ARTICLES = {
     "a menu of links": [`<i ${TOGGLE}>Open</i><p hidden><a href=#>${SENTENCE}</a></p>`, "Open"],
-    "a menu of short items": [
-      `<i ${TOGGLE}>Open</i><ol hidden>${times(5, () => "<li>Move to trash</li>")}</ol>`,
+    "a menu with that role": [
+      `<i ${TOGGLE}>Open</i><ol role=menu hidden>${times(5, () => "<li>Move to trash</li>")}</ol>`,
       "Open",
     ],
-    "a popup": [
-      `<i ${TOGGLE}>Open</i><p hidden style="position: absolute">${SENTENCE}</p>`,
-      "Open",
+    "a status": [
+      `<button ${TOGGLE}>Delete</button><p role=status hidden>${SENTENCE}</p>`,
+      "Delete",
     ],
-    "a button's message": [`<button ${TOGGLE}>Delete</button><p hidden>${SENTENCE}</p>`, "Delete"],
-    "an answered question": [
-      `<i ${TOGGLE}>Delete</i><p hidden>Do you want to remove this row? <b>Yes</b></p>`,
+    "a question whose answer has written": [
+      `<i ${TOGGLE}>Delete</i><p hidden>Do you want to remove this row? <b ${DELETE}>Yes</b></p>`,
       "Delete",
       "Yes",
-    ],
-    "a chosen item": [
-      `<i ${TOGGLE}>Open</i><p hidden style="cursor: pointer">Move this row to the trash</p>`,
-      "Open",
-      "Move this row to the trash",
     ],
     "a hint under the pointer": [
       `<style>li:not(:hover) p { display: none }</style>Row<p>${SENTENCE}</p>`,
@@ -570,8 +583,8 @@ describe("a page with the loader", { skip }, () => {
     });
   }
 
-  test("a row leaves an unfolded list, also with its short menu open", async (t) => {
-    const row = `${ARTICLE}<details><summary>Menu</summary><b>Delete</b></details>`;
+  test("a row leaves an unfolded list, also with its menu of buttons open", async (t) => {
+    const row = `${ARTICLE}<details><summary>Menu</summary><button>Delete</button></details>`;
     const folder = (version) =>
       `<details><summary>All</summary>${list(2 - version, row)}</details>`;
     const { page, write } = await open(t, (version) => live(folder(version)));

@@ -8,11 +8,16 @@
  * So an action needs no second request, and its flash message stays.
  */
 
+import { visibleText } from "../refetch/dom.js";
 import { Follower } from "../refetch/follower.js";
-import { REFETCH_TIMEOUT_MS } from "../refetch/limits.js";
-import { waitForRest } from "../refetch/quiet.js";
-import { type Reason, Scheduler } from "../refetch/scheduler.js";
-import { isTemporary, warnNotLive } from "../refetch/verdict.js";
+import { isQuiet } from "../refetch/quiet.js";
+import { REFETCH_TIMEOUT_MS, Refetcher } from "../refetch/refetcher.js";
+import type { Reason } from "../refetch/scheduler.js";
+import { checkCopies, watchCopies } from "../refetch/status/copies.js";
+import { hazard } from "../refetch/status/hazard.js";
+import { report } from "../refetch/status/status.js";
+import { type Reply, verdictOf } from "../refetch/verdict.js";
+import { warnNotLive } from "../refetch/warnings.js";
 import type { Component } from "./types.js";
 
 export class LiveComponent {
@@ -21,6 +26,9 @@ export class LiveComponent {
   isSignalled = false;
   /** True from our call of `$refresh` until its response, unless the reader's request joins it. */
   isRefreshing = false;
+  /** The latest response, and the last HTML that one has had. */
+  reply: Reply = { status: 0 };
+  html: string | undefined;
   /** Ends the wait for a refresh. */
   onFailure: ((status: number) => void) | undefined;
   /** Asks for a refresh. */
@@ -37,13 +45,14 @@ export class LiveComponent {
   }
 
   follow(recording: string | undefined): void {
+    report(this, undefined);
     this.recording = recording;
     this.isSignalled = false;
     this.#follower.follow(recording ? [recording] : []);
   }
 
-  /** Returns the status. After a failure, Livewire 3 never settles its promise. */
-  async refresh(): Promise<number> {
+  /** After a failure, Livewire 3 never settles its promise. */
+  async refresh(): Promise<Reply> {
     this.isRefreshing = true;
     this.isSignalled = false;
     const status = await new Promise<number>((resolve) => {
@@ -56,21 +65,25 @@ export class LiveComponent {
     });
     this.isRefreshing = false;
     this.isSignalled ||= status !== 200;
-    return status;
+    return { ...this.reply, status };
   }
 }
 
 export class Components {
   /** By ID, with parents before their children. */
   readonly #all = new Map<string, LiveComponent>();
-  readonly #scheduler = new Scheduler(Math.random);
+  readonly refetcher: Refetcher;
   readonly #serverUrl: string;
-  #isRunning = false;
-  #timer = 0;
 
   constructor(serverUrl: string) {
     this.#serverUrl = serverUrl;
-    document.addEventListener("visibilitychange", this.#step);
+    const due = () => [...this.#all.values()].filter((live) => live.isSignalled);
+    this.refetcher = new Refetcher(serverUrl, {
+      refetch: () => this.#refresh(due()),
+      isNeeded: () => due().length > 0,
+      isBusy: (waitedMs) => !isQuiet(waitedMs),
+      waitsForDrafts,
+    });
   }
 
   find(id: string): LiveComponent | undefined {
@@ -79,8 +92,12 @@ export class Components {
 
   /** Without a recording, it is refreshed to get one. */
   add(component: Component, recording: string | undefined): void {
-    const live = new LiveComponent(component, this.#serverUrl, this.#signal);
+    const live = new LiveComponent(component, this.#serverUrl, (reason) =>
+      this.refetcher.signal(reason),
+    );
     this.remove(this.find(component.id)?.component);
+    if (waitsForDrafts()) watchCopies();
+    if (!this.#all.size) this.refetcher.follow([]);
     this.#all.set(component.id, live);
     // A lazy component shows only a placeholder, until it sends its own request.
     if (component.snapshot.memo.lazyLoaded === false) return;
@@ -93,54 +110,49 @@ export class Components {
     if (!live || live.component !== component) return;
     live.follow(undefined);
     this.#all.delete(component.id);
+    if (!this.#all.size) this.refetcher.stop();
   }
 
-  readonly #signal = (reason: Reason): void => {
-    this.#scheduler.signal(reason, performance.now());
-    this.#step();
-  };
-
-  /** Waits for Livewire's requests, and then starts a refresh that is due, or sets its timer. */
-  readonly #step = async (): Promise<void> => {
-    if (this.#isRunning) return;
-    clearTimeout(this.#timer);
-    this.#isRunning = true;
-    await waitForRest(() => false);
-    this.#isRunning = false;
-    const due = [...this.#all.values()].filter((live) => live.isSignalled);
-    const delayMs = (this.#scheduler.dueAt ?? 0) - performance.now();
-    if (!due.length) this.#scheduler.cancel();
-    else if (delayMs > 0) this.#timer = setTimeout(this.#step, delayMs);
-    else if (!document.hidden) this.#run(due);
-  };
-
-  async #run(due: LiveComponent[]): Promise<void> {
-    this.#isRunning = true;
-    this.#scheduler.start();
-    const isDone = await refreshTogether(due);
-    this.#scheduler.finish(isDone ? "changed" : "failed", performance.now());
-    this.#isRunning = false;
-    this.#step();
+  async #refresh(due: LiveComponent[]): Promise<void> {
+    const before = due.map(({ html, recording }) => ({ html, recording }));
+    const lines = visibleText().split("\n");
+    const failure = await refreshTogether(due);
+    if (failure)
+      return this.refetcher.draft
+        ? this.refetcher.finish("cancelled")
+        : this.refetcher.fail(failure);
+    // A refresh has no data but what it renders, and keeps the properties that `mount()` has set.
+    checkCopies(this.refetcher, lines, visibleText().split("\n"));
+    const isChanged = due.some((live, index) => live.html !== before[index]?.html);
+    for (const { recording } of before)
+      if (recording && !isChanged) this.refetcher.reportUnchanged(recording);
+    this.refetcher.finish(isChanged ? "changed" : "unchanged");
   }
 }
 
+function waitsForDrafts(): boolean {
+  return document.querySelector("meta[name=tidings-drafts][content=wait i]") !== null;
+}
+
 /**
- * Returns false after a fault that may end. Livewire sends the refreshes in one request, which is
+ * Returns any failure that may end. Livewire sends the refreshes in one request, which is
  * refused as a whole if the model of one row is deleted. Each half is then tried by itself.
  */
-async function refreshTogether(due: LiveComponent[]): Promise<boolean> {
+async function refreshTogether(due: LiveComponent[]): Promise<Reply | undefined> {
   // The refresh of its parent can have removed a component.
   const shown = due.filter((live) => live.component.el.isConnected);
-  const statuses = await Promise.all(shown.map((live) => live.refresh()));
-  if (statuses.some(isTemporary)) return false;
-  const refused = shown.filter((_live, index) => statuses[index] !== 200);
+  const replies = await Promise.all(shown.map((live) => live.refresh()));
+  const failure = replies.find((reply) => verdictOf(reply) === "retried");
+  if (failure) return failure;
+  const refused = shown.filter((_live, index) => replies[index]?.status !== 200);
   const [first] = refused;
-  if (!first) return true;
+  if (!first) return undefined;
   if (shown.length === 1) {
-    warnNotLive("component", first.component.name, `its refresh got status ${statuses[0]}`);
+    warnNotLive("component", first.component.name, `its refresh got status ${replies[0]?.status}`);
     first.follow(undefined);
-    return true;
+    report(first, "stale", hazard("refused", first.component.el, "is no longer served"));
+    return undefined;
   }
   const firstHalf = refused.splice(0, Math.ceil(refused.length / 2));
-  return (await refreshTogether(firstHalf)) && refreshTogether(refused);
+  return (await refreshTogether(firstHalf)) ?? refreshTogether(refused);
 }

@@ -4,6 +4,7 @@
  */
 
 import { KEPT } from "../refetch/dom.js";
+import { watchInput } from "../refetch/reader/input.js";
 import { Components } from "./components.js";
 import { watchRequests } from "./requests.js";
 import type { Component, Livewire } from "./types.js";
@@ -17,6 +18,7 @@ const IS_REFRESHED = Symbol.for("tidings.livewire");
 
 // `wire:navigate` can run this script again, or for the first time after Livewire has started.
 if (!(IS_REFRESHED in globalThis)) {
+  watchInput();
   const components = new Components(SERVER_URL);
   const isRefreshed = (element: Element) => components.find(idOf(element)) !== undefined;
   const connect = () => watch(Reflect.get(globalThis, "Livewire"), components);

@@ -1,9 +1,10 @@
 /** Asks for a recording of each request of a live component, and marks our own as refetches. */
 
-import { FOLLOW_UP_MS, QUIET_MAX_MS } from "../reads/limits.js";
 import { headersFor } from "../refetch/headers.js";
-import { noteActivity } from "../refetch/quiet.js";
-import { warnNotLive, whyUnrecorded } from "../refetch/verdict.js";
+import { FOLLOW_UP_MS, noteActivity, QUIET_MAX_MS } from "../refetch/quiet.js";
+import { observeRequests, type Send } from "../refetch/requests.js";
+import { replyOf } from "../refetch/verdict.js";
+import { warnNotLive, whyUnrecorded } from "../refetch/warnings.js";
 import { startWrite } from "../refetch/write-guard.js";
 import type { Components, LiveComponent } from "./components.js";
 import type { Commit, Livewire, Request } from "./types.js";
@@ -12,6 +13,16 @@ import type { Commit, Livewire, Request } from "./types.js";
 const responses = new WeakMap<LiveComponent, string | undefined>();
 
 export function watchRequests(livewire: Livewire, components: Components): void {
+  // A draft can begin during a refresh. Holding its response would block the component's actions.
+  const send = async (sendOriginal: Send) => {
+    const response = await sendOriginal();
+    return components.refetcher.draft ? new Response(null, { status: 503 }) : response;
+  };
+  observeRequests({
+    stage: "router",
+    observe: ({ headers }) =>
+      headers.has("X-Livewire") && headers.has("Tidings-Refetch") ? { send } : undefined,
+  });
   // In Livewire 3, `wire:model.live` makes no call either, and can share a commit with a refresh.
   livewire.hook("commit.pooling", ({ commits }) => {
     for (const { component, resolvers } of commits) {
@@ -28,6 +39,7 @@ export function watchRequests(livewire: Livewire, components: Components): void 
     const live = components.find(component.id);
     // An action that skips rendering leaves what an earlier response has read.
     if (!live || !effects.html || !responses.has(live)) return;
+    live.html = effects.html;
     const recording = responses.get(live);
     // A streamed response has sent its headers too early to name one.
     if (recording) live.follow(recording);
@@ -83,6 +95,7 @@ function observe({ url, options, respond, fail }: Request, components: Component
   options.signal?.addEventListener("abort", end);
   respond(({ response }) => {
     end();
+    for (const live of lives) live.reply = replyOf(response);
     if (!response.ok || response.redirected) return;
     const recording = response.headers.get("Tidings-Recording") ?? undefined;
     for (const live of lives) responses.set(live, recording);

@@ -11,6 +11,7 @@ import {
   useEffect,
   useTransition,
 } from "react";
+import type { CommonOptions } from "../refetch/options.js";
 import { LiveRouter } from "./live-router.js";
 
 const live = typeof document === "undefined" ? undefined : new LiveRouter();
@@ -20,19 +21,21 @@ export function Boundary({ children }: { children?: ReactNode }): ReactElement {
   return createElement(Suspense, null, children);
 }
 
-interface Props {
-  url: string;
+interface Props extends CommonOptions {
   /** Another object each time that the server renders the layout. */
   render: { id: string | undefined };
 }
 
-export function Subscriber({ url, render }: Props): null {
+export function Subscriber({ url, drafts, render }: Props): null {
   // Unlike the router, this function stays the same across navigations.
   const { refresh } = useRouter();
   const pathname = usePathname();
   const search = String(useSearchParams());
   const [isPending, startTransition] = useTransition();
-  useEffect(() => live?.mount(url, () => startTransition(refresh)), [url, refresh]);
+  useEffect(
+    () => live?.mount({ url, drafts }, () => startTransition(refresh)),
+    [url, drafts, refresh],
+  );
   useEffect(() => live?.noteRender(render.id), [render]);
   // biome-ignore lint/correctness/useExhaustiveDependencies: it reads the URL from `location`
   useEffect(() => live?.noteLocation(), [pathname, search]);

@@ -8,6 +8,8 @@
  * A format that is not understood has no faults, so it reaches the router as it is.
  */
 
+import { parseJson } from "../refetch/texts.js";
+
 /** The digests of `notFound()`, `redirect()` and the like, with which Next.js steers rendering. */
 const CONTROL_FLOW = /^(NEXT_|BAILOUT_TO_CLIENT_SIDE_RENDERING)/;
 
@@ -30,13 +32,15 @@ export function splitFaults(payload: Uint8Array): { content: Uint8Array[]; fault
   };
 }
 
-/** True if the rows in the document's inline scripts include an unexpected error. */
+/** The rows in the document's inline scripts. */
+export function documentRows(): string {
+  const chunkOf = ({ text }: HTMLScriptElement) =>
+    /__next_f\.push\(\[1,(".*")\]\)/s.exec(text)?.[1];
+  return [...document.scripts].map((script) => parseJson(chunkOf(script) ?? "")).join("");
+}
+
 export function hasDocumentFault(): boolean {
-  return [...document.scripts].some(({ text }) =>
-    [...text.matchAll(/:E\{\\"digest\\":\\"([^\\]*)/g)].some(
-      ([, digest = ""]) => !CONTROL_FLOW.test(digest),
-    ),
-  );
+  return splitFaults(new TextEncoder().encode(documentRows())).faults.length > 0;
 }
 
 function parseRows(payload: Uint8Array): Row[] {

@@ -11,11 +11,14 @@
  * route is refreshed.
  */
 
+import type { CommonOptions } from "../refetch/options.js";
+import { watchInput } from "../refetch/reader/input.js";
 import { Refetcher } from "../refetch/refetcher.js";
-import { warnNotLive } from "../refetch/verdict.js";
-import { hasDocumentFault } from "./flight.js";
+import { checkCopies, watchCopies } from "../refetch/status/copies.js";
+import { warnNotLive } from "../refetch/warnings.js";
+import { documentRows, hasDocumentFault } from "./flight.js";
 import { Refresh } from "./refresh.js";
-import { type Load, type Observer, observeRequests } from "./requests.js";
+import { type Load, type Observer, observeRouter } from "./requests.js";
 
 /** Bounds the subscriptions of a user who keeps navigating. */
 const RECORDINGS_MAX = 16;
@@ -25,6 +28,7 @@ const PREFETCH_PAUSE_MS = 2000;
 const SHOWN_RETRIES_MAX = 6;
 
 export class LiveRouter implements Observer {
+  #waitsForDrafts = false;
   /** Since the last refresh, which has emptied the router's caches. */
   #loads: Load[] = [];
   /** The `refresh` of each mounted `<Live />`. */
@@ -46,7 +50,8 @@ export class LiveRouter implements Observer {
   #search = location.search;
 
   constructor() {
-    observeRequests(this);
+    observeRouter(this);
+    watchInput();
   }
 
   get isRecording(): boolean {
@@ -66,18 +71,23 @@ export class LiveRouter implements Observer {
   }
 
   /** Returns the function that unmounts. */
-  mount(url: string, refresh: () => void): () => void {
-    this.#refetcher ??= new Refetcher(
-      url,
-      () => this.#startRefresh(),
-      () => this.#refresh?.isFailed === false,
-    );
+  mount({ url, drafts }: CommonOptions, refresh: () => void): () => void {
+    this.#waitsForDrafts = drafts === "wait";
+    if (drafts) watchCopies();
+    const refetcher: Refetcher =
+      this.#refetcher ??
+      new Refetcher(url, {
+        refetch: async () => this.#startRefresh(refetcher),
+        isBusy: () => this.#refresh?.isFailed === false,
+        waitsForDrafts: () => this.#waitsForDrafts,
+      });
+    this.#refetcher = refetcher;
     this.#mounted.push(refresh);
     return () => {
       this.#mounted = this.#mounted.filter((other) => other !== refresh);
       this.#hasGap = true;
       this.#refresh = undefined;
-      this.#refetcher?.fail();
+      this.#refetcher?.finish("cancelled");
       this.#follow();
     };
   }
@@ -91,7 +101,8 @@ export class LiveRouter implements Observer {
 
   /** The server has rendered the layout again, for the recording `id`. */
   noteRender(id: string | undefined): void {
-    if (this.#isFirstRender && id) this.#loads.push({ path: this.#path, id, hasLayouts: true });
+    if (this.#isFirstRender && id)
+      this.#loads.push({ path: this.#path, id, hasLayouts: true, rows: documentRows });
     this.#isFirstRender = false;
     const hasId = (load: Load) => id !== undefined && load.id === id;
     if (!this.#loads.some(hasId)) this.#hasGap = true;
@@ -129,15 +140,21 @@ export class LiveRouter implements Observer {
         this.#acceptRefresh(refresh);
       } else {
         this.#hasGap = true;
-        this.#refetcher?.fail();
+        this.#refetcher?.finish("cancelled");
       }
     });
   }
 
-  #acceptRefresh({ isFailed }: Refresh): void {
-    this.#loads = this.#loads.slice(this.#earlierLoads);
+  #acceptRefresh({ isFailed, refetcher }: Refresh): void {
+    const earlier = this.#loads.splice(0, this.#earlierLoads);
+    // Each response has its own recording's ID.
+    const rowsOf = (loads: Load[]) =>
+      loads.flatMap(({ id, rows }) => (id && rows ? rows().replaceAll(id, "") : [])).join("");
+    const before = rowsOf(earlier.filter(({ path }) => path === this.#path));
+    const after = rowsOf(this.#loads);
+    if (!isFailed) checkCopies(refetcher, before, after);
     this.#prefetchesResumeAt = performance.now() + PREFETCH_PAUSE_MS;
-    this.#follow();
+    this.#follow(!after || before !== after);
     // What has failed is not on the screen, or is new and shows its Suspense fallback.
     const retries = this.#shownRetries ?? (hasDocumentFault() ? 0 : SHOWN_RETRIES_MAX);
     this.#shownRetries = isFailed ? retries - 1 : SHOWN_RETRIES_MAX;
@@ -145,7 +162,7 @@ export class LiveRouter implements Observer {
     else for (const release of this.#withheld.splice(0)) release();
   }
 
-  #startRefresh(): void {
+  #startRefresh(refetcher: Refetcher): void {
     if (this.#refresh?.isFailed) {
       warnNotLive(
         "the page",
@@ -153,7 +170,7 @@ export class LiveRouter implements Observer {
         "its refresh fails, and is repeated; see the server's log",
       );
     }
-    const refresh = new Refresh((release) => {
+    const refresh = new Refresh(refetcher, (release) => {
       this.#withheld.push(release);
       if (refresh === this.#refresh) this.#refetcher?.fail();
     });
@@ -163,11 +180,11 @@ export class LiveRouter implements Observer {
     this.#mounted[0]?.();
   }
 
-  #follow(): void {
+  #follow(isChanged = true): void {
     if (!this.isRecording) this.#refetcher?.stop();
     // For the refetcher, `follow` would be the end of the refresh.
     if (!this.isRecording || this.#refresh) return;
-    this.#refetcher?.follow(this.#ids());
+    this.#refetcher?.follow(this.#ids(), isChanged);
     if (this.#hasGap) this.#refetcher?.signal("changed");
   }
 

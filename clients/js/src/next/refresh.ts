@@ -10,13 +10,13 @@
  * refresh replaces that transition.
  */
 
-import { backOff, isTemporary } from "../refetch/verdict.js";
+import type { Refetcher } from "../refetch/refetcher.js";
+import type { Send } from "../refetch/requests.js";
+import { type Reply, replyOf, verdictOf } from "../refetch/verdict.js";
 import { splitFaults } from "./flight.js";
 
 /** A refresh of a 404 page reloads it, which must not become a fast loop. */
 const RELOAD_AGE_MIN_MS = 30_000;
-
-export type Send = (changes?: RequestInit) => Promise<Response>;
 
 /** One call of `router.refresh()`. With parallel routes, it sends several requests. */
 export class Refresh {
@@ -24,12 +24,16 @@ export class Refresh {
   isShown = false;
   /** True if it lacks something that only another refresh can supply. */
   isFailed = false;
+  /** True if a Server Action has begun, whose result React shows only together with this. */
+  isAwaited = false;
+  readonly refetcher: Refetcher;
   readonly #onFailure: (release: () => void) => void;
   readonly #navigation: Promise<true>;
   #onNavigation = () => {};
 
   /** `release` passes the withheld errors to the router. */
-  constructor(onFailure: (release: () => void) => void) {
+  constructor(refetcher: Refetcher, onFailure: (release: () => void) => void) {
+    this.refetcher = refetcher;
     this.#onFailure = onFailure;
     this.#navigation = new Promise((resolve) => {
       this.#onNavigation = () => resolve(true);
@@ -40,29 +44,41 @@ export class Refresh {
     this.#onNavigation();
   }
 
-  async request(send: Send): Promise<Response> {
-    for (let failures = 0; ; failures++) {
-      const response = await this.#attempt(send);
-      if (response) return response;
-      if (await Promise.race([backOff(failures), this.#navigation])) break;
+  /** `canWait` is false if the router would queue the reader's actions behind this request. */
+  async request(send: Send, canWait: boolean): Promise<Response> {
+    const { refetcher } = this;
+    const findDraft = () => (canWait && !this.isAwaited ? refetcher.draft : undefined);
+    for (let failures = 0; ; ) {
+      const [reply, response] = await this.#attempt(send);
+      refetcher.endRetries(send);
+      if (response && !findDraft())
+        return response.status === 200 ? this.#withholdFaults(response) : response;
+      const pause = response
+        ? refetcher.waitForDraft(findDraft)
+        : refetcher.backOff(send, failures++, reply);
+      if (await Promise.race([pause, this.#navigation])) break;
     }
+    refetcher.endRetries(send);
     // The new route waits for the layouts of this request. A refresh of that route replaces them.
     this.#fail(() => {});
     return new Promise(() => {});
   }
 
-  /** Returns undefined after a failure that can be temporary. */
-  async #attempt(send: Send): Promise<Response | undefined> {
+  /** Returns no response after a failure that can be temporary. */
+  async #attempt(send: Send): Promise<[Reply, Response?]> {
     try {
       const response = await send();
       const isEarlyReload = response.status === 404 && performance.now() < RELOAD_AGE_MIN_MS;
-      if (isEarlyReload || isTemporary(response.status)) return undefined;
-      return response.status === 200 ? await this.#withholdFaults(response) : response;
+      const reply = replyOf(response);
+      if (isEarlyReload || verdictOf(reply) === "retried") return [reply];
+      // The body can be cut off, and a draft can begin while it arrives.
+      await response.clone().arrayBuffer();
+      return [reply, response];
     } catch (error) {
       // A redirect to another origin, such as a login page, fails in the same way as the network.
       const probe = await send({ redirect: "manual" }).catch(() => undefined);
       if (!(error instanceof TypeError) || probe?.type === "opaqueredirect") throw error;
-      return undefined;
+      return [{ status: 0 }];
     }
   }
 

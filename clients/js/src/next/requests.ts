@@ -1,8 +1,15 @@
 /** Adds our headers to the router's requests, for which Next.js has no hook but `fetch`. */
 
 import { headersFor, UNAVAILABLE } from "../refetch/headers.js";
-import { guardWrites } from "../refetch/write-guard.js";
-import type { Refresh, Send } from "./refresh.js";
+import {
+  isLocal,
+  type Observation,
+  observeRequests,
+  type Received,
+  type Send,
+  type SentRequest,
+} from "../refetch/requests.js";
+import type { Refresh } from "./refresh.js";
 
 const METADATA_ONLY_TREE = encodeURIComponent('["",{},null,"metadata-only"');
 
@@ -13,6 +20,8 @@ export interface Load {
   id: string | undefined;
   /** False if it has nothing that the router could show at another path. */
   hasLayouts: boolean;
+  /** Returns the response, once it has arrived. */
+  rows?: () => string;
 }
 
 export interface Observer {
@@ -26,55 +35,56 @@ export interface Observer {
   noteLoad(load: Load): void;
 }
 
-export function observeRequests(observer: Observer): void {
-  guardWrites();
-  const original = globalThis.fetch;
+export function observeRouter(observer: Observer): void {
   // The earlier cache does not prefetch after a refresh, and turns a failed prefetch into a reload.
   let hasSegmentCache = Number.parseInt(Reflect.get(globalThis, "next")?.version, 10) >= 16;
-  globalThis.fetch = (input, init) => {
-    const send = (changes?: RequestInit) =>
-      original(input, changes ? { ...init, ...changes } : init);
-    // The router passes a plain object.
-    const names = Object.keys(init?.headers ?? {}).map((name) => name.toLowerCase());
-    if (names.includes("next-action")) return send().then(noteRedirect);
-    if (!init || !names.includes("rsc") || input instanceof Request) return send();
-    return request(new URL(input, location.href), init, send);
-  };
+  observeRequests({ stage: "router", observe });
 
-  function noteRedirect(response: Response): Response {
-    const [target] = response.headers.get("x-action-redirect")?.split(";") ?? [];
-    if (!target) return response;
-    const path = new URL(target, location.href).pathname;
-    observer.noteLoad({ path, id: undefined, hasLayouts: true });
-    return response;
-  }
-
-  async function request(url: URL, init: RequestInit, send: Send): Promise<Response> {
-    const headers = new Headers(init.headers);
+  function observe({ url, headers, options }: SentRequest): Observation | undefined {
+    if (headers.has("next-action")) {
+      if (observer.refresh) observer.refresh.isAwaited = true;
+      return { onResponse: noteRedirect };
+    }
+    if (!headers.has("rsc")) return undefined;
     // Only its priority sets the prefetch of `<Link prefetch>` apart from a navigation.
-    const isPrefetch = headers.has("next-router-prefetch") || init.priority === "low";
+    const isPrefetch = headers.has("next-router-prefetch") || options.priority === "low";
     hasSegmentCache ||= headers.has("next-router-segment-prefetch");
     if (isPrefetch && hasSegmentCache && observer.declinesPrefetches) {
-      return new Response(null, { status: 503 });
+      return { send: async () => new Response(null, { status: 503 }) };
     }
-    const isRecorded = observer.isRecording && !isPrefetch && url.origin === location.origin;
+    const isRecorded = observer.isRecording && !isPrefetch && isLocal(url);
     const refresh = isRecorded && asksForAllLayouts(headers) ? observer.refresh : undefined;
-    const added = isRecorded ? headersFor(refresh !== undefined, observer.replaces) : {};
-    for (const [name, value] of Object.entries(added)) headers.set(name, value);
     if (!refresh && !isPrefetch) observer.refresh?.noteNavigation();
-    const response = await (refresh
-      ? refresh.request((changes) => send({ headers, cache: "no-store", ...changes }))
-      : send({ headers }));
-    const isStatic =
-      response.headers.has("x-nextjs-prerender") ||
-      headers.get("next-router-segment-prefetch") === "/_tree";
-    if (!response.ok || (isPrefetch && isStatic)) return response;
-    observer.noteLoad({
-      path: new URL(response.url || url).pathname,
-      id: isRecorded ? (response.headers.get("Tidings-Recording") ?? UNAVAILABLE) : undefined,
-      hasLayouts: !headers.get("next-router-state-tree")?.startsWith(METADATA_ONLY_TREE),
-    });
-    return response;
+    const send = async (sendOriginal: Send) => {
+      const response = await (refresh?.request(sendOriginal, hasSegmentCache) ?? sendOriginal());
+      const isStatic =
+        response.headers.has("x-nextjs-prerender") ||
+        headers.get("next-router-segment-prefetch") === "/_tree";
+      if (!response.ok || (isPrefetch && isStatic)) return response;
+      const load: Load = {
+        path: new URL(response.url || url).pathname,
+        id: isRecorded ? (response.headers.get("Tidings-Recording") ?? UNAVAILABLE) : undefined,
+        hasLayouts: !headers.get("next-router-state-tree")?.startsWith(METADATA_ONLY_TREE),
+      };
+      const keepRows = (text: string) => Object.assign(load, { rows: () => text });
+      const reading =
+        isRecorded &&
+        response
+          .clone()
+          .text()
+          .then(keepRows, () => {});
+      if (refresh?.isFailed === false) await reading;
+      observer.noteLoad(load);
+      return response;
+    };
+    return { headers: isRecorded ? headersFor(refresh, observer.replaces) : undefined, send };
+  }
+
+  function noteRedirect({ header }: Received): void {
+    const [target] = header?.("x-action-redirect")?.split(";") ?? [];
+    if (!target) return;
+    const path = new URL(target, location.href).pathname;
+    observer.noteLoad({ path, id: undefined, hasLayouts: true });
   }
 }
 

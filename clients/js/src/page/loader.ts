@@ -5,6 +5,7 @@
  * It blocks rendering, so it only collects. The script does the thinking.
  */
 
+import { TRACE } from "../refetch/dom.js";
 import { watchOwnRequests } from "./data/requests.js";
 import { watchResponses } from "./fragments/responses.js";
 import { markShadowHosts } from "./safety/shadow-hosts.js";
@@ -13,7 +14,6 @@ import {
   COPY,
   nodesInOrder,
   type QueryMethod,
-  TRACE,
   type Trace,
   traceSetup,
 } from "./trace.js";

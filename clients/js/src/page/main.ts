@@ -3,14 +3,13 @@
  * when to refetch and to reload, and `view.ts`, which shows a response.
  */
 
+import { untraced } from "../refetch/dom.js";
 import { finishReload } from "../refetch/status/reload.js";
-import { guardWrites } from "../refetch/write-guard.js";
 import { reportTurboWrites } from "./libraries.js";
 import { LivePage } from "./page.js";
 import { watchSubmittedForms } from "./reader/flash.js";
+import { watchOpening } from "./reader/in-use.js";
 import { watchInput } from "./reader/input.js";
-import { watchFolded } from "./reader/unfolded.js";
-import { untraced } from "./trace.js";
 
 /** Turbo and htmx run the script again with each page that they load. */
 const STARTED = Symbol.for("tidings.page");
@@ -22,10 +21,9 @@ if (!(STARTED in globalThis)) {
     finishReload();
     new LivePage(new URL("../..", src).href).start();
   };
-  untraced(guardWrites);
   reportTurboWrites();
-  watchInput();
-  watchFolded();
+  untraced(watchInput);
+  watchOpening();
   watchSubmittedForms();
   // This precedes deferred scripts and DOMContentLoaded, which may change the page.
   if (document.readyState !== "loading") start();

@@ -1,42 +1,31 @@
 /**
- * Keeps a document live: follows its recording, refetches its URL when the scheduler allows, and
+ * Keeps a document live: follows its recording, shows the responses to its refetches, and
  * starts anew when Turbo, htmx or the History API has made it another page.
  */
 
 import { childrenOf, dispatch, onEvents } from "../refetch/dom.js";
-import { Follower } from "../refetch/follower.js";
 import { headersFor } from "../refetch/headers.js";
-import { type Reason, Scheduler } from "../refetch/scheduler.js";
-import { sharedSocket } from "../refetch/socket.js";
+import { endListeners } from "../refetch/reader/input.js";
+import { pauseMs } from "../refetch/reader/use.js";
+import { Refetcher } from "../refetch/refetcher.js";
+import type { Reason } from "../refetch/scheduler.js";
 import { type Hazard, hazard } from "../refetch/status/hazard.js";
-import { Status } from "../refetch/status/notice.js";
 import { mayShowRefusal } from "../refetch/status/reload.js";
 import { Reloader } from "../refetch/status/reloader.js";
+import { report } from "../refetch/status/status.js";
+import { onWrite } from "../refetch/write-guard.js";
 import { DataSources } from "./data/sources.js";
 import { Fragments } from "./fragments/fragments.js";
 import { RESPONSE_EVENTS, watchRequests, watchResponses } from "./fragments/responses.js";
 import { swapOf } from "./fragments/swap.js";
-import {
-  isSubmitting,
-  isTurboVisiting,
-  isWholePageLeftToFramework,
-  watchSubmissions,
-} from "./libraries.js";
+import { isSubmitting, isTurboVisiting, isWholePageLeftToFramework } from "./libraries.js";
 import { notePolling } from "./morph/adopt.js";
 import { baseOf } from "./morph/links.js";
 import { PageView, regionsOf } from "./page-view.js";
 import { Reader } from "./reader/state.js";
-import {
-  fetchAgain,
-  parse,
-  type Result,
-  recordingOf,
-  reportFailure,
-  setRecording,
-} from "./response.js";
-import { renewTokens, takeTurn } from "./session.js";
+import { fetchAgain, parse, recordingOf, setRecording } from "./response.js";
+import { renewTokens } from "./session.js";
 import { currentTrace, traceSetup } from "./trace.js";
-import { reportUnchanged } from "./unchanged.js";
 import type { Host, View } from "./view.js";
 import { Visits } from "./visits.js";
 
@@ -47,15 +36,15 @@ const CATCH_UP_MS = 700;
 
 export class LivePage implements Host {
   reader = new Reader();
-  #reloader = new Reloader(this.reader, {
+  #reloader = new Reloader({
     recheck: () => this.#recheck(),
-    refetch: () => this.#signal("unsure"),
+    refetch: () => this.#refetchBeforeReload(),
+    isBusy: () => isSubmitting() || this.reader.hasUnsavedValues || this.#refetcher.isFailing,
   });
-  #status = new Status(this.reader);
   #visits = new Visits(this);
-  #scheduler = new Scheduler(Math.random);
   #serverUrl: string;
-  #follower: Follower;
+  /** Each page that the document shows has its own. */
+  #refetcher: Refetcher;
   #fragments: Fragments;
   #data: DataSources;
   /** Unset while the page is not live, or its first response is being looked for. */
@@ -68,21 +57,19 @@ export class LivePage implements Host {
   #frameUrl = "";
   /** False until a response has shown that the server has a live page at a URL that was pushed. */
   #isConfirmed = true;
-  /** Unset until the socket has either succeeded or failed. */
-  #isConnected: boolean | undefined;
-  #isFailing = false;
+  /** True if the next response could not be shown. Its request alone can mark a message as read. */
+  #isBlocked = false;
   /** Set if the page has stayed after a refusal, for the sake of a draft. */
   #refusal: Hazard | undefined;
   #request = new AbortController();
   /** Set while the page refreshes itself. */
-  #endTakeover: ((result: Result) => void) | undefined;
-  #refetchTimer = 0;
+  #takeoverTimer: number | undefined;
 
   constructor(serverUrl: string) {
     this.#serverUrl = serverUrl;
     this.#fragments = new Fragments(serverUrl, this);
     this.#data = new DataSources(serverUrl, this);
-    this.#follower = new Follower(serverUrl, (reason) => this.#signal(reason));
+    this.#refetcher = this.#createRefetcher();
   }
 
   start(): void {
@@ -91,12 +78,9 @@ export class LivePage implements Host {
     this.#watchLibraries();
     this.#watchReader();
     this.#data.start();
-    const socket = sharedSocket(this.#serverUrl);
-    // The socket can be that of an older bundle.
-    if (!socket.watch) this.#isConnected = true;
-    socket.watch?.((isConnected) => {
-      this.#isConnected = isConnected;
-      this.step();
+    // A sign-out must still remove the content.
+    onWrite(() => {
+      this.#isBlocked = false;
     });
     this.step();
   }
@@ -120,7 +104,7 @@ export class LivePage implements Host {
     new MutationObserver((records) => {
       const trace = currentTrace();
       const isSetUp = trace && (!trace.isOn || trace.round > 0);
-      if (isSetUp && this.reader.pauseMs <= 0) notePolling(records);
+      if (isSetUp && pauseMs() <= 0) notePolling(records);
       advance();
     }).observe(document, options);
     const { navigation } = globalThis as { navigation?: EventTarget };
@@ -133,7 +117,7 @@ export class LivePage implements Host {
   #watchLibraries(): void {
     watchRequests(({ url, headers }) => {
       if (!this.#isTakenOver(url)) return;
-      Object.assign(headers, headersFor(true, this.#follower.signalled[0]));
+      Object.assign(headers, headersFor(true, this.#refetcher.signalled[0]));
     });
     const responses = currentTrace()?.responses ?? [];
     if (!currentTrace()) watchResponses(responses);
@@ -163,7 +147,7 @@ export class LivePage implements Host {
     };
     let timer = 0;
     onEvents(["change", "reset", "submit"], () => setTimeout(catchUp));
-    watchSubmissions(() => setTimeout(catchUp));
+    endListeners.add(() => setTimeout(catchUp));
     onEvents(["click", "keyup", "focusout", "close", "ended", ...RESPONSE_EVENTS], () => {
       clearTimeout(timer);
       timer = setTimeout(catchUp, CATCH_UP_MS);
@@ -174,9 +158,24 @@ export class LivePage implements Host {
     return this.#view ? [this.#view, ...this.#fragments.all.map((fragment) => fragment.view)] : [];
   }
 
-  #signal(reason: Reason): void {
-    this.#scheduler.signal(reason, performance.now());
-    this.#advance();
+  #createRefetcher(): Refetcher {
+    const refetcher: Refetcher = new Refetcher(this.#serverUrl, {
+      isBusy: () => {
+        if (this.#isBlocked || this.#reloader.isLeaving || isTurboVisiting()) return true;
+        // Neither `connectPage` nor, in some browsers, `pushState` causes an event.
+        this.#advance();
+        return refetcher !== this.#refetcher || this.#opening !== undefined;
+      },
+      delegate: (reason) => this.#offerRefetch(reason),
+      refetch: (reason) => this.#load(reason).finally(() => this.step()),
+    });
+    return refetcher;
+  }
+
+  /** A reload must not end in an error page, so the application has to respond just before it. */
+  #refetchBeforeReload(): void {
+    this.#isBlocked = false;
+    this.#refetcher.signal("unsure");
   }
 
   /** No event tells that a tooltip has gone. */
@@ -186,9 +185,8 @@ export class LivePage implements Host {
     this.step();
   }
 
-  /** Notices another page, and starts a refetch or sets its timer. Runs after every mutation. */
+  /** Notices another page. Runs after every mutation. */
   #advance(): void {
-    clearTimeout(this.#refetchTimer);
     if (isTurboVisiting()) return;
     if (isWholePageLeftToFramework()) {
       if (this.#view || this.#opening) this.#close();
@@ -197,42 +195,34 @@ export class LivePage implements Host {
     const id = recordingOf(document);
     // A frame that advances the URL also brings its own head, but the rest of the page stays.
     const isFrameVisit = () =>
-      this.#view && this.#frameUrl === pageUrl() && baseOf(document.body) && !this.#endTakeover;
-    if (id !== this.#id && isFrameVisit()) this.#openPushedUrl();
+      this.#view && this.#frameUrl === pageUrl() && baseOf(document.body) && !this.#takeoverTimer;
+    // Unlike Turbo's, the requests of other libraries need not have asked for the tag.
+    const hasLostTag = id === undefined && this.#id !== undefined && !("Turbo" in globalThis);
+    if (hasLostTag || (id !== this.#id && isFrameVisit())) this.#openPushedUrl();
     else if (id !== this.#id) this.#open(id);
     if (this.#opening) return;
     if (this.#view) this.#fragments.step(this.#view.base);
     else this.#fragments.stop();
     if (this.#id !== undefined && pageUrl() !== this.#url) this.#openPushedUrl();
-    const dueAt = this.#scheduler.dueAt;
-    if (dueAt === undefined || document.hidden || this.#reloader.isLeaving) return;
-    const delayMs = dueAt - performance.now();
-    if (delayMs > 0) this.#refetchTimer = setTimeout(() => this.#advance(), delayMs);
-    else this.#refetch();
   }
 
   /** Reloads the page if it has a hazard and may be reloaded, and otherwise publishes its state. */
   #resolveHazards(): void {
     if (this.#opening || isTurboVisiting()) return;
     const hazards = [...this.#views(), this.#data].flatMap((part) => part.hazards);
-    this.#reloader.consider(this.#isFailing ? [] : hazards);
-    // Firefox closes the socket as soon as a navigation begins.
-    if (this.#reloader.isLeaving) return;
-    const [first = this.#refusal] = hazards;
-    const isFailing = this.#isFailing || this.#fragments.all.some((fragment) => fragment.isFailing);
-    if (first) this.#status.set("stale", first);
-    else if (!this.#view || this.#isConnected === undefined) this.#status.set(undefined);
-    else this.#status.set(this.#isConnected && !isFailing ? "live" : "offline");
+    this.#reloader.consider(hazards);
+    report(this, this.#refusal && "stale", this.#refusal);
   }
 
   /** The recording is that of another URL, so only a refetch can tell what this one reads. */
   #openPushedUrl(): void {
     const view = this.#view;
     this.#close();
-    this.#follow("");
+    this.#setRecording("");
     this.#view = view ?? new PageView(this);
     this.#isConfirmed = false;
-    this.#scheduler.signal("unsure", performance.now());
+    this.#refetcher.follow([]);
+    this.#refetcher.signal("unsure");
   }
 
   /**
@@ -244,10 +234,12 @@ export class LivePage implements Host {
     const isNewPage = this.#url !== "" && !isRefresh && Boolean(id);
     if (this.#view) this.#view.swaps = this.#fragments.swaps;
     this.#close(isRefresh);
-    this.#follow(id);
+    this.#setRecording(id);
     if (isNewPage) this.reader.reset();
-    if (!isRefresh) this.#status.set(undefined);
     if (!id) return;
+    if (isRefresh) this.noteRefetch("changed");
+    else report(this, "opening");
+    this.#refetcher.follow([id]);
     const opening = isPartial
       ? Promise.resolve(new PageView(this))
       : this.#visits.enter(this.#url, id);
@@ -263,77 +255,71 @@ export class LivePage implements Host {
 
   /** Ends the present page. After a refresh by the page itself, its pace of refetches continues. */
   #close(isRefresh = false): void {
-    this.#endTakeover?.({ outcome: isRefresh ? "changed" : "failed" });
+    clearTimeout(this.#takeoverTimer);
     if (!isRefresh) {
       this.#request.abort();
-      this.#scheduler = new Scheduler(Math.random);
-      this.#follower.follow([]);
+      this.#refetcher.stop();
+      this.#refetcher = this.#createRefetcher();
+      this.#reloader.consider([]);
+      report(this, undefined);
     }
     if (this.#view) this.#visits.leave(this.#url, this.#id, this.#view);
     this.#url = pageUrl();
     this.#isConfirmed = true;
-    this.#isFailing = false;
-    this.#endTakeover = undefined;
+    this.#isBlocked = false;
+    this.#takeoverTimer = undefined;
     this.#opening = undefined;
     this.#refusal = undefined;
     this.#view = undefined;
   }
 
-  #follow(id: string | undefined): void {
-    setRecording(id ?? "");
-    this.#id = recordingOf(document);
-    this.#follower.follow(id ? [id] : []);
+  #setRecording(id: string | undefined): void {
+    if (id !== undefined) setRecording(id);
+    this.#id = id;
   }
 
   #isTakenOver(url: string): boolean {
-    return this.#endTakeover !== undefined && pageUrl(url) === this.#url;
+    return this.#takeoverTimer !== undefined && pageUrl(url) === this.#url;
   }
 
-  async #refetch(): Promise<void> {
-    const scheduler = this.#scheduler;
-    const reason = scheduler.start();
-    let running = new Promise<Result>((resolve) => {
-      this.#endTakeover = resolve;
-      setTimeout(resolve, TAKEOVER_TIMEOUT_MS, { outcome: "failed" });
-    });
-    if (dispatch(document, "tidings:refetch", { reason, url: this.#url })) {
-      this.#endTakeover = undefined;
-      running = this.#load(reason).catch(reportFailure);
-    } else {
-      Object.assign(currentTrace() ?? {}, { hasOwnSetup: true });
-    }
-    const { outcome, retryAfterMs } = await running;
-    scheduler.finish(outcome, performance.now(), retryAfterMs);
-    if (scheduler === this.#scheduler) {
-      this.#endTakeover = undefined;
-      this.#isFailing = outcome === "failed";
-      if (!this.#isFailing) this.noteRefetch(reason);
-    }
-    this.step();
+  /** Returns true if the page refreshes itself. */
+  #offerRefetch(reason: Reason): boolean {
+    const endTakeover = () => {
+      clearTimeout(this.#takeoverTimer);
+      this.#takeoverTimer = undefined;
+    };
+    this.#takeoverTimer = setTimeout(() => {
+      endTakeover();
+      this.#refetcher.fail();
+    }, TAKEOVER_TIMEOUT_MS);
+    const isTakenOver = !dispatch(document, "tidings:refetch", { reason, url: this.#url });
+    if (isTakenOver) Object.assign(currentTrace() ?? {}, { hasOwnSetup: true });
+    else endTakeover();
+    return isTakenOver;
   }
 
-  async #load(reason: Reason): Promise<Result> {
+  async #load(reason: Reason): Promise<void> {
+    const refetcher = this.#refetcher;
     const request = new AbortController();
     this.#request = request;
-    const [replaces] = this.#follower.signalled;
-    const send = () => fetchAgain(this.#url, request, replaces);
-    const { response, text, isHtml, failure } = await takeTurn(send);
+    const [replaces] = refetcher.signalled;
+    const { response, text, isHtml, failure } = await fetchAgain(this.#url, request, replaces);
     this.#advance();
-    if (request.signal.aborted || isTurboVisiting() || !this.#view) return { outcome: "failed" };
+    if (request.signal.aborted || isTurboVisiting() || !this.#view)
+      return refetcher.finish("cancelled");
 
     const { ok, status } = response;
     const next = isHtml ? parse(text) : undefined;
     const id = next && (response.headers.get("Tidings-Recording") ?? recordingOf(next));
     if (!this.#isConfirmed && !id && (ok || [400, 404, 405].includes(status))) {
       // The URL means something only to the page's own scripts.
-      this.#open("");
-      return { outcome: "unchanged" };
+      return this.#open("");
     }
-    if (failure) return failure;
+    if (failure) return refetcher.fail(failure);
     if (!next || this.#view.isSignedOut(next)) {
       if (next) this.#showRefusal(hazard("user", document.body, "is now for another user"));
       else if (!ok) this.#showRefusal(hazard("refused", document.body, "is no longer served"));
-      return { outcome: "failed" };
+      return refetcher.fail();
     }
     // A script that pushes a URL can have put that URL's content into the page.
     if (!this.#isConfirmed && !liveRegions().some(hasOwnedContent)) this.#view = new PageView(this);
@@ -345,13 +331,13 @@ export class LivePage implements Host {
     if (response.headers.has("Tidings-Recorder")) renewTokens(next);
     const isChanged = this.#view.showPage(next);
     if (mayRebase) this.#view = this.#view.rebase(this, next) ?? this.#view;
-    this.#follow(id);
-    if (!isChanged) reportUnchanged(this.#serverUrl, replaces);
+    this.#isBlocked = this.#view.isBlocked;
+    this.#setRecording(id ?? "");
+    refetcher.follow(id ? [id] : [], isChanged);
     if (!id) {
       console.warn(`Tidings: the response from ${this.#url} has no recording; polling for one`);
-      this.#scheduler.signal("expired", performance.now());
+      refetcher.signal("expired");
     }
-    return { outcome: isChanged ? "changed" : "unchanged" };
   }
 
   /** Removes the content, and lets the browser show what the URL has now, unless text is unsaved. */

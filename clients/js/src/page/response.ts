@@ -2,18 +2,13 @@
 
 import { selectAll } from "../refetch/dom.js";
 import { headersFor } from "../refetch/headers.js";
-import { REFETCH_TIMEOUT_MS, RETRY_AFTER_MAX_MS } from "../refetch/limits.js";
-import type { Outcome } from "../refetch/scheduler.js";
+import { REFETCH_TIMEOUT_MS } from "../refetch/refetcher.js";
+import { type Reply, replyOf, verdictOf } from "../refetch/verdict.js";
 import { trustedPolicy } from "./trusted-types.js";
 
 const META = 'meta[name="tidings-recording"]';
 const USER = "data-tidings-user";
 export const REFETCH_HEADERS = { "Tidings-Refetch": "1" };
-
-export interface Result {
-  outcome: Outcome;
-  retryAfterMs?: number;
-}
 
 export interface Fetched {
   response: Response;
@@ -21,7 +16,7 @@ export interface Fetched {
   /** True if the response is a success with HTML. */
   isHtml: boolean;
   /** Set if the request should be repeated later. */
-  failure: Result | undefined;
+  failure: Reply | undefined;
 }
 
 export async function fetchAgain(
@@ -36,16 +31,10 @@ export async function fetchAgain(
   if (!headers.has("Accept")) headers.set("Accept", "text/html");
   const options = { cache: "no-store", headers, signal: request.signal } as const;
   const { response, text } = await fetchWhole(url, { ...options, redirect: "manual" });
-  const { ok, status } = response;
-  const isHtml = ok && /html/i.test(response.headers.get("Content-Type") ?? "");
-  const isTransient =
-    status >= 500 || [408, 425, 429].includes(status) || (await isFromProxy(response, options));
-  return {
-    response,
-    text,
-    isHtml,
-    failure: isTransient ? { outcome: "failed", retryAfterMs: retryAfterOf(response) } : undefined,
-  };
+  const reply = replyOf(response);
+  const isHtml = response.ok && /html/i.test(response.headers.get("Content-Type") ?? "");
+  const isTemporary = verdictOf(reply) === "retried" || (await isFromProxy(response, options));
+  return { response, text, isHtml, failure: isTemporary ? reply : undefined };
 }
 
 /**
@@ -83,17 +72,6 @@ async function isFromProxy(response: Response, options: RequestInit): Promise<bo
   if (response.type !== "opaqueredirect") return isUnmarked(response);
   // A redirect's headers are hidden, so its destination decides. Another origin is a sign-in.
   return fetch(response.url, { ...options, mode: "same-origin" }).then(isUnmarked, () => false);
-}
-
-export function reportFailure(error: Error): Result {
-  if (error.name !== "AbortError") console.warn("Tidings: the refetch failed:", error);
-  return { outcome: "failed" };
-}
-
-function retryAfterOf(response: Response): number {
-  const value = response.headers.get("Retry-After") ?? "";
-  const delayMs = Number(value) * 1000 || Date.parse(value) - Date.now() || 0;
-  return Math.min(delayMs, RETRY_AFTER_MAX_MS);
 }
 
 /** Reads the HTML of a response. The nonces that it declares become those of this document. */
@@ -136,7 +114,7 @@ export function recordingOf(root: ParentNode): string | undefined {
 
 /** Keeps the ID with the content, which Turbo and htmx store for the Back button. */
 export function setRecording(id: string): void {
-  if (id && recordingOf(document) === undefined) {
+  if (recordingOf(document) === undefined) {
     const meta = document.createElement("meta");
     meta.name = "tidings-recording";
     document.head.append(meta);

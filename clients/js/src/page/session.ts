@@ -4,24 +4,8 @@
  */
 
 import { selectAll } from "../refetch/dom.js";
-import { TURN_MAX_MS } from "../refetch/limits.js";
 import { isToken } from "./morph/digest.js";
 import { acceptState } from "./reader/input.js";
-
-/**
- * Calls `send` after the refetches of other tabs. Otherwise each would start a session of its own,
- * of which only one keeps its cookie. Only secure contexts have locks.
- */
-export async function takeTurn<Result>(send: () => Promise<Result>): Promise<Result> {
-  let sent: Promise<Result> | undefined;
-  const sendOnce = () => (sent ??= send());
-  try {
-    const signal = AbortSignal.timeout(TURN_MAX_MS);
-    return await navigator.locks.request("tidings.refetch", { signal }, sendOnce);
-  } catch {
-    return sendOnce();
-  }
-}
 
 /** Copies the CSRF tokens of `next` into the page, also into edited forms and outside regions. */
 export function renewTokens(next: Element): void {

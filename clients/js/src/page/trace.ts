@@ -5,9 +5,9 @@
  * releases. Members can be added to `Trace`, but none may change its meaning.
  */
 
+import { TRACE } from "../refetch/dom.js";
 import type { SentRequest } from "./data/requests.js";
 
-export const TRACE = Symbol.for("tidings.trace");
 /** Holds a copy of `<html>` from the end of parsing. Loaders without a trace provide it too. */
 export const COPY = Symbol.for("tidings.copy");
 
@@ -49,18 +49,6 @@ export interface Trace {
 
 export function currentTrace(): Trace | undefined {
   return Reflect.get(globalThis, TRACE);
-}
-
-/** Runs our own code, which must not be taken for the page's. */
-export function untraced<T>(run: () => T): T {
-  const trace = currentTrace();
-  if (!trace?.isOn) return run();
-  trace.isOn = false;
-  try {
-    return run();
-  } finally {
-    trace.isOn = true;
-  }
 }
 
 /** Leaves time for setup that waits for a timer or an imported module. */

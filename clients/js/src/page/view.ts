@@ -10,6 +10,7 @@
  */
 
 import { childrenOf, dispatch, isContent } from "../refetch/dom.js";
+import { disregard } from "../refetch/reader/use.js";
 import type { Reason } from "../refetch/scheduler.js";
 import type { Cause, Hazard } from "../refetch/status/hazard.js";
 import {
@@ -68,6 +69,7 @@ export class View {
   /** The latest response, while a part of it is held. */
   #waiting: Rendering | undefined;
   #held: Hazard[] = [];
+  #isBlocked = false;
   /** What an update has left wrong. Only a reload repairs it. */
   #damage: Hazard | undefined;
 
@@ -77,6 +79,11 @@ export class View {
 
   get hazards(): Hazard[] {
     return this.#damage ? [this.#damage, ...this.#held] : this.#held;
+  }
+
+  /** True if only a reload can show anything of a further response. */
+  get isBlocked(): boolean {
+    return this.#isBlocked;
   }
 
   /** Returns true if the content differs from that of the previous response. */
@@ -104,7 +111,7 @@ export class View {
 
   #announce(): void {
     const detail = { isPostponed: this.#waiting !== undefined };
-    this.#host.reader.disregard(() => dispatch(document, "tidings:updated", detail));
+    disregard(() => dispatch(document, "tidings:updated", detail));
   }
 
   /** Returns true if it has changed the page. */
@@ -133,6 +140,9 @@ export class View {
     if (!mayTry) review.holdWhatNeedsSetup();
     this.#held = [...review.held.values(), ...(rendering.hazard ? [rendering.hazard] : [])];
     this.#waiting = review.held.size ? rendering : undefined;
+    const needsReload = (hazard?: Hazard) => hazard && !TEMPORARY_CAUSES.includes(hazard.cause);
+    const blocked = changes.filter((change) => needsReload(review.held.get(change)));
+    this.#isBlocked = blocked.length === rendering.regions.length;
 
     const held = new Set(review.held.keys());
     const applied = changes.filter((change) => hasEffect(change, held));
@@ -140,7 +150,7 @@ export class View {
     const regions = applied.map((change) => change.live as Element);
     const findResizedBox = watchBoxes(applied.flatMap(flatten));
     beginRound();
-    this.#host.reader.disregard(() => {
+    disregard(() => {
       const added: Element[] = [];
       const updated: Element[] = [];
       const onChange = (element: Element, isNew: boolean) =>

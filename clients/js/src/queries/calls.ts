@@ -12,8 +12,8 @@
  * A call that follows too many requests costs a refetch. One that follows too few misses a change.
  */
 
-import type { PageRequest } from "../reads/options.js";
-import { UNAVAILABLE } from "../refetch/headers.js";
+import type { PageRequest } from "../refetch/options.js";
+import type { Reply } from "../refetch/verdict.js";
 
 /** One request, or one operation in a batch of tRPC. */
 export interface Exchange {
@@ -34,15 +34,7 @@ export interface Exchange {
   readonly errors: unknown[];
 }
 
-export interface Reply {
-  /** Zero after a network error. */
-  status: number;
-  /** The recording, as `ID` or `ID/PART`. */
-  id?: string | null | undefined;
-  /** Unset if its `fetch` was captured before ours existed. */
-  header?: (name: string) => string | null | undefined;
-}
-
+/** It has no `header` if its `fetch` was captured before ours existed. */
 export type Completed = Exchange & Reply & { endedAt: number };
 
 interface Activity {
@@ -101,14 +93,13 @@ export class Call {
   }
 
   /**
-   * Returns what `work` does. `previous` is the call that returned what the same key and page show
-   * now. `onEnd` precedes the caller's handlers of the result.
+   * Runs `work`, and finds its requests. `previous` is the call that returned what the same key and
+   * page show now. `outcome` has settled.
    */
   async run<Result>(
     previous: Call | undefined,
     work: () => Result,
-    onEnd: (isFailed: boolean) => void,
-  ): Promise<Result> {
+  ): Promise<{ outcome: Promise<Result>; isFailed: boolean }> {
     this.exchanges = [];
     this.urls = previous?.urls;
     this.baseline = previous?.baseline ?? [];
@@ -122,17 +113,7 @@ export class Call {
     });
     activity.inFlight.delete(this);
     this.#attribute();
-    const isPlain = ({ id, header, errors }: Completed) => id && header && !errors[0];
-    const isLive = this.exchanges.length > 0 && this.exchanges.every(isPlain);
-    if (!this.urls || !(isFailed || isLive)) {
-      const mustRepeat = import("./review.js")
-        .then(({ review }) => review(this, previous, isFailed))
-        .catch(() => void this.ids.push(UNAVAILABLE));
-      // A first call can only get a warning, so its data need not wait for the module.
-      if (previous && (await mustRepeat)) return this.run(previous, work, onEnd);
-    }
-    onEnd(isFailed);
-    return outcome;
+    return { outcome, isFailed };
   }
 
   /** True if the application has refused it, so that a retry would not help. */
@@ -187,10 +168,6 @@ export function startExchange(url: string): Exchange | undefined {
 export function endExchange(exchange: Exchange, reply: Reply): void {
   const completed = { ...exchange, ...reply, endedAt: activity.clock++ };
   for (const call of activity.inFlight) call.exchanges.push(completed);
-}
-
-export function replyOf(status: number, header: (name: string) => Reply["id"]): Reply {
-  return { status, id: header("Tidings-Recording"), header };
 }
 
 /** A response's text or parsed JSON. */

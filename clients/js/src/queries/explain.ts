@@ -1,6 +1,6 @@
 /** Says in the browser's console why a key is not live. */
 
-import { warnNotLive, whyUnrecorded } from "../refetch/verdict.js";
+import { warnNotLive, whyUnrecorded } from "../refetch/warnings.js";
 import { activity, type Call } from "./calls.js";
 
 const CAPTURED =

@@ -1,20 +1,19 @@
 /** One key of a query library: it follows the calls whose results it shows, while it is in use. */
 
-import type { PageRequest } from "../reads/options.js";
-import { RETRY_AFTER_MAX_MS, TURN_MAX_MS } from "../refetch/limits.js";
+import { type CommonOptions, checkOptions, type PageRequest } from "../refetch/options.js";
 import { Refetcher } from "../refetch/refetcher.js";
+import { checkCopies, watchCopies } from "../refetch/status/copies.js";
+import { TURN_MAX_MS } from "../refetch/turns.js";
+import { FAULT_RETRIES, retryAfterMs } from "../refetch/verdict.js";
 import { isAnyTabWriting, WRITE_WAIT_MS } from "../refetch/write-guard.js";
 import { activity, Call } from "./calls.js";
-import { intercept, isWriting } from "./observe.js";
+import { isWriting, observeQueries } from "./observe.js";
+import { review } from "./review.js";
 
-export interface LiveOptions {
-  /** Where the browser reaches Tidings. */
-  url: string;
-  /** The origins of your API, besides that of the page. Only their requests are recorded. */
-  origins?: readonly string[] | undefined;
+export interface LiveOptions extends CommonOptions {
   /**
    * Which `POST`s are reads, if a query function sends them after an `await`, as many clients do
-   * internally. It must not accept a write. A page has one such function.
+   * internally. By default, GraphQL queries. It must not accept a write. A page has one such function.
    */
   isRead?: ((request: PageRequest) => boolean) | undefined;
 }
@@ -33,11 +32,13 @@ export interface Source {
 const turns = new Map<LiveKey, number>();
 
 /** Prepares the page for keys with these options. */
-export function configure({ url, origins = [], isRead }: LiveOptions): void {
-  if (!url) throw new TypeError("Tidings: set `url` to the server's URL");
+export function configure(options: LiveOptions): void {
+  checkOptions(options);
+  const { origins = [], isRead, drafts } = options;
+  if (drafts) watchCopies();
   for (const origin of origins) activity.origins.add(new URL(origin, location.href).origin);
   activity.isRead = isRead ?? activity.isRead;
-  intercept();
+  observeQueries();
 }
 
 export class LiveKey {
@@ -55,16 +56,17 @@ export class LiveKey {
   /** True if it may follow the requests of other keys, so that it is refetched alone. */
   #isAmbiguous = false;
   #isActive = false;
-  /** When the refetch that is due stops waiting for writes, which can follow without a pause. */
-  #writeDeadline: number | undefined;
 
-  constructor(url: string, source: Source) {
+  constructor({ url, drafts }: LiveOptions, source: Source) {
     this.#source = source;
-    this.#refetcher = new Refetcher(
-      url,
-      () => void this.#refetch(),
-      () => source.isBusy() || this.#waitsForWrite() || this.#waitsForTurn(),
-    );
+    // Writes can follow each other without a pause.
+    const waitsForWrite = (waitedMs: number) =>
+      waitedMs < WRITE_WAIT_MS && (isWriting() || isAnyTabWriting());
+    this.#refetcher = new Refetcher(url, {
+      refetch: () => this.#refetch(),
+      isBusy: (waitedMs) => source.isBusy() || waitsForWrite(waitedMs) || this.#waitsForTurn(),
+      waitsForDrafts: () => drafts === "wait",
+    });
   }
 
   /** True if its last call was refused for good. After a 401, a retry can have a new token. */
@@ -73,17 +75,36 @@ export class LiveKey {
     return !!failure?.isRefused && failure.exchanges.every(({ status }) => status !== 401);
   }
 
+  /** True if a refetch has got `Retry-After`, which the library's own retries would ignore. */
+  get isThrottled(): boolean {
+    const failure = this.#failure;
+    return !!failure?.isRefetch && failure.exchanges.some((reply) => retryAfterMs(reply) > 0);
+  }
+
   /** Runs the query function of one page. `previous` is the call that the page shows now. */
-  call<Result>(
+  async call<Result>(
     previous: Call | undefined,
     work: () => Result,
     onEnd: (succeeded: Call | undefined) => void,
   ): Promise<Result> {
-    const call = new Call(this.#source.key, this.isRefetching, this.#refetcher.signalled);
-    return call.run(previous, work, (isFailed) => {
-      this.#failure = isFailed ? call : undefined;
-      onEnd(isFailed ? undefined : call);
-    });
+    const refetcher = this.#refetcher;
+    const call = new Call(this.#source.key, this.isRefetching, refetcher.signalled);
+    for (let faults = 0; ; ) {
+      const { outcome, isFailed } = await call.run(previous, work);
+      const isFaulty = review(call, previous, isFailed);
+      refetcher.endRetries(call);
+      if (call.isRefetch && isFaulty && faults < FAULT_RETRIES) {
+        await refetcher.backOff(call, faults++, { status: 200 });
+      } else if (call.isRefetch && refetcher.draft) {
+        // Meanwhile, the application's own fetches must not wait.
+        this.isRefetching = false;
+        await refetcher.waitForDraft();
+      } else {
+        this.#failure = isFailed ? call : undefined;
+        onEnd(isFailed ? undefined : call);
+        return outcome;
+      }
+    }
   }
 
   /** Reports what the key shows. It does nothing if the calls are the same as before. */
@@ -91,6 +112,7 @@ export class LiveKey {
     const isSame = (call: Call | undefined, index: number) => call === this.#calls[index];
     if (calls.length === this.#calls.length && calls.every(isSame)) return;
     const isChanged = data !== this.#data;
+    if (calls.some((call) => call?.isRefetch)) checkCopies(this.#refetcher, this.#data, data);
     this.#calls = calls;
     this.#data = data;
     if (calls.length) this.#refusal = undefined;
@@ -113,9 +135,7 @@ export class LiveKey {
       this.#follow();
       return failure.isRefetch;
     }
-    const delaysS =
-      failure?.exchanges.map(({ header }) => Number(header?.("Retry-After")) || 0) ?? [];
-    this.#refetcher.fail(Math.min(1000 * Math.max(0, ...delaysS), RETRY_AFTER_MAX_MS));
+    this.#refetcher.fail(...(failure?.exchanges ?? []));
     return false;
   }
 
@@ -128,16 +148,10 @@ export class LiveKey {
   }
 
   #follow(isChanged = true): void {
-    this.#writeDeadline = undefined;
     if (!this.#isActive) return;
     const ids = [...this.#calls, this.#refusal].flatMap((call) => call?.ids ?? []);
     this.#refetcher.follow(ids, isChanged);
     if (this.#calls.includes(undefined)) this.#refetcher.signal("unsure");
-  }
-
-  #waitsForWrite(): boolean {
-    this.#writeDeadline ??= performance.now() + WRITE_WAIT_MS;
-    return (isWriting() || isAnyTabWriting()) && performance.now() < this.#writeDeadline;
   }
 
   #waitsForTurn(): boolean {
@@ -148,12 +162,11 @@ export class LiveKey {
 
   async #refetch(): Promise<void> {
     turns.set(this, performance.now() + TURN_MAX_MS);
-    this.#writeDeadline = undefined;
     this.isRefetching = true;
     await this.#source.refetch().catch(() => undefined);
     this.isRefetching = false;
     turns.delete(this);
     // Unless its outcome was reported, the library has cancelled it.
-    this.#refetcher.fail();
+    this.#refetcher.finish("cancelled");
   }
 }

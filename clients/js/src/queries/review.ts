@@ -1,25 +1,18 @@
 /**
- * Compares an unusual call with the previous one of its key: a call whose requests are uncertain,
- * lack a recording, or have GraphQL's `errors`. A page loads this module with the first such call.
+ * Compares a call with the previous one of its key, in case its requests are uncertain, lack a
+ * recording, or have GraphQL's `errors`.
  */
 
 import { UNAVAILABLE } from "../refetch/headers.js";
-import { backOff, hasGraphQLErrors } from "../refetch/verdict.js";
+import { hasGraphQLErrors } from "../refetch/verdict.js";
 import type { Call, Completed } from "./calls.js";
 import { explain } from "./explain.js";
 
-/** New errors in a response with status 200 can be lasting, so they are shown after about 6 s. */
-const FAULT_RETRIES = 3;
-
-/** How many refetches were repeated since each baseline. */
-const retries = new WeakMap<Completed[], number>();
-
-/** Corrects what `call` follows. Returns true, after a pause, if it must run again. */
-export async function review(
-  call: Call,
-  previous: Call | undefined,
-  isFailed: boolean,
-): Promise<boolean> {
+/** Corrects what `call` follows. Returns true if it has errors that the key has not had before. */
+export function review(call: Call, previous: Call | undefined, isFailed: boolean): boolean {
+  const isPlain = ({ id, header, errors }: Completed) => id && header && !errors[0];
+  const isLive = call.exchanges.length > 0 && call.exchanges.every(isPlain);
+  if (call.urls && (isFailed || isLive)) return false;
   const repeated = findRepetition(call.exchanges, previous?.urls);
   if (repeated) {
     call.exchanges = repeated;
@@ -40,12 +33,7 @@ export async function review(
   // The key asks until it has recovered.
   call.ids.push(UNAVAILABLE);
   call.baseline = baseline;
-
-  const count = retries.get(baseline) ?? 0;
-  if (!isFaulty || !call.isRefetch || count >= FAULT_RETRIES) return false;
-  retries.set(baseline, count + 1);
-  await backOff(count);
-  return true;
+  return isFaulty && previous.baseline === previous.exchanges;
 }
 
 /** Returns the requests that repeat `urls`, if the others cannot be those of the same call. */

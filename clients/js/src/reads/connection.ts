@@ -1,152 +1,254 @@
-/** One call of `connectPage`: subscribes to the page's reads, and decides when to refresh. */
+/** One call of `connectPage`: subscribes to the page's reads, and runs its refreshes. */
 
-import { REFETCH_TIMEOUT_MS } from "../refetch/limits.js";
-import { noteActivity, waitForRest } from "../refetch/quiet.js";
-import { type Outcome, type Reason, Scheduler } from "../refetch/scheduler.js";
+import { visibleText } from "../refetch/dom.js";
+import type { PageRequest } from "../refetch/options.js";
+import {
+  FOLLOW_UP_MS,
+  isQuiet,
+  noteActivity,
+  QUIET_MAX_MS,
+  waitForQuiet,
+} from "../refetch/quiet.js";
+import { currentRoute } from "../refetch/reader/use.js";
+import { Refetcher } from "../refetch/refetcher.js";
+import type { Reason } from "../refetch/scheduler.js";
 import { sharedSocket } from "../refetch/socket.js";
-import { warnNotLive } from "../refetch/verdict.js";
+import { report } from "../refetch/status/status.js";
+import { warnNotLive } from "../refetch/warnings.js";
+import { Fallback, outdatedHazard } from "./fallback.js";
 import {
   addRead,
   endRefresh,
   mayBeShownAt,
   type Read,
   type Reads,
+  shownReads,
   startRefresh,
 } from "./followed.js";
-import { ACK_MAX_MS, FOLLOW_UP_MS, NAVIGATION_MS } from "./limits.js";
-import type { PageOptions, PageRequest } from "./options.js";
+import { type ConnectOptions, noRefresh } from "./options.js";
 
-/** Those that are connected. */
-export const connections = new Set<Connection>();
+/** A page that navigates can first load code, and only then read. */
+const NAVIGATION_MS = 400;
+/** The server acknowledges a subscription within this time. */
+const ACK_MAX_MS = 5000;
 
 export class Connection {
-  readonly options: PageOptions;
+  readonly options: ConnectOptions;
   readonly reads: Reads = new Set();
+  readonly refetcher: Refetcher;
+  readonly fallback: Fallback | undefined;
+  readonly hasRefresh: boolean;
   /** The latest request for each target that waits to be repeated. */
   readonly held = new Map<string, PageRequest>();
-  /** The keys that the running refresh has read. Unset once the reader can have caused requests. */
-  keys: unknown[] | undefined;
-  /** True if the page has sent a read of its own since the last click, Back or rest. */
+  /** The running refresh. Unset once the reader can have caused requests. */
+  refresh: { keys: unknown[]; hasSentRequest: boolean } | undefined;
+  /** True if the page has sent a read of its own since the last click, Back or pause. */
   hasRead = false;
-  /** Aborted to disconnect. */
-  readonly signal: AbortSignal;
-  readonly #scheduler = new Scheduler(Math.random);
-  /** Where the page last came to rest. */
-  #path = "";
+  readonly #listening = new AbortController();
+  /** Where the page was last quiet. */
+  #route = "";
   #href = "";
-  #isRunning = false;
-  #timer = 0;
+  #batch = 0;
+  #isSettling = false;
+  #running: object | undefined;
+  /** True if a response has differed from its predecessor since the last refresh began. */
+  #isChanged = false;
 
-  constructor(options: PageOptions, signal: AbortSignal) {
+  constructor(options: ConnectOptions, hasMissedRequest: boolean) {
     this.options = options;
-    this.signal = signal;
-    const onNavigation = () => {
-      noteActivity(this, NAVIGATION_MS);
-      this.#step();
-    };
-    const onInput = ({ type }: Event) => {
-      if (type === "popstate") this.#path = "";
-      this.keys = undefined;
-      this.hasRead = false;
-      onNavigation();
-    };
-    const listening = { signal, capture: true };
-    addEventListener("click", onInput, listening);
-    addEventListener("popstate", onInput, listening);
-    globalThis.navigation?.addEventListener("currententrychange", onNavigation, listening);
-    document.addEventListener("visibilitychange", this.#step, listening);
-    onNavigation();
+    this.hasRefresh = (options.refresh ?? noRefresh) !== noRefresh;
+    this.refetcher = new Refetcher(options.url, {
+      refetch: (reason) => this.#refetch(reason),
+      isNeeded: () => [...this.reads].some((read) => read.signal),
+      isBusy: (waitedMs) => options.isBusy?.() || !isQuiet(waitedMs) || this.#isStarting(waitedMs),
+      waitsForDrafts: () => options.drafts === "wait" || Boolean(options.isBusy?.()),
+    });
+    this.refetcher.follow([]);
+    if (options.drafts || options.hasFallback || !this.hasRefresh)
+      this.fallback = new Fallback(this);
+    this.#watchNavigation();
+
+    const id = document.querySelector<HTMLMetaElement>("[name=tidings-recording]")?.content;
+    const followContent = () => (hasMissedRequest || hasContent()) && this.#followUnseen("unsure");
+    this.hasRead = Boolean(id);
+    if (id) this.follow({ target: "", id });
+    else if (document.readyState !== "loading") followContent();
+    else document.addEventListener("readystatechange", followContent, { once: true });
   }
 
-  /** With a `reason`, the read also needs a refresh. */
-  follow(read: Read, reason?: Reason): void {
+  get isClosed(): boolean {
+    return this.#listening.signal.aborted;
+  }
+
+  close(): void {
+    this.#listening.abort();
+    this.refetcher.stop();
+    for (const read of this.reads) read.stop?.();
+    this.reads.clear();
+    this.#checkOmitted();
+  }
+
+  /** Puts `read` in the place of `previous`. With a `reason`, it also needs a refresh. */
+  follow(read: Read, reason?: Reason, previous?: Read): void {
+    if (this.isClosed) return;
+    const isSame = Boolean(read.body) && read.body === previous?.body;
+    this.#isChanged ||= !isSame;
+    if (isSame && previous?.signal && previous.id) this.refetcher.reportUnchanged(previous.id);
     addRead(this.reads, read);
     if (read.id) {
       const unsubscribe = sharedSocket(this.options.url).subscribe(read.id, (event) => {
-        if (event !== "ack" && this.reads.has(read) && !read.idle) this.#signal(read, event);
+        if (event !== "ack" && this.reads.has(read) && !read.idle) this.signal(read, event);
       });
       // Its results stay followed until the recording that replaces it is acknowledged.
       read.stop = () => setTimeout(unsubscribe, ACK_MAX_MS);
     }
-    if (reason) this.#signal(read, reason);
-    this.#step();
+    if (reason) this.signal(read, reason);
+    this.#settle();
   }
 
-  #signal(read: Read, reason: Reason): void {
-    read.isSignalled = true;
-    this.#scheduler.signal(reason, performance.now());
-    this.#step();
+  signal(read: Read, reason: Reason): void {
+    if (read.signal !== "changed") read.signal = reason;
+    this.fallback?.noteSignal(read);
+    this.refetcher.signal(reason);
   }
 
-  /** Waits until the page is at rest, and then starts a refresh that is due, or sets its timer. */
-  readonly #step = async (): Promise<void> => {
-    if (this.#isRunning) return;
-    clearTimeout(this.#timer);
-    this.#isRunning = true;
-    await waitForRest(() => !this.signal.aborted && this.options.isBusy?.());
+  /** For data whose request was not seen. Only a refresh can give it a recording. */
+  #followUnseen(reason: Reason): void {
+    if (this.hasRefresh) this.follow({ target: "" }, reason);
+  }
+
+  /** A refresh would take the first requests of an application for its own. */
+  #isStarting(waitedMs: number): boolean {
+    const isBlank = () => document.readyState !== "complete" || !visibleText().trim();
+    const hasResponse = [...this.reads].some((read) => read.target);
+    return Boolean(document.readyState) && waitedMs < QUIET_MAX_MS && !hasResponse && isBlank();
+  }
+
+  #watchNavigation(): void {
+    const onNavigation = () => {
+      noteActivity(this, NAVIGATION_MS);
+      this.#settle();
+    };
+    const onInput = ({ type }: Event) => {
+      this.refresh = undefined;
+      if (type === "input") return;
+      if (type === "popstate") this.#route = "";
+      else this.#endBatch();
+      this.hasRead = false;
+      onNavigation();
+    };
+    const options = { signal: this.#listening.signal, capture: true };
+    for (const type of ["click", "popstate", "input"]) addEventListener(type, onInput, options);
+    globalThis.navigation?.addEventListener("currententrychange", onNavigation, options);
+    onNavigation();
+  }
+
+  async #settle(): Promise<void> {
+    if (this.#isSettling) return;
+    this.#isSettling = true;
+    await waitForQuiet(() => !this.isClosed && (this.#running || this.options.isBusy?.()));
     this.#noteLocation();
-    this.#isRunning = false;
-    const delayMs = (this.#scheduler.dueAt ?? 0) - performance.now();
-    // The page's own reads can have replaced those that were signalled.
-    if (![...this.reads].some((read) => read.isSignalled)) this.#scheduler.cancel();
-    else if (delayMs > 0) this.#timer = setTimeout(this.#step, delayMs);
-    else if (!document.hidden && !this.signal.aborted) this.#refresh();
-  };
+    this.#isSettling = false;
+    this.#checkOmitted();
+  }
+
+  /** Without the fallback, the author has not asked for a reload or a notice. */
+  #checkOmitted(): void {
+    this.fallback?.scheduleCheck();
+    if (this.fallback) return;
+    const omitted = shownReads(this.reads, currentRoute(), "").find((read) => read.isOmitted);
+    report(this, omitted && "stale", omitted && { ...outdatedHazard(omitted), notice: "none" });
+  }
+
+  #endBatch(): void {
+    this.#batch++;
+    for (const read of this.reads) {
+      read.route ??= currentRoute();
+      read.batch ??= this.#batch;
+    }
+  }
 
   /** After a navigation, signals what a cache may have shown without a request. */
   #noteLocation(): void {
-    const { pathname, href } = location;
-    const isOtherPage = pathname !== this.#path;
-    const isAllCached = (isOtherPage || href !== this.#href) && !this.hasRead;
+    const route = currentRoute();
+    const isOtherPage = route !== this.#route;
+    const isAllCached = (isOtherPage || location.href !== this.#href) && !this.hasRead;
+    this.#route = route;
+    this.#href = location.href;
+    this.hasRead = false;
+    this.#endBatch();
     for (const read of this.reads) {
-      read.path ??= pathname;
-      const isCached = isAllCached || (isOtherPage && mayBeShownAt(read, pathname));
-      if (read.idle && isCached) this.#signal(read, "changed");
+      const isCached = isAllCached || (isOtherPage && mayBeShownAt(read, route));
+      if (read.idle && isCached) this.signal(read, "changed");
     }
     // The history can hold an older response than the one that is followed.
-    if (isOtherPage && isAllCached && !this.#hasKeys()) this.follow({ target: "" }, "changed");
-    this.#path = pathname;
-    this.#href = href;
-    this.hasRead = false;
+    if (isOtherPage && isAllCached && !this.#hasKeys()) this.#followUnseen("changed");
   }
 
-  /** False if there is no key to offer, so that a refresh must reload everything. */
-  #hasKeys(): unknown {
-    return this.options.key && this.reads.size;
+  /** False if there is no key to offer, so that a refresh must load everything. */
+  #hasKeys(): boolean {
+    return this.options.key !== undefined && this.reads.size > 0;
   }
 
-  /** A refresh lasts until its promise has settled, and its reads have ended or are held. */
-  async #refresh(): Promise<void> {
+  async #refetch(reason: Reason): Promise<void> {
     const { options, reads } = this;
-    const dueKeys = startRefresh(reads, options.key);
-    const sentKeys: unknown[] = [];
-    const deadline = performance.now() + REFETCH_TIMEOUT_MS;
-    let outcome: Outcome | undefined;
+    this.#noteLocation();
+    const dueKeys = startRefresh(reads, options.key !== undefined || !this.hasRefresh);
+    const refresh = { keys: [], hasSentRequest: false };
+    this.#running = refresh;
+    this.#isChanged = false;
+    const hasWorked =
+      !this.hasRefresh || (await this.#callRefresh(refresh, options.key && dueKeys));
+    const failures = (hasWorked && (await this.fallback?.repeatOmitted(reason))) || [];
+    // It has timed out, and another has begun.
+    if (this.#running !== refresh) return;
+    const hasFailed = !hasWorked || failures.length > 0;
+    endRefresh(reads, refresh.keys, hasFailed);
+    const isFollowing = this.fallback && [...reads].some((read) => read.target);
+    if (
+      this.hasRefresh &&
+      hasWorked &&
+      !refresh.hasSentRequest &&
+      !this.#hasKeys() &&
+      !isFollowing
+    ) {
+      warnNotLive("page", this.#route, "refresh sent no read");
+      // A router ignores a refresh until it has hydrated the page.
+      if (!reads.size) this.#followUnseen("expired");
+    }
+    this.#running = undefined;
+    if (hasFailed) this.refetcher.fail(...failures);
+    else this.refetcher.finish(this.#isChanged ? "changed" : "unchanged");
+    this.#settle();
+  }
+
+  /** Lasts until its promise has settled, and its reads have ended or are held. False if it throws. */
+  async #callRefresh(refresh: Connection["refresh"], keys: string[] | undefined): Promise<boolean> {
+    let hasWorked: boolean | undefined;
     const call = async () => {
       try {
-        await options.refresh((options.key && dueKeys) as string[]);
-        outcome = "changed";
+        await this.options.refresh?.(keys as string[]);
+        hasWorked = true;
       } catch (error) {
         console.warn("Tidings:", error);
-        outcome = "failed";
+        hasWorked = false;
+        this.refresh = undefined;
       }
     };
-    this.keys = sentKeys;
-    this.#isRunning = true;
-    this.#scheduler.start();
-    // A reload that returns nothing can send its requests a moment later.
-    noteActivity(sentKeys, FOLLOW_UP_MS);
+    this.refresh = refresh;
+    // A refresh that returns nothing can send its requests a moment later.
+    noteActivity(refresh, FOLLOW_UP_MS);
     call();
-    await waitForRest(() => !outcome && !this.held.size && performance.now() < deadline);
-    endRefresh(reads, sentKeys, outcome === "failed");
-    if (!sentKeys.length && !this.#hasKeys()) {
-      warnNotLive("page", this.#path, "refresh sent no read");
-      // A router ignores a refresh until it has hydrated the page.
-      if (!reads.size) this.follow({ target: "" }, "expired");
-    }
-    this.#scheduler.finish(outcome ?? "changed", performance.now());
-    this.keys = undefined;
-    this.#isRunning = false;
-    this.#step();
+    const isAwaited = () => this.#running === refresh && !this.held.size && !this.isClosed;
+    await waitForQuiet(() => hasWorked === undefined && isAwaited());
+    if (this.refresh === refresh) this.refresh = undefined;
+    return hasWorked ?? true;
   }
+}
+
+/** False for the empty document of a single-page application, which has no text and no JSON. */
+function hasContent(): boolean {
+  const mayHaveJson =
+    document.querySelector("script:not([src])") || document.body?.innerHTML.includes("{");
+  return Boolean(mayHaveJson || visibleText().trim());
 }

@@ -9,6 +9,12 @@
  * Following too much costs a refresh. Following too little misses a change.
  */
 
+import type { SentRequest } from "../refetch/requests.js";
+import type { Reason } from "../refetch/scheduler.js";
+import { allOf, parseJson, textsOf } from "../refetch/texts.js";
+
+/** Older responses are forgotten. A view with more requests than this is rare. */
+const BODIES_MAX = 200;
 /** Beyond this many reads, the idle ones are forgotten. Others become idle when they expire. */
 const READS_MAX = 1000;
 
@@ -24,13 +30,28 @@ export interface Read {
   fault?: "new" | "old" | undefined;
   /** True if it has worked only without our headers, as after a redirect to another origin. */
   isMoved?: boolean;
-  /** The page's path when it next came to rest. A router can read before it changes the URL. */
-  path?: string | undefined;
-  isSignalled?: boolean;
+  /** The page's route when it was next quiet. A router can read before it changes the URL. */
+  route?: string | undefined;
+  /** Shared by the reads that have no pause or click between them. */
+  batch?: number;
+  /** Set if the fallback may repeat it. */
+  request?: SentRequest | undefined;
+  /** The latest response, and the last one that the page is known to have shown. */
+  body?: string | undefined;
+  shownBody?: string | undefined;
+  signal?: Reason | undefined;
+  /** True if it was signalled while the page had no write of its own. */
+  hasOthersChange?: boolean;
+  /** True if only the fallback has received such a change. */
+  isOutdated?: boolean;
+  /** True while the page is requesting it again. */
+  isLoading?: boolean;
   /** True while a refresh is expected to repeat it. */
   isDue?: boolean;
   /** Set if a refresh has not repeated it: "replaced" if that sent another read with its key. */
   idle?: "unused" | "replaced";
+  /** True if it has become idle although its data had changed. */
+  isOmitted?: boolean;
   /** Ends its subscription. */
   stop?: () => void;
 }
@@ -49,12 +70,14 @@ export function addRead(reads: Reads, read: Read): void {
     }
   }
   reads.add(read);
+  const forgotten = { request: undefined, body: undefined, shownBody: undefined };
+  Object.assign([...reads].at(-BODIES_MAX) ?? {}, forgotten);
 }
 
 /** Returns the keys to reload. None means everything, as does each refresh without keys. */
-export function startRefresh(reads: Reads, hasKeys: unknown): string[] {
-  const hasUnseenData = [...reads].some((read) => read.isSignalled && !read.target);
-  const isDue = (read: Read) => !hasKeys || (hasUnseenData ? !read.target : read.isSignalled);
+export function startRefresh(reads: Reads, hasKeys: boolean): string[] {
+  const hasUnseenData = [...reads].some((read) => read.signal && !read.target);
+  const isDue = (read: Read) => !hasKeys || (hasUnseenData ? !read.target : read.signal);
   const due = [...reads].filter(isDue);
   for (const read of due) read.isDue = true;
   return [...new Set(due.flatMap((read) => read.key ?? []))];
@@ -65,7 +88,8 @@ export function endRefresh(reads: Reads, sentKeys: unknown[], hasFailed: boolean
   for (const read of reads) {
     if (read.isDue && !hasFailed) {
       read.idle = sentKeys.includes(read.key) ? "replaced" : "unused";
-      read.isSignalled = false;
+      read.isOmitted ||= read.signal === "changed";
+      read.signal = undefined;
       read.stop?.();
       if (!read.target) reads.delete(read);
     }
@@ -73,8 +97,36 @@ export function endRefresh(reads: Reads, sentKeys: unknown[], hasFailed: boolean
   }
 }
 
-/** True if a cache may show this idle read at `path`, although the page has read other things. */
-export function mayBeShownAt(read: Read, path: string): unknown {
+/** True if a cache may show this idle read at `route`, although the page has read other things. */
+export function mayBeShownAt(read: Read, route: string): boolean {
   // Offering a key that no component uses sends no request.
-  return read.path === path || (read.key && read.idle === "unused");
+  return read.route === route || (Boolean(read.key) && read.idle === "unused");
+}
+
+/**
+ * The repeatable reads that a page shows: the latest of each endpoint on its route, and any other
+ * that alone explains a part of its `text`, as that of a layout or of a list's first page does.
+ */
+export function shownReads(reads: Reads, route: string, text: string): Read[] {
+  const batchOf = (read: Read) => read.batch ?? Number.MAX_VALUE;
+  const latest = new Map<string, number>();
+  const explained = new Set<string>();
+  const newestFirst = [...reads].sort((left, right) => batchOf(right) - batchOf(left));
+  return newestFirst.filter((read) => {
+    if (!read.request) return false;
+    const endpoint = endpointOf(read.request);
+    if (!latest.has(endpoint)) latest.set(endpoint, batchOf(read));
+    const isLatest = (read.route ?? route) === route && latest.get(endpoint) === batchOf(read);
+    const texts = allOf(textsOf(text && read.shownBody)).filter(
+      (own) => !explained.has(own) && text.includes(own),
+    );
+    for (const own of texts) explained.add(own);
+    return isLatest || texts.length > 0;
+  });
+}
+
+/** GraphQL has one path for all its queries. */
+function endpointOf({ url, body }: SentRequest): string {
+  const { pathname, searchParams } = new URL(url);
+  return `${pathname} ${Object(parseJson(body)).operationName ?? searchParams.get("operationName")}`;
 }

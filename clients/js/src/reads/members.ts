@@ -1,5 +1,7 @@
 /** Finds the members in which responses differ. It has no I/O. */
 
+import { parseJson } from "../refetch/texts.js";
+
 /**
  * True if `after` differs from `before` in a member that `again`, a repetition of `after`, has
  * too. So the time of a response, or the ID of a request, is no change.
@@ -22,12 +24,4 @@ function membersOf(body: string): Map<string, unknown> {
   };
   visit(parseJson(body) ?? body, "");
   return members;
-}
-
-export function parseJson(text: string): unknown {
-  try {
-    return JSON.parse(text);
-  } catch {
-    return undefined;
-  }
 }

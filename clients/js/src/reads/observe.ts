@@ -5,106 +5,161 @@
  * |---|---|---|
  * | is part of a refresh | a network error or 5xx | it is repeated unseen, until the URL changes |
  * | is part of a refresh | a fault in a 200 | the same three times; then it is shown and polled |
+ * | is part of a refresh | nothing, but a draft has begun | it is repeated after the draft |
  * | is the page's own | either | the page sees it, and it is polled if it has worked before |
  * | has failed from the start | either | the page sees it |
  */
 
-import { GRAPHQL_MUTATION } from "../refetch/graphql.js";
+import { operationType } from "../refetch/graphql.js";
 import { headersFor } from "../refetch/headers.js";
-import { noteActivity } from "../refetch/quiet.js";
+import { FOLLOW_UP_MS, noteActivity } from "../refetch/quiet.js";
+import { findDraft } from "../refetch/reader/input.js";
 import {
-  backOff,
-  hasGraphQLErrors,
-  isTemporary,
-  sleep,
-  warnNotLive,
-  whyUnrecorded,
-} from "../refetch/verdict.js";
+  hasHeader,
+  isData,
+  isLocal,
+  type Observation,
+  type Received,
+  type SentRequest,
+} from "../refetch/requests.js";
+import { checkCopies } from "../refetch/status/copies.js";
+import { FAULT_RETRIES, hasGraphQLErrors, verdictOf } from "../refetch/verdict.js";
+import { warnNotLive, whyUnrecorded } from "../refetch/warnings.js";
 import type { Connection } from "./connection.js";
 import type { Read } from "./followed.js";
-import { FAULTY_BODY_RETRIES, FOLLOW_UP_MS } from "./limits.js";
-import type { PageRequest } from "./options.js";
-import type { Observation } from "./requests.js";
+import type { ConnectOptions } from "./options.js";
 
-/** Returns undefined unless it is a read. `body` stands for one that is not text. */
-export function observeRead(
-  connection: Connection,
-  request: PageRequest,
-  body: string,
-): Observation | undefined {
-  const { options, reads, held, keys, signal } = connection;
+/** Returns undefined unless it is a read. */
+export function observeRead(connection: Connection, request: SentRequest): Observation | undefined {
+  const { refresh } = connection;
   const { method, url } = request;
-  const isGet = method === "GET";
-  const isOwn = new URL(url).origin === location.origin;
-  const isRead = options.isRead ? options.isRead(request) === true : isGet && isOwn;
-  if (!isRead || GRAPHQL_MUTATION.test(body)) {
-    if (keys && isOwn && !isGet) {
-      keys.push(url);
+  const isAccepted = isRead(connection.options, request);
+  if (refresh && (isAccepted || (isLocal(url) && method !== "GET"))) {
+    refresh.hasSentRequest = true;
+    if (!isAccepted && method === "POST")
       warnNotLive(method, url, "if it is a read, add it to isRead");
+  }
+  return isAccepted ? new ObservedRead(connection, request) : undefined;
+}
+
+function isRead({ isRead, origins = [] }: ConnectOptions, request: SentRequest): boolean {
+  const { method, url, body } = request;
+  const type = method === "POST" ? operationType(body) : undefined;
+  if (isRead) return type !== "mutation" && isRead(request) === true;
+  const isListed = origins.some(
+    (own) => new URL(own, location.href).origin === new URL(url).origin,
+  );
+  return (isLocal(url) || isListed) && (method === "GET" || type === "query");
+}
+
+class ObservedRead implements Observation {
+  readonly headers: Record<string, string>;
+  readonly #connection: Connection;
+  readonly #request: SentRequest;
+  readonly #read: Read;
+  readonly #previous: Read | undefined;
+  readonly #isInRefresh: boolean;
+  readonly #href = location.href;
+  #failures = 0;
+
+  constructor(connection: Connection, request: SentRequest) {
+    const { options, reads, refresh } = connection;
+    const { method, url, body } = request;
+    const key = options.key?.(request);
+    // A body that cannot be compared makes each read a new one.
+    const isOpaque = Boolean(request.options.body) && !body;
+    const target = `${[key, method, url, isOpaque ? Math.random() : body]}`;
+    const previous = [...reads].findLast((read) => read.target === target);
+    this.#connection = connection;
+    this.#request = request;
+    this.#previous = previous;
+    this.#isInRefresh = refresh !== undefined;
+    this.#read = { target, key, headers: `${[...request.headers]}` };
+    // A query library refreshes the reads that it has marked.
+    if (!isOpaque && !hasHeader(request, "Tidings-Record")) this.#read.request = request;
+    // Only the application's recorder can confirm that a POST is a read. Earlier recorders ignore
+    // one unless it has `Tidings-Record: 1`.
+    this.headers =
+      method === "GET" ? headersFor(refresh, previous?.id) : headersFor(refresh && previous?.id);
+    if (previous) previous.isLoading = true;
+    if (refresh) refresh.keys.push(key);
+    else connection.hasRead = true;
+  }
+
+  onBody(reply: Received, body: string, canRepeat: boolean): Promise<void> | undefined {
+    const { refetcher, held, isClosed, options, fallback } = this.#connection;
+    const { target } = this.#read;
+    const previous = this.#previous;
+    const verdict = verdictOf(reply);
+    const hasFailed = verdict === "retried" || this.#isFaulty(reply, body);
+    const mayRecover =
+      verdict === "retried"
+        ? previous?.fault !== "old"
+        : reply.id && !previous?.fault && this.#failures < FAULT_RETRIES;
+    const isAwaited = canRepeat && this.#href === location.href && !isClosed;
+    noteActivity(this.#request, FOLLOW_UP_MS);
+    if (isAwaited && hasFailed && mayRecover) return this.#hold(reply);
+
+    refetcher.endRetries(this);
+    // A 4xx response leads to another page, as Inertia's 409 does after a deployment.
+    const endsPage = verdict === "refused" && (fallback || options.isBusy);
+    const find = () => (endsPage ? findDraft() : refetcher.draft);
+    if (isAwaited && find()) {
+      held.set(target, this.#request);
+      return refetcher.waitForDraft(find);
     }
+    if (held.get(target) === this.#request) held.delete(target);
+    if (previous) previous.isLoading = false;
+    // After a 304, the application keeps what an earlier response said.
+    if (reply.status !== 304) this.#follow(reply, body, hasFailed);
     return undefined;
   }
 
-  const key = options.key?.(request);
-  const target = `${[key, method, url, body]}`;
-  const headers = `${[...request.headers]}`;
-  const previous = [...reads].filter((read) => read.target === target).pop();
-  // Only the application's recorder can confirm that a POST is a read.
-  const isRepeatable = isGet || previous?.id;
-  const isRefetch = keys && isRepeatable;
-  // Earlier recorders ignore a POST unless it has `Tidings-Record: 1`.
-  const added = headersFor(isRefetch, isGet ? previous?.id : undefined);
-  const { href } = location;
-  let failures = 0;
-  if (keys) keys.push(key);
-  else connection.hasRead = true;
+  /** True if a response reports a fault in its body, or has lost its recording. */
+  #isFaulty({ status, id, isUnmarked }: Received, body: string): boolean {
+    const previous = this.#previous;
+    if (id) return (this.#connection.options.isFailure ?? hasGraphQLErrors)(body);
+    // An outage can end between the two attempts. If that repeats, it is a redirect.
+    return (
+      status === 200 && Boolean(isUnmarked ? !previous?.isMoved : previous?.id || previous?.fault)
+    );
+  }
 
   /** Of several requests for one target, only the latest keeps trying. */
-  const hold = async () => {
-    held.set(target, request);
-    do await backOff(failures++);
-    while ((held.get(target) ?? request) !== request);
-  };
-  const observation: Observation = {
-    headers: added,
-    end(status, header, text, isLast) {
-      // Our headers make a request fail if it is redirected to another origin.
-      const wasUnmarked = !observation.headers;
-      const triesUnmarked = !status && !isLast && !wasUnmarked && isRepeatable;
-      observation.headers = triesUnmarked ? undefined : added;
-      if (triesUnmarked) return sleep(0);
+  async #hold(reply: Received): Promise<void> {
+    const { held, refetcher } = this.#connection;
+    held.set(this.#read.target, this.#request);
+    do await refetcher.backOff(this, this.#failures++, reply);
+    while ((held.get(this.#read.target) ?? this.#request) !== this.#request);
+  }
 
-      noteActivity(request, FOLLOW_UP_MS);
-      const id = header("Tidings-Recording");
-      const isUnrecorded = status === 200 && !id;
-      // An outage can end between the two attempts. If that repeats, it is a redirect.
-      const isInDoubt = wasUnmarked && !previous?.isMoved;
-      const hasFailed =
-        isTemporary(status) ||
-        (isUnrecorded && (wasUnmarked ? isInDoubt : previous?.id || previous?.fault)) ||
-        (id && (options.isFailure ?? hasGraphQLErrors)(text));
-      const mayRecover = isTemporary(status)
-        ? previous?.fault !== "old"
-        : id && !previous?.fault && failures < FAULTY_BODY_RETRIES;
-      const isAwaited = isRefetch && !isLast && href === location.href && !signal.aborted;
-      if (hasFailed && mayRecover && isAwaited) return hold();
-
-      if (held.get(target) === request) held.delete(target);
-      if (isUnrecorded && !isInDoubt) {
-        warnNotLive(method, url, whyUnrecorded(header("Tidings-Skipped")));
-      }
-      const newFault = wasUnmarked || keys || previous ? "new" : "old";
-      const fault = hasFailed ? (previous?.fault ?? newFault) : undefined;
-      // A refresh that was overtaken while it was held can now store its other, older responses.
-      const isOvertaken = failures && !reads.has(previous as Read);
-      const reason = fault === "new" || isOvertaken ? "expired" : undefined;
-      // After a 304, the application keeps what an earlier response said.
-      if (status !== 304 && !signal.aborted) {
-        const isMoved = isUnrecorded && wasUnmarked;
-        connection.follow({ target, headers, key, id, fault, isMoved }, reason);
-      }
-      return undefined;
-    },
-  };
-  return observation;
+  #follow(reply: Received, body: string, hasFailed: boolean): void {
+    const { status, id, header, isUnmarked = false } = reply;
+    const { reads, refetcher } = this.#connection;
+    const previous = this.#previous;
+    const isUnrecorded = status === 200 && !id;
+    if (isUnrecorded && !(isUnmarked && hasFailed)) {
+      warnNotLive(
+        this.#request.method,
+        this.#request.url,
+        whyUnrecorded(header?.("Tidings-Skipped")),
+      );
+    }
+    const read: Read = { ...this.#read, id, isMoved: isUnrecorded && isUnmarked };
+    const newFault = isUnmarked || this.#isInRefresh || previous ? "new" : "old";
+    if (hasFailed) read.fault = previous?.fault ?? newFault;
+    if (!id && !previous?.request) read.request = undefined;
+    const isOutage = hasFailed && verdictOf(reply) !== "refused";
+    read.body = isOutage && previous ? previous.body : id && isData(reply) ? body : "";
+    // A component can ignore the response to a refresh.
+    read.shownBody = this.#isInRefresh && previous ? previous.shownBody : read.body;
+    if (this.#isInRefresh) checkCopies(refetcher, previous?.body, read.body);
+    // A refresh that was overtaken while it was held can now store its other, older responses.
+    const isOvertaken = this.#failures > 0 && !reads.has(previous as Read);
+    this.#connection.follow(
+      read,
+      read.fault === "new" || isOvertaken ? "expired" : undefined,
+      previous,
+    );
+  }
 }

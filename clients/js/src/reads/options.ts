@@ -1,33 +1,32 @@
 /** The arguments of `connectPage`. */
 
-export interface PageRequest {
-  /** In upper case. */
-  method: string;
-  /** Absolute. */
-  url: string;
-  headers: Headers;
-  /** Empty unless it was given as a string. */
-  body: string;
-}
+import type { CommonOptions, PageRequest } from "../refetch/options.js";
 
-export interface PageOptions {
-  /** Where the browser reaches Tidings. */
-  url: string;
+export interface ConnectOptions<Keys = string[]> extends CommonOptions {
   /**
-   * The framework's own reload. It is called again if it throws or rejects. With `key`, it receives
-   * the keys that have changed, or an empty list for data that came with the document. Without
-   * `key`, it receives `undefined`, and must reload everything that the page shows.
+   * Has the framework load its data again. It is called again if it throws or rejects. With `key`,
+   * it receives the keys that have changed, or an empty list for data that came with the document.
+   * Without `key`, it receives `undefined`, and must load everything that the page shows.
    */
-  refresh(keys: string[]): unknown;
+  refresh?(keys: Keys): unknown;
   /** True postpones a refresh, as during a navigation. */
   isBusy?: (() => boolean) | undefined;
   /**
-   * Which requests to follow. By default, each `GET` to the page's origin. A read can be sent
-   * twice, so never accept a write.
+   * Which requests to follow. By default, each `GET` and GraphQL query to the page's origin or
+   * to `origins`. A read can be sent twice, so never accept a write.
    */
   isRead?: ((request: PageRequest) => boolean) | undefined;
   /** Names a read, so that `refresh` learns which have changed. */
   key?: ((request: PageRequest) => string) | undefined;
   /** True if a response with status 200 reports a fault. By default, if it has GraphQL's `errors`. */
   isFailure?: ((body: string) => boolean) | undefined;
+  /** Set by `withFallback`. `drafts` and a missing `refresh` imply it. */
+  hasFallback?: boolean;
 }
+
+export interface PageOptions extends ConnectOptions {
+  refresh(keys: string[]): unknown;
+}
+
+/** Stands for a missing `refresh` in `PageOptions`. */
+export function noRefresh(): void {}

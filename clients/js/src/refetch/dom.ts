@@ -3,10 +3,22 @@
  * so the script avoids those that are likely names, such as `id`, `children` and `remove`.
  */
 
-import { untraced } from "../page/trace.js";
-
+/** Holds what the loader has observed of the page's scripts. */
+export const TRACE = Symbol.for("tidings.trace");
 export const KEPT = "[data-keep], [data-turbo-permanent], [hx-preserve]";
 export const FIELDS = "input, select, textarea";
+
+/** Runs our own code, which the loader must not take for the page's. */
+export function untraced<T>(run: () => T): T {
+  const trace: { isOn: boolean } | undefined = Reflect.get(globalThis, TRACE);
+  if (!trace?.isOn) return run();
+  trace.isOn = false;
+  try {
+    return run();
+  } finally {
+    trace.isOn = true;
+  }
+}
 
 export function selectAll<T extends Element = Element>(root: ParentNode, selector: string): T[] {
   return untraced(() => [...root.querySelectorAll<T>(selector)]);
@@ -50,6 +62,16 @@ export function isContent(node: Node): boolean {
 
 export function isVisible(element: Element): boolean {
   return element.getClientRects().length > 0;
+}
+
+/** Also false for what has a box but is not drawn, as in a closed `<details>`. */
+export function isShown(element: Element): boolean {
+  return element.checkVisibility?.({ checkVisibilityCSS: true }) ?? isVisible(element);
+}
+
+export function visibleText(): string {
+  // biome-ignore lint/performance/useDomNodeTextContent: hidden text must not count.
+  return untraced(() => document.body?.innerText ?? "");
 }
 
 export function textOf(node: Node): string {

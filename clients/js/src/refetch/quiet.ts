@@ -1,11 +1,18 @@
 /**
  * Knows whether the page is in the middle of something. A refresh waits for that, because a library
- * can answer it from a request that is in flight, and a write may be followed by a reload anyway.
+ * can answer it from a request that is in flight, and a write may be followed by a refresh anyway.
  */
 
-import { QUIET_MAX_MS, TICK_MS } from "../reads/limits.js";
-import { sleep } from "./verdict.js";
 import { removeExpired } from "./write-guard.js";
+
+/** The signals of one commit arrive within this time. Waits look at the page this often. */
+export const TICK_MS = 25;
+/** The time for the application to use a response, and to send the request that depends on it. */
+export const FOLLOW_UP_MS = 100;
+/** The time for a framework to show a response, with its transitions. */
+export const RENDER_MS = 500;
+/** After this time, a request or a series of them no longer postpones a refresh. */
+export const QUIET_MAX_MS = 5000;
 
 /** When each request, click or navigation stops counting. */
 const activities = new Map<unknown, number>();
@@ -15,9 +22,18 @@ export function noteActivity(activity: unknown, durationMs: number): void {
   removeExpired(activities).set(activity, performance.now() + durationMs);
 }
 
-/** Waits for as long as `isBusy` says, and for a bounded time until the activities have ended. */
-export async function waitForRest(isBusy: () => unknown): Promise<void> {
-  const deadline = performance.now() + QUIET_MAX_MS;
+/** True if a refresh that has waited for this long can start. */
+export function isQuiet(waitedMs: number): boolean {
+  return waitedMs >= (removeExpired(activities).size ? QUIET_MAX_MS : TICK_MS);
+}
+
+/** Waits until the page is quiet, and for as long as `isBusy` says. */
+export async function waitForQuiet(isBusy?: () => unknown): Promise<void> {
+  const startedAt = performance.now();
   do await sleep(TICK_MS);
-  while (isBusy() || (removeExpired(activities).size && performance.now() < deadline));
+  while (isBusy?.() || !isQuiet(performance.now() - startedAt));
+}
+
+export function sleep(delayMs: number): Promise<void> {
+  return new Promise((resolve) => setTimeout(resolve, delayMs));
 }

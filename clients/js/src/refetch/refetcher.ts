@@ -1,41 +1,82 @@
 /**
- * Keeps one thing live, such as a query or a page, from the IDs of its recordings.
+ * The refetch loop of every front end. It keeps one thing live, such as a query or a page, and
+ * reports its part of the page's status.
  *
  *     follow(["a"])    subscribes to a
- *     a is `changed`   `refetch` is called, once the scheduler allows it and the tab is visible
- *     follow(["b"])    the refetch is over; a is held until b is acknowledged
+ *     a is `changed`   the reader has a draft, so the page is stale
+ *     it is saved      `refetch` is called, once the scheduler allows it and the tab is visible
+ *     follow(["b"])    the refetch is over, and the page is live; a is held until b is acknowledged
  *
  * `follow` drops the signals of earlier recordings. None is lost: a write either precedes the start
  * of b, so that its response includes it, or the server signals it for b.
  */
 
 import { Follower } from "./follower.js";
-import { BUSY_INTERVAL_MS, REFETCH_TIMEOUT_MS } from "./limits.js";
-import { type Reason, Scheduler } from "./scheduler.js";
+import { QUIET_MAX_MS, RENDER_MS, sleep, TICK_MS } from "./quiet.js";
+import type { Draft } from "./reader/draft.js";
+import { findDraft, isActing, watchForLoss } from "./reader/input.js";
+import { forgetIdleActions } from "./reader/use.js";
+import { type Outcome, type Reason, Scheduler } from "./scheduler.js";
+import { sharedSocket } from "./socket.js";
+import { type Hazard, hazard } from "./status/hazard.js";
+import { offerTexts, report, watchConnection } from "./status/status.js";
+import { takeTurn } from "./turns.js";
+import { type Reply, retryAfterMs } from "./verdict.js";
+
+/** A refetch that has not ended after this time has failed. */
+export const REFETCH_TIMEOUT_MS = 60_000;
+/** How often a long wait checks whether it is over. */
+const POLL_MS = 200;
+
+export interface FrontEnd {
+  /** Starts a refetch, which ends with `follow`, `finish` or `fail`, or if this rejects. */
+  refetch(reason: Reason): Promise<void>;
+  /** Postpones a refetch that has been due for this long. */
+  isBusy?(waitedMs: number): boolean;
+  /** Set for a framework's refresh, which can reset any form. */
+  waitsForDrafts?(): boolean;
+  /** False if the page's own requests have replaced all that was signalled. */
+  isNeeded?(): boolean;
+  /** True if the application has started the refetch by itself. */
+  delegate?(reason: Reason): boolean;
+}
 
 export class Refetcher {
+  readonly #url: string;
+  readonly #frontEnd: FrontEnd;
   readonly #scheduler = new Scheduler(Math.random);
   readonly #follower: Follower;
-  readonly #refetch: () => void;
-  readonly #isBusy: () => boolean;
   #isStopped = true;
-  #isRunning = false;
+  #isAwaitingTurn = false;
+  /** Set while a refetch runs. */
+  #end: (() => void) | undefined;
+  #hasFailed = false;
+  /** The requests that are being repeated unseen, each with the end of its `Retry-After`. */
+  readonly #retries = new Map<object, number>();
+  /** Why a change is withheld, until it is shown. */
+  #hazard: Hazard | undefined;
+  #busySince: number | undefined;
   #timer = 0;
 
-  /**
-   * @param url The URL of Tidings.
-   * @param refetch Starts a refetch, which ends with the next `follow` or `fail`.
-   * @param isBusy Postpones a refetch for as long as it returns true.
-   */
-  constructor(url: string, refetch: () => void, isBusy = () => false) {
+  /** `url` is that of Tidings. */
+  constructor(url: string, frontEnd: FrontEnd) {
+    this.#url = url;
+    this.#frontEnd = frontEnd;
     this.#follower = new Follower(url, (reason) => this.signal(reason));
-    this.#refetch = refetch;
-    this.#isBusy = isBusy;
   }
 
   /** The followed recordings that the server has signalled. */
   get signalled(): string[] {
     return this.#follower.signalled;
+  }
+
+  get isFailing(): boolean {
+    return this.#hasFailed || this.#retries.size > 0;
+  }
+
+  /** The draft for which a refresh has to wait, if there is one. */
+  get draft(): Draft | undefined {
+    return !this.#isStopped && this.#frontEnd.waitsForDrafts?.() ? findDraft() : undefined;
   }
 
   /**
@@ -44,54 +85,166 @@ export class Refetcher {
    * @param isChanged False if the content is the same as before, which slows sustained refetching.
    */
   follow(ids: string[], isChanged = true): void {
-    document.addEventListener("visibilitychange", this.step);
+    document.addEventListener("visibilitychange", this.#step);
+    watchConnection(this.#url);
     this.#isStopped = false;
-    if (this.#isRunning) {
-      this.#scheduler.finish(isChanged ? "changed" : "unchanged", performance.now());
-    }
-    this.#isRunning = false;
-    this.#scheduler.cancel();
+    if (!isChanged) for (const id of this.signalled) this.reportUnchanged(id);
     this.#follower.follow(ids);
-    this.step();
+    this.#cancel();
+    this.finish(isChanged ? "changed" : "unchanged");
   }
 
-  /** Ends the refetch in flight, if there is one. It is repeated after a delay. */
-  fail(retryAfterMs = 0): void {
-    if (!this.#isRunning) return;
-    this.#isRunning = false;
-    this.#scheduler.finish("failed", performance.now(), retryAfterMs);
-    this.step();
+  /** Ends the refetch in flight, if there is one. Signals that have come since its start remain. */
+  finish(outcome: Outcome, delayMs = 0): void {
+    if (this.#end) {
+      this.#end();
+      this.#end = undefined;
+      this.#scheduler.finish(outcome, performance.now(), delayMs);
+      this.#hasFailed = outcome === "failed";
+      if (!this.draft) this.#hazard = undefined;
+    }
+    this.#step();
+  }
+
+  /** Ends the refetch in flight, and repeats it after a delay, which the `replies` can extend. */
+  fail(...replies: Reply[]): void {
+    this.finish("failed", Math.max(0, ...replies.map(retryAfterMs)));
   }
 
   /** Asks for a refetch, as the server does. */
   signal(reason: Reason): void {
     this.#scheduler.signal(reason, performance.now());
-    this.step();
+    this.#step();
   }
 
   /** Unsubscribes and stops refetching, until the next `follow`. */
   stop(): void {
-    document.removeEventListener("visibilitychange", this.step);
-    clearTimeout(this.#timer);
+    document.removeEventListener("visibilitychange", this.#step);
     this.#isStopped = true;
     this.#follower.follow([]);
-    this.fail();
+    this.finish("cancelled");
   }
 
-  /** Starts a refetch that is due, or sets its timer. */
-  readonly step = (): void => {
-    if (this.#isRunning) return;
-    clearTimeout(this.#timer);
-    const dueAt = this.#scheduler.dueAt;
-    if (dueAt === undefined || this.#isStopped || document.hidden) return;
-    const delayMs = dueAt - performance.now();
-    if (delayMs > 0 || this.#isBusy()) {
-      this.#timer = setTimeout(this.step, delayMs > 0 ? delayMs : BUSY_INTERVAL_MS);
-      return;
+  /** Lets the console name the causes of needless refetches. `id` is the signalled recording. */
+  reportUnchanged(id: string): void {
+    // Another part of the same recording can have changed.
+    if (id.includes("/")) return;
+    // Any server acknowledges this subscription, and it needs no further origin in a CSP.
+    const unsubscribe = sharedSocket(this.#url).subscribe(`unchanged/${id}`, () => unsubscribe());
+  }
+
+  /**
+   * Waits before a request is repeated whose failure the framework must not see: from 1 to 15 s, or
+   * as `reply` asks. The page is offline until `endRetries`.
+   */
+  backOff(request: object, failures: number, reply: Reply): Promise<void> {
+    this.#retries.set(request, performance.now() + retryAfterMs(reply));
+    this.#report();
+    const jitteredMs = Math.min(1000 * 2 ** failures, 15_000) * (1 - Math.random() / 4);
+    return sleep(Math.max(jitteredMs, retryAfterMs(reply)));
+  }
+
+  endRetries(request: object): void {
+    if (this.#retries.delete(request)) this.#report();
+  }
+
+  /** Call if a draft has begun while a refetch was in flight, and repeat the request afterwards. */
+  async waitForDraft(find = () => this.draft): Promise<void> {
+    for (let draft = find(); draft; draft = find()) {
+      report(find, "stale", this.#noteDraft(draft));
+      await sleep(POLL_MS);
     }
-    this.#scheduler.start();
-    this.#isRunning = true;
-    this.#timer = setTimeout(() => this.fail(), REFETCH_TIMEOUT_MS);
-    this.#refetch();
+    report(find, undefined);
+    this.#step();
+  }
+
+  #noteDraft({ form, isSending }: Draft): Hazard | undefined {
+    // The signal of the reader's own save can precede its response.
+    if (isSending) return this.#hazard;
+    const notice = this.#scheduler.reason === "changed" ? "changed" : "unsure";
+    this.#hazard = { ...hazard("draft", form, "has unsaved input, so the refresh waits"), notice };
+    return this.#hazard;
+  }
+
+  #cancel(): void {
+    this.#scheduler.cancel();
+    this.#hasFailed = false;
+    this.#hazard = undefined;
+    this.#busySince = undefined;
+  }
+
+  #report(): void {
+    const state = this.#hazard ? "stale" : this.isFailing ? "offline" : "live";
+    report(this, this.#isStopped ? undefined : state, this.#hazard);
+  }
+
+  readonly #step = (): void => {
+    if (this.#end || this.#isAwaitingTurn || !this.#mayStart()) return;
+    if (this.#frontEnd.delegate?.(this.#scheduler.reason)) return void this.#begin();
+    this.#isAwaitingTurn = true;
+    takeTurn(async (endTurn) => {
+      this.#isAwaitingTurn = false;
+      if (!this.#mayStart()) return endTurn();
+      try {
+        await this.#frontEnd.refetch(this.#begin(endTurn));
+      } catch (error) {
+        if (Object(error).name !== "AbortError")
+          console.warn("Tidings: the refetch failed:", error);
+        this.fail();
+      }
+    });
   };
+
+  /** Also reports the state, and sets the timer for the next step. */
+  #mayStart(): boolean {
+    const delayMs = this.#delayMs();
+    clearTimeout(this.#timer);
+    if (delayMs) this.#timer = setTimeout(this.#step, delayMs);
+    this.#report();
+    return delayMs === 0;
+  }
+
+  /** The time until a refetch may start. Undefined if only an event can make one due. */
+  #delayMs(): number | undefined {
+    if (this.#frontEnd.isNeeded?.() === false) this.#cancel();
+    const { dueAt } = this.#scheduler;
+    if (dueAt === undefined && !this.draft) this.#hazard = undefined;
+    if (dueAt === undefined || this.#isStopped || document.hidden) return undefined;
+    const now = performance.now();
+    const { draft } = this;
+    if (draft) {
+      this.#noteDraft(draft);
+      this.#busySince = undefined;
+      return POLL_MS;
+    }
+    const startAt = Math.max(dueAt, ...this.#retries.values());
+    if (startAt > now) return startAt - now;
+
+    this.#busySince ??= now;
+    const waitedMs = now - this.#busySince;
+    const waitsForDrafts = this.#frontEnd.waitsForDrafts?.();
+    if (!this.#frontEnd.isBusy?.(waitedMs) && !(waitsForDrafts && isActing())) return 0;
+    if (waitedMs < QUIET_MAX_MS) return TICK_MS;
+    // The page's script reports its own waits.
+    if (waitsForDrafts === undefined || this.isFailing) return POLL_MS;
+    this.#hazard ??= {
+      cause: "busy",
+      element: document.body,
+      message: "The application is busy, so the refresh waits.",
+      notice: waitsForDrafts ? "unsure" : "none",
+    };
+    return POLL_MS;
+  }
+
+  #begin(endTurn?: () => void): Reason {
+    const takeLostTexts = this.#frontEnd.waitsForDrafts && watchForLoss();
+    if (takeLostTexts) forgetIdleActions();
+    this.#busySince = undefined;
+    this.#timer = setTimeout(() => this.fail(), REFETCH_TIMEOUT_MS);
+    this.#end = () => {
+      endTurn?.();
+      if (takeLostTexts) setTimeout(() => offerTexts(takeLostTexts()), RENDER_MS);
+    };
+    return this.#scheduler.start();
+  }
 }

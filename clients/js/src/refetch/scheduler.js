@@ -19,7 +19,7 @@ const BURST_MS = 4 * INTERVAL_MIN_MS;
 const UNCHANGED_FREE = 3;
 
 /** @typedef {"changed" | "unsure" | "expired"} Reason */
-/** @typedef {"changed" | "unchanged" | "failed"} Outcome */
+/** @typedef {"changed" | "unchanged" | "failed" | "cancelled"} Outcome */
 
 export class Scheduler {
   /** @type {{reason: Reason, at: number} | undefined} */
@@ -44,6 +44,11 @@ export class Scheduler {
   get dueAt() {
     if (!this.#pending || this.#running) return undefined;
     return Math.max(this.#pending.at, this.#retryAt, this.#paidUntil - BURST_MS);
+  }
+
+  /** @returns {Reason} The reason for the refetch in flight, or else for the next one. */
+  get reason() {
+    return this.#running ?? this.#pending?.reason ?? "expired";
   }
 
   /**
@@ -72,7 +77,7 @@ export class Scheduler {
 
   /** Returns the reason for the refetch. */
   start() {
-    this.#running = this.#pending?.reason ?? "expired";
+    this.#running = this.reason;
     this.#pending = undefined;
     return this.#running;
   }
@@ -83,7 +88,7 @@ export class Scheduler {
    * @param {number} retryAfterMs The delay that the application asked for after a failure.
    */
   finish(outcome, now, retryAfterMs = 0) {
-    if (outcome === "failed") {
+    if (outcome === "failed" || outcome === "cancelled") {
       this.#pending ??= { reason: this.#running ?? "expired", at: now };
       this.#retryAt = now + Math.max(retryAfterMs, this.#delay(this.#failures++));
     } else {

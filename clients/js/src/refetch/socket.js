@@ -113,7 +113,7 @@ class RecordingSocket {
   }
 
   /**
-   * Reports each acknowledgement, and each loss of the connection, to the page's script.
+   * Reports each acknowledgement, and each loss of the connection, to the page's status.
    * @param {(isConnected: boolean) => void} watcher
    */
   watch(watcher) {

@@ -10,8 +10,6 @@
  * pages format in their own way.
  */
 
-import { parseJson } from "../reads/members.js";
-
 /** A shorter text, such as "ok", is in many pages by chance. */
 const TEXT_CHARS_MIN = 3;
 /** Bounds the searches for one response. */
@@ -20,20 +18,12 @@ const TEXTS_MAX = 2000;
 /** The texts of a response, by the path of their member without indexes. */
 export type Texts = Map<string, Set<string>>;
 
-/** What the page shows, in the form that `normalize` returns. */
-export interface Shown {
-  /** All visible text, including that of `fields`. */
-  text: string;
-  /** The values that the page has put into its fields. */
-  fields: string[];
-}
-
 /** Styles can change the case and the white space of a text. */
 export function normalize(text: string): string {
   return text.trim().replace(/\s+/g, " ").toLowerCase();
 }
 
-export function textsOf(body: string): Texts {
+export function textsOf(body = ""): Texts {
   const texts: Texts = new Map();
   let count = 0;
   const visit = (value: unknown, path: string) => {
@@ -48,10 +38,51 @@ export function textsOf(body: string): Texts {
       }
     }
   };
-  // Routers stream a JSON value on each line, some with a prefix such as `P5:`.
-  const lines = () => body.split("\n").map((line) => parseJson(line.replace(/^\w+:/, "")));
-  visit(parseJson(body) ?? lines(), "");
+  visit(decode(body) ?? body, "");
   return texts;
+}
+
+/** The names and values in `data`, as text. */
+export function valuesOf(data: unknown): Set<string> {
+  const scalars = partsOf(data).filter((part) => /string|number/.test(typeof part));
+  return new Set(scalars.map((scalar) => `${scalar}`.replaceAll("\r\n", "\n").trim()));
+}
+
+/** True if a response has an `error` or `errors` that is not empty, or a failure as its `status`. */
+export function reportsErrors(body: string): boolean {
+  const hasErrors = ({ error, errors }: Record<string, unknown>) =>
+    Object.keys(Object(errors ?? error)).length > 0;
+  return Object(parseJson(body)).status >= 400 || partsOf(body).map(Object).some(hasErrors);
+}
+
+/** Everything at any depth of `data`, whose texts can in turn be JSON or a form's. */
+function partsOf(data: unknown): unknown[] {
+  // A set visits what is added during the loop, and each object of a cycle once.
+  const parts = new Set([data]);
+  for (const part of parts) {
+    if (typeof part === "string") {
+      parts.add(/^[^\s"=]+=\S*$/.test(part) ? new URLSearchParams(part) : decode(part));
+    } else if (part instanceof FormData || part instanceof URLSearchParams || Array.isArray(part)) {
+      for (const member of part) parts.add(member);
+    } else if (part && typeof part === "object" && !ArrayBuffer.isView(part)) {
+      parts.add(Object.entries(part));
+    }
+  }
+  return [...parts];
+}
+
+/** Routers stream a JSON value on each line, some with a prefix such as `P5:`. */
+function decode(body: string): unknown {
+  if (!/^\s*(\w*:\w*)?[[{"]/.test(body)) return undefined;
+  return parseJson(body) ?? body.split("\n").map((line) => parseJson(line.replace(/^\w+:/, "")));
+}
+
+export function parseJson(text: string): unknown {
+  try {
+    return JSON.parse(text);
+  } catch {
+    return undefined;
+  }
 }
 
 export function allOf(texts: Texts): string[] {
@@ -59,11 +90,11 @@ export function allOf(texts: Texts): string[] {
 }
 
 /**
- * True if the page evidently shows `before` and not `after`. `current` has the texts of all
+ * True if the normalized text `shown` evidently has `before` and not `after`. `current` has the texts of all
  * responses that are up to date, since one of them can be why a text is still shown.
  */
-export function showsOlder(shown: Shown, before: Texts, after: Texts, current: string[]): boolean {
-  const isShown = (text: string) => shown.text.includes(text);
+export function showsOlder(shown: string, before: Texts, after: Texts, current: string[]): boolean {
+  const isShown = (text: string) => shown.includes(text);
   const isUnexplained = (text: string) =>
     isShown(text) && !current.some((longer) => longer.includes(text) && isShown(longer));
   const earlier = new Set(allOf(before));
@@ -71,8 +102,6 @@ export function showsOlder(shown: Shown, before: Texts, after: Texts, current: s
     const now = [...(after.get(path) ?? [])];
     const added = now.filter((text) => !earlier.has(text));
     const removed = [...old].filter((text) => !current.includes(text));
-    // A heading can follow the data while a form keeps its copy.
-    if (removed.some((text) => shown.fields.includes(text))) return true;
     if (added.some(isShown)) return false;
     const hasGrown = added.length > 0 && now.length > old.size;
     return removed.some(isUnexplained) || (hasGrown && [...old].every(isShown));

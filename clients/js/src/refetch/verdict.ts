@@ -1,36 +1,48 @@
-/** Recognises the responses that keep a read from being live. */
+/** Decides what a response to a read means. It has no I/O. */
 
-const warned = new Set<string>();
+/** Bounds the effect of a wrong header. */
+const RETRY_AFTER_MAX_MS = 600_000;
+/** A fault in a response with status 200 can be lasting, so it is shown after about 6 s. */
+export const FAULT_RETRIES = 3;
 
-/** True for a network error, and for the statuses of an application that is down or faulty. */
-export function isTemporary(status: number): boolean {
-  return !status || status >= 500 || [408, 425, 429].includes(status);
+export interface Reply {
+  /** Zero after a network error or an abort. */
+  status: number;
+  /** The recording, as `ID` or `ID/PART`. */
+  id?: string | null | undefined;
+  isRedirected?: boolean;
+  header?: (name: string) => string | null | undefined;
+}
+
+export type Verdict = "shown" | "unrecorded" | "retried" | "refused";
+
+export function verdictOf({ status, id, isRedirected }: Reply): Verdict {
+  if (!status || status >= 500 || [408, 425, 429].includes(status)) return "retried";
+  // The unrecorded target of a redirect is usually a login page.
+  if (status >= 400 || (isRedirected && !id)) return "refused";
+  return id ? "shown" : "unrecorded";
+}
+
+/** Also takes the incomplete responses of an application's mocks. */
+export function replyOf(response: Partial<Response> | undefined): Reply {
+  const header = (name: string) => response?.headers?.get(name);
+  const isOpaque = response?.type === "opaqueredirect";
+  return {
+    status: isOpaque ? 302 : (response?.status ?? 0),
+    id: header("Tidings-Recording"),
+    isRedirected: isOpaque || response?.redirected === true,
+    header,
+  };
+}
+
+/** The delay that the application has asked for, or zero. */
+export function retryAfterMs({ header }: Reply): number {
+  const value = header?.("Retry-After") ?? "";
+  const delayMs = Number(value) * 1000 || Date.parse(value) - Date.now() || 0;
+  return Math.min(delayMs, RETRY_AFTER_MAX_MS);
 }
 
 /** GraphQL reports a fault with status 200. Its `errors` come first, or else have a `path`. */
 export function hasGraphQLErrors(body: string): boolean {
   return /^\W*errors":\s*\[\s*\{|"errors":\s*\[\s*\{.{0,999}"path":/s.test(body);
-}
-
-/** Waits from 1 to 15 s before a request is repeated. The jitter keeps pages apart. */
-export function backOff(failures: number): Promise<void> {
-  return sleep(Math.min(1000 * 2 ** failures, 15_000) * (1 - Math.random() / 4));
-}
-
-export function sleep(delayMs: number): Promise<void> {
-  return new Promise((resolve) => setTimeout(resolve, delayMs));
-}
-
-/** Says in the browser's console, once for each path, why a request is not live. */
-export function warnNotLive(method: string, url: string, reason: string): void {
-  const message = `Tidings: ${method} ${url.split("?")[0]} is not live: ${reason}`;
-  if (!warned.has(message)) console.warn(message);
-  warned.add(message);
-}
-
-/** The reason for `warnNotLive`, from the header `Tidings-Skipped` of a successful response. */
-export function whyUnrecorded(skipped: string | null | undefined): string {
-  return skipped
-    ? `add it to the middleware's ${skipped}`
-    : "no Tidings-Recording; check the middleware";
 }

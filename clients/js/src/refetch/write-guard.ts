@@ -5,8 +5,6 @@
  *     tab 2   starts to sign out     tab 1 aborts its request, which would renew the cookie
  *     tab 2   has the response       tab 1 sends its request again, without the cookie
  *
- * This wraps `fetch` and `XMLHttpRequest`, so the sender of a refetch sees one slow request.
- *
  * An abort loses any token that the refetch has rotated. So a refetch is left alone once its
  * headers have arrived, and a write does not count if it has no cookies, or repeats unprompted.
  */
@@ -24,7 +22,16 @@ const CHECK_INTERVAL_MS = 20;
 /** Tabs can run different releases, so this format must stay. A duration of 0 ends the write. */
 type Message = [id: number, durationMs: number];
 
-export type RequestHead = [method: string, url: string, headers: Headers];
+/** The bundles of earlier releases use its first three members. */
+export interface OpenedXhr {
+  args: [method: string, url: string | URL, ...rest: unknown[]];
+  head: [method: string, url: string, headers: Headers];
+  /** True while it waits for a write, or to be repeated. */
+  isWaiting?: boolean;
+  /** Both are set from `send` until its end. `advance` is called for each of its events. */
+  advance?: (() => void) | undefined;
+  cancel?: (() => void) | undefined;
+}
 
 interface Guard {
   /** When each write of any tab stops holding refetches. */
@@ -41,7 +48,7 @@ const GUARD = Symbol.for("tidings.writes");
 const globals = globalThis as { [GUARD]?: Guard };
 globals[GUARD] ??= { writes: new Map(), listeners: new Set(), xhrs: new WeakMap() };
 const guard = globals[GUARD];
-export const openedXhrs = guard.xhrs;
+export const sharedXhrs = guard.xhrs;
 
 /** Until when a write to each path is a repetition. */
 const paths = new Map<string, number>();
@@ -49,14 +56,13 @@ const paths = new Map<string, number>();
 const ownWrites = new Set<() => void>();
 let clickedAt = -Infinity;
 
-/** It does nothing a second time. A wrapper that adds our headers must be installed afterwards. */
-export function guardWrites(): void {
-  if (guard.isIntercepting) return;
+/** Returns true for the first bundle in the page, which must then call `guardAttempt`. */
+export function claimGuard(): boolean {
+  if (guard.isIntercepting) return false;
   guard.isIntercepting = true;
   connectTabs();
   watchNavigation();
-  wrapFetch();
-  if (globalThis.XMLHttpRequest) wrapXhr(XMLHttpRequest.prototype);
+  return true;
 }
 
 export function isAnyTabWriting(): boolean {
@@ -142,16 +148,20 @@ function watchNavigation(): void {
   };
 }
 
-/** If the request is a write with cookies, returns a function that reports its response. */
-function noteRequest(
-  [method, url, headers]: RequestHead,
-  credentials: RequestCredentials | undefined,
+/** Calls `send` when a request may start. Returns a function that reports its response. */
+export function guardAttempt(
+  kind: "refetch" | "write" | "other",
+  url: string,
+  send: () => void,
+  abort: () => void,
 ): (() => void) | undefined {
-  if (/GET|HEAD/.test(method) || headers.has("Tidings-Record")) return undefined;
-  const { origin, pathname } = new URL(url, document.baseURI);
-  const lacksCookies =
-    origin === location.origin ? credentials === "omit" : credentials !== "include";
-  if (lacksCookies) return undefined;
+  if (kind === "refetch") return yieldToWrites(send, abort);
+  const end = kind === "write" ? noteWrite(new URL(url).pathname) : undefined;
+  send();
+  return end;
+}
+
+function noteWrite(pathname: string): () => void {
   const isRepetition = removeExpired(paths).has(pathname) && !followsClick();
   const end = isRepetition ? undefined : startWrite();
   const remember = () => paths.set(pathname, performance.now() + REPEAT_MS);
@@ -190,121 +200,5 @@ function yieldToWrites(send: () => void, abort: () => void): () => void {
   return () => {
     clearTimeout(timer);
     guard.listeners.delete(restart);
-  };
-}
-
-/** Reads an option from the arguments of `fetch`. */
-function optionOf<Name extends keyof (Request | RequestInit)>(
-  name: Name,
-  input: RequestInfo | URL,
-  init: RequestInit | undefined,
-) {
-  return init?.[name] ?? (input as Partial<Request>)[name];
-}
-
-export function headOf(input: RequestInfo | URL, init: RequestInit | undefined): RequestHead {
-  const method = (optionOf("method", input, init) ?? "GET").toUpperCase();
-  const url = (input as Partial<Request>).url ?? `${input}`;
-  const headers = new Headers(optionOf("headers", input, init));
-  // An iterator is exhausted now.
-  if (init && Object(init.headers).next) init.headers = headers;
-  return [method, url, headers];
-}
-
-function wrapFetch(): void {
-  const { fetch } = globalThis;
-  globalThis.fetch = async (input, init) => {
-    const head = headOf(input, init);
-    if (head[2].has("Tidings-Refetch") && !(init instanceof Request)) {
-      const send = (signal: AbortSignal) => fetch(input, { ...init, signal });
-      return sendRefetch(send, optionOf("signal", input, init));
-    }
-    const end = noteRequest(head, optionOf("credentials", input, init));
-    try {
-      return await fetch(input, init);
-    } finally {
-      end?.();
-    }
-  };
-}
-
-function sendRefetch(
-  send: (signal: AbortSignal) => Promise<Response>,
-  callersSignal: AbortSignal | undefined,
-): Promise<Response> {
-  let stop: (() => void) | undefined;
-  let controller: AbortController | undefined;
-  return new Promise<Response>((resolve, reject) => {
-    if (callersSignal?.aborted) throw callersSignal.reason;
-    callersSignal?.addEventListener("abort", () => {
-      controller?.abort(callersSignal.reason);
-      reject(callersSignal.reason);
-    });
-    const start = () => {
-      controller = new AbortController();
-      const { signal } = controller;
-      send(signal).then(
-        (response) => signal.aborted || resolve(response),
-        (error) => signal.aborted || reject(error),
-      );
-    };
-    stop = yieldToWrites(start, () => controller?.abort());
-  }).finally(stop);
-}
-
-interface OpenedXhr {
-  args: [method: string, url: string | URL, ...rest: unknown[]];
-  head: RequestHead;
-  /** Set while it is a refetch that waits for a write, or to be repeated. */
-  isWaiting?: boolean;
-  end?: (() => void) | undefined;
-}
-
-function wrapXhr(prototype: XMLHttpRequest): void {
-  const { open, setRequestHeader, send, abort } = prototype;
-  prototype.open = function (...args: OpenedXhr["args"]) {
-    openedXhrs.get(this)?.end?.();
-    openedXhrs.delete(this);
-    Reflect.apply(open, this, args);
-    openedXhrs.set(this, { args, head: headOf(args[1], { method: args[0] }) });
-  };
-  prototype.setRequestHeader = function (name, value) {
-    setRequestHeader.call(this, name, value);
-    openedXhrs.get(this)?.head[2].append(name, value);
-  };
-  prototype.abort = function () {
-    const request = openedXhrs.get(this);
-    request?.end?.();
-    openedXhrs.delete(this);
-    abort.call(this);
-    // The browser dispatches these only for a request that it has sent.
-    if (!request?.isWaiting) return;
-    for (const type of ["abort", "loadend"]) this.dispatchEvent(new Event(type));
-  };
-  prototype.send = function (body) {
-    const request = openedXhrs.get(this);
-    if (!request) return send.call(this, body);
-    const { args, head } = request;
-    // Earlier wrappers of `open` and `send` add their own headers again at each attempt.
-    const headers = [...head[2]];
-    const start = () => {
-      request.isWaiting = false;
-      send.call(this, body);
-    };
-    // Opening it again cancels the request without an event.
-    const reopen = () => {
-      request.isWaiting = true;
-      Reflect.apply(open, this, args);
-      for (const [name, value] of headers) setRequestHeader.call(this, name, value);
-    };
-    this.addEventListener("readystatechange", () => request.end?.(), { once: true });
-    const isAsync = args[2] ?? true;
-    if (isAsync && head[2].has("Tidings-Refetch")) {
-      request.isWaiting = true;
-      request.end = yieldToWrites(start, reopen);
-      return;
-    }
-    request.end = noteRequest(head, this.withCredentials ? "include" : undefined);
-    start();
   };
 }

@@ -1,7 +1,6 @@
 /** The Laravel guide's recipe for Inertia. A test aliases the import to each version and adapter. */
 
 import { router } from "@inertiajs/react";
-import { withFallback } from "@tidings/client/fallback";
 import { connectPage } from "@tidings/client/page";
 
 let page;
@@ -15,4 +14,4 @@ const reload = (onFinish) => {
   const reset = Object.keys(page.props).filter(isLive);
   router.reload({ reset, deferredProps: true, preserveErrors: true, onFinish });
 };
-connectPage(withFallback({ url: "http://127.0.0.1:8080", refresh: () => new Promise(reload) }));
+connectPage({ url: "http://127.0.0.1:8080", refresh: () => new Promise(reload), drafts: "wait" });

@@ -14,7 +14,7 @@ function List({ name, todos, total, extra, errors, flash }) {
     "main",
     null,
     h("p", null, [name, ...todos, ...texts].filter(Boolean).join()),
-    h("input", { value: form.data.title, onChange }),
+    h("input", { "data-tidings-draft": "off", value: form.data.title, onChange }),
     h("button", { type: "button", onClick: () => form.post(location.pathname) }, "Add"),
     h("button", { type: "button", onClick: () => router.reload({ only: ["extra"] }) }, "More"),
     h(Link, { href: location.pathname.replace("home", "work") }, "Work"),

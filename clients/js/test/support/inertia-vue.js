@@ -14,7 +14,7 @@ function useList() {
     const texts = [total ?? "loading", extra, errors.title, flash.status, page.flash.toast];
     return h("main", [
       h("p", [name, ...todos, ...texts].filter(Boolean).join()),
-      h("input", { value: form.title, onInput }),
+      h("input", { "data-tidings-draft": "off", value: form.title, onInput }),
       h("button", { onClick: () => form.post(location.pathname) }, "Add"),
       h("button", { onClick: () => router.reload({ only: ["extra"] }) }, "More"),
       h(Link, { href: location.pathname.replace("home", "work") }, () => "Work"),

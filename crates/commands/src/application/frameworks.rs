@@ -164,7 +164,7 @@ export function register() {
             (
                 "In the layout",
                 r#"import { Live } from "@tidings/client/next";
-<Live />"#,
+<Live drafts="wait" />"#,
             ),
         ],
         files: &["package.json"],

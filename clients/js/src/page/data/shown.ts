@@ -4,31 +4,23 @@
  */
 
 import { isContent, isElement, KEPT, textOf } from "../../refetch/dom.js";
+import { allOf, normalize, parseJson, textsOf } from "../../refetch/texts.js";
 import { isWholePageLeftToFramework } from "../libraries.js";
 import { baseOf } from "../morph/links.js";
 import { regionsOf } from "../page-view.js";
 import { modeOf } from "../safety/review.js";
 import { nodesInOrder } from "../trace.js";
 
-/** A shorter text, such as "ok", is in many pages by chance. */
-const TEXT_CHARS_MIN = 3;
-const TEXTS_MAX = 500;
-
 export function findRegionShowing(body: string): Element | undefined {
-  const values = valuesIn(body);
-  const lists = values.filter((value) => Array.isArray(value));
-  const texts = values
-    .flatMap((value) => (typeof value === "string" ? value.split(/<[^>]*>/) : []))
-    .map((text) => text.trim())
-    .filter((text) => text.length >= TEXT_CHARS_MIN)
-    .slice(0, TEXTS_MAX);
+  const texts = allOf(textsOf(body));
+  const lists = listsIn(parseJson(body));
   // An empty list has no text to look for, and a chart shows none.
   const isEmpty = lists.length > 0 && lists.every((list) => !list.length);
   const regions = isWholePageLeftToFramework() ? [] : regionsOf(document.documentElement).values();
   return [...regions].filter(baseOf).find((region) => {
     const nodes = nodesInOrder(region).filter(isFollowed);
     const made = nodes.filter((node) => !isElement(node) && isMadeByScript(node));
-    const shown = made.map(textOf).join("\n");
+    const shown = normalize(made.map(textOf).join(" "));
     const isChart = (node: Node) =>
       node.nodeName === "CANVAS" || (node.nodeName === "svg" && !baseOf(node));
     return (
@@ -48,16 +40,7 @@ function isMadeByScript(text: Node): boolean {
   return baseOf(text)?.nodeValue !== text.nodeValue;
 }
 
-/** Returns the values at every depth of JSON, and any other body as one value. */
-function valuesIn(body: string): unknown[] {
-  const values: unknown[] = [];
-  try {
-    JSON.parse(body, (_key, value) => {
-      values.push(value);
-      return value;
-    });
-    return values;
-  } catch {
-    return [body];
-  }
+function listsIn(value: unknown): unknown[][] {
+  if (Array.isArray(value)) return [value];
+  return value && typeof value === "object" ? Object.values(value).flatMap(listsIn) : [];
 }

@@ -1,10 +1,10 @@
 /** Finds out when the response to a request of the page's own scripts is outdated. */
 
 import { Refetcher } from "../../refetch/refetcher.js";
+import { describeRequest } from "../../refetch/requests.js";
 import type { Reason } from "../../refetch/scheduler.js";
-import { headOf } from "../../refetch/write-guard.js";
 import { withoutTokens } from "../morph/digest.js";
-import { fetchAgain, reportFailure } from "../response.js";
+import { fetchAgain } from "../response.js";
 import type { SentRequest } from "./requests.js";
 
 /** Ours, and those of the libraries whose responses are fragments. */
@@ -36,7 +36,7 @@ export class Source extends Refetcher {
     loaded: Loaded,
     onResponse: (reason: Reason, isChanged: boolean) => void,
   ) {
-    super(url, () => this.#load().catch((error) => this.fail(reportFailure(error).retryAfterMs)));
+    super(url, { refetch: () => this.#load() });
     this.url = loaded.url;
     this.#loaded = loaded;
     this.#onResponse = onResponse;
@@ -67,7 +67,7 @@ export class Source extends Refetcher {
       headers,
     );
     if (this.#isStopped) return;
-    if (failure) return this.fail(failure.retryAfterMs);
+    if (failure) return this.fail(failure);
     const id = response.headers.get("Tidings-Recording");
     const isSameRoute = response.ok && response.headers.get("Content-Type") === this.#loaded.type;
     if (!this.#isSettled && !(id && isSameRoute)) return this.stop();
@@ -99,10 +99,14 @@ export class Source extends Refetcher {
 /** Resolves to a successful `GET` of the page's origin, unless something else follows it. */
 export async function loadedBy([request, result]: SentRequest): Promise<Loaded | undefined> {
   const isXhr = !(result instanceof Promise);
-  const [method, path, headers] = isXhr
-    ? headOf(request[1] as string, { method: request[0] as string })
-    : headOf(request[0], request[1] as RequestInit);
-  const url = new URL(path, document.baseURI);
+  const {
+    method,
+    url: href,
+    headers,
+  } = isXhr
+    ? describeRequest(request[1] as string, { method: request[0] as string })
+    : describeRequest(request[0], request[1] as RequestInit);
+  const url = new URL(href);
   const isFollowed = [...headers.keys()].some((name) => FOLLOWED_HEADER.test(name));
   const isWanted = method === "GET" && url.origin === location.origin && !isFollowed;
   const response = await (isXhr ? isWanted && responseOf(result) : result);

@@ -9,10 +9,12 @@
  */
 
 import { dispatch } from "../../refetch/dom.js";
+import { disregard, pauseMs } from "../../refetch/reader/use.js";
+import { observeRequests } from "../../refetch/requests.js";
 import { type Hazard, hazard } from "../../refetch/status/hazard.js";
 import { beginRound, currentTrace, SETUP_MS } from "../trace.js";
 import type { Host } from "../view.js";
-import { type SentRequest, watchOwnRequests } from "./requests.js";
+import type { SentRequest } from "./requests.js";
 import { findRegionShowing } from "./shown.js";
 import { type Loaded, loadedBy, Source } from "./source.js";
 
@@ -43,10 +45,25 @@ export class DataSources {
     if (!trace) return;
     for (const request of trace.requests ?? []) this.#add(request, true);
     trace.requests = undefined;
-    watchOwnRequests(
-      () => trace.isOn || this.#entries.length > 0,
-      (request) => this.#add(request, trace.isOn),
-    );
+    observeRequests({
+      stage: "listeners",
+      observe: ({ method, url, headers }) => {
+        if (method !== "GET" || (!trace.isOn && !this.#entries.length)) return undefined;
+        let resolve: (request: SentRequest) => void;
+        this.#add(
+          new Promise((own) => {
+            resolve = own;
+          }),
+          trace.isOn,
+        );
+        return {
+          onResponse({ source }) {
+            if (source instanceof XMLHttpRequest) resolve([[method, url], source]);
+            else resolve([[url, { headers }], Promise.resolve(source?.clone())]);
+          },
+        };
+      },
+    });
   }
 
   /** Also forgets the sources of a page that Turbo or htmx has replaced. */
@@ -59,11 +76,11 @@ export class DataSources {
       );
   }
 
-  async #add(request: SentRequest, isSetup: boolean): Promise<void> {
-    const isPrompted = this.#host.reader.pauseMs > 0;
+  async #add(request: SentRequest | Promise<SentRequest>, isSetup: boolean): Promise<void> {
+    const isPrompted = pauseMs() > 0;
     // The first setup can request one path for several widgets.
     const earlier = isSetup && !currentTrace()?.round ? [] : [...this.#entries];
-    const loaded = await loadedBy(request);
+    const loaded = await loadedBy(await request);
     if (!loaded) return;
     const isSuperseded = (entry: Entry) =>
       earlier.includes(entry) && entry.source.url.pathname === loaded.url.pathname;
@@ -92,9 +109,7 @@ export class DataSources {
 
   #announce(): void {
     beginRound();
-    this.#host.reader.disregard(() =>
-      dispatch(document, "tidings:updated", { isPostponed: false }),
-    );
+    disregard(() => dispatch(document, "tidings:updated", { isPostponed: false }));
   }
 
   #remove(isGone: (entry: Entry) => boolean): void {

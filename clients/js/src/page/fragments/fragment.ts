@@ -1,16 +1,15 @@
 /** Keeps one response of Turbo or htmx live, by repeating its request. */
 
 import { childrenOf, isContent } from "../../refetch/dom.js";
-import { Follower } from "../../refetch/follower.js";
-import { type Reason, Scheduler } from "../../refetch/scheduler.js";
+import { Refetcher } from "../../refetch/refetcher.js";
+import type { Reason } from "../../refetch/scheduler.js";
 import { hazard } from "../../refetch/status/hazard.js";
 import { diff } from "../morph/diff.js";
 import { createDigest } from "../morph/digest.js";
 import { createSlot, fillers, isDisplaced, liveOf, unlink } from "../morph/links.js";
 import { alignRandomIds } from "../morph/random-ids.js";
-import { fetchAgain, type Result, reportFailure } from "../response.js";
+import { fetchAgain } from "../response.js";
 import { findNewAsset } from "../safety/document.js";
-import { reportUnchanged } from "../unchanged.js";
 import { type Host, View } from "../view.js";
 import { type Piece, piecesOf, type Swap } from "./swap.js";
 
@@ -18,29 +17,27 @@ export class Fragment {
   view: View;
   /** By the keys of the pieces that they show. */
   slots: Map<string, Element>;
-  isFailing = false;
-  #serverUrl: string;
   #host: Host;
   /** With the latest response. */
   swap: Swap;
-  #follower: Follower;
-  #scheduler = new Scheduler(Math.random);
+  #refetcher: Refetcher;
   #request = new AbortController();
   /** False until a response has had a recording. A route that has none is not polled. */
   #isRecorded = false;
   #isStopped = false;
-  #timer = 0;
 
   constructor(serverUrl: string, host: Host, swap: Swap, slots: Map<string, Element>) {
     this.view = new View(host);
     this.slots = slots;
-    this.#serverUrl = serverUrl;
     this.#host = host;
     this.swap = swap;
-    this.#follower = new Follower(serverUrl, (reason) => this.#signal(reason));
+    this.#refetcher = new Refetcher(serverUrl, {
+      refetch: (reason) => this.#load(reason).finally(() => host.step()),
+      isBusy: () => !this.#isIdle(),
+    });
     this.#follow(swap.recording);
     // The redirect of a form's submission does not ask for a recording.
-    if (!swap.recording && (swap.isRedirected || !swap.html)) this.#signal("unsure");
+    if (!swap.recording && (swap.isRedirected || !swap.html)) this.#refetcher.signal("unsure");
   }
 
   /** Forgets the slots that later responses have taken over. False if none with content is left. */
@@ -49,20 +46,10 @@ export class Fragment {
     return !this.#isStopped && this.slots.size > 0;
   }
 
-  /** Starts a refetch, or sets its timer. */
-  step(): void {
-    clearTimeout(this.#timer);
-    const dueAt = this.#scheduler.dueAt;
-    if (dueAt === undefined || document.hidden || !this.#isIdle()) return;
-    const delayMs = dueAt - performance.now();
-    if (delayMs > 0) this.#timer = setTimeout(() => this.step(), delayMs);
-    else this.#refetch();
-  }
-
   stop(): void {
     this.#isStopped = true;
     this.#request.abort();
-    this.#follower.follow([]);
+    this.#refetcher.stop();
   }
 
   /** False while Turbo is loading other content into the frame. */
@@ -73,48 +60,33 @@ export class Fragment {
     );
   }
 
-  #signal(reason: Reason): void {
-    this.#scheduler.signal(reason, performance.now());
-    this.step();
-  }
-
-  #follow(id: string | null): void {
-    this.#follower.follow(id ? [id] : []);
+  #follow(id: string | null, isChanged = true): void {
+    if (this.#isStopped) return;
+    this.#refetcher.follow(id ? [id] : [], isChanged);
     if (id) this.#isRecorded = true;
-    else if (this.#isRecorded) this.#signal("expired");
+    else if (this.#isRecorded) this.#refetcher.signal("expired");
   }
 
-  async #refetch(): Promise<void> {
-    const reason = this.#scheduler.start();
-    const { outcome, retryAfterMs } = await this.#load(reason).catch(reportFailure);
-    this.#scheduler.finish(outcome, performance.now(), retryAfterMs);
-    this.isFailing = outcome === "failed";
-    this.#host.step();
-  }
-
-  async #load(reason: Reason): Promise<Result> {
+  async #load(reason: Reason): Promise<void> {
     const { url, headers, kind } = this.swap;
     this.#request = new AbortController();
-    const [signalled] = this.#follower.signalled;
-    const replaces = signalled ?? "1";
+    const [replaces = "1"] = this.#refetcher.signalled;
     const { response, text, failure } = await fetchAgain(url, this.#request, replaces, headers);
-    if (!this.#isIdle()) return { outcome: "failed" };
-    if (failure) return failure;
+    if (!this.#isIdle()) return this.#refetcher.finish("cancelled");
+    if (failure) return this.#refetcher.fail(failure);
     this.#host.noteRefetch(reason);
     // htmx shows a response of any type, such as SVG, but leaves the page alone after a 204.
     const pieces = response.status === 204 ? undefined : piecesOf(this.swap, text);
     if (!response.ok || (kind === "frame" && !pieces?.size)) {
       this.#showRefusal(response.status);
-      return { outcome: "changed" };
+      return this.#refetcher.finish("changed");
     }
     const recording = response.headers.get("Tidings-Recording") ?? "";
-    this.#follow(recording);
     const isChanged = pieces !== undefined && this.#show(pieces);
-    if (!isChanged) reportUnchanged(this.#serverUrl, signalled);
+    this.#follow(recording, isChanged);
     this.swap = { ...this.swap, recording, html: text };
     // Nothing would update it, so the page's own changes must not pass it by.
     if (!this.#isRecorded) for (const slot of this.slots.values()) unlink(slot);
-    return { outcome: isChanged ? "changed" : "unchanged" };
   }
 
   #show(pieces: Map<string, Piece>): boolean {

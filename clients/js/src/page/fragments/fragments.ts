@@ -49,7 +49,7 @@ export class Fragments {
     });
   }
 
-  /** Notices the fragments that have come or gone, and refetches those that are due. */
+  /** Notices the fragments that have come or gone. */
   step(pageBase: Element): void {
     while (this.#queue[0]?.html !== undefined) {
       const { swap, html } = this.#queue[0];
@@ -63,7 +63,6 @@ export class Fragments {
     }
     for (const fragment of this.all) if (!fragment.isShown) fragment.stop();
     this.all = this.all.filter((fragment) => fragment.isShown);
-    for (const fragment of this.all) fragment.step();
   }
 
   stop(): void {

@@ -1,6 +1,7 @@
 /** Describes in one form the responses that Turbo, htmx 2 and htmx 4 put into the page. */
 
 import { childrenOf, detach, matches, selectAll } from "../../refetch/dom.js";
+import { headerOf } from "../../refetch/requests.js";
 import { baseOf } from "../morph/links.js";
 import { bodyOf, hasRecorderHeaders, htmlOf, parse } from "../response.js";
 
@@ -40,9 +41,7 @@ export function swapOf(event: Event): Swap | undefined {
   const { xhr, requestConfig, target, pathInfo } = detail;
   if (!xhr || announced.has(xhr)) return undefined;
   announced.add(xhr);
-  // Asking for a header that another origin does not expose logs an error.
-  const header = (name: string) =>
-    new RegExp(`^${name}: (.*)`, "im").exec(xhr.getAllResponseHeaders())?.[1];
+  const header = (name: string) => headerOf(xhr, name);
   const source: Element = baseOf(requestConfig.elt) ?? requestConfig.elt;
   const chooser = [requestConfig.elt, source]
     .map((element) => element.closest("[hx-select], [data-hx-select]"))

@@ -24,7 +24,7 @@ import {
 import { createDigest } from "../morph/digest.js";
 import { baseOf } from "../morph/links.js";
 import { keyOf, shapeOf } from "../morph/pairing.js";
-import { acceptState, changedElements, isChanged, isSaved, isSubmitted } from "./input.js";
+import { acceptState, changedElements, draftIn, isChanged, isSaved } from "./input.js";
 import type { Reader } from "./state.js";
 
 export class Edits {
@@ -95,7 +95,7 @@ export class Edits {
       const hasMovedTick = controls.some(
         (control) => control.matches(ROW_TICKS) && isLost(control),
       );
-      return !isSubmitted(unit) && (hasText || hasMovedTick);
+      return !draftIn(unit)?.isSubmitted && (hasText || hasMovedTick);
     });
   }
 
@@ -108,6 +108,7 @@ export class Edits {
 
   /** Call after the update. A control that was ever edited ignores its new default by itself. */
   finish(updated: Element[]): void {
+    for (const unit of this.#rendered) draftIn(unit)?.clear();
     // A new default in a group of radio buttons takes the tick.
     for (const control of this.#chosen) control.checked = true;
     const groups = new Set<string | null>(this.#chosen.map((control) => control.name));

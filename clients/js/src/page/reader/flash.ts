@@ -2,10 +2,10 @@
 
 import { FIELDS, onEvents, selectAll } from "../../refetch/dom.js";
 import { CHOICES, defaultOf } from "../../refetch/reader/controls.js";
+import { draftOf } from "../../refetch/reader/input.js";
 import { load, store } from "../../refetch/status/storage.js";
 import { liveOf } from "../morph/links.js";
 import { keyOf } from "../morph/pairing.js";
-import { assumeEdited } from "./input.js";
 
 const SUBMITTED_KEY = "tidings:submitted";
 /** A hidden field with an ID can hold the text of an editor. */
@@ -42,6 +42,6 @@ export function noteFlashedForms(base: Element, next: Element): void {
       const isText = !field.matches(CHOICES) && defaultOf(field) !== "";
       return key === submittedKey ? isText || values.length > 0 : isText && values.includes("");
     };
-    if (fieldsOf(form).some(isLost)) assumeEdited(live);
+    if (fieldsOf(form).some(isLost)) draftOf(live).widgets.add(live);
   }
 }

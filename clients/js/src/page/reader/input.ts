@@ -1,15 +1,12 @@
-/** Finds what has been entered and not saved, also where a widget holds it. */
+/**
+ * Finds the controls of a server-rendered page that an update could overwrite. Besides the reader's
+ * drafts, those are all that differ from their markup, as after Back or a script's work.
+ */
 
-import {
-  ancestorsOf,
-  FIELDS,
-  isElement,
-  isVisible,
-  onEvents,
-  selectAll,
-  selectWithin,
-} from "../../refetch/dom.js";
+import { FIELDS, selectAll, selectWithin } from "../../refetch/dom.js";
 import { CONTROLS, controlsOf, isDirty, stateOf, unitOf } from "../../refetch/reader/controls.js";
+import type { Draft } from "../../refetch/reader/draft.js";
+import * as record from "../../refetch/reader/input.js";
 import { watchSubmissions } from "../libraries.js";
 import { baseOf, liveOf } from "../morph/links.js";
 
@@ -20,69 +17,28 @@ const WITHOUT_DEFAULT = "[type=hidden], [contenteditable]";
 const initialStates = new WeakMap<Element, string>();
 /** The same for the controls and options that scripts have put into a form. */
 const initialStructures = new Map<Element, string>();
-/** Elements that count as edited, though no value shows it, such as an editor's frame. */
-const assumed = new Set<Element>();
-/** Controls and units that have had an `input` event. */
-const entered = new WeakSet<Element>();
-/** Forms that were not edited since they were submitted. */
-const submitted = new WeakSet<Element>();
-/** Forms whose last submission is known to have succeeded. */
-const accepted = new WeakSet<Element>();
-/** The states of controls in their form's last submission. */
-const sentStates = new WeakMap<Element, string>();
+const savedStates = new WeakMap<Element, string>();
 
-/** Starts to note what cannot be read from the DOM later. */
 export function watchInput(): void {
-  onEvents(["pointerdown", "click", "keydown", "beforeinput", "input", "drop"], noteInput);
-  onEvents(["submit", "reset"], noteSubmission);
-  // The events of a frame do not reach its page.
-  addEventListener("blur", () => setTimeout(noteFocusedFrame));
-  noteFocusedFrame();
-  watchSubmissions((form) => {
-    accepted.add(form);
-    forgetWidgets(form);
+  record.inputListeners.add(noteInitialStates);
+  record.endListeners.add((form) => {
+    initialStructures.delete(form);
+    for (const control of controlsOf(form)) savedStates.set(control, stateOf(control));
+    for (const control of selectAll(form, WITHOUT_DEFAULT)) initialStates.delete(control);
   });
+  record.watchInput();
+  // These libraries can have captured `fetch` before it was wrapped.
+  watchSubmissions((form) => draftIn(form)?.isSubmitted !== false && record.endDraft(form));
 }
 
-function noteFocusedFrame(): void {
-  const focused = document.activeElement;
-  if (focused?.matches("iframe")) assumed.add(focused);
-}
-
-function noteInput(event: Event): void {
-  const { type, target } = event;
-  if (!isElement(target)) return;
-  const unit = unitOf(target.closest(CONTROLS) ?? target);
-  if (type === "input") {
-    entered.add(target).add(unit);
-    submitted.delete(unit);
-    sentStates.delete(target);
-  }
-  const isInShadow = type === "input" && event.isTrusted && !target.matches(CONTROLS);
-  const isDrawing = type === "pointerdown" && target.matches("form canvas");
-  if (isInShadow || isDrawing) assumed.add(target);
-  if (!unit.matches(`form, ${CONTROLS}`)) return;
+function noteInitialStates(path: Element[]): void {
+  const target = path.find((element) => document.contains(element));
+  const unit = target && unitOf(target.closest(CONTROLS) ?? target);
+  if (!unit?.matches(`form, ${CONTROLS}`)) return;
   if (!initialStructures.has(unit)) initialStructures.set(unit, structureOf(unit));
   for (const control of selectWithin(unit, WITHOUT_DEFAULT)) {
     if (!initialStates.has(control)) initialStates.set(control, stateOf(control));
   }
-}
-
-function noteSubmission({ type, target: form }: Event): void {
-  if (!isElement(form)) return;
-  if (type === "reset") {
-    forgetWidgets(form);
-    return;
-  }
-  submitted.add(form);
-  accepted.delete(form);
-  for (const control of controlsOf(form)) sentStates.set(control, stateOf(control));
-}
-
-function forgetWidgets(form: Element): void {
-  initialStructures.delete(form);
-  for (const element of assumed) if (unitOf(element) === form) assumed.delete(element);
-  for (const control of selectAll(form, WITHOUT_DEFAULT)) initialStates.delete(control);
 }
 
 /** A chooser with two lists moves options, and a form with nested records adds fields. */
@@ -107,37 +63,32 @@ export function acceptState(control: Element): void {
 }
 
 export function isSaved(control: Element): boolean {
-  return accepted.has(unitOf(control)) && sentStates.get(control) === stateOf(control);
+  return savedStates.get(control) === stateOf(control);
 }
 
-/** True for a form in a closed dialog, which a script may have filled in, but the reader has not. */
-export function isCancelled(unit: Element): boolean {
-  const isClosedDialog = (element: Element) =>
-    !isVisible(element) &&
-    (element.matches("dialog") || getComputedStyle(element).position === "fixed");
-  return !entered.has(unit) && ancestorsOf(unit).filter(isElement).some(isClosedDialog);
-}
-
-export function isSubmitted(form: Element): boolean {
-  return submitted.has(form);
-}
-
-/** False for a field that a script has set without the reader, as far as is known. */
-export function isEntered(element: Element): boolean {
-  return entered.has(element) || !element.matches(FIELDS) || element.matches(WITHOUT_DEFAULT);
+export function draftIn(form: Element): Draft | undefined {
+  return record.allDrafts().find((draft) => draft.form === form);
 }
 
 /** Returns the controls, widgets and forms that the reader or a script has changed. */
 export function changedElements(): Element[] {
-  for (const elements of [assumed, initialStructures]) {
-    for (const element of elements.keys()) if (!element.isConnected) elements.delete(element);
-  }
+  for (const unit of initialStructures.keys())
+    if (!unit.isConnected) initialStructures.delete(unit);
   const rebuilt = [...initialStructures].flatMap(([unit, structure]) =>
     structureOf(unit) === structure ? [] : unit,
   );
-  return [...selectAll(document, CONTROLS).filter(isChanged), ...assumed, ...rebuilt];
+  // Unlike a refresh, a morph keeps the elements, and so what a button has done to them.
+  const widgets = record
+    .allDrafts()
+    .flatMap(({ form, edits, widgets }) => [
+      ...[...edits.keys()].map(hostOf).filter((control) => !control.matches(CONTROLS)),
+      ...[...widgets].filter((widget) => widget.matches("canvas, iframe, form")).map(hostOf),
+      ...(form.matches("[data-tidings-draft]") ? [form] : []),
+    ]);
+  return [...selectAll(document, CONTROLS).filter(isChanged), ...widgets, ...rebuilt];
 }
 
-export function assumeEdited(element: Element): void {
-  assumed.add(element);
+function hostOf(element: Element): Element {
+  const root = element.getRootNode();
+  return root instanceof ShadowRoot ? hostOf(root.host) : element;
 }

@@ -1,12 +1,19 @@
 /** The values of controls, and the forms that they belong to. */
 
-import { untraced } from "../../page/trace.js";
-import { FIELDS, selectAll } from "../dom.js";
+import { childrenOf, FIELDS, selectAll, selectWithin, untraced } from "../dom.js";
 
 export const CONTROLS = `${FIELDS}, [contenteditable]`;
 export const TICKS = "[type=checkbox], [type=radio]";
 export const CHOICES = `${TICKS}, select`;
 export const ROW_TICKS = "[type=checkbox][value]:not([checked])";
+export const DIALOGS = "dialog, [aria-modal=true], [role$=dialog]";
+export const FORMS = `form, [data-tidings-draft], ${DIALOGS}`;
+export const OFF = "[data-tidings-draft=off i]";
+
+const WIDGET_STATES = ["aria-checked", "aria-pressed", "aria-valuenow"];
+/** A custom element contributes to its form under a name. */
+const WITH_STATE = `${CONTROLS}, iframe, [name]:not(form, button), [${WIDGET_STATES.join("], [")}]`;
+const TEXT_TYPE = /^(text|textarea|email|url|tel|password|number|date.*|time|month|week)$/;
 
 /** A *unit* is what is updated whole or not at all: a form, or a control that has none. */
 export function unitOf(element: Element): Element {
@@ -26,7 +33,39 @@ export function stateOf(control: Element): string {
   }
   const input = control as HTMLInputElement;
   if (control.matches(TICKS)) return String(input.checked);
-  return untraced(() => String(input.value ?? control.innerHTML));
+  if (control.matches(FIELDS)) return untraced(() => input.value);
+  const editor = editorOf(control);
+  // An emptied editor keeps a line break.
+  if (editor) return untraced(() => editor.innerHTML.replace(/^(<\/?(p|div|br)\b[^>]*>)*$/, ""));
+  const attributes = WIDGET_STATES.map((name) => control.getAttribute(name));
+  const form = control.localName.includes("-") && !("value" in control) && control.closest("form");
+  const value = form ? new FormData(form).getAll(control.getAttribute("name") ?? "") : input.value;
+  return [value, input.checked, ...attributes].join("");
+}
+
+export function statesIn(root: Element): Map<Element, string> {
+  return new Map(selectWithin(root, WITH_STATE).map((control) => [control, stateOf(control)]));
+}
+
+/** The element with the text of a rich-text editor. */
+function editorOf(control: Element): Element | undefined {
+  const element = control instanceof HTMLIFrameElement ? control.contentDocument?.body : control;
+  const isRoot = control.matches("iframe, [contenteditable]");
+  return isRoot && (element as HTMLElement | undefined)?.isContentEditable ? element : undefined;
+}
+
+export function isTextField(control: Element): boolean {
+  if (control.matches(FIELDS)) return TEXT_TYPE.test((control as HTMLInputElement).type);
+  return editorOf(control) !== undefined;
+}
+
+/** The text of a field, or the pieces of text in an editor. Other controls have none. */
+export function textsIn(control: Element): string[] {
+  const piecesOf = (node: Node): string[] =>
+    node.nodeType === Node.TEXT_NODE ? [node.nodeValue ?? ""] : childrenOf(node).flatMap(piecesOf);
+  const editor = editorOf(control);
+  const texts = editor ? piecesOf(editor) : isTextField(control) ? [stateOf(control)] : [];
+  return texts.map((text) => text.trim()).filter(Boolean);
 }
 
 export function defaultOf(control: Element): string {

@@ -8,6 +8,9 @@
  * Sorting by a column's heading does not count, since the heading does not move.
  */
 
+import { textOf } from "../dom.js";
+import { CONTROLS, OFF } from "./controls.js";
+
 /** The time for a dropped row to settle. */
 const SETTLE_MS = 600;
 
@@ -24,9 +27,9 @@ let pressed: Order[] = [];
 /** The order before the reader's first move. */
 let original: Order | undefined;
 
-export function hasUnsentOrder(): boolean {
+export function findReordered(): Element | undefined {
   if (original && !isPermuted(original)) original = undefined;
-  return Boolean(original) || pressed.some(hasMoved);
+  return (original ?? pressed.find(hasMoved))?.list;
 }
 
 /** Call before a refresh is shown, since that can move the pressed row too. */
@@ -48,6 +51,7 @@ export function watchReordering(): void {
   };
   const onPress = (event: Event & { key?: string }) => {
     if (event.key && !/^(Enter| |Arrow)/.test(event.key)) return;
+    if ((event.target as Element).closest?.(`${CONTROLS}, ${OFF}`)) return;
     clearTimeout(timer);
     settle();
     pressed = event.composedPath().flatMap(orderAround);
@@ -69,7 +73,7 @@ function orderAround(row: EventTarget): Order[] {
 }
 
 function rowsOf(list: Element): string[] {
-  return [...list.children].map((row) => row.textContent ?? "");
+  return [...list.children].map(textOf);
 }
 
 function hasMoved(order: Order): boolean {

@@ -5,6 +5,8 @@ const OWN_SETUP = "To update in place, repeat that setup on the event tidings:up
 
 const ADVICE = {
   edited: "It is updated in place once that is saved or undone.",
+  draft: 'If a refresh cannot harm that input, give it data-tidings-draft="off".',
+  busy: "",
   "in-use": "The update waits until that has ended.",
   modified: `${FORCE} To leave it out of updates, give it data-keep.`,
   list: "To update in place, filter, sort and page on the server.",
@@ -12,7 +14,7 @@ const ADVICE = {
   htmx: "To update in place, assign the imported htmx to window.htmx.",
   script: `Updates run no scripts. ${OWN_SETUP} If it need not run, give it data-keep.`,
   data: "To update in place, request it again on the event tidings:updated.",
-  copy: "To update in place, make the refresh of connectPage reach that component.",
+  copy: "To update in place, make the refresh reach that component.",
   layout: FORCE,
   framework: "To update in place, pass its own reload to connectPage of @tidings/client/page.",
   assets: "",
@@ -28,12 +30,14 @@ export interface Hazard {
   cause: Cause;
   element: Element;
   message: string;
+  /** What the reader is told. By default, that the page has changed. */
+  notice?: "changed" | "unsure" | "none";
 }
 
 /** `finding` continues a sentence that begins with the element. */
 export function hazard(cause: Cause, element: Element, finding: string): Hazard {
   const attributes = ["id", "name", "class"]
-    .filter((name) => element.getAttribute(name))
+    .filter((name) => element.getAttribute?.(name))
     .map((name) => ` ${name}="${element.getAttribute(name)}"`);
   const message = `<${element.localName}${attributes.join("")}> ${finding}. ${ADVICE[cause]}`;
   return { cause, element, message: message.trim() };

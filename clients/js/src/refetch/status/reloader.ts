@@ -1,31 +1,31 @@
-/** Chooses the moment at which a page with a hazard is reloaded, if there is one. */
+/** Reloads a page that has a hazard when that loses nothing, and until then reports it as stale. */
 
-import { isSubmitting } from "../../page/libraries.js";
-import type { Reader } from "../../page/reader/state.js";
 import { dispatch } from "../dom.js";
+import { isPageUsed, pauseMs, watchUse } from "../reader/use.js";
 import type { Reason } from "../scheduler.js";
 import { isAnyTabWriting } from "../write-guard.js";
 import type { Hazard } from "./hazard.js";
 import { reloadAsRefetch, storedPace } from "./reload.js";
 import { afterReload, nextReloadAt } from "./reload-pace.js";
+import { isOfferingText, report } from "./status.js";
 
 /** How long a navigation is waited for. No event tells that it was cancelled, or a download. */
 const LEAVING_MS = 10_000;
 /** A reload follows a successful refetch within this time, so that it does not end in an error. */
 const FRESH_MS = 2000;
-/** How often a stale page checks whether its reader still has state. */
+/** How often a stale page checks whether it is still in use. */
 const RECHECK_MS = 5000;
 
 interface Page {
   /** Leads to another call of `consider`. */
   recheck: () => void;
   refetch: () => void;
+  isBusy?: () => boolean;
 }
 
 export class Reloader {
   /** True during any navigation to another document. */
   isLeaving = false;
-  #reader: Reader;
   #page: Page;
   /** True once a write is known to have changed what this document read. */
   #isConfirmed = false;
@@ -36,8 +36,8 @@ export class Reloader {
   #fetchedAt = -Infinity;
   #timer = 0;
 
-  constructor(reader: Reader, page: Page) {
-    this.#reader = reader;
+  constructor(page: Page) {
+    watchUse();
     this.#page = page;
     addEventListener("beforeunload", () => this.#leave());
     addEventListener("pageshow", ({ persisted }) => persisted && this.#stay());
@@ -55,6 +55,7 @@ export class Reloader {
     if (this.isLeaving) return;
     clearTimeout(this.#timer);
     const [first] = hazards;
+    report(this, first && "stale", first);
     this.#neededAt = first && (this.#neededAt ?? Date.now());
     if (!first || hazards.some(({ cause }) => cause === "notify")) return;
     const delayMs = this.delayMs();
@@ -68,10 +69,10 @@ export class Reloader {
     if (this.#hasTried || this.isLeaving || document.hidden) return Infinity;
     const now = Date.now();
     const pacedMs = nextReloadAt(storedPace(), this.#neededAt ?? now, this.#isConfirmed) - now;
-    const delayMs = Math.max(pacedMs, this.#reader.pauseMs);
+    const delayMs = Math.max(pacedMs, pauseMs());
     if (delayMs > 0) return delayMs;
-    if (this.#reader.hasState) return Infinity;
-    return isSubmitting() || isAnyTabWriting() ? RECHECK_MS : 0;
+    if (isPageUsed() || isOfferingText()) return Infinity;
+    return this.#page.isBusy?.() || isAnyTabWriting() ? RECHECK_MS : 0;
   }
 
   #reload(hazard: Hazard): void {
@@ -87,6 +88,8 @@ export class Reloader {
 
   #leave(): void {
     this.isLeaving = true;
+    // Firefox closes the socket as soon as a navigation begins.
+    report(this, "leaving");
     clearTimeout(this.#timer);
     this.#timer = setTimeout(() => this.#stay(), LEAVING_MS);
   }

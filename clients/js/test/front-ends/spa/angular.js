@@ -5,7 +5,6 @@ import { Location } from "@angular/common";
 import { HttpClient, httpResource, provideHttpClient } from "@angular/common/http";
 import { Component, Injectable, inject, provideAppInitializer, signal } from "@angular/core";
 import { bootstrapApplication } from "@angular/platform-browser";
-import { withFallback } from "@tidings/client/fallback";
 import { connectPage } from "@tidings/client/page";
 
 const url = globalThis.TIDINGS_URL;
@@ -45,7 +44,7 @@ Component({
   template: `
     @if (service.team.hasValue() && service.notes.hasValue()) {
       <main><h1>{{ service.team.value().name }}</h1><output>{{ titles().join() }}</output></main>
-      <input>
+      <input data-tidings-draft="off">
       <a [href]="service.id() + 1" (click)="navigate($event)">Next</a>
       <button (click)="service.addNote()">Add</button>
     } @else {
@@ -55,7 +54,7 @@ Component({
 
 const live = provideAppInitializer(() => {
   const { team, notes } = inject(TeamService);
-  connectPage(withFallback({ url, refresh: () => [team.reload(), notes.reload()] }));
+  connectPage({ url, refresh: () => [team.reload(), notes.reload()], drafts: "wait" });
 });
 
 bootstrapApplication(Page, { providers: [provideHttpClient(), live] });

@@ -1,5 +1,4 @@
 import { ApolloClient, HttpLink, InMemoryCache } from "@apollo/client";
-import { withFallback } from "@tidings/client/fallback";
 import { connectPage } from "@tidings/client/page";
 import { renderWith } from "./apollo-page.jsx";
 
@@ -9,13 +8,12 @@ const cache = new InMemoryCache();
 
 const watchQuery = { fetchPolicy: "network-only", notifyOnNetworkStatusChange: false };
 const client = new ApolloClient({ link, cache, defaultOptions: { watchQuery } });
-const isRead = ({ url, body }) => url.endsWith("/graphql") && body.includes('"query"');
 const key = ({ body }) => JSON.parse(body).operationName ?? "*";
 function refresh(names) {
   const isAll = !names.length || names.includes("*");
   const onQueryUpdated = (query) => isAll || names.includes(query.queryName);
   return client.refetchQueries({ include: "active", onQueryUpdated });
 }
-connectPage(withFallback({ url, isRead, key, refresh }));
+connectPage({ url, key, refresh, drafts: "wait" });
 
 renderWith(client);

@@ -1,6 +1,5 @@
 /** Components that fetch into their own state. */
 
-import { withFallback } from "@tidings/client/fallback";
 import { connectPage } from "@tidings/client/page";
 import { useEffect, useState } from "react";
 import { Page, render } from "./page.jsx";
@@ -9,7 +8,7 @@ const url = globalThis.TIDINGS_URL;
 
 const loaders = new Set();
 const refresh = () => Promise.all([...loaders].map((load) => load()));
-connectPage(withFallback({ url, refresh }));
+connectPage({ url, refresh, drafts: "wait" });
 
 function useEntry(kind, id) {
   const [entry, setEntry] = useState({ isLoading: true });

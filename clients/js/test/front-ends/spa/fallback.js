@@ -17,7 +17,7 @@ async function loadHeading() {
 if (globalThis.hasReload) {
   connectPage(withFallback({ url, refresh: loadHeading }));
 } else {
-  connectPage(withFallback({ url }));
+  connectPage({ url, drafts: "wait" });
 }
 
 sessionStorage.loads = `${sessionStorage.loads ?? ""}x`;

@@ -35,7 +35,7 @@ function Team({ id, useTeam, useNotes, useAddNote }) {
         <h1>{data.name}</h1>
         <Notes id={id} useNotes={useNotes} />
       </main>
-      <input />
+      <input data-tidings-draft="off" />
       <a href={`${id + 1}`} onClick={navigate}>
         Next
       </a>

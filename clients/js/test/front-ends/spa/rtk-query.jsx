@@ -1,6 +1,5 @@
 import { configureStore } from "@reduxjs/toolkit";
 import { createApi, fetchBaseQuery, setupListeners } from "@reduxjs/toolkit/query/react";
-import { withFallback } from "@tidings/client/fallback";
 import { connectPage } from "@tidings/client/page";
 import { Provider } from "react-redux";
 import { Page, render } from "./page.jsx";
@@ -22,7 +21,7 @@ const store = configureStore({
 });
 
 setupListeners(store.dispatch, (dispatch, { onOnline }) =>
-  connectPage(withFallback({ url, refresh: () => dispatch(onOnline()) })),
+  connectPage({ url, refresh: () => dispatch(onOnline()), drafts: "wait" }),
 );
 
 const hooks = {

@@ -1,4 +1,3 @@
-import { withFallback } from "@tidings/client/fallback";
 import { connectPage } from "@tidings/client/page";
 import {
   Client,
@@ -23,8 +22,7 @@ const exchanges = [mapExchange({ onOperation }), cacheExchange, fetchExchange];
 const client = new Client({ url: "/graphql", exchanges, requestPolicy: "cache-and-network" });
 const reload = (op) =>
   client.reexecuteOperation({ ...op, context: { ...op.context, requestPolicy: "network-only" } });
-const isRead = ({ url, body }) => url.includes("/graphql") && (url + body).includes("query");
-connectPage(withFallback({ url, isRead, refresh: () => active.forEach(reload) }));
+connectPage({ url, refresh: () => active.forEach(reload), drafts: "wait" });
 
 function useField(field, query, id) {
   const [{ data, fetching, error }] = useQuery({ query, variables: { id } });

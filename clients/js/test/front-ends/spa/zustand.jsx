@@ -1,6 +1,5 @@
 /** A store that loads each item once, with XMLHttpRequest, from an API on another origin. */
 
-import { withFallback } from "@tidings/client/fallback";
 import { connectPage } from "@tidings/client/page";
 import axios from "axios";
 import { useEffect } from "react";
@@ -27,13 +26,13 @@ const reloads = {
   notes: ({ notes, loadNotes }) => Object.keys(notes).map(loadNotes),
 };
 const reload = (key) => reloads[key]?.(useStore.getState());
-const options = withFallback({
+connectPage({
   url,
+  drafts: "wait",
   isRead: ({ method, url }) => method === "GET" && url.startsWith(API),
   key: ({ url }) => url.slice(API.length).split(/[/?]/)[0],
   refresh: (keys) => Promise.all((keys.length ? keys : Object.keys(reloads)).flatMap(reload)),
 });
-connectPage(options);
 
 function useEntry(kind, load, id) {
   const entry = useStore((state) => state[kind][id]);

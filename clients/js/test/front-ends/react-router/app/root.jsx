@@ -1,4 +1,3 @@
-import { withFallback } from "@tidings/client/fallback";
 import { connectPage } from "@tidings/client/page";
 import { liveHandler } from "@tidings/client/record";
 import { Outlet, Scripts } from "react-router";
@@ -8,15 +7,15 @@ const url = globalThis.TIDINGS_URL;
 export const middleware = [liveHandler((_args, next) => next())];
 
 const router = () => globalThis.__reactRouterDataRouter;
-const options = withFallback({
+connectPage({
   url,
+  drafts: "wait",
   refresh: () => router().revalidate(),
   isBusy: () => router()?.state.navigation.state !== "idle",
   isRead: ({ method, url }) =>
     method === "GET" && url.startsWith(location.origin) && !url.includes("/__manifest"),
   isFailure: (body) => /^E\d+:/m.test(body),
 });
-connectPage(options);
 
 export default function Root() {
   return (

@@ -21,7 +21,7 @@ export default function Team({ loaderData: { team, notes }, params }) {
           </Await>
         </Suspense>
       </main>
-      <input />
+      <input data-tidings-draft="off" />
       <Link to={`/teams/${Number(params.id) + 1}`}>Next</Link>
       <fetcher.Form method="post">
         <button type="submit">Add</button>

@@ -1,14 +1,13 @@
-import { withFallback } from "@tidings/client/fallback";
 import { connectPage } from "@tidings/client/page";
 import { refreshAll } from "$app/navigation";
 import { navigating, page } from "$app/state";
 
 const url = globalThis.TIDINGS_URL;
 
-const options = withFallback({
+connectPage({
   url,
+  drafts: "wait",
   refresh: refreshAll,
   isBusy: () => !page.route.id || Boolean(navigating.to),
   isFailure: (body) => /"error":[{[]/.test(body) && !/"status":4\d\d}/.test(body),
 });
-connectPage(options);

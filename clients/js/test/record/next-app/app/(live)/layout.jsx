@@ -20,9 +20,9 @@ export default async function Layout({ children }) {
       <form action={switchUser}>
         <button type="submit">switch</button>
       </form>
-      <input aria-label="draft" />
+      <input aria-label="draft" data-tidings-draft="off" />
       {children}
-      <Live />
+      <Live drafts="wait" />
     </>
   );
 }

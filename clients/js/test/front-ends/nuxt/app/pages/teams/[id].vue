@@ -11,7 +11,7 @@ const addNote = () => $fetch(`/api/notes/${id}`, { method: "POST" });
       <h1>{{ team.name }}</h1>
       <output>{{ notes.map((note) => note.title).join() }}</output>
     </main>
-    <input />
+    <input data-tidings-draft="off" />
     <NuxtLink :to="`/teams/${id + 1}`">Next</NuxtLink>
     <button @click="addNote">Add</button>
   </div>

@@ -15,7 +15,7 @@
     <p>Error</p>
   {/await}
 </main>
-<input />
+<input data-tidings-draft="off" />
 <form><textarea bind:value={name}></textarea></form>
 <a href="/teams/{Number(params.id) + 1}">Next</a>
 <form method="post" use:enhance><button>Add</button></form>

@@ -1,0 +1,166 @@
+/**
+ * Covers what a refresh leaves out, such as data that a component has fetched once.
+ *
+ *     a component fetches /api/tasks when it mounts
+ *     a write changes a task         the refresh does not repeat that read, so we do
+ *     the response differs           the page is out of date, until it reads that endpoint again
+ *     nobody has used the page       it is reloaded; otherwise a notice offers that
+ *
+ * The page's texts are compared only where that rule cannot apply: to find a read of another route
+ * that is still shown, a component that ignores a refresh, or more than the reader's own change.
+ */
+
+import { selectAll, visibleText } from "../refetch/dom.js";
+import { headersFor } from "../refetch/headers.js";
+import { RENDER_MS } from "../refetch/quiet.js";
+import { stateOf } from "../refetch/reader/controls.js";
+import { currentRoute, pauseMs } from "../refetch/reader/use.js";
+import { REFETCH_TIMEOUT_MS } from "../refetch/refetcher.js";
+import { isData, repeat, type SentRequest } from "../refetch/requests.js";
+import type { Reason } from "../refetch/scheduler.js";
+import { watchCopies } from "../refetch/status/copies.js";
+import { type Hazard, hazard } from "../refetch/status/hazard.js";
+import { finishReload } from "../refetch/status/reload.js";
+import { Reloader } from "../refetch/status/reloader.js";
+import { allOf, normalize, showsOlder, textsOf } from "../refetch/texts.js";
+import { type Reply, replyOf, verdictOf } from "../refetch/verdict.js";
+import { removeExpired } from "../refetch/write-guard.js";
+import type { Connection } from "./connection.js";
+import { type Read, shownReads } from "./followed.js";
+import { hasLastingChange } from "./members.js";
+
+/** The signal of a write follows its response within this time. */
+const SIGNAL_LAG_MS = 1000;
+
+export class Fallback {
+  readonly #connection: Connection;
+  readonly #reloader = new Reloader({
+    recheck: () => this.check(),
+    refetch: () => this.#outdated && this.#connection.signal(this.#outdated, "unsure"),
+    isBusy: () => Boolean(this.#connection.options.isBusy?.()),
+  });
+  /** Until when a signal can be the effect of each write of this page. */
+  readonly #writes = new Map<SentRequest, number>();
+  /** The route on which each path was last written. */
+  readonly #written = new Map<string, string>();
+  #pendingWrites = 0;
+  #outdated: Read | undefined;
+  #timer = 0;
+
+  constructor(connection: Connection) {
+    this.#connection = connection;
+    watchCopies();
+  }
+
+  /** If the request is a write of the application, returns a function that takes its response. */
+  noteRequest(request: SentRequest): ((reply: Reply) => void) | undefined {
+    const { origin, pathname } = new URL(request.url);
+    const isOwn = [...this.#connection.reads].some((read) => read.request?.url.startsWith(origin));
+    const isPrompted = pauseMs() > 0;
+    // A heartbeat or a long poll would excuse every change.
+    const isRepetition = !isPrompted && this.#written.get(pathname) === currentRoute();
+    if (request.method === "GET" || !isOwn || isRepetition) return undefined;
+    this.#written.set(pathname, currentRoute());
+    this.#writes.set(
+      request,
+      performance.now() + (isPrompted ? REFETCH_TIMEOUT_MS : SIGNAL_LAG_MS),
+    );
+    if (isPrompted) this.#pendingWrites++;
+    return ({ status, header }) => {
+      const mayHaveWritten = status < 400 && header?.("Tidings-Wrote") !== "0";
+      this.#writes.set(request, mayHaveWritten ? performance.now() + SIGNAL_LAG_MS : 0);
+      if (isPrompted) this.#pendingWrites--;
+      this.scheduleCheck();
+    };
+  }
+
+  noteSignal(read: Read): void {
+    read.hasOthersChange ||= !removeExpired(this.#writes).size;
+  }
+
+  /** Repeats the signalled reads that the refresh has not. Returns the temporary failures. */
+  async repeatOmitted(reason: Reason): Promise<Reply[]> {
+    const shown = shownReads(this.#connection.reads, currentRoute(), shownText());
+    const omitted = shown.filter((read) => !read.isLoading && (read.isDue || read.idle));
+    // Those that are still current stay followed.
+    for (const read of omitted) read.isDue = false;
+    const signalled = omitted.filter((read) => read.signal || read.idle);
+    const replies = await Promise.all(signalled.map((read) => this.#repeat(read)));
+    const failures = replies.filter((reply) => verdictOf(reply) === "retried");
+    if (!failures.length) this.#reloader.noteRefetch(reason);
+    return failures;
+  }
+
+  async #repeat(read: Read): Promise<Reply> {
+    const { body: before = "", hasOthersChange, signal } = read;
+    const [reply, body] = await send(read);
+    if (verdictOf(reply) === "retried") return reply;
+    let { isOutdated = false } = read;
+    if (hasOthersChange && !isOutdated && hasLastingChange(before, body)) {
+      const [, again] = await send({ ...read, id: undefined });
+      isOutdated = hasLastingChange(before, body, again || body);
+    }
+    // Only data is kept for a comparison.
+    isOutdated ||= Boolean(hasOthersChange) && !before && signal === "changed";
+    // Further responses could not be shown, and a request alone can mark a message as read.
+    const id = isOutdated ? undefined : reply.id;
+    const { idle, stop, ...kept } = read;
+    const next = { ...kept, id, body, isOutdated, signal: undefined, hasOthersChange: false };
+    if (this.#connection.reads.has(read)) this.#connection.follow(next, undefined, read);
+    return reply;
+  }
+
+  scheduleCheck(): void {
+    clearTimeout(this.#timer);
+    this.#timer = setTimeout(() => this.check(), RENDER_MS);
+  }
+
+  check(): void {
+    if (!this.#reloader.isLeaving) finishReload();
+    const outdated = this.#findOutdated();
+    this.#outdated = outdated;
+    this.#reloader.consider(outdated ? [outdatedHazard(outdated)] : []);
+  }
+
+  /** Also notes which responses the page has caught up with. */
+  #findOutdated(): Read | undefined {
+    const { reads } = this.#connection;
+    // The page can show its own write only once it has the response.
+    const isWriting = this.#pendingWrites > 0 && removeExpired(this.#writes).size > 0;
+    const mayBeOutdated = ({ isOutdated, body, shownBody }: Read) =>
+      isOutdated || (body !== shownBody && !isWriting);
+    if (![...reads].some(mayBeOutdated)) return undefined;
+    const text = shownText();
+    const shown = shownReads(reads, currentRoute(), text);
+    const current = shown.flatMap((read) => allOf(textsOf(read.body)));
+    for (const read of shown.filter(mayBeOutdated)) {
+      if (read.isOutdated) return read;
+      if (showsOlder(text, textsOf(read.shownBody), textsOf(read.body), current)) return read;
+      read.shownBody = read.body;
+    }
+    return undefined;
+  }
+}
+
+export function outdatedHazard({ request }: Read): Hazard {
+  return hazard("copy", document.body, `shows an old response from ${request?.url.split("?")[0]}`);
+}
+
+/** The body is empty unless the request has succeeded with data. */
+async function send({ request, id }: Read): Promise<[reply: Reply, body: string]> {
+  try {
+    const added = headersFor(true, request?.method === "GET" ? id : undefined);
+    const response = await repeat(request as SentRequest, added);
+    const reply = replyOf(response);
+    if (response.ok && isData(reply)) return [reply, await response.text()];
+    await response.body?.cancel();
+    return [reply, ""];
+  } catch {
+    return [{ status: 0 }, ""];
+  }
+}
+
+function shownText(): string {
+  const values = selectAll(document, "input:not([type=hidden]), textarea").map(stateOf);
+  return normalize([visibleText(), ...values].join(" "));
+}

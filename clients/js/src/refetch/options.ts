@@ -1,0 +1,27 @@
+/** The options that all front ends share. */
+
+export interface PageRequest {
+  /** In upper case. */
+  method: string;
+  /** Absolute. */
+  url: string;
+  headers: Headers;
+  /** Empty unless it is a string or JSON. */
+  body: string;
+}
+
+export interface CommonOptions {
+  /** Where the browser reaches Tidings. */
+  url: string;
+  /** With `"wait"`, a refresh waits while the reader has unsaved input, and a notice says so. */
+  drafts?: "wait" | undefined;
+  /** The origins of your API, besides that of the page. */
+  origins?: readonly string[] | undefined;
+}
+
+export function checkOptions({ url, drafts }: CommonOptions): void {
+  if (!url) throw new TypeError("Tidings: `url` is missing; set it to the server's URL");
+  if (drafts !== undefined && drafts !== "wait") {
+    throw new TypeError(`Tidings: \`drafts\` is ${JSON.stringify(drafts)}; set it to "wait"`);
+  }
+}

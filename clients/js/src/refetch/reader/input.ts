@@ -1,0 +1,312 @@
+/**
+ * The one record of the reader's input. It compares a form before and after each *action*, such as
+ * a press or a key, so it needs no event of a widget's own, and ignores what scripts do in between.
+ */
+
+import { ancestorsOf, isElement, onEvents, selectAll, untraced } from "../dom.js";
+import { hasHeader, type Observation, observeRequests, type SentRequest } from "../requests.js";
+import { reportsErrors, valuesOf } from "../texts.js";
+import {
+  CONTROLS,
+  DIALOGS,
+  defaultOf,
+  FORMS,
+  isDirty,
+  isTextField,
+  OFF,
+  stateOf,
+  statesIn,
+  TICKS,
+} from "./controls.js";
+import { carries, contentOf, Draft } from "./draft.js";
+import { findReordered, forgetOrder, forgetPress, watchReordering } from "./reordering.js";
+
+/** The time for a widget to show the effect of a press, or of a key. */
+const PRESS_MS = 300;
+const KEY_MS = 50;
+/** A native menu can swallow the end of a press. */
+const HOLD_MAX_MS = 2000;
+
+const ACTIONS = ["pointerdown", "click", "keydown", "beforeinput", "paste", "drop"];
+export const SEARCH = "[type=search], [role=searchbox], [role=search], search";
+export const SUBMIT = "[type=submit], form button:not([type])";
+/** A press on these counts only if it changes the value of a control. */
+const PASSIVE = `:is(${CONTROLS}):not([readonly], [type=button]), label, a[href], summary,
+  [role=tab], [type=reset], ${SUBMIT}`;
+const PRESSABLE = "button, canvas, input, iframe, [role=button], [role=option], [role=slider]";
+/** Differs from the state of any control. */
+const UNKNOWN = "\0";
+
+interface Action {
+  draft: Draft;
+  states: Map<Element, string>;
+  /** For a press in the form: its content before, and the pressed element if that is a control. */
+  content?: string;
+  widget?: Element | undefined;
+}
+
+/** Called before each action takes effect, and for each `input` event. */
+export const inputListeners = new Set<(path: Element[], event: Event) => void>();
+/** Called with a form that is saved or reset. */
+export const endListeners = new Set<(form: Element) => void>();
+/** Called with unsent texts that have left the page. */
+export const lossListeners = new Set<(texts: string[], draft: Draft) => void>();
+
+const drafts = new Map<Element, Draft>();
+const entered = new WeakSet<Element>();
+const watchedFrames = new WeakSet<Document>();
+/** One for the form that has the target, and one for the form whose popup may have it. */
+let actions: Action[] = [];
+/** The states after the last action. A native menu or picker changes its field much later. */
+let lastStates = new Map<Element, string>();
+let lastForm: Element | undefined;
+let timer = 0;
+let pressCount = 0;
+let isWatching = false;
+
+/** It does nothing on a server, or a second time. */
+export function watchInput(): void {
+  if (isWatching || !globalThis.document?.documentElement) return;
+  isWatching = true;
+  onEvents([...ACTIONS, "input"], (event) => noteEvent(event, event.composedPath()));
+  onEvents(["pointerup", "pointercancel"], () => actions.length && endActionsAfter(PRESS_MS));
+  onEvents(["submit"], ({ target }) => {
+    const draft = allDrafts().find(({ form }) => form.contains(target as Node));
+    endActions();
+    if (draft) draft.isSubmitted = true;
+  });
+  onEvents(["reset"], ({ target }) => endDraft(target as Element));
+  addEventListener("blur", () => setTimeout(noteFocusedFrame));
+  noteFocusedFrame();
+  watchReordering();
+  observeRequests({ stage: "listeners", observe: observeSave });
+  // The reader can type into the server's HTML before any script has loaded.
+  const used = globalThis.CSS?.supports?.("selector(:user-valid)")
+    ? ", :user-valid, :user-invalid"
+    : "";
+  for (const field of selectAll(document, `:is(input, select, textarea):is(:focus${used})`)) {
+    const form = isDirty(field) && formOf(ancestorsOf(field).filter(isElement));
+    if (form) draftOf(form).noteEdit(field, defaultOf(field));
+  }
+}
+
+/** Includes those in closed dialogs. */
+export function allDrafts(): Draft[] {
+  noteEffects();
+  for (const [form, draft] of drafts) {
+    const isInAction = actions.some((action) => action.draft === draft);
+    const texts = draft.takeReplaced();
+    if (texts.length) for (const listener of lossListeners) listener(texts, draft);
+    if (!isInAction && !draft.hasInput) drafts.delete(form);
+  }
+  return [...drafts.values()].filter((draft) => draft.hasInput);
+}
+
+export function findDraft(): Draft | undefined {
+  const list = findReordered();
+  return allDrafts().find((draft) => !draft.isClosed) ?? (list && new Draft(list));
+}
+
+/** True while an action may still begin a draft. */
+export function isActing(): boolean {
+  return actions.length > 0;
+}
+
+/** True if the reader has ever changed this control. */
+export function isEntered(control: Element): boolean {
+  return entered.has(control);
+}
+
+export function endDraft(form: Element): void {
+  endActions();
+  drafts.delete(form);
+  for (const listener of endListeners) listener(form);
+}
+
+/** Call before a refresh. The result lists the typed texts that have vanished since. */
+export function watchForLoss(): (() => string[]) | undefined {
+  if (!isWatching) return undefined;
+  endActions();
+  allDrafts();
+  forgetPress();
+  const lost: string[] = [];
+  const earlierPresses = pressCount;
+  // After a press, such as on Cancel, the reader can have discarded them.
+  const collect = (texts: string[]) => pressCount === earlierPresses && lost.push(...texts);
+  lossListeners.add(collect);
+  return () => {
+    allDrafts();
+    lossListeners.delete(collect);
+    return lost.filter((text) => ![...statesIn(document.body).values()].includes(text));
+  };
+}
+
+function noteEvent(event: Event & { key?: string }, targets: EventTarget[]): void {
+  const path = targets.filter(isElement);
+  const [target] = path;
+  const { type, key, isTrusted } = event;
+  if (!target || path.some((element) => element.matches("[data-tidings-notice]"))) return;
+  // Scripts dispatch `input` when they fill a form, but so do password managers.
+  const mayBeReaders = type === "input" && target.matches(":focus, select, [type=file]");
+  if (!isTrusted && !mayBeReaders && type !== "blur") return;
+  for (const listener of inputListeners) listener(path, event);
+
+  const control = path.find((element) => element.matches(`${CONTROLS}, iframe`));
+  if (type === "input" && control) entered.add(control);
+  // A box is already checked during its `click`.
+  if (type === "click" && control?.matches(TICKS)) return;
+  const isEnter = key === "Enter" || key === " ";
+  const isStart = type === "pointerdown" || type === "keydown" || type === "blur";
+  const form = formOf(path);
+  const continued = actions.some(({ draft }) => draft.form === form) && !isStart;
+  const nearest = path.find((element) => element.matches(`${PASSIVE}, ${PRESSABLE}`));
+  const isPress = (isEnter || /pointerdown|click|drop|blur/.test(type)) && !isPassive(nearest);
+  if (!continued && (form || isStart)) startActions(form, path, isPress, nearest);
+  if (key === "Enter" || (type === "pointerdown" && !control)) pressCount++;
+
+  const action = actions.find(({ draft }) => draft.form === form);
+  if (action && control) {
+    const hasNoAction = type === "input" && !continued;
+    if (hasNoAction) action.states.set(control, lastStates.get(control) ?? UNKNOWN);
+    // It is in a shadow root, or outside its form.
+    else if (!action.states.has(control)) action.states.set(control, stateOf(control));
+  }
+  if (type === "input") noteEffects();
+  if (type === "pointerdown") endActionsAfter(HOLD_MAX_MS);
+  else endActionsAfter(type === "input" ? 0 : type === "click" || isEnter ? PRESS_MS : KEY_MS);
+}
+
+/** The text in a frame of another origin is unknown, so its focus counts as a press. */
+function isPassive(element: Element | undefined): boolean {
+  if (element instanceof HTMLIFrameElement) return element.contentDocument !== null;
+  return element?.matches(PASSIVE) ?? false;
+}
+
+function startActions(
+  form: Element | undefined,
+  path: Element[],
+  isPress: boolean,
+  pressed?: Element,
+): void {
+  endActions();
+  allDrafts();
+  // A list of options or a calendar is often far from its form, which has or has had the focus.
+  const isPopup = path.some((element) =>
+    element.matches(`${DIALOGS}, [role=listbox], [role=menu]`),
+  );
+  const opener = isPopup || lastForm?.contains(document.activeElement) ? lastForm : undefined;
+  for (const own of new Set([form, opener])) {
+    if (!own?.isConnected) continue;
+    const draft = draftOf(own, own === form ? path : undefined);
+    const action: Action = { draft, states: statesIn(own) };
+    if (isPress && (own === form || isPopup)) action.content = contentOf(own);
+    if (isPress && own === form) {
+      const hasPointer = getComputedStyle(path[0] ?? own).cursor === "pointer";
+      action.widget = pressed ?? (hasPointer ? path[0] : undefined);
+    }
+    actions.push(action);
+  }
+  if (!isPopup || !opener?.isConnected || form?.contains(document.activeElement) === false) {
+    lastForm = form ?? opener;
+  }
+}
+
+/** Returns the form that an event's path is in, unless input there is no draft. */
+function formOf(path: Element[]): Element | undefined {
+  if (path.some((element) => element.matches(`${SEARCH}, ${OFF}`))) return undefined;
+  for (const element of path) {
+    const owner = element.matches(CONTROLS) && (element as HTMLInputElement).form;
+    if (owner && !owner.contains(element)) return owner;
+    if (!element.matches(FORMS)) continue;
+    // A component's dialog shows the children of its host.
+    const root = element.getRootNode();
+    return root instanceof ShadowRoot && selectAll(element, "slot").length ? root.host : element;
+  }
+  return path.find((element) => isTextField(element) && !element.matches("[readonly]"));
+}
+
+export function draftOf(form: Element, path?: Element[]): Draft {
+  const draft = drafts.get(form) ?? new Draft(form, path);
+  drafts.set(form, draft);
+  return draft;
+}
+
+/** Adds what the current actions have changed so far to their drafts. */
+function noteEffects(): void {
+  for (const { draft, states } of actions) {
+    for (const [control, before] of states) {
+      if (stateOf(control) === before || control.closest(`${SEARCH}, ${OFF}`)) continue;
+      draft.noteEdit(control, before);
+      states.set(control, stateOf(control));
+      entered.add(control);
+    }
+  }
+}
+
+export function endActions(): void {
+  noteEffects();
+  for (const { draft, content, widget } of actions) {
+    if (content === undefined) continue;
+    const hasEffect = content !== contentOf(draft.form);
+    if (widget && !hasEffect) draft.widgets.add(widget);
+    if (widget || hasEffect) draft.presses++;
+  }
+  lastStates = actions[0]?.states ?? lastStates;
+  actions = [];
+}
+
+function endActionsAfter(delayMs: number): void {
+  clearTimeout(timer);
+  timer = setTimeout(endActions, delayMs);
+}
+
+/** The events of a frame do not reach its page. */
+function noteFocusedFrame(): void {
+  const frame = document.activeElement;
+  if (!(frame instanceof HTMLIFrameElement)) return;
+  const forward = (event: Event) => noteEvent(event, ancestorsOf(frame));
+  forward(new Event("blur"));
+  const inner = frame.contentDocument;
+  if (!inner || watchedFrames.has(inner)) return;
+  watchedFrames.add(inner);
+  for (const type of [...ACTIONS, "input"])
+    untraced(() => inner.addEventListener(type, forward, true));
+}
+
+/** Ends the drafts that a request sends, if it succeeds. */
+function observeSave(request: SentRequest): Observation | undefined {
+  if (hasHeader(request, "Tidings-Refetch")) return undefined;
+  const isRead = request.method === "GET" || "Tidings-Record" in request.added;
+  if (!isRead) forgetOrder();
+  if (!drafts.size) return undefined;
+  // A press on Save is no input.
+  if (!isRead) endActions();
+  const values = valuesOf([new URL(request.url).searchParams, request.options.body]);
+  const sent = allDrafts().flatMap((draft) => {
+    const end = draft.noteRequest(request.url, values, !isRead || isFilter(draft));
+    return end ? { draft, end } : [];
+  });
+  if (!sent.length) return undefined;
+  return {
+    onBody({ status, header, isRedirected }, body) {
+      const hasWritten = header?.("Tidings-Wrote") !== "0" && !reportsErrors(body);
+      for (const { draft, end } of sent) {
+        // A redirect can also lead to a login page, or back to the form with its errors.
+        const isShown = () =>
+          [...draft.edits].every(
+            ([control, { texts }]) => !texts.length || carries(valuesOf(body), control, texts),
+          );
+        end(status > 0 && status < 400 && (isRead || (hasWritten && (!isRedirected || isShown()))));
+        if (status && !draft.hasInput) endDraft(draft.form);
+      }
+      return undefined;
+    },
+  };
+}
+
+/** A read with the text of any other form only checks it, or looks for suggestions. */
+function isFilter({ form, isSubmitted }: Draft): boolean {
+  if (isSubmitted || form.matches("input")) return true;
+  const isForSaving = form.closest(DIALOGS) || selectAll(form, `${SUBMIT}, textarea`).length;
+  return form.matches("form") && !isForSaving;
+}

@@ -1,0 +1,58 @@
+/**
+ * Finds the fields that a refresh has left behind, because their form has copied its data once.
+ * Saving such a form would undo the other user's change.
+ *
+ *     before   {"name": "Badgers"}     the heading and a field show "Badgers"
+ *     after    {"name": "Otters"}      the field still has "Badgers", which the data has lost
+ */
+
+import { isVisible, selectAll } from "../dom.js";
+import { RENDER_MS, sleep } from "../quiet.js";
+import { FORMS, isTextField, stateOf } from "../reader/controls.js";
+import { isEntered } from "../reader/input.js";
+import type { Refetcher } from "../refetcher.js";
+import { valuesOf } from "../texts.js";
+import { hazard } from "./hazard.js";
+import { Reloader } from "./reloader.js";
+
+/** Each outdated field, with its value and the refetcher of its data. */
+const copies = new Map<Element, { value: string; refetcher: Refetcher }>();
+let reloader: Reloader | undefined;
+
+/** Call before the reader can have used the page. */
+export function watchCopies(): void {
+  const refetch = () => [...copies.values()][0]?.refetcher.signal("unsure");
+  if (document.documentElement) reloader ??= new Reloader({ recheck, refetch });
+}
+
+/** Call when a refresh has replaced the data `before`, which is an object or a response's text. */
+export async function checkCopies(
+  refetcher: Refetcher,
+  before: unknown,
+  after: unknown,
+): Promise<void> {
+  if (!reloader) return;
+  reloader.noteRefetch(before === after ? "unsure" : "changed");
+  await sleep(RENDER_MS);
+  // Outside a form, a choice or the reader's own text is a filter.
+  const mayBeCopy = (field: Element) =>
+    field.closest(FORMS)
+      ? isTextField(field) || field.matches("select")
+      : isTextField(field) && !isEntered(field) && Number.isNaN(Number(stateOf(field)));
+  const fields = selectAll(document, "input, select, textarea").filter(mayBeCopy).filter(isVisible);
+  const old = valuesOf(fields.length ? before : null);
+  const current = valuesOf(fields.length ? after : null);
+  for (const field of fields) {
+    const value = stateOf(field).trim();
+    if (old.has(value) && !current.has(value)) copies.set(field, { value, refetcher });
+    if (current.has(value) && !old.has(value)) copies.delete(field);
+  }
+  recheck();
+}
+
+function recheck(): void {
+  for (const [field, { value }] of copies) {
+    if (!isVisible(field) || stateOf(field).trim() !== value) copies.delete(field);
+  }
+  reloader?.consider([...copies.keys()].map((field) => hazard("copy", field, "has an old value")));
+}

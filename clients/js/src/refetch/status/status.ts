@@ -1,0 +1,98 @@
+/**
+ * Publishes whether the page is current: as an attribute, as an event, and as a notice. Each part
+ * of the page reports its own state, and the worst one counts.
+ */
+
+import { dispatch } from "../dom.js";
+import { sharedSocket } from "../socket.js";
+import type { Hazard } from "./hazard.js";
+import { type NoticeKind, showNotice } from "./notice.js";
+
+/** By precedence. While the page is `opening`, it has no state; while `leaving`, it keeps its last. */
+const STATES = ["leaving", "stale", "opening", "offline", "live"] as const;
+type State = (typeof STATES)[number];
+
+/** The page's script and the application's bundles share it, so no member may change its meaning. */
+interface Status {
+  reports: Map<object, { state: State; hazard: Hazard | undefined }>;
+  /** Whether each socket is connected. Undefined until it has either succeeded or failed. */
+  sockets: Map<object, boolean | undefined>;
+  /** Typed texts that a refresh has removed. */
+  texts: string[];
+  state?: State | undefined;
+  message?: string | undefined;
+  notice?: NoticeKind | undefined;
+  /** False if the page has cancelled the last event. */
+  isNoticeWanted?: boolean;
+}
+
+const STATUS = Symbol.for("tidings.status");
+const globals = globalThis as { [STATUS]?: Status };
+globals[STATUS] ??= { reports: new Map(), sockets: new Map(), texts: [] };
+const status = globals[STATUS];
+let isScheduled = false;
+
+/** Replaces the state of one part. `hazard` is why it is stale. */
+export function report(part: object, state: State | undefined, hazard?: Hazard): void {
+  if (state) status.reports.set(part, { state, hazard });
+  else status.reports.delete(part);
+  if (!isScheduled && document.documentElement) queueMicrotask(publish);
+  isScheduled = true;
+}
+
+export function watchConnection(url: string): void {
+  const socket = sharedSocket(url);
+  if (status.sockets.has(socket)) return;
+  // The socket can be that of an older bundle.
+  status.sockets.set(socket, socket.watch ? undefined : true);
+  socket.watch?.((isConnected) => {
+    status.sockets.set(socket, isConnected);
+    report(socket, undefined);
+  });
+}
+
+/** Putting a text back into its field could revive a sent message, or trigger an autosave. */
+export function offerTexts(texts: string[]): void {
+  const added = texts.filter((text) => !status.texts.includes(text));
+  status.texts.push(...added);
+  if (added.length) showNotice(status.notice, status.texts);
+}
+
+export function isOfferingText(): boolean {
+  return status.texts.length > 0;
+}
+
+function publish(): void {
+  isScheduled = false;
+  const state = worstState();
+  if (state === "leaving") return;
+  const hazards = [...status.reports.values()].flatMap((report) => report.hazard ?? []);
+  const hazard = hazards.find(({ notice }) => !notice) ?? hazards[0];
+  if (hazard && hazard.message !== status.message) {
+    console.info(`Tidings: the page is out of date: ${hazard.message}`, hazard.element);
+  }
+  status.message = hazard?.message;
+  if (state !== status.state) {
+    status.state = state;
+    if (state) document.documentElement.dataset.tidings = state;
+    else delete document.documentElement.dataset.tidings;
+    status.isNoticeWanted = !!state && dispatch(document, "tidings:state", { state, ...hazard });
+  }
+  const wanted = status.isNoticeWanted ? hazards.map(noticeFor) : [];
+  const notice = (["gone", "changed", "unsure"] as const).find((kind) => wanted.includes(kind));
+  if (notice !== status.notice) showNotice(notice, status.texts);
+  status.notice = notice;
+}
+
+function worstState(): State | undefined {
+  const reported = [...status.reports.values()].map((report) => report.state);
+  const state = STATES.find((candidate) => reported.includes(candidate));
+  if (state !== "live") return state === "opening" ? undefined : state;
+  const sockets = [...status.sockets.values()];
+  if (sockets.includes(false)) return "offline";
+  return sockets.includes(true) ? "live" : undefined;
+}
+
+function noticeFor({ cause, element, notice = "changed" }: Hazard): string {
+  return element === document.body && ["user", "refused"].includes(cause) ? "gone" : notice;
+}
