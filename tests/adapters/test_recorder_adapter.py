@@ -561,17 +561,6 @@ def test_an_htmx_request_that_writes_is_marked_even_during_an_outage(site):
     wait_for(lambda: page_id(site.get("/page", REFETCH)) != "unavailable")
 
 
-@variants("sqlite-wsgi", "sqlite-asgi")
-def test_a_post_that_only_renews_its_session_wrote_nothing(site) -> None:
-    site.get("/sign_in")
-    for path, expected in [("/page", "0"), ("/exempt", None)]:
-        response = site.http.post(path).raise_for_status()
-        assert response.headers.get("Tidings-Wrote") == expected, path
-    steps = json.dumps([{"sql": "delete from note where id < 0"}])
-    response = site.http.post("/raw", params={"steps": steps}).raise_for_status()
-    assert "Tidings-Wrote" not in response.headers
-
-
 def follow(site, path, params):
     """Returns a page whose results have been read.
 

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 from applications import Application
-from harness import RECORD, TEAMS, Site, running
+from harness import RECORD, TEAMS, running
 
 TEAM = TEAMS[0]
 HEADER = "Tidings-Recording"
@@ -18,7 +18,7 @@ WITH_LIVEWIRE = replace(PLAIN, command=["env", "HAS_LIVEWIRE=1", *COMMAND])
 @pytest.fixture(scope="module")
 def site(sqlite_backend, tmp_path_factory):
     folder = tmp_path_factory.mktemp("livewire")
-    with running(WITH_LIVEWIRE, sqlite_backend, folder, routes="/page/*, /refused/*") as site:
+    with running(WITH_LIVEWIRE, sqlite_backend, folder, routes="/page/*") as site:
         yield site
 
 
@@ -40,12 +40,6 @@ def test_an_update_is_recorded_if_it_asks_although_no_setting_lists_it(site):
     page = site.backend.subscribe(recording)
     site.backend.change("teams", "name", TEAM)
     assert page.last_reason() == "changed"
-
-
-def test_an_update_reports_that_it_wrote_nothing_only_within_the_routes(site: Site) -> None:
-    for route, expected in [("refused", "0"), ("teams", None)]:
-        response, _ = site.record(f"/{route}/{TEAM}", UPDATE | RECORD, "POST")
-        assert response.headers.get("Tidings-Wrote") == expected
 
 
 def test_nothing_changes_without_livewire(sqlite_backend, tmp_path):

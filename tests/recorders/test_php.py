@@ -12,7 +12,7 @@ from dataclasses import replace
 import pytest
 import tools
 from applications import PLAIN_PHP, ROOT, Application
-from harness import RECORD, TEAMS, Site, running
+from harness import RECORD, TEAMS, running
 
 TEAM = TEAMS[0]
 HEADER = "Tidings-Recording"
@@ -205,11 +205,6 @@ def test_a_save_handler_that_is_not_wrapped_is_recorded_and_reported(site):
     body = site.proxy.body(visit_session(site, "unwrapped", REFETCH, step=1).headers[HEADER])
     assert [entry["rows"] for entry in body["statements"]] == [1]
     assert "sessionHandler()" in body["warnings"][0]
-
-
-def test_a_post_that_only_saves_its_session_wrote_nothing(site: Site) -> None:
-    query = {"handler": "wrapped", "set": '{"flash": "too short"}', "buffered": "1"}
-    assert site.http.post("/shop/session.php", params=query).headers["Tidings-Wrote"] == "0"
 
 
 def run_sql(site, case, **query):

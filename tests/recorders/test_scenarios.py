@@ -5,15 +5,13 @@ import re
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
-import httpx
 import pytest
 from applications import APPLICATIONS, ON_MYSQL
-from harness import RECORD, TEAMS, Site, replacing, running
+from harness import RECORD, TEAMS, replacing, running
 from waiting import wait_for
 
 TEAM = TEAMS[0]
 HEADER = "Tidings-Recording"
-WROTE = "Tidings-Wrote"
 REFETCH = {"Tidings-Refetch": "1"}
 ONE_OF_EACH = list({application.recorder: application for application in APPLICATIONS}.values())
 also_on_mysql = pytest.mark.parametrize(
@@ -51,18 +49,12 @@ def test_only_a_successful_read_is_recorded_and_only_on_request(site):
     assert not any(HEADER in response.headers for response in responses)
 
 
-def assert_our_headers(response: httpx.Response, *names: str) -> None:
-    """The response has and exposes exactly these, and mentions no other."""
-    exposing = "access-control-expose-headers"
-    ours = [pair for pair in response.headers.multi_items() if "tidings" in str(pair).lower()]
-    assert dict(ours).keys() == {exposing, *map(str.lower, names)}
-    assert sorted(response.headers[exposing].split(", ")) == sorted(names)
-
-
-def assert_skipped(response, setting, *others):
+def assert_skipped(response, setting):
     assert response.status_code == 200
     assert response.headers["Tidings-Skipped"] == setting
-    assert_our_headers(response, "Tidings-Skipped", *others)
+    ours = [pair for pair in response.headers.multi_items() if "tidings" in str(pair).lower()]
+    assert dict(ours).keys() == {"access-control-expose-headers", "tidings-skipped"}
+    assert response.headers["Access-Control-Expose-Headers"] == "Tidings-Skipped"
     assert "no-store" not in response.headers.get("Cache-Control", "")
 
 
@@ -88,45 +80,10 @@ def test_a_post_is_recorded_only_if_it_asks_and_its_path_is_declared(site):
     for headers in [{}, REFETCH]:
         response = site.http.post("/search", json={"team": TEAM}, headers=headers)
         assert response.status_code == 200
-        assert_our_headers(response, WROTE)
+        assert "tidings" not in str(response.headers.multi_items()).lower()
     for headers in [RECORD, replacing("1"), replacing("made-up")]:
-        assert_skipped(site.http.post(f"/teams/{TEAM}", headers=headers), "post_reads", WROTE)
+        assert_skipped(site.http.post(f"/teams/{TEAM}", headers=headers), "post_reads")
     assert len(site.proxy.starts) == starts
-
-
-def wrote(site: Site, method: str, path: str, headers: dict[str, str] | None = None) -> str | None:
-    return site.http.request(method, path, headers=headers).raise_for_status().headers.get(WROTE)
-
-
-@also_on_mysql
-@pytest.mark.parametrize("headers", [{}, RECORD], ids=["plain", "recorded"])
-def test_a_post_reports_that_it_wrote_nothing(site: Site, headers: dict[str, str]) -> None:
-    starts = len(site.proxy.starts)
-    expected = {"write": None, "refused": "0", "undone": None, "stream": None}
-    found = {route: wrote(site, "POST", f"/{route}/{TEAM}", headers) for route in expected}
-    assert found == expected
-    assert len(site.proxy.starts) - starts == (len(expected) if headers else 0)
-    response = site.http.post("/search", json={"team": TEAM}, headers=headers)
-    assert response.headers[WROTE] == "0"
-    assert WROTE in response.headers["Access-Control-Expose-Headers"]
-
-
-def test_only_a_success_of_a_writing_method_reports_that_it_wrote_nothing(site: Site) -> None:
-    path = f"/teams/{TEAM}"
-    htmx = RECORD | {"HX-Request": "true"}
-    assert wrote(site, "PUT", path) == "0"
-    assert wrote(site, "POST", f"/write/{TEAM}", htmx) == "1"
-    assert WROTE not in site.http.post("/teams/1").headers
-    for method in ["GET", "HEAD", "OPTIONS"]:
-        for headers in [{}, htmx]:
-            assert WROTE not in site.http.request(method, path, headers=headers).headers
-
-
-@also_on_mysql
-def test_concurrent_posts_each_report_whether_they_wrote(site: Site) -> None:
-    paths = [f"/write/{TEAM}", f"/teams/{TEAM}"] * 10
-    with ThreadPoolExecutor(len(paths)) as pool:
-        assert list(pool.map(lambda path: wrote(site, "POST", path), paths)) == [None, "0"] * 10
 
 
 def test_a_refetch_is_recorded_and_is_never_answered_with_304(site):
@@ -380,8 +337,6 @@ def test_a_request_outside_the_listed_routes_is_skipped(application, request, tm
             plain = site.http.get(path, headers={"Accept": "text/html"})
             assert "tidings" not in f"{plain.headers.multi_items()} {response.text}".lower()
         assert_skipped(site.http.post("/search", json={"team": TEAM}, headers=RECORD), "routes")
-        assert wrote(site, "POST", f"/teams/{TEAM}") == "0"
-        assert wrote(site, "POST", f"/teams/{TEAMS[1]}") is None
         assert site.proxy.starts == []
         site.record(f"/teams/{TEAM}?query=ignored")
         site.record(f"/transaction/{TEAM}")

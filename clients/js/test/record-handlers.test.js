@@ -411,10 +411,7 @@ describe("the Node recorder", { skip: noBinary }, () => {
       const other = await fetch(`${url}/orders`, init);
       assert.equal(await other.json(), false);
       assert.equal(other.headers.get("Tidings-Skipped"), "post_reads");
-      assert.equal(
-        other.headers.get("Access-Control-Expose-Headers"),
-        "X-Total, Tidings-Wrote, Tidings-Skipped",
-      );
+      assert.equal(other.headers.get("Access-Control-Expose-Headers"), "X-Total, Tidings-Skipped");
     });
   });
 

@@ -9,7 +9,6 @@ use SessionHandlerInterface;
 use Tidings\Database\Dialect;
 use Tidings\Http\Exchange;
 use Tidings\Http\Request;
-use Tidings\Recording\OwnLayer;
 use Tidings\Recording\Recording;
 
 /** What an application without Laravel can call. */
@@ -78,7 +77,6 @@ final class Live
     ): void {
         $recording = Recording::active();
         $dialect = Dialect::ofDriver($driver);
-        Recording::observe(static fn () => OwnLayer::trackWrites($sql, $dialect));
         Recording::observe(static fn ()
             => $recording?->ownLayer->add($recording, $sql, $params ?? [], $rows, $dialect));
     }

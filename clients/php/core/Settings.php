@@ -72,15 +72,6 @@ final class Settings
         };
     }
 
-    /** True if the response can get `Tidings-Wrote: 0`. */
-    public function tracksWrites(string $method, string $path): bool
-    {
-        // A web server takes `/teams/../reset.php` for `/reset.php`.
-        return !in_array($method, ['GET', 'HEAD', 'OPTIONS'], true)
-            && !str_contains($path, '/..')
-            && ($this->routes === null || self::matches($this->routes, $path));
-    }
-
     /** @param list<string> $patterns */
     private static function matches(array $patterns, string $path): bool
     {

@@ -14,7 +14,6 @@ use Tidings\Laravel\Session\RefetchSession;
 use Tidings\Laravel\Session\SpareCookie;
 use Tidings\Recording\Recorder;
 use Tidings\Recording\Store;
-use Tidings\Recording\WriteTracker;
 
 /** Names a read's recording in its response, and sends the recording after that. */
 final class LiveMiddleware
@@ -40,8 +39,6 @@ final class LiveMiddleware
         }
         SpareCookie::apply($request);
         $visit = Visit::begin($request);
-        $writes = Routes::tracksWrites($request) ? new WriteTracker() : null;
-        WriteTracker::$current = $writes;
         self::$isHandling = true;
         try {
             $response = Tidings::isRefetch($request)
@@ -49,13 +46,9 @@ final class LiveMiddleware
                 : $next($request);
         } finally {
             self::$isHandling = false;
-            WriteTracker::$current = null;
         }
         if ($response instanceof Response) {
             self::allowHeaders($request, $response);
-            if ($writes?->hasWrittenNothing()) {
-                self::reportNoWrite($response);
-            }
             if ($visit !== null) {
                 self::annotate($response, $visit);
             } elseif (Routes::asksForRecording($request)) {
@@ -106,15 +99,6 @@ final class LiveMiddleware
         }
     }
 
-    private static function reportNoWrite(Response $response): void
-    {
-        $isStreamed = $response->getContent() === false;
-        if ($response->isSuccessful() && !$isStreamed && !Visit::hasSilentConnection()) {
-            $response->headers->set(WriteTracker::HEADER, '0');
-            self::append($response, 'Access-Control-Expose-Headers', WriteTracker::HEADER);
-        }
-    }
-
     private static function annotate(Response $response, Visit $visit): void
     {
         if (!$response->isSuccessful()) {
@@ -139,7 +123,7 @@ final class LiveMiddleware
         $response->headers->set(self::RESPONSE_HEADER, $id);
         // Without an ID, statements are not collected.
         if ($visit->isHtmx() && ($visit->hasWritten || $id === Recorder::PLACEHOLDER)) {
-            $response->headers->set(WriteTracker::HEADER, '1');
+            $response->headers->set('Tidings-Wrote', '1');
         }
         self::append($response, 'Access-Control-Expose-Headers', self::RESPONSE_HEADER);
         self::append($response, 'Vary', self::REQUEST_HEADERS);

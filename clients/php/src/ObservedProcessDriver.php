@@ -7,7 +7,6 @@ namespace Tidings\Laravel;
 use Closure;
 use Illuminate\Concurrency\ProcessDriver;
 use Tidings\Laravel\Recording\Visit;
-use Tidings\Recording\WriteTracker;
 
 /** The driver of `Concurrency::run`, whose tasks run their statements in other processes. */
 final class ObservedProcessDriver extends ProcessDriver
@@ -15,7 +14,6 @@ final class ObservedProcessDriver extends ProcessDriver
     public function run(Closure|array $tasks, mixed ...$options): array
     {
         Visit::current()?->gaps->noteMissing('Concurrency::run() uses other processes');
-        WriteTracker::$current?->assumeWrite();
         return parent::run($tasks, ...$options);
     }
 }

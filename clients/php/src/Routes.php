@@ -41,14 +41,8 @@ final class Routes
         if (Livewire::isUpdate($request)) {
             return null;
         }
-        return Settings::current()->excluding($request->getRealMethod(), self::path($request));
-    }
-
-    /** `routes` applies to Livewire too, since any client can send its header to any path. */
-    public static function tracksWrites(Request $request): bool
-    {
-        return Settings::isEnabled()
-            && Settings::current()->tracksWrites($request->getRealMethod(), self::path($request));
+        $path = rawurldecode($request->getBaseUrl() . $request->getPathInfo());
+        return Settings::current()->excluding($request->getRealMethod(), $path);
     }
 
     public function kind(?string $route): ?RouteKind
@@ -61,10 +55,5 @@ final class Routes
         if ($kind->value > ($this->kind($route)->value ?? 0)) {
             $this->store->put("route $route", $kind->value);
         }
-    }
-
-    private static function path(Request $request): string
-    {
-        return rawurldecode($request->getBaseUrl() . $request->getPathInfo());
     }
 }

@@ -57,8 +57,6 @@ final class Tidings
     {
         $visit = Visit::active();
         if ($visit === null) {
-            // A write still counts for `Tidings-Wrote`.
-            Live::record($sql);
             return;
         }
         $connection = app('db')->connection();

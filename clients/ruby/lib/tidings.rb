@@ -63,7 +63,6 @@ module Tidings
   # @param params [Array]
   # @return [nil]
   def self.record(sql, params = [])
-    Context.writes&.note_manual(sql)
     return unless (visit = Context.visit)
 
     visit.start
@@ -107,4 +106,3 @@ require_relative "tidings/sessions/times"
 require_relative "tidings/settings"
 require_relative "tidings/user"
 require_relative "tidings/visit"
-require_relative "tidings/write_tracker"

@@ -146,13 +146,6 @@ class TeamsController < ActionController::Base
     show
   end
 
-  def refused
-    Team.transaction { Counter.update_all(label: "").then { raise ROLLBACK } }
-    Visit.create!(id: 1)
-  rescue ActiveRecord::RecordNotUnique
-    show
-  end
-
   def counted
     Counter.increment_counter(:views, params[:id])
     render json: Counter.select(:views, :label).find(params[:id])
@@ -429,10 +422,11 @@ Scenarios.routes.draw do
     get "#{action}/:id", to: "rails##{action}"
   end
   post "account/extend", to: "account#renew"
+  post "cached/:id", to: "teams#cached"
   post "search", to: "teams#search"
-  match "teams/:id", to: "teams#show", via: :all
+  match "teams/:id", to: "teams#show", via: %i[get post]
   TeamsController.action_methods.each do |action|
-    match "#{action}/:id", to: "teams##{action}", via: %i[get post]
+    get "#{action}/:id", to: "teams##{action}"
   end
 end
 

@@ -17,7 +17,6 @@ require_relative "../lib/tidings/recording/statements"
 require_relative "../lib/tidings/log"
 require_relative "../lib/tidings/settings"
 require_relative "../lib/tidings/user"
-require_relative "../lib/tidings/write_tracker"
 
 # The classification of statements, the limits of a recording, and its end.
 class RulesTest < Minitest::Test

@@ -2,7 +2,6 @@
 
 import json
 import os
-from contextlib import suppress
 from datetime import UTC, datetime
 from functools import cache as memoize
 from urllib.parse import urlsplit
@@ -14,7 +13,7 @@ from django.contrib import auth
 from django.core.cache import cache
 from django.core.wsgi import get_wsgi_application
 from django.db import DatabaseError, connection, models, transaction
-from django.http import HttpRequest, HttpResponse, JsonResponse, StreamingHttpResponse
+from django.http import HttpResponse, JsonResponse, StreamingHttpResponse
 from django.middleware.csrf import get_token
 from django.shortcuts import get_object_or_404, redirect
 from django.template import Context, Template
@@ -23,7 +22,7 @@ from django.views.decorators.cache import cache_page
 from django.views.decorators.csrf import csrf_protect
 from gunicorn_server import Server
 from psycopg.conninfo import conninfo_to_dict
-from texts import COMMITTED_WRITE, FAILING_WRITE, LITERAL_WRITES, REPORT, UNDONE_WRITES
+from texts import COMMITTED_WRITE, LITERAL_WRITES, REPORT, UNDONE_WRITES
 from tidings.django import script_tag
 
 URL = os.environ["DATABASE_URL"]
@@ -198,16 +197,6 @@ def undone(request, team_id):
     run(COMMITTED_WRITE)
     run(UNDONE_WRITES[0])
     transaction.atomic(run)(UNDONE_WRITES[1])
-    return teams(request, team_id)
-
-
-@route
-def refused(request: HttpRequest, team_id: int) -> HttpResponse:
-    with transaction.atomic():
-        connection.cursor().execute(UNDONE_WRITES[0])
-        transaction.set_rollback(True)
-    with suppress(DatabaseError):
-        connection.cursor().execute(FAILING_WRITE)
     return teams(request, team_id)
 
 

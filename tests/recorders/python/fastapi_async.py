@@ -21,7 +21,6 @@ from models import (
     Team,
     count_view,
     database_url,
-    refuse_writes,
     titles_of,
     try_draft,
     undo_writes,
@@ -63,7 +62,7 @@ async def read_team(session, team_id, *conditions):
     return {"name": team.name, "titles": titles.all()}
 
 
-@app.api_route("/teams/{team_id}", methods=["GET", "POST", "PUT"])
+@app.api_route("/teams/{team_id}", methods=["GET", "POST"])
 async def team(team_id: int, session: Database):
     return await read_team(session, team_id)
 
@@ -79,7 +78,7 @@ async def transaction(team_id: int, session: Database):
         return await read_team(session, team_id)
 
 
-@app.api_route("/stream/{team_id}", methods=["GET", "POST"])
+@app.get("/stream/{team_id}")
 async def stream(team_id: int, session: Database):
     async def chunks():
         yield " "
@@ -111,7 +110,7 @@ async def values(team_id: int, session: Database):
     return await read_team(session, team_id, *WITH_VALUES)
 
 
-@app.api_route("/write/{team_id}", methods=["GET", "POST"])
+@app.get("/write/{team_id}")
 async def write(team_id: int, session: Database):
     await session.execute(SET_SECRET)
     await session.commit()
@@ -124,15 +123,9 @@ async def literal(team_id: int, session: Database):
     return await read_team(session, team_id)
 
 
-@app.api_route("/undone/{team_id}", methods=["GET", "POST"])
+@app.get("/undone/{team_id}")
 async def undone(team_id: int, session: Database):
     await session.run_sync(undo_writes)
-    return await read_team(session, team_id)
-
-
-@app.post("/refused/{team_id}")
-async def refused(team_id: int, session: Database) -> dict:
-    await session.run_sync(refuse_writes)
     return await read_team(session, team_id)
 
 

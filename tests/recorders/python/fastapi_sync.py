@@ -21,7 +21,6 @@ from models import (
     Team,
     count_view,
     database_url,
-    refuse_writes,
     titles_of,
     try_draft,
     undo_writes,
@@ -57,7 +56,7 @@ def read_team(session, team_id, *conditions):
     return {"name": team.name, "titles": titles.all()}
 
 
-@app.api_route("/teams/{team_id}", methods=["GET", "POST", "PUT"])
+@app.api_route("/teams/{team_id}", methods=["GET", "POST"])
 def team(team_id: int, session: Database):
     return read_team(session, team_id)
 
@@ -73,7 +72,7 @@ def transaction(team_id: int, session: Database):
         return read_team(session, team_id)
 
 
-@app.api_route("/stream/{team_id}", methods=["GET", "POST"])
+@app.get("/stream/{team_id}")
 def stream(team_id: int, session: Database):
     def chunks():
         yield " "
@@ -105,7 +104,7 @@ def values(team_id: int, session: Database):
     return read_team(session, team_id, *WITH_VALUES)
 
 
-@app.api_route("/write/{team_id}", methods=["GET", "POST"])
+@app.get("/write/{team_id}")
 def write(team_id: int, session: Database):
     session.execute(SET_SECRET)
     session.commit()
@@ -118,15 +117,9 @@ def literal(team_id: int, session: Database):
     return read_team(session, team_id)
 
 
-@app.api_route("/undone/{team_id}", methods=["GET", "POST"])
+@app.get("/undone/{team_id}")
 def undone(team_id: int, session: Database):
     undo_writes(session)
-    return read_team(session, team_id)
-
-
-@app.post("/refused/{team_id}")
-def refused(team_id: int, session: Database) -> dict:
-    refuse_writes(session)
     return read_team(session, team_id)
 
 

@@ -19,7 +19,6 @@ from models import (
     Team,
     count_view,
     database_url,
-    refuse_writes,
     titles_of,
     try_draft,
     undo_writes,
@@ -42,7 +41,7 @@ def read_team(team_id, *conditions):
     return {"name": team.name, "titles": db.session.scalars(titles_of(team_id, *conditions)).all()}
 
 
-@app.route("/teams/<int:team_id>", methods=["GET", "POST", "PUT"])
+@app.route("/teams/<int:team_id>", methods=["GET", "POST"])
 def team(team_id):
     response = jsonify(read_team(team_id))
     response.add_etag()
@@ -60,7 +59,7 @@ def transaction(team_id):
         return read_team(team_id)
 
 
-@app.route("/stream/<int:team_id>", methods=["GET", "POST"])
+@app.get("/stream/<int:team_id>")
 def stream(team_id):
     def chunks():
         yield " "
@@ -92,7 +91,7 @@ def values(team_id):
     return read_team(team_id, *WITH_VALUES)
 
 
-@app.route("/write/<int:team_id>", methods=["GET", "POST"])
+@app.get("/write/<int:team_id>")
 def write(team_id):
     db.session.execute(SET_SECRET)
     db.session.commit()
@@ -105,15 +104,9 @@ def literal(team_id):
     return read_team(team_id)
 
 
-@app.route("/undone/<int:team_id>", methods=["GET", "POST"])
+@app.get("/undone/<int:team_id>")
 def undone(team_id):
     undo_writes(db.session)
-    return read_team(team_id)
-
-
-@app.post("/refused/<int:team_id>")
-def refused(team_id: int) -> dict:
-    refuse_writes(db.session)
     return read_team(team_id)
 
 

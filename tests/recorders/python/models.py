@@ -5,8 +5,8 @@ from datetime import datetime
 
 from sqlalchemy import make_url, or_, select, text, update
 from sqlalchemy.exc import DBAPIError
-from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column
-from texts import COMMITTED_WRITE, FAILING_WRITE, LITERAL_WRITES, UNDONE_WRITES
+from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
+from texts import COMMITTED_WRITE, LITERAL_WRITES, UNDONE_WRITES
 
 POOL = {"pool_size": 2, "max_overflow": 0}
 PAGE = """
@@ -88,15 +88,6 @@ def undo_writes(session):
         session.execute(text(UNDONE_WRITES[1]))
         savepoint.rollback()
     session.commit()
-
-
-def refuse_writes(session: Session) -> None:
-    session.execute(text(UNDONE_WRITES[0]))
-    session.rollback()
-    try:
-        session.execute(text(FAILING_WRITE))
-    except DBAPIError:
-        session.rollback()
 
 
 def try_draft(session, team_id):

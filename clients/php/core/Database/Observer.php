@@ -9,7 +9,6 @@ use PDO;
 use PDOStatement;
 use Tidings\Recording\Recording;
 use Tidings\Recording\Store;
-use Tidings\Recording\WriteTracker;
 use WeakMap;
 use WeakReference;
 
@@ -23,8 +22,6 @@ final class Observer
 {
     /** True once a read has run outside a recording. */
     public static bool $hasMissedRead = false;
-    /** True once the request has opened a `Tidings\PDO`. */
-    public static bool $isUsed = false;
 
     /** @var WeakMap<PDOStatement, self>|null */
     private static ?WeakMap $byStatement = null;
@@ -38,7 +35,6 @@ final class Observer
     /** @param array $options All else that the connection was opened with. */
     public function __construct(PDO $pdo, string $dsn, array $options)
     {
-        self::$isUsed = true;
         $this->pdo = WeakReference::create($pdo);
         $flags = JSON_PARTIAL_OUTPUT_ON_ERROR | JSON_INVALID_UTF8_SUBSTITUTE;
         $key = json_encode([$dsn, $options], $flags);
@@ -135,10 +131,6 @@ final class Observer
             } elseif ($recording !== null && !$sql->isControl()) {
                 $this->addWrite($recording, $sql, count($script) === 1 ? $outcome : true);
             }
-            // A script that fails can have committed its first statements.
-            if ($outcome !== false || count($script) > 1) {
-                WriteTracker::$current?->note($sql, $this->id(), $this->isInTransaction());
-            }
             $this->noteState($recording, $sql, $values ?? [], $outcome !== false);
         }
     }
@@ -169,7 +161,7 @@ final class Observer
             $this->session->dialect === Dialect::Sqlite && $outcome->columnCount() > 0 => null,
             default => $sql->changedRows($outcome->rowCount()),
         };
-        $isOpen = $this->isInTransaction();
+        $isOpen = $this->hasBegun || $this->pdo->get()->inTransaction();
         $recording->statements->addWrite($sql, $rows, $description, $isOpen ? $this->id() : null);
     }
 
@@ -188,11 +180,6 @@ final class Observer
         } elseif ($isDone && $sql->endsTransaction() && !preg_match('~\bto\b~i', $sql->code)) {
             $this->hasBegun = false;
         }
-    }
-
-    private function isInTransaction(): bool
-    {
-        return $this->hasBegun || $this->pdo->get()->inTransaction();
     }
 
     private function id(): int

@@ -4,10 +4,8 @@ declare(strict_types=1);
 
 namespace Tidings\Http;
 
-use Tidings\Database\Observer;
 use Tidings\Recording\Recording;
 use Tidings\Recording\Store;
-use Tidings\Recording\WriteTracker;
 use Tidings\Session\SpareCookie;
 use Tidings\Settings;
 
@@ -18,8 +16,6 @@ final class Exchange
 
     /** Null unless the request is a read of a listed path. */
     public ?Visit $visit = null;
-
-    private bool $hasScriptEnded = false;
 
     public function __construct(
         private readonly Request $request,
@@ -51,11 +47,6 @@ final class Exchange
         } elseif ($request->method === 'OPTIONS') {
             Headers::beforeSending(self::allowHeaders(...));
         }
-        if ($this->settings->tracksWrites($request->method, $request->path) && !headers_sent()) {
-            $writes = WriteTracker::$current = new WriteTracker();
-            register_shutdown_function(fn (): bool => $this->hasScriptEnded = true);
-            Headers::beforeSending(fn () => $this->reportNoWrite($writes));
-        }
     }
 
     public function tag(?string $nonce, ?string $user): string
@@ -71,19 +62,6 @@ final class Exchange
             $nonce ?? Headers::nonce(),
             $user === null ? null : Html::userDigest($user, (string) $this->settings->token),
         );
-    }
-
-    /** A script can print half of its HTML before it handles a form, but JSON is its result. */
-    private function reportNoWrite(WriteTracker $writes): void
-    {
-        $followsWork = $this->hasScriptEnded || Headers::all('Content-Length') !== []
-            || preg_grep('~[/+]json\s*(?:;|$)~i', Headers::all('Content-Type'));
-        $hasDriver = class_exists(Observer::class, autoload: false) && Observer::$isUsed;
-        $isKnown = $followsWork && $hasDriver && $writes->hasWrittenNothing();
-        if ($isKnown && Headers::isSuccessful() && Headers::all(WriteTracker::HEADER) === []) {
-            header(WriteTracker::HEADER . ': 0');
-            Headers::append('Access-Control-Expose-Headers', WriteTracker::HEADER);
-        }
     }
 
     private function loader(): Asset

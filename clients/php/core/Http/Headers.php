@@ -9,18 +9,10 @@ use Closure;
 /** The headers that PHP has yet to send. */
 final class Headers
 {
-    /** @var list<Closure> PHP itself keeps only one callback. */
-    private static array $edits = [];
-
     /** Without a body, PHP runs `$edit` so late that it can use only classes that are loaded. */
     public static function beforeSending(Closure $edit): void
     {
-        self::$edits[] = $edit;
-        header_register_callback(static function (): void {
-            foreach (self::$edits as $edit) {
-                $edit();
-            }
-        });
+        header_register_callback($edit);
     }
 
     /** @return list<string> */

@@ -56,18 +56,6 @@ final class OwnLayer
         }
     }
 
-    /** Its transactions are unknown, so each write counts. */
-    public static function trackWrites(string $query, ?Dialect $dialect): void
-    {
-        if (WriteTracker::$current === null) {
-            return;
-        }
-        $lexer = Lexer::of($dialect ?? self::guess($query));
-        foreach ($lexer->split($query) as $part) {
-            WriteTracker::$current->note(new Sql($part, $lexer), 0, isInTransaction: false);
-        }
-    }
-
     private function addRead(Recording $recording, Sql $sql, array $params, bool $isGuess): void
     {
         $values = $sql->params($params);

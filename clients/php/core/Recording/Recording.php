@@ -51,7 +51,6 @@ abstract class Recording
         try {
             return $hook();
         } catch (Throwable $error) {
-            WriteTracker::$current?->assumeWrite();
             self::active()?->gaps->noteMissing('of ' . self::describe($error));
             return null;
         }

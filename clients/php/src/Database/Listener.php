@@ -21,7 +21,6 @@ use Tidings\Laravel\Caches;
 use Tidings\Laravel\Recording\Visit;
 use Tidings\Laravel\Settings;
 use Tidings\Laravel\Writes;
-use Tidings\Recording\WriteTracker;
 use WeakMap;
 
 /** Notes the statements of all connections. It lives as long as the application does. */
@@ -129,7 +128,6 @@ final class Listener
             if ($sql->endsTransaction()) {
                 self::endTransaction($connection, in_array($sql->verb, ['commit', 'end'], true));
             }
-            self::trackWrites($connection, $sql);
             if ($visit?->start() && !$sql->isControl()) {
                 $sql->isRead()
                     ? $this->recordRead($visit, $event, $sql)
@@ -145,9 +143,6 @@ final class Listener
         if ($visit?->start() && $event instanceof TransactionBeginning) {
             $this->sessions->prepare($visit, $event->connection, isRead: false);
         }
-        if ($event->connection->transactionLevel() === 0) {
-            WriteTracker::$current?->endTransaction(spl_object_id($event->connection), false);
-        }
         // A commit that fails has no event, so the next transaction ends it.
         if ($event instanceof TransactionRolledBack || $event->connection->transactionLevel() < 2) {
             self::endTransaction($event->connection, isCommitted: false);
@@ -161,7 +156,6 @@ final class Listener
     {
         if ($event->connection->transactionLevel() === 0) {
             self::endTransaction($event->connection, isCommitted: true);
-            WriteTracker::$current?->endTransaction(spl_object_id($event->connection), true);
         }
     }
 
@@ -169,17 +163,6 @@ final class Listener
     {
         $counts = Visit::current()?->statements->rows;
         $counts?->endTransaction(spl_object_id($connection), $isCommitted);
-    }
-
-    private static function trackWrites(Connection $connection, Sql $sql): void
-    {
-        $writes = WriteTracker::$current;
-        if ($writes === null || $sql->isRead()) {
-            return;
-        }
-        if (!Writes::isRoutine($sql->text, $connection->getTablePrefix())) {
-            $writes->note($sql, spl_object_id($connection), $connection->transactionLevel() > 0);
-        }
     }
 
     private function recordRead(Visit $visit, QueryExecuted $event, Sql $sql): void

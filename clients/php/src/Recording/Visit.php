@@ -63,17 +63,6 @@ final class Visit extends Recording
         return self::current();
     }
 
-    /** True if the statements of some connection cannot be seen. */
-    public static function hasSilentConnection(): bool
-    {
-        foreach (app()->resolved('db') ? app('db')->getConnections() : [] as $connection) {
-            if (!$connection->getEventDispatcher()?->hasListeners(QueryExecuted::class)) {
-                return true;
-            }
-        }
-        return false;
-    }
-
     /** True if a successful response names a recording. */
     public function isLive(): bool
     {
@@ -178,8 +167,10 @@ final class Visit extends Recording
     /** The recorder sees statements and cache hits only through Laravel's events. */
     private function noteMissingEvents(): void
     {
-        if (self::hasSilentConnection()) {
-            $this->gaps->noteMissing('a connection sends no QueryExecuted events');
+        foreach (app()->resolved('db') ? app('db')->getConnections() : [] as $connection) {
+            if (!$connection->getEventDispatcher()?->hasListeners(QueryExecuted::class)) {
+                $this->gaps->noteMissing('a connection sends no QueryExecuted events');
+            }
         }
         $setting = 'cache.stores.' . config('cache.default') . '.events';
         if (config($setting) === false) {

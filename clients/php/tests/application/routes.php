@@ -35,7 +35,7 @@ $readTeam = static function (int $id, ?Closure $filter = null) use ($query): arr
 
 // The routes that every recorder has.
 
-Route::any('teams/{id}', static fn (int $id): array => $readTeam($id))
+Route::match(['GET', 'POST'], 'teams/{id}', static fn (int $id): array => $readTeam($id))
     ->middleware(SetCacheHeaders::class . ':etag');
 
 Route::post('search', static fn (): array => $readTeam(request('team')));
@@ -43,7 +43,7 @@ Route::post('search', static fn (): array => $readTeam(request('team')));
 Route::get('transaction/{id}', static fn (int $id): array
     => DB::transaction(static fn (): array => $readTeam($id)));
 
-Route::any('stream/{id}', static fn (int $id): StreamedResponse
+Route::get('stream/{id}', static fn (int $id): StreamedResponse
     => new StreamedResponse(static function () use ($readTeam, $id): void {
         echo ' ';
         flush();
@@ -78,7 +78,7 @@ Route::get('values/{id}', static fn (int $id): array
             ->where('is_done', true)
             ->orWhere('created_at', new DateTimeImmutable('2020-01-02 03:04:05Z')))));
 
-Route::any('write/{id}', static function (int $id) use ($readTeam): array {
+Route::get('write/{id}', static function (int $id) use ($readTeam): array {
     DB::table('visits')->where('id', 1)->update(['secret' => 'hunter2']);
     return $readTeam($id);
 });
@@ -91,7 +91,7 @@ Route::get('literal/{id}', static function (int $id) use ($readTeam): array {
     return $readTeam($id);
 });
 
-Route::any('undone/{id}', static function (int $id) use ($readTeam): array {
+Route::get('undone/{id}', static function (int $id) use ($readTeam): array {
     $undo = static fn (string $sql): array
         => [DB::beginTransaction(), DB::statement($sql), DB::rollBack()];
     DB::transaction(static fn (): int
@@ -99,17 +99,6 @@ Route::any('undone/{id}', static function (int $id) use ($readTeam): array {
     $undo("update counters set label = ''");
     DB::transaction(static fn (): array => $undo('delete from counters'));
     return $readTeam($id);
-});
-
-Route::post('refused/{id}', static function (int $id) use ($readTeam): array {
-    DB::beginTransaction();
-    DB::update("update counters set label = ''");
-    DB::rollBack();
-    try {
-        return [DB::insert("insert into visits values (1, '')")];
-    } catch (QueryException) {
-        return $readTeam($id);
-    }
 });
 
 Route::get('counted/{id}', static function (int $id): array {

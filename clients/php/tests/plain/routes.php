@@ -86,16 +86,6 @@ return [
         $transaction(static fn (): array => array_map($db->exec(...), $undone));
         return $readTeam($id);
     },
-    'refused' => static function (string $id) use ($db, $readTeam): array {
-        $db->beginTransaction();
-        $db->exec("update counters set label = ''");
-        $db->rollBack();
-        try {
-            return [$db->exec("insert into visits values (1, '')")];
-        } catch (PDOException) {
-            return $readTeam($id);
-        }
-    },
     'counted' => static function (string $id) use ($db, $run): array {
         $run('update counters set views = views + 1 where id = ?', [$id]);
         $sql = 'select views, label from counters where id = ' . (int) $id;

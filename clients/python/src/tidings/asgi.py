@@ -13,7 +13,6 @@ from .gateway.helpers import follow, is_loader_path, is_refetch, script_tag
 from .gateway.routes import Routes
 from .gateway.starlette import find_user, is_outermost, observe_sessions, request_header
 from .gateway.visit import Headers, allow_our_headers, mark_skipped, without_our_headers
-from .gateway.writes import report_no_write
 from .recording.configuration import configured_recorder, is_off_for_tests, public_url
 from .recording.context import propagate_to_threads, working_for
 from .recording.manual import record
@@ -24,7 +23,6 @@ from .recording.script import serve_loader
 from .recording.spare_cookie import with_spare_cookies
 from .recording.visit import has_our_headers
 from .recording.workers import observe_workers
-from .recording.writes import WriteTracker
 
 __all__ = ["LiveMiddleware", "follow", "is_refetch", "record", "script_tag"]
 
@@ -66,28 +64,6 @@ class LiveMiddleware:
         propagate_to_threads()
 
     async def __call__(self, scope: _Scope, receive: _Receive, send: _Send) -> None:
-        if not self._tracks_writes(scope):
-            await self._handle(scope, receive, send)
-            return
-        observe_workers()
-        writes = WriteTracker()
-
-        async def send_reported(message: _Message) -> None:
-            if message["type"] == _START:
-                headers = report_no_write(writes, message["status"], _decode(message))
-                message = {**message, "headers": _encode(headers)}
-            await send(message)
-
-        with working_for(writes):
-            await self._handle(scope, receive, send_reported)
-
-    def _tracks_writes(self, scope: _Scope) -> bool:
-        if scope["type"] != "http" or gateway.current_visit():
-            return False
-        path = scope["path"].removeprefix(_application_root(scope))
-        return self._paths.tracks_writes(scope["method"], path)
-
-    async def _handle(self, scope: _Scope, receive: _Receive, send: _Send) -> None:
         method = scope["method"] if scope["type"] == "http" else None
         if method and (cookies := with_spare_cookies(request_header(scope, "cookie"))):
             others = [pair for pair in scope["headers"] if pair[0] != b"cookie"]

@@ -13,7 +13,6 @@ from .gateway.flask_caching import is_in_cached_function
 from .gateway.helpers import follow, is_loader_path, is_refetch, script_tag
 from .gateway.routes import Routes
 from .gateway.visit import Headers, allow_our_headers, mark_skipped, without_our_headers
-from .gateway.writes import report_no_write
 from .recording.configuration import configured_recorder, is_off_for_tests, public_url
 from .recording.context import propagate_to_threads, working_for
 from .recording.manual import record
@@ -24,7 +23,6 @@ from .recording.script import serve_loader
 from .recording.spare_cookie import use_spare_cookies
 from .recording.visit import has_our_headers, wsgi_header
 from .recording.workers import observe_workers
-from .recording.writes import WriteTracker
 
 __all__ = ["LiveMiddleware", "follow", "is_refetch", "record", "script_tag"]
 
@@ -57,23 +55,6 @@ class LiveMiddleware:
         propagate_to_threads()
 
     def __call__(self, environ: WSGIEnvironment, start_response: StartResponse) -> Iterable[bytes]:
-        path = _text(environ.get("PATH_INFO", ""))
-        is_tracked = self._paths.tracks_writes(environ["REQUEST_METHOD"], path)
-        if not is_tracked or gateway.current_visit():
-            return self._handle(environ, start_response)
-        observe_workers()
-        writes = WriteTracker()
-
-        def start_reported(status: str, headers: Headers, *error: Any) -> Callable[[bytes], object]:
-            return start_response(status, report_no_write(writes, int(status[:3]), headers), *error)
-
-        with working_for(writes):
-            body = self._handle(environ, start_reported)
-        # An application that is a generator runs only from here on, and so is not tracked.
-        writes.may_have_written = True
-        return body
-
-    def _handle(self, environ: WSGIEnvironment, start_response: StartResponse) -> Iterable[bytes]:
         use_spare_cookies(environ)
         method = environ["REQUEST_METHOD"]
         if method == "OPTIONS":

@@ -11,13 +11,10 @@ module Tidings
       # @return [Visit, nil] the current request, unless it has ended
       def visit
         visit = stored
-        visit if visit && !visit.is_a?(WriteTracker) && !visit.over?
+        visit if visit && !visit.over?
       end
 
-      # @return [WriteTracker, nil] that of the current request, whether it is recorded or not
-      def writes = stored.is_a?(WriteTracker) ? stored : visit&.writes
-
-      # @param visit [Visit, WriteTracker, nil] the current request until the block ends
+      # @param visit [Visit, nil] the current request until the block ends
       # @return [Object] the block's value
       def with(visit)
         previous = stored
@@ -30,7 +27,7 @@ module Tidings
       # @param job [Proc, nil]
       # @return [Proc, nil] a job that works for the current request, wherever it runs
       def bind(job)
-        return job unless job && (request = visit || writes)
+        return job unless job && (request = visit)
 
         proc { |*arguments| with(request) { job.call(*arguments) } }.ruby2_keywords
       end
@@ -77,7 +74,6 @@ module Tidings
     module Fork
       # @return [Integer]
       def _fork
-        Context.writes&.assume_write
         Context.visit&.gaps&.note_missing("the request has forked a process")
         super
       end

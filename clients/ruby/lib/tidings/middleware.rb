@@ -5,7 +5,6 @@ module Tidings
   class Middleware
     Headers = Rack.release.to_i >= 3 ? Rack::Headers : Rack::Utils::HeaderHash
     RESPONSE_HEADER = "Tidings-Recording"
-    WROTE_HEADER = "Tidings-Wrote"
     # It needs no `Vary`, since it is true for every client that a cache gives it to.
     SKIPPED_HEADER = "Tidings-Skipped"
     REQUEST_HEADERS = "Tidings-Record, Tidings-Refetch"
@@ -30,26 +29,6 @@ module Tidings
     def call(env)
       Sessions::SpareCookie.use(env)
       request = ActionDispatch::Request.new(env)
-      return handle(request) unless @routes.track_writes?(env["REQUEST_METHOD"], request.path)
-
-      # The statements of a subrequest go to its own tracker.
-      Context.writes&.assume_write
-      writes = env[WriteTracker::KEY] = WriteTracker.new
-      status, headers, body = handle(request)
-      [status, writes.report?(env, status.to_i) ? report_no_write(headers) : headers, body]
-    end
-
-    private
-
-    def report_no_write(original)
-      headers = Headers[original.to_hash]
-      headers[WROTE_HEADER] ||= "0"
-      append(headers, "Access-Control-Expose-Headers", WROTE_HEADER)
-      headers
-    end
-
-    def handle(request)
-      env = request.env
       # `request.get?` would raise an error for an unknown method.
       method = env["REQUEST_METHOD"]
       return pass(env, method) unless read?(env)
@@ -61,6 +40,8 @@ module Tidings
       method == "GET" ? Refetch.mark_reload(env) : env.store(Refetch::IS_POST_READ, true)
       record(request, Visit.new(request, @routes))
     end
+
+    private
 
     # A POST without the header is a write, even on a path that also takes reads.
     def read?(env)
@@ -76,7 +57,7 @@ module Tidings
 
     def skip(request, setting)
       Refetch.ignore(request)
-      response = Context.with(request.env[WriteTracker::KEY]) { @app.call(request.env) }
+      response = Context.with(nil) { @app.call(request.env) }
       return response if request.env.values_at("HTTP_TIDINGS_RECORD", "HTTP_TIDINGS_REFETCH").none?
 
       status, headers, body = response
@@ -89,7 +70,7 @@ module Tidings
     def pass(env, method)
       # `Rack::MethodOverride` can turn a POST into a GET.
       env[Refetch::IS_IGNORED] = true
-      response = Context.with(env[WriteTracker::KEY]) { @app.call(env) }
+      response = Context.with(nil) { @app.call(env) }
       return response if method != "OPTIONS"
 
       status, headers, body = response
@@ -134,7 +115,7 @@ module Tidings
     end
 
     def announce(headers, visit, request)
-      headers[WROTE_HEADER] = "1" if visit.has_written && request.has_header?("HTTP_HX_REQUEST")
+      headers["Tidings-Wrote"] = "1" if visit.has_written && request.has_header?("HTTP_HX_REQUEST")
       headers[RESPONSE_HEADER] = visit.cached_id || visit.start
       append(headers, "Access-Control-Expose-Headers", RESPONSE_HEADER)
       append(headers, "Vary", REQUEST_HEADERS)

@@ -33,17 +33,10 @@ module Tidings
     # @param path [String] as in the URL
     # @return [String, nil] the name of the setting that lacks the path of this read
     def excluding_setting(method, path)
-      decoded = decode(path)
+      decoded = Rack::Utils.unescape_path(path.b).force_encoding("UTF-8").scrub
       return "post_reads" if method == "POST" && !@post_reads.match?(decoded)
 
       "routes" unless @routes.match?(decoded)
-    end
-
-    # @param method [String]
-    # @param path [String] as in the URL
-    # @return [Boolean] true if the response can get `Tidings-Wrote: 0`
-    def track_writes?(method, path)
-      !%w[GET HEAD OPTIONS].include?(method) && @routes.match?(decode(path))
     end
 
     # @param name [String, nil] `controller#action`
@@ -58,8 +51,6 @@ module Tidings
     end
 
     private
-
-    def decode(path) = Rack::Utils.unescape_path(path.b).force_encoding("UTF-8").scrub
 
     def compile(paths)
       paths = paths.split(",") if paths.is_a?(String)

@@ -37,9 +37,6 @@ module Tidings
       @lock = Mutex.new
     end
 
-    # @return [WriteTracker, nil]
-    def writes = @request.env[WriteTracker::KEY]
-
     # @return [Boolean]
     def refetch? = @is_refetch
 

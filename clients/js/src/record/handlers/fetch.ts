@@ -15,7 +15,7 @@ import {
 } from "./headers.js";
 import { guessPattern, parameterNames } from "./names.js";
 import { wholeServer } from "./node.js";
-import { excludingSetting, isInRoutes, unlistedRequests } from "./routes.js";
+import { excludingSetting, mayReportWrites, unlistedRequests } from "./routes.js";
 import { isSuccess, type RecordOptions, Visit } from "./visit.js";
 import { reportNoWrite, writesOnlyScope } from "./writes.js";
 
@@ -62,7 +62,8 @@ function runUnrecorded(work: () => unknown, request: Request, options: RecordOpt
   const seen = shared("unrecorded", () => new WeakSet<Request>());
   if (!hasWritingMethod(request) || currentScope() || seen.has(request)) return work();
   seen.add(request);
-  const isListed = isInRoutes(request.url, options.routes ?? wholeServer().routes);
+  const { routes = wholeServer().routes, postReads = wholeServer().postReads } = options;
+  const isListed = mayReportWrites(request.url, { routes, postReads });
   return isListed ? watchWrites(work, request) : work();
 }
 

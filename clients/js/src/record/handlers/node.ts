@@ -19,7 +19,7 @@ import { guessPattern } from "./names.js";
 import { NEXT_META, type NodeRequest, type NodeResponse, SCOPE, wrap } from "./node-types.js";
 import { asksForLoader, serveLoader, templatePages } from "./pages.js";
 import { markReload } from "./reload.js";
-import { excludingSetting, isInRoutes, type Paths, unlistedRequests } from "./routes.js";
+import { excludingSetting, mayReportWrites, type Paths, unlistedRequests } from "./routes.js";
 import { protectSessions } from "./session-middleware.js";
 import { applySpareCookies } from "./spare-cookie.js";
 import { observeUser } from "./user.js";
@@ -99,7 +99,7 @@ export function recordNode(work: () => unknown, args: unknown[], options: Wrappe
   // A request without a server is made within the process, perhaps by one that is recorded.
   const isInternal = !request.socket?.server;
   if (hasWritingMethod(request) && !(isInternal && currentScope())) {
-    const isListed = isInRoutes(request.originalUrl ?? request.url ?? "/", options.routes);
+    const isListed = mayReportWrites(request.originalUrl ?? request.url ?? "/", options);
     if (isListed) return watchWrites(work, request, response);
   }
   if (isInternal) return work();

@@ -28,9 +28,9 @@ export function excludingSetting(
   return isListed(target, routes) ? undefined : "routes";
 }
 
-/** Unlike `excludingSetting`, this ignores `postReads`, which says nothing about writes. */
-export function isInRoutes(target: string, routes: Paths["routes"]): boolean {
-  return isListed(target, routes ?? listedPaths("TIDINGS_ROUTES"));
+/** On other paths, the owner has not accepted that a client learns whether its request wrote. */
+export function mayReportWrites(target: string, paths: Paths): boolean {
+  return excludingSetting("POST", target, paths) === undefined;
 }
 
 function isListed(target: string, routes: readonly string[] | undefined): boolean {

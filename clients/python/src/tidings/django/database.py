@@ -19,7 +19,6 @@ from ..orm.parameters import from_psycopg, from_sqlite
 from ..recording import mysql, portable
 from ..recording.calls import (
     Bind,
-    Part,
     affected_rows,
     classify,
     converter,
@@ -31,7 +30,6 @@ from ..recording.context import current
 from ..recording.hooks import hook
 from ..recording.sessions import Session, forget_descriptions
 from ..recording.text import Kind
-from ..recording.writes import current_writes, note_possible_write
 from ..transport import Json
 from .visit import Visit, current_visit
 from .writes import is_routine
@@ -63,8 +61,6 @@ def note_cached_read(visit: Visit, compiler: Any) -> None:
 def _end_transaction(end: Any, db: Any, *, is_commit: bool) -> None:
     end(db)
     db._tidings_transaction = object()
-    if writes := current_writes():
-        writes.end_transaction(db, is_commit)
     if visit := current_visit():
         visit.statements.rows.end_transaction(db, is_commit)
 
@@ -107,7 +103,6 @@ def _observe(
             # A view can catch an error that depends on the rows, so a failed statement counts too.
             _note(visit, cursor.db, cursor if has_succeeded else None, sql, params, has_values)
         except Exception as error:
-            note_possible_write()
             if visit:
                 visit.note_lost_statement(error)
 
@@ -119,9 +114,6 @@ def _note(
     if not isinstance(sql, str):
         sql = sql.decode() if isinstance(sql, bytes) else sql.as_string(db.connection)
     parts = classify(sql, db.vendor)
-    # A script that fails can have committed its first statements.
-    if cursor is not None or len(parts) > 1:
-        _track_writes(db, parts)
     is_exact = has_values and cursor is not None and len(parts) == 1
     for part in parts:
         if part.changes_session:
@@ -146,14 +138,6 @@ def _note(
             rows = affected_rows(cursor, parts, db.vendor)
             transaction = db if is_in_transaction(db.connection, db.vendor) else None
             visit.statements.add_write(text, db.vendor, _description(visit, db), rows, transaction)
-
-
-def _track_writes(db: Any, parts: list[Part]) -> None:
-    if writes := current_writes():
-        for part in parts:
-            if part.kind is Kind.WRITE and not is_routine(part.sql):
-                writes.note_write(None if db.autocommit else db)
-            writes.note_control(part, db)
 
 
 def _binder(db: Any) -> Bind | None:

@@ -26,13 +26,12 @@ from ..recording.visit import (
     wsgi_header,
 )
 from ..recording.workers import observe_workers
-from ..recording.writes import WriteTracker
 from . import refetch
 from .caches import observe_caches
 from .configuration import setting
 from .database import observe_statements
 from .script import loader_path, loader_response, remove_tag, remove_user, response_content
-from .visit import Visit, current_visit, is_exempt
+from .visit import Visit, current_visit
 from .writes import has_changed_session, observe_session
 
 
@@ -64,28 +63,17 @@ class LiveMiddleware:
         if request.path == loader_path():
             return loader_response(request)
         visit = self._begin(request)
-        writes = self._track_writes(request, visit)
-        with working_for(visit or writes):
+        with working_for(visit):
             response = self._get_response(request)
-        return _complete(request, response, visit, writes)
+        return _complete(request, response, visit)
 
     async def _call_async(self, request: Any) -> Any:
         if request.path == loader_path():
             return loader_response(request)
         visit = self._begin(request)
-        writes = self._track_writes(request, visit)
-        with working_for(visit or writes):
+        with working_for(visit):
             response = await self._get_response(request)
-        return _complete(request, response, visit, writes)
-
-    def _track_writes(self, request: Any, visit: Visit | None) -> WriteTracker | None:
-        if not self._paths.tracks_writes(request.method, request.path_info):
-            return None
-        observe_workers()
-        writes = WriteTracker()
-        if visit:
-            visit.writes = writes
-        return writes
+        return _complete(request, response, visit)
 
     def _begin(self, request: Any) -> Visit | None:
         if use_spare_cookies(request.META):
@@ -123,23 +111,13 @@ async def _start_async(*_view: Any) -> None:
         await sync_to_async(visit.start)()
 
 
-def _complete(request: Any, response: Any, visit: Visit | None, writes: WriteTracker | None) -> Any:
+def _complete(request: Any, response: Any, visit: Visit | None) -> Any:
     try:
-        if writes and writes.has_written_nothing and _can_report_no_write(request, response):
-            response[WROTE_HEADER] = "0"
-            _append(response, "Access-Control-Expose-Headers", WROTE_HEADER)
         return _annotate(request, response, visit)
     except Exception as error:
         # A page whose recording is never sent refetches. The message could quote a parameter.
         warn_once(f"a response was not recorded because of {type(error).__name__}")
         return response
-
-
-def _can_report_no_write(request: Any, response: Any) -> bool:
-    engines = {database.get("ENGINE") for database in settings.DATABASES.values()}
-    has_database = bool(engines - {None, "django.db.backends.dummy"})
-    is_complete = 200 <= response.status_code < 300 and not response.streaming
-    return has_database and is_complete and not is_exempt(request)
 
 
 def _annotate(request: Any, response: Any, visit: Visit | None) -> Any:

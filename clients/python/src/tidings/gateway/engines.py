@@ -8,15 +8,13 @@ from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from functools import partial
 from pathlib import PurePath
-from threading import Event
 from typing import Any
 from weakref import ref
 
-from sqlalchemy import Engine, event, orm
+from sqlalchemy import Engine, event
 
 from ..recording import mysql, portable
 from ..recording.calls import (
-    Part,
     affected_rows,
     classify,
     converter,
@@ -28,7 +26,6 @@ from ..recording.context import current
 from ..recording.sessions import Session, forget_descriptions
 from ..recording.statements import Converted
 from ..recording.text import MYSQL, Kind
-from ..recording.writes import current_writes, note_possible_write
 from ..sqlalchemy.capture import StatementCaptured
 from ..sqlalchemy.parameters import positional
 from ..transport import Json
@@ -36,9 +33,6 @@ from .identity_map import follow_objects_behind
 from .visit import Visit, current_visit
 
 _SESSION_KEY = "tidings.session"
-
-has_run_statement = Event()
-"""Until it is set, the application may be using another database layer."""
 
 
 def engine_filter(engines: Any) -> Callable[[Any], bool]:
@@ -83,14 +77,11 @@ def _before_execute(_cursor: Any, sql: str, *arguments: Any) -> None:
 def _after_execute(
     connection: Any, cursor: Any, sql: str, params: Any, context: Any, is_many: bool
 ) -> None:
-    if not has_run_statement.is_set():
-        has_run_statement.set()
     is_verbatim = not params and getattr(context, "no_parameters", False)
     visit = _visit_of(connection)
     try:
         _note(visit, connection, cursor, sql, None if is_verbatim else params, is_many)
     except Exception as error:
-        note_possible_write()
         if visit:
             visit.note_lost_statement(error)
 
@@ -133,9 +124,6 @@ def _note(
     """`cursor` is None if the call failed."""
     dialect = connection.dialect
     parts = classify(sql, dialect.name)
-    # A script that fails can have committed its first statements.
-    if cursor is not None or len(parts) > 1:
-        _track_writes(connection, parts)
     has_values = cursor is not None and not is_many
     executions = len(params) if is_many and isinstance(params, list) else 1
     for part in parts:
@@ -163,26 +151,6 @@ def _note(
                 session = _description(visit, connection, has_failed=cursor is None)
                 visit.statements.add(convert, dialect.name, session)
             follow_objects_behind(visit, connection)
-
-
-def _track_writes(connection: Any, parts: list[Part]) -> None:
-    if writes := current_writes():
-        for part in parts:
-            if part.kind is Kind.WRITE:
-                driver = connection.connection.dbapi_connection
-                is_open = is_in_transaction(driver, connection.dialect.name)
-                writes.note_write(ref(connection) if is_open else None)
-            writes.note_control(part, ref(connection))
-
-
-def _track_transaction(connection: Any, *, is_commit: bool) -> None:
-    if writes := current_writes():
-        writes.end_transaction(ref(connection), is_commit)
-
-
-def _track_orm_session(session: orm.Session, _transaction: object) -> None:
-    if writes := current_writes():
-        writes.orm_sessions.add(session)
 
 
 def _converter(dialect: Any, sql: str, params: Any, cursor: Any) -> Callable[[], Converted]:
@@ -256,6 +224,3 @@ event.listen(Engine, "after_cursor_execute", _after_execute)
 event.listen(Engine, "handle_error", _after_error)
 event.listen(Engine, "commit", partial(_end_transaction, is_commit=True))
 event.listen(Engine, "rollback", partial(_end_transaction, is_commit=False))
-event.listen(Engine, "commit", partial(_track_transaction, is_commit=True))
-event.listen(Engine, "rollback", partial(_track_transaction, is_commit=False))
-event.listen(orm.Session, "after_transaction_create", _track_orm_session)

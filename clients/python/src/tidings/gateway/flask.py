@@ -8,7 +8,6 @@ from ..recording.hooks import hook
 from ..recording.renewal import InitialSession
 from ..recording.user import user_digest
 from ..recording.visit import session_snapshot
-from ..recording.writes import current_writes
 from .flask_caching import observe_caches
 from .visit import current_visit
 
@@ -53,8 +52,6 @@ def _request_context() -> Any:
 
 def _prepare(app: Any, **_extra: Any) -> None:
     """Runs after the session is opened and the URL is matched, and before `before_request`."""
-    if current_writes():
-        hook(app.session_interface.__class__, "save_session", _save_session)
     visit = current_visit()
     if visit is None:
         return
@@ -70,17 +67,6 @@ def _prepare(app: Any, **_extra: Any) -> None:
 
 
 def _save_session(save: Any, interface: Any, app: Any, session: Any, response: Any) -> Any:
-    writes = current_writes()
-    if writes is None or writes.is_saving_session:
-        return _save_for_visit(save, interface, app, session, response)
-    writes.is_saving_session = True
-    try:
-        return _save_for_visit(save, interface, app, session, response)
-    finally:
-        writes.is_saving_session = False
-
-
-def _save_for_visit(save: Any, interface: Any, app: Any, session: Any, response: Any) -> Any:
     visit = current_visit()
     if visit is None:
         return save(interface, app, session, response)

@@ -132,8 +132,8 @@ class Visit(recording.Visit):
                 *_without(headers, RESPONSE_HEADER.lower()),
                 (RESPONSE_HEADER, self.response_id),
             ]
-            headers = append_header(headers, "Access-Control-Expose-Headers", RESPONSE_HEADER)
-            headers = append_header(headers, "Vary", ", ".join(REQUEST_HEADERS))
+            headers = _append(headers, "Access-Control-Expose-Headers", RESPONSE_HEADER)
+            headers = _append(headers, "Vary", ", ".join(REQUEST_HEADERS))
             if self.reports_write:
                 headers.append((recording.WROTE_HEADER, "1"))
         elif not self.is_html:
@@ -195,7 +195,7 @@ def allow_our_headers(headers: Headers) -> Headers:
     """Takes the response to a preflight. Only an origin that the application allows gains them."""
     if not header(headers, "access-control-allow-origin"):
         return headers
-    return append_header(headers, "Access-Control-Allow-Headers", ", ".join(REQUEST_HEADERS))
+    return _append(headers, "Access-Control-Allow-Headers", ", ".join(REQUEST_HEADERS))
 
 
 def mark_skipped(setting: str, headers: Headers) -> Headers:
@@ -203,7 +203,7 @@ def mark_skipped(setting: str, headers: Headers) -> Headers:
     # A mounted application can have a recorder of its own.
     if header(headers, RESPONSE_HEADER.lower()) or header(headers, SKIPPED_HEADER.lower()):
         return headers
-    headers = append_header(headers, "Access-Control-Expose-Headers", SKIPPED_HEADER)
+    headers = _append(headers, "Access-Control-Expose-Headers", SKIPPED_HEADER)
     return [*headers, (SKIPPED_HEADER, setting)]
 
 
@@ -224,6 +224,6 @@ def _without(headers: Headers, *names: str) -> Headers:
     return [(key, value) for key, value in headers if key.lower() not in names]
 
 
-def append_header(headers: Headers, name: str, value: str) -> Headers:
+def _append(headers: Headers, name: str, value: str) -> Headers:
     earlier = header(headers, name.lower())
     return [*_without(headers, name.lower()), (name, f"{earlier}, {value}" if earlier else value)]

@@ -7,7 +7,6 @@
 | `hooks` | Wraps the functions of other libraries |
 | `configuration` | Reads the settings |
 | `visit` | Holds what one request has read, and sends it |
-| `writes` | Notes whether a request such as a POST has written |
 | `content` | Tells live pages from other responses |
 | `renewal` | Tells a renewal of the user's session from its other changes |
 | `calls` | Takes the arguments of a driver's `execute` |

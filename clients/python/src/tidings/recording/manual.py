@@ -8,7 +8,6 @@ from .context import current
 from .recorder import PLACEHOLDER
 from .text import Kind
 from .visit import Visit
-from .writes import current_writes
 
 
 def record(sql: str, params: Sequence[object] | Mapping[str, object] | None = None) -> None:
@@ -17,8 +16,6 @@ def record(sql: str, params: Sequence[object] | Mapping[str, object] | None = No
     Pass what you pass to `cursor.execute`. The connection must have the database and the settings
     of Tidings.
     """
-    if (writes := current_writes()) and _may_write(sql):
-        writes.note_write()
     visit = current.get()
     if not isinstance(visit, Visit) or visit.is_over or visit.id == PLACEHOLDER:
         return
@@ -26,13 +23,6 @@ def record(sql: str, params: Sequence[object] | Mapping[str, object] | None = No
         _add(visit, sql, params)
     except Exception as error:
         visit.note_lost_statement(error)
-
-
-def _may_write(sql: str) -> bool:
-    try:
-        return any(part.kind is Kind.WRITE for part in classify(sql, portable.guess_vendor(sql)))
-    except Exception:
-        return True
 
 
 def _add(visit: Visit, sql: str, params: object) -> None:

@@ -22,10 +22,6 @@ class Paths:
         self._routes = _patterns("routes", routes, default=["*"])
         self._post_reads = _patterns("post_reads", post_reads, default=[])
 
-    def tracks_writes(self, method: str, path: str) -> bool:
-        """True if the response can get `Tidings-Wrote: 0`."""
-        return method not in ("GET", "HEAD", "OPTIONS") and _matches(self._routes, path)
-
     def excluding_setting(self, method: str, path: str) -> str | None:
         """Returns the name of the setting that lacks the path of this read."""
         if method == "POST" and not _matches(self._post_reads, path):

@@ -15,7 +15,6 @@ from .page_cache import personal_cookies
 from .recorder import PLACEHOLDER, Recorder, Started, warn_once
 from .sessions import forget_descriptions
 from .statements import Statements
-from .writes import current_writes
 
 RESPONSE_HEADER = "Tidings-Recording"
 RECORDER_HEADER = "Tidings-Recorder"
@@ -51,7 +50,6 @@ class Visit:
         self.body_content: Content | None = None
         self.is_from_page_cache = False
         self.has_written = False
-        self.writes = current_writes()
         self.initial_session: str | None = None
         self.is_over = False
         self.statements = Statements()

@@ -11,7 +11,6 @@ from typing import Any
 from .context import call_for, current
 from .hooks import hook, imported
 from .visit import Visit
-from .writes import note_possible_write
 
 
 def observe_workers() -> None:
@@ -38,7 +37,6 @@ def _spawn_in_thread(
 
 
 def _report_job(submit: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
-    note_possible_write()
     if isinstance(visit := current.get(), Visit) and not visit.is_over:
         visit.warn(
             "statements in a ProcessPoolExecutor or a pool of `multiprocessing` are not followed; "

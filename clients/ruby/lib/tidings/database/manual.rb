@@ -15,7 +15,8 @@ module Tidings
         # @param params [Array]
         # @return [void]
         def record(visit, sql, params)
-          lexer = lexer_for(sql)
+          # MySQL's rules take the most text for values.
+          lexer = STANDARD_START.match?(sql) ? Lexer::POSTGRES : Lexer.mysql
           texts = Text.split(Parameters.text(sql), lexer)
           texts.each do |text|
             case text.kind
@@ -25,16 +26,7 @@ module Tidings
           end
         end
 
-        # @param sql [String]
-        # @return [Boolean]
-        def write?(sql)
-          Text.split(Parameters.text(sql), lexer_for(sql)).any? { |text| text.kind == :write }
-        end
-
         private
-
-        # MySQL's rules take the most text for values.
-        def lexer_for(sql) = STANDARD_START.match?(sql) ? Lexer::POSTGRES : Lexer.mysql
 
         def add_read(visit, sql, params, lexer)
           # An outline must not take Postgres's operator `#>` for a comment.

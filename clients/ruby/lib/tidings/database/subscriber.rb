@@ -43,7 +43,6 @@ module Tidings
           session = Session.of(payload[:connection])
           texts, is_exact = split(payload[:sql], session)
           texts.each { |text| session.note(text, payload.key?(:exception)) }
-          track_writes(texts, session, payload)
           return if !(visit = Context.visit) || SKIPPED_NAME.match?(payload[:name].to_s)
 
           texts.each { |text| record(visit, session, text, payload, is_exact) }
@@ -61,20 +60,7 @@ module Tidings
           nil
         end
 
-        def note_missing(cause)
-          Context.writes&.assume_write
-          Context.visit&.gaps&.note_missing(cause)
-        end
-
-        # A script that fails can have committed its first statements.
-        def track_writes(texts, session, payload)
-          return if !(writes = Context.writes) || (payload.key?(:exception) && texts.one?)
-
-          name = payload[:name].to_s
-          return if SKIPPED_NAME.match?(name) || ROUTINE_NAME.match?(name)
-
-          texts.each { |text| writes.note(text, session) }
-        end
+        def note_missing(cause) = Context.visit&.gaps&.note_missing(cause)
 
         # An event's values and row count apply only to a single statement in a valid encoding.
         def split(sql, session)

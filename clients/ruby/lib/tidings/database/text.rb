@@ -61,9 +61,6 @@ module Tidings
       # @return [Boolean]
       def commit? = code.match?(/\A\s*(?:COMMIT|END)\b/i)
 
-      # @return [Boolean] false for a rollback to a savepoint
-      def ends_whole_transaction? = effect == :transaction_end && !code.match?(/\bTO\b/i)
-
       # @return [String] the statement without its values and comments
       def outline = @lexer.outline(sql)
 

@@ -12,9 +12,6 @@ if ($kind === 'open') {
     session_start();
 }
 Live::start();
-if (isset($_GET['buffered'])) {
-    ob_start();
-}
 
 $db = new Tidings\PDO(...require __DIR__ . '/../../database.php');
 $handler = new class ($db) extends SessionHandler {
