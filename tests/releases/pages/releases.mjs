@@ -119,4 +119,17 @@ export const EXCEPTIONS = [
     test: "masked GraphQL errors are a fault, and a record's own errors are not",
     reason: "It calls an internal function.",
   },
+  ...[
+    "a row leaves with a menu of short items, which is no short article",
+    "a row leaves with a popup, which is no short article",
+    "a row leaves with a button's message, which is no short article",
+    "a row leaves with an answered question, which is no short article",
+    "a row leaves with a chosen item, which is no short article",
+    "a row leaves an unfolded list, also with its short menu open",
+  ].map((test) => ({
+    commit: "fe0917a",
+    file: "page-safety",
+    test,
+    reason: "Unfolded text of any length stays, with the notice, unless a click in it has written.",
+  })),
 ];

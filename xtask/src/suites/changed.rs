@@ -39,6 +39,8 @@ const RULES: &[Rule] = &[
     ("clients/js/src/editing.ts", "js browser"),
     ("clients/js/src/fallback", "js browser"),
     ("clients/js/src/livewire/", "js browser:livewire.test.js"),
+    ("clients/js/src/next", "js browser"),
+    ("clients/js/src/queries/", "js browser"),
     ("clients/js/src/reads/", "js browser"),
     ("clients/js/src/persist", "js browser:offline.test.js"),
     ("clients/js/src/record", "js browser recorders"),
@@ -46,7 +48,10 @@ const RULES: &[Rule] = &[
     ("clients/js/src/", "js"),
     ("clients/js/README.md", "browser:package.test.js"),
     ("clients/js/DEVELOPING.md", ""),
-    ("clients/js/test/front-ends/", "browser:front-ends.test.js"),
+    (
+        "clients/js/test/front-ends/",
+        "browser:front-ends.test.js browser:drafts.test.js",
+    ),
     ("clients/js/test/gallery/", PAGE_CHECK),
     ("clients/js/test/record/", "js browser recorders"),
     ("clients/js/", "js browser"),
@@ -106,7 +111,7 @@ const RULES: &[Rule] = &[
 
 const PAGE_SCRIPT: &str = "js browser:page-morph.test.js browser:page-script.test.js \
     browser:page-safety.test.js browser:page-live.test.js browser:page-check.test.js \
-    adapters:test_helpdesk_adapter.py";
+    browser:page-setup.test.js browser:scenarios.test.js adapters:test_helpdesk_adapter.py";
 
 const PAGE_CHECK: &str = "browser:page-check.test.js browser:page-check-damage.test.js \
     browser:page-check-command.test.js";

@@ -38,9 +38,12 @@ pub(super) fn jobs(selection: &Selection) -> anyhow::Result<Vec<Job>> {
         let is_file = |filter: &&str| filter.ends_with(FILE_SUFFIX);
         let (wanted, names): (Vec<_>, Vec<_>) = filters.into_iter().partition(is_file);
         if wanted.is_empty() || wanted.contains(&file.name.as_str()) {
-            // The second takes Next.js from the example.
-            needs_tracker |= matches!(&*file.name, "tracker.test.js" | "record-next.test.js");
-            needs_front_ends |= file.name == "front-ends.test.js";
+            // The last two take Next.js from the example.
+            needs_tracker |= matches!(
+                &*file.name,
+                "tracker.test.js" | "record-next.test.js" | "scenarios.test.js"
+            );
+            needs_front_ends |= matches!(&*file.name, "front-ends.test.js" | "drafts.test.js");
             jobs.push(job(&file, &names));
         }
     }

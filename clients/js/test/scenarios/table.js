@@ -141,12 +141,17 @@ const ENDINGS = {
 };
 for (const [ending, end] of Object.entries(ENDINGS)) {
   scenario(`a change waits until the draft is ${ending}`, async (context) => {
-    const { tab } = context;
+    const { tab, frontEnd } = context;
     await tab.type("Notes", DRAFT);
     await expectChangeToWait(context);
     await tab.shows({ announced: "stale" });
     await end(tab);
     const notes = ending === "saved" ? DRAFT : "Old notes";
+    if (frontEnd.onlyReloads && ending !== "reset") {
+      // The page is still in use, so only its reader reloads it.
+      await tab.keeps(STALE);
+      await tab.press("Reload");
+    }
     await tab.shows({ ...LIVE, ...NEW, title: "New title", notes });
   });
 }
