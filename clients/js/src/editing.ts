@@ -2,9 +2,16 @@
 
 import { selectAll } from "./refetch/dom.js";
 import { waitForQuiet } from "./refetch/quiet.js";
-import { CONTROLS, FORMS, isTextField, stateOf } from "./refetch/reader/controls.js";
+import {
+  CONTROLS,
+  FORMS,
+  isTextField,
+  SEARCH,
+  SUBMIT,
+  stateOf,
+} from "./refetch/reader/controls.js";
 import type { Draft } from "./refetch/reader/draft.js";
-import { allDrafts, SEARCH, SUBMIT, watchInput } from "./refetch/reader/input.js";
+import { allDrafts, watchInput } from "./refetch/reader/input.js";
 import { findReordered } from "./refetch/reader/reordering.js";
 import { type Observation, observeRequests } from "./refetch/requests.js";
 

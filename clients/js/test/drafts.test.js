@@ -173,6 +173,31 @@ const DRAFTS = {
     begin: [type("Notes"), press("Turn")],
     end: [press("Turn"), send("Save")],
   },
+  "a checkbox, after another field has asked for suggestions": {
+    page: markup(`<form id="task">${DONE}${search(`oninput="fetch('/unrelated?q=' + value)"`)}</form>
+      ${button("Go", "task.reset()")}`),
+    begin: [press("Done", "checkbox"), type("Search", "Bob")],
+    end: [press("Go")],
+  },
+  "a second message that is typed while the first is sent": {
+    page: markup(
+      NOTES +
+        button(
+          "Go",
+          "fetch('/unrelated', { method: 'POST', body: notes.value }); notes.value = ''",
+        ),
+    ),
+    begin: [
+      type("Notes", "First"),
+      async ({ app, tab }) => {
+        const release = app.hold("/unrelated");
+        await tab.press("Go");
+        await tab.type("Notes", DRAFT);
+        release();
+      },
+    ],
+    end: [send("Go")],
+  },
   "text, after an upload": outlasting(
     "fetch('/unrelated', { method: 'PUT', body: new Blob([1]) })",
   ),

@@ -44,10 +44,14 @@ export class Connection {
   refresh: { keys: unknown[]; hasSentRequest: boolean } | undefined;
   /** True if the page has sent a read of its own since the last click, Back or pause. */
   hasRead = false;
+  /** Counts the clicks and history steps, each of which can lead to another route. */
+  departures = 0;
   readonly #listening = new AbortController();
   /** Where the page was last quiet. */
   #route = "";
   #href = "";
+  /** The route a moment ago. `popstate` comes after it has changed. */
+  #lastRoute = "";
   #batch = 0;
   #isSettling = false;
   #running: object | undefined;
@@ -80,6 +84,11 @@ export class Connection {
     return this.#listening.signal.aborted;
   }
 
+  /** False while the page may not yet have rendered the responses that it has received. */
+  get isSettled(): boolean {
+    return this.isClosed || !(this.#isSettling || this.#running || this.held.size);
+  }
+
   close(): void {
     this.#listening.abort();
     this.refetcher.stop();
@@ -94,6 +103,7 @@ export class Connection {
     const isSame = Boolean(read.body) && read.body === previous?.body;
     this.#isChanged ||= !isSame;
     if (isSame && previous?.signal && previous.id) this.refetcher.reportUnchanged(previous.id);
+    this.#lastRoute = currentRoute();
     addRead(this.reads, read);
     if (read.id) {
       const unsubscribe = sharedSocket(this.options.url).subscribe(read.id, (event) => {
@@ -107,8 +117,13 @@ export class Connection {
   }
 
   signal(read: Read, reason: Reason): void {
-    if (read.signal !== "changed") read.signal = reason;
     this.fallback?.noteSignal(read);
+    // Nothing would repeat it, so it is no reason for the notice.
+    if (!this.hasRefresh && this.refetcher.draft && !this.fallback?.shown().includes(read)) {
+      read.idle = "unused";
+      return;
+    }
+    if (read.signal !== "changed") read.signal = reason;
     this.refetcher.signal(reason);
   }
 
@@ -133,7 +148,8 @@ export class Connection {
       this.refresh = undefined;
       if (type === "input") return;
       if (type === "popstate") this.#route = "";
-      else this.#endBatch();
+      this.#endBatch(type === "popstate" ? this.#lastRoute : currentRoute());
+      this.departures++;
       this.hasRead = false;
       onNavigation();
     };
@@ -146,7 +162,10 @@ export class Connection {
   async #settle(): Promise<void> {
     if (this.#isSettling) return;
     this.#isSettling = true;
-    await waitForQuiet(() => !this.isClosed && (this.#running || this.options.isBusy?.()));
+    await waitForQuiet(() => {
+      this.#lastRoute = currentRoute();
+      return !this.isClosed && (this.#running || this.options.isBusy?.());
+    });
     this.#noteLocation();
     this.#isSettling = false;
     this.#checkOmitted();
@@ -160,10 +179,10 @@ export class Connection {
     report(this, omitted && "stale", omitted && { ...outdatedHazard(omitted), notice: "none" });
   }
 
-  #endBatch(): void {
+  #endBatch(route: string): void {
     this.#batch++;
     for (const read of this.reads) {
-      read.route ??= currentRoute();
+      read.route ??= route;
       read.batch ??= this.#batch;
     }
   }
@@ -176,7 +195,7 @@ export class Connection {
     this.#route = route;
     this.#href = location.href;
     this.hasRead = false;
-    this.#endBatch();
+    this.#endBatch(route);
     for (const read of this.reads) {
       const isCached = isAllCached || (isOtherPage && mayBeShownAt(read, route));
       if (read.idle && isCached) this.signal(read, "changed");

@@ -35,9 +35,9 @@ const SIGNAL_LAG_MS = 1000;
 export class Fallback {
   readonly #connection: Connection;
   readonly #reloader = new Reloader({
-    recheck: () => this.check(),
+    recheck: () => this.#check(),
     refetch: () => this.#outdated && this.#connection.signal(this.#outdated, "unsure"),
-    isBusy: () => Boolean(this.#connection.options.isBusy?.()),
+    isBusy: () => this.#isWriting || Boolean(this.#connection.options.isBusy?.()),
   });
   /** Until when a signal can be the effect of each write of this page. */
   readonly #writes = new Map<SentRequest, number>();
@@ -78,10 +78,13 @@ export class Fallback {
     read.hasOthersChange ||= !removeExpired(this.#writes).size;
   }
 
+  shown(text = shownText()): Read[] {
+    return shownReads(this.#connection.reads, currentRoute(), text);
+  }
+
   /** Repeats the signalled reads that the refresh has not. Returns the temporary failures. */
   async repeatOmitted(reason: Reason): Promise<Reply[]> {
-    const shown = shownReads(this.#connection.reads, currentRoute(), shownText());
-    const omitted = shown.filter((read) => !read.isLoading && (read.isDue || read.idle));
+    const omitted = this.shown().filter((read) => !read.isLoading && (read.isDue || read.idle));
     // Those that are still current stay followed.
     for (const read of omitted) read.isDue = false;
     const signalled = omitted.filter((read) => read.signal || read.idle);
@@ -112,10 +115,18 @@ export class Fallback {
 
   scheduleCheck(): void {
     clearTimeout(this.#timer);
-    this.#timer = setTimeout(() => this.check(), RENDER_MS);
+    this.#timer = setTimeout(() => {
+      this.#timer = 0;
+      this.#check();
+    }, RENDER_MS);
   }
 
-  check(): void {
+  /** True while a write of the reader awaits its response, without which the page cannot show it. */
+  get #isWriting(): boolean {
+    return this.#pendingWrites > 0 && removeExpired(this.#writes).size > 0;
+  }
+
+  #check(): void {
     if (!this.#reloader.isLeaving) finishReload();
     const outdated = this.#findOutdated();
     this.#outdated = outdated;
@@ -125,13 +136,12 @@ export class Fallback {
   /** Also notes which responses the page has caught up with. */
   #findOutdated(): Read | undefined {
     const { reads } = this.#connection;
-    // The page can show its own write only once it has the response.
-    const isWriting = this.#pendingWrites > 0 && removeExpired(this.#writes).size > 0;
-    const mayBeOutdated = ({ isOutdated, body, shownBody }: Read) =>
-      isOutdated || (body !== shownBody && !isWriting);
+    const hasRendered = this.#connection.isSettled && !this.#timer && !this.#isWriting;
+    const mayBeOutdated = (read: Read) =>
+      read.isOutdated || (read.body !== read.shownBody && (hasRendered || read === this.#outdated));
     if (![...reads].some(mayBeOutdated)) return undefined;
     const text = shownText();
-    const shown = shownReads(reads, currentRoute(), text);
+    const shown = this.shown(text);
     const current = shown.flatMap((read) => allOf(textsOf(read.body)));
     for (const read of shown.filter(mayBeOutdated)) {
       if (read.isOutdated) return read;

@@ -14,6 +14,7 @@ import { operationType } from "../refetch/graphql.js";
 import { headersFor } from "../refetch/headers.js";
 import { FOLLOW_UP_MS, noteActivity } from "../refetch/quiet.js";
 import { findDraft } from "../refetch/reader/input.js";
+import { currentRoute } from "../refetch/reader/use.js";
 import {
   hasHeader,
   isData,
@@ -60,7 +61,10 @@ class ObservedRead implements Observation {
   readonly #previous: Read | undefined;
   readonly #isInRefresh: boolean;
   readonly #href = location.href;
+  readonly #route = currentRoute();
+  readonly #departures: number;
   #failures = 0;
+  #responses = 0;
 
   constructor(connection: Connection, request: SentRequest) {
     const { options, reads, refresh } = connection;
@@ -73,6 +77,7 @@ class ObservedRead implements Observation {
     this.#connection = connection;
     this.#request = request;
     this.#previous = previous;
+    this.#departures = connection.departures;
     this.#isInRefresh = refresh !== undefined;
     this.#read = { target, key, headers: `${[...request.headers]}` };
     // A query library refreshes the reads that it has marked.
@@ -97,6 +102,7 @@ class ObservedRead implements Observation {
         ? previous?.fault !== "old"
         : reply.id && !previous?.fault && this.#failures < FAULT_RETRIES;
     const isAwaited = canRepeat && this.#href === location.href && !isClosed;
+    this.#responses++;
     noteActivity(this.#request, FOLLOW_UP_MS);
     if (isAwaited && hasFailed && mayRecover) return this.#hold(reply);
 
@@ -146,6 +152,7 @@ class ObservedRead implements Observation {
       );
     }
     const read: Read = { ...this.#read, id, isMoved: isUnrecorded && isUnmarked };
+    if (this.#departures !== this.#connection.departures) read.route = this.#route;
     const newFault = isUnmarked || this.#isInRefresh || previous ? "new" : "old";
     if (hasFailed) read.fault = previous?.fault ?? newFault;
     if (!id && !previous?.request) read.request = undefined;
@@ -153,9 +160,11 @@ class ObservedRead implements Observation {
     read.body = isOutage && previous ? previous.body : id && isData(reply) ? body : "";
     // A component can ignore the response to a refresh.
     read.shownBody = this.#isInRefresh && previous ? previous.shownBody : read.body;
-    if (this.#isInRefresh) checkCopies(refetcher, previous?.body, read.body);
+    if (this.#isInRefresh) {
+      checkCopies(refetcher, previous?.body, read.body, () => !this.#connection.isSettled);
+    }
     // A refresh that was overtaken while it was held can now store its other, older responses.
-    const isOvertaken = this.#failures > 0 && !reads.has(previous as Read);
+    const isOvertaken = this.#responses > 1 && !reads.has(previous as Read);
     this.#connection.follow(
       read,
       read.fault === "new" || isOvertaken ? "expired" : undefined,

@@ -91,7 +91,8 @@ export function isLocal(url: string): boolean {
 
 /** Takes the arguments of `fetch`. */
 export function describeRequest(input: RequestInfo | URL, init?: RequestInit): SentRequest {
-  const base: Partial<Request> = input instanceof Request ? input : {};
+  // The `Request` of a frame or a polyfill is no instance of ours.
+  const base: Partial<Request> = Object(input);
   const method = (init?.method ?? base.method ?? "GET").toUpperCase();
   const url = new URL(base.url ?? `${input}`, document.baseURI).href;
   const headers = new Headers(init?.headers ?? base.headers);
@@ -117,10 +118,16 @@ class Attempts {
 
   constructor(request: SentRequest) {
     this.request = request;
-    for (const { observe } of observers) {
-      const observation = observe(request) ?? {};
-      Object.assign(request.added, observation.headers);
-      this.observations.push(observation);
+    for (const { stage, observe } of observers) {
+      try {
+        const observation = observe(request) ?? {};
+        Object.assign(request.added, observation.headers);
+        this.observations.push(observation);
+      } catch (error) {
+        // Listeners read the page's forms and widgets, which must not keep a save from being sent.
+        if (stage !== "listeners") throw error;
+        console.warn("Tidings:", error);
+      }
     }
   }
 

@@ -8,12 +8,28 @@ export const CHOICES = `${TICKS}, select`;
 export const ROW_TICKS = "[type=checkbox][value]:not([checked])";
 export const DIALOGS = "dialog, [aria-modal=true], [role$=dialog]";
 export const FORMS = `form, [data-tidings-draft], ${DIALOGS}`;
+export const SEARCH = "[type=search], [role=searchbox], [role=search], search";
+export const SUBMIT = "[type=submit], form button:not([type])";
 export const OFF = "[data-tidings-draft=off i]";
 
 const WIDGET_STATES = ["aria-checked", "aria-pressed", "aria-valuenow"];
 /** A custom element contributes to its form under a name. */
 const WITH_STATE = `${CONTROLS}, iframe, [name]:not(form, button), [${WIDGET_STATES.join("], [")}]`;
 const TEXT_TYPE = /^(text|textarea|email|url|tel|password|number|date.*|time|month|week)$/;
+
+/** Returns the form that an event's path is in, unless input there is no draft. */
+export function formOf(path: Element[]): Element | undefined {
+  if (path.some((element) => element.matches(`${SEARCH}, ${OFF}`))) return undefined;
+  for (const element of path) {
+    const owner = element.matches(CONTROLS) && (element as HTMLInputElement).form;
+    if (owner && !owner.contains(element)) return owner;
+    if (!element.matches(FORMS)) continue;
+    // A component's dialog shows the children of its host.
+    const root = element.getRootNode();
+    return root instanceof ShadowRoot && selectAll(element, "slot").length ? root.host : element;
+  }
+  return path.find((element) => isTextField(element) && !element.matches("[readonly]"));
+}
 
 /** A *unit* is what is updated whole or not at all: a form, or a control that has none. */
 export function unitOf(element: Element): Element {

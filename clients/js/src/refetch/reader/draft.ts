@@ -1,11 +1,11 @@
 /**
  * What the reader has done in one form and not saved. It errs towards unsaved, which costs a notice.
  *
- *     the reader changes "Bo" to "Bob"      the field is an *edit*, until it is "Bo" again
- *     they press a widget, which adds a tag that counts while the form differs from before
- *     they press a star, and no text differs that counts until the form is saved
- *     a request with "Bob" gets a 422       nothing changes
- *     another one gets a 200                the form is saved
+ *     the reader changes "Bo" to "Bob"          the field is an *edit*, until it is "Bo" again
+ *     they press a widget, which adds a tag     that counts while the form differs from before
+ *     they press a star, and no text differs    that counts until the form is saved
+ *     a request with "Bob" gets a 422           nothing changes
+ *     another one gets a 200                    the form is saved
  */
 
 import { ancestorsOf, isElement, isShown, selectAll, textOf } from "../dom.js";
@@ -81,7 +81,7 @@ export class Draft {
     if (replaced.some(([control]) => !control.isConnected || stateOf(control))) this.presses++;
     const isReused = replaced.some(([control]) => control.isConnected);
     if (isReused && location.pathname !== this.#path) this.clear();
-    const unsent = this.isSubmitted || this.isSending ? [] : replaced;
+    const unsent = this.isSending ? [] : replaced;
     return unsent.flatMap(([control, { texts }]) =>
       texts.length && !control.matches("[type=password]") ? texts.join("\n") : [],
     );
@@ -100,16 +100,16 @@ export class Draft {
   noteRequest(
     url: string,
     values: Set<string>,
-    canSave: boolean,
+    kind: "write" | "filter" | "lookup",
   ): ((isSaved: boolean) => void) | undefined {
     const typed = [...this.edits].filter(([, edit]) => edit.texts.length);
     const carried = typed.filter(([control, edit]) => carries(values, control, edit.texts));
     const isWhole =
       typed.length && !this.isSubmitted
-        ? carried.length === typed.length
+        ? carried.length === typed.length && kind === "write"
         : carried.length > 0 || this.#isSentBy(url, values);
     this.isSent ||= carried.length > 0;
-    if (!canSave || (!isWhole && !carried.length)) return undefined;
+    if (kind === "lookup" || (!isWhole && !carried.length)) return undefined;
     const sent = isWhole ? [...this.edits] : carried;
     const { presses } = this;
     this.#requests++;

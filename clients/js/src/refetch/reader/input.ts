@@ -5,21 +5,22 @@
 
 import { ancestorsOf, isElement, onEvents, selectAll, untraced } from "../dom.js";
 import { hasHeader, type Observation, observeRequests, type SentRequest } from "../requests.js";
-import { reportsErrors, valuesOf } from "../texts.js";
 import {
   CONTROLS,
   DIALOGS,
   defaultOf,
-  FORMS,
+  formOf,
   isDirty,
-  isTextField,
   OFF,
+  SEARCH,
+  SUBMIT,
   stateOf,
   statesIn,
   TICKS,
 } from "./controls.js";
-import { carries, contentOf, Draft } from "./draft.js";
+import { contentOf, Draft } from "./draft.js";
 import { findReordered, forgetOrder, forgetPress, watchReordering } from "./reordering.js";
+import { isRead, observeSave } from "./saves.js";
 
 /** The time for a widget to show the effect of a press, or of a key. */
 const PRESS_MS = 300;
@@ -28,8 +29,6 @@ const KEY_MS = 50;
 const HOLD_MAX_MS = 2000;
 
 const ACTIONS = ["pointerdown", "click", "keydown", "beforeinput", "paste", "drop"];
-export const SEARCH = "[type=search], [role=searchbox], [role=search], search";
-export const SUBMIT = "[type=submit], form button:not([type])";
 /** A press on these counts only if it changes the value of a control. */
 const PASSIVE = `:is(${CONTROLS}):not([readonly], [type=button]), label, a[href], summary,
   [role=tab], [type=reset], ${SUBMIT}`;
@@ -79,7 +78,7 @@ export function watchInput(): void {
   addEventListener("blur", () => setTimeout(noteFocusedFrame));
   noteFocusedFrame();
   watchReordering();
-  observeRequests({ stage: "listeners", observe: observeSave });
+  observeRequests({ stage: "listeners", observe });
   // The reader can type into the server's HTML before any script has loaded.
   const used = globalThis.CSS?.supports?.("selector(:user-valid)")
     ? ", :user-valid, :user-invalid"
@@ -132,7 +131,8 @@ export function watchForLoss(): (() => string[]) | undefined {
   const lost: string[] = [];
   const earlierPresses = pressCount;
   // After a press, such as on Cancel, the reader can have discarded them.
-  const collect = (texts: string[]) => pressCount === earlierPresses && lost.push(...texts);
+  const collect = (texts: string[], { isSubmitted }: Draft) =>
+    pressCount === earlierPresses && !isSubmitted && lost.push(...texts);
   lossListeners.add(collect);
   return () => {
     allDrafts();
@@ -155,25 +155,31 @@ function noteEvent(event: Event & { key?: string }, targets: EventTarget[]): voi
   if (type === "input" && control) entered.add(control);
   // A box is already checked during its `click`.
   if (type === "click" && control?.matches(TICKS)) return;
-  const isEnter = key === "Enter" || key === " ";
-  const isStart = type === "pointerdown" || type === "keydown" || type === "blur";
-  const form = formOf(path);
-  const continued = actions.some(({ draft }) => draft.form === form) && !isStart;
-  const nearest = path.find((element) => element.matches(`${PASSIVE}, ${PRESSABLE}`));
-  const isPress = (isEnter || /pointerdown|click|drop|blur/.test(type)) && !isPassive(nearest);
-  if (!continued && (form || isStart)) startActions(form, path, isPress, nearest);
   if (key === "Enter" || (type === "pointerdown" && !control)) pressCount++;
 
-  const action = actions.find(({ draft }) => draft.form === form);
-  if (action && control) {
-    const hasNoAction = type === "input" && !continued;
-    if (hasNoAction) action.states.set(control, lastStates.get(control) ?? UNKNOWN);
+  // A `keydown` starts an action, and its `input` continues it. Autofill has only the `input`.
+  const form = formOf(path);
+  const findAction = () => actions.find(({ draft }) => draft.form === form);
+  const isFirstEvent = /pointerdown|keydown|blur/.test(type) || (form && !findAction());
+  const isPress = key === "Enter" || key === " " || /pointerdown|click|drop|blur/.test(type);
+  if (isFirstEvent) startActions(form, path, isPress);
+  const states = findAction()?.states;
+  if (control && isFirstEvent && type === "input") {
+    states?.set(control, lastStates.get(control) ?? UNKNOWN);
+  } else if (control && !states?.has(control)) {
     // It is in a shadow root, or outside its form.
-    else if (!action.states.has(control)) action.states.set(control, stateOf(control));
+    states?.set(control, stateOf(control));
   }
-  if (type === "input") noteEffects();
-  if (type === "pointerdown") endActionsAfter(HOLD_MAX_MS);
-  else endActionsAfter(type === "input" ? 0 : type === "click" || isEnter ? PRESS_MS : KEY_MS);
+
+  if (type === "input") {
+    noteEffects();
+    // An input mask changes the text after this event.
+    endActionsAfter(0);
+  } else if (type === "pointerdown") {
+    endActionsAfter(HOLD_MAX_MS);
+  } else {
+    endActionsAfter(isPress ? PRESS_MS : KEY_MS);
+  }
 }
 
 /** The text in a frame of another origin is unknown, so its focus counts as a press. */
@@ -182,14 +188,11 @@ function isPassive(element: Element | undefined): boolean {
   return element?.matches(PASSIVE) ?? false;
 }
 
-function startActions(
-  form: Element | undefined,
-  path: Element[],
-  isPress: boolean,
-  pressed?: Element,
-): void {
+function startActions(form: Element | undefined, path: Element[], isPress: boolean): void {
   endActions();
   allDrafts();
+  const pressed = path.find((element) => element.matches(`${PASSIVE}, ${PRESSABLE}`));
+  const isOnWidget = isPress && !isPassive(pressed);
   // A list of options or a calendar is often far from its form, which has or has had the focus.
   const isPopup = path.some((element) =>
     element.matches(`${DIALOGS}, [role=listbox], [role=menu]`),
@@ -199,30 +202,16 @@ function startActions(
     if (!own?.isConnected) continue;
     const draft = draftOf(own, own === form ? path : undefined);
     const action: Action = { draft, states: statesIn(own) };
-    if (isPress && (own === form || isPopup)) action.content = contentOf(own);
-    if (isPress && own === form) {
+    if (isOnWidget && (own === form || isPopup)) action.content = contentOf(own);
+    if (isOnWidget && own === form) {
       const hasPointer = getComputedStyle(path[0] ?? own).cursor === "pointer";
       action.widget = pressed ?? (hasPointer ? path[0] : undefined);
     }
     actions.push(action);
   }
-  if (!isPopup || !opener?.isConnected || form?.contains(document.activeElement) === false) {
-    lastForm = form ?? opener;
-  }
-}
-
-/** Returns the form that an event's path is in, unless input there is no draft. */
-function formOf(path: Element[]): Element | undefined {
-  if (path.some((element) => element.matches(`${SEARCH}, ${OFF}`))) return undefined;
-  for (const element of path) {
-    const owner = element.matches(CONTROLS) && (element as HTMLInputElement).form;
-    if (owner && !owner.contains(element)) return owner;
-    if (!element.matches(FORMS)) continue;
-    // A component's dialog shows the children of its host.
-    const root = element.getRootNode();
-    return root instanceof ShadowRoot && selectAll(element, "slot").length ? root.host : element;
-  }
-  return path.find((element) => isTextField(element) && !element.matches("[readonly]"));
+  // A calendar can be a dialog itself, and take several presses.
+  const isOwnForm = !isPopup || !opener?.isConnected || form?.matches("form");
+  if (isOwnForm) lastForm = form ?? opener;
 }
 
 export function draftOf(form: Element, path?: Element[]): Draft {
@@ -273,40 +262,17 @@ function noteFocusedFrame(): void {
     untraced(() => inner.addEventListener(type, forward, true));
 }
 
-/** Ends the drafts that a request sends, if it succeeds. */
-function observeSave(request: SentRequest): Observation | undefined {
+function observe(request: SentRequest): Observation | undefined {
   if (hasHeader(request, "Tidings-Refetch")) return undefined;
-  const isRead = request.method === "GET" || "Tidings-Record" in request.added;
-  if (!isRead) forgetOrder();
+  if (!isRead(request)) {
+    forgetOrder();
+    // The press on Save belongs to what is saved.
+    endActions();
+  }
   if (!drafts.size) return undefined;
-  // A press on Save is no input.
-  if (!isRead) endActions();
-  const values = valuesOf([new URL(request.url).searchParams, request.options.body]);
-  const sent = allDrafts().flatMap((draft) => {
-    const end = draft.noteRequest(request.url, values, !isRead || isFilter(draft));
-    return end ? { draft, end } : [];
+  return observeSave(request, allDrafts(), (form) => {
+    // The reader can have gone on typing.
+    if (allDrafts().some((draft) => draft.form === form)) return;
+    for (const listener of endListeners) listener(form);
   });
-  if (!sent.length) return undefined;
-  return {
-    onBody({ status, header, isRedirected }, body) {
-      const hasWritten = header?.("Tidings-Wrote") !== "0" && !reportsErrors(body);
-      for (const { draft, end } of sent) {
-        // A redirect can also lead to a login page, or back to the form with its errors.
-        const isShown = () =>
-          [...draft.edits].every(
-            ([control, { texts }]) => !texts.length || carries(valuesOf(body), control, texts),
-          );
-        end(status > 0 && status < 400 && (isRead || (hasWritten && (!isRedirected || isShown()))));
-        if (status && !draft.hasInput) endDraft(draft.form);
-      }
-      return undefined;
-    },
-  };
-}
-
-/** A read with the text of any other form only checks it, or looks for suggestions. */
-function isFilter({ form, isSubmitted }: Draft): boolean {
-  if (isSubmitted || form.matches("input")) return true;
-  const isForSaving = form.closest(DIALOGS) || selectAll(form, `${SUBMIT}, textarea`).length;
-  return form.matches("form") && !isForSaving;
 }

@@ -7,7 +7,7 @@
  */
 
 import { isVisible, selectAll } from "../dom.js";
-import { RENDER_MS, sleep } from "../quiet.js";
+import { RENDER_MS, sleep, waitForQuiet } from "../quiet.js";
 import { FORMS, isTextField, stateOf } from "../reader/controls.js";
 import { isEntered } from "../reader/input.js";
 import type { Refetcher } from "../refetcher.js";
@@ -30,8 +30,11 @@ export async function checkCopies(
   refetcher: Refetcher,
   before: unknown,
   after: unknown,
+  isLoading?: () => boolean,
 ): Promise<void> {
   if (!reloader) return;
+  // A framework can render its responses together.
+  await waitForQuiet(isLoading);
   reloader.noteRefetch(before === after ? "unsure" : "changed");
   await sleep(RENDER_MS);
   // Outside a form, a choice or the reader's own text is a filter.
