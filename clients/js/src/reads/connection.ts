@@ -144,18 +144,22 @@ export class Connection {
       noteActivity(this, NAVIGATION_MS);
       this.#settle();
     };
-    const onInput = ({ type }: Event) => {
+    const onInput = ({ type }: Pick<Event, "type">) => {
       this.refresh = undefined;
       if (type === "input") return;
       if (type === "popstate") this.#route = "";
       this.#endBatch(type === "popstate" ? this.#lastRoute : currentRoute());
+      this.fallback?.noteText(type === "click");
       this.departures++;
       this.hasRead = false;
       onNavigation();
     };
     const options = { signal: this.#listening.signal, capture: true };
     for (const type of ["click", "popstate", "input"]) addEventListener(type, onInput, options);
-    globalThis.navigation?.addEventListener("currententrychange", onNavigation, options);
+    // After Back, this can precede `popstate`.
+    const onEntryChange = ({ navigationType }: NavigationCurrentEntryChangeEvent) =>
+      navigationType === "traverse" ? onInput({ type: "popstate" }) : onNavigation();
+    globalThis.navigation?.addEventListener("currententrychange", onEntryChange, options);
     onNavigation();
   }
 
@@ -196,6 +200,7 @@ export class Connection {
     this.#href = location.href;
     this.hasRead = false;
     this.#endBatch(route);
+    this.fallback?.noteText(false);
     for (const read of this.reads) {
       const isCached = isAllCached || (isOtherPage && mayBeShownAt(read, route));
       if (read.idle && isCached) this.signal(read, "changed");

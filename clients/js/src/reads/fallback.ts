@@ -6,8 +6,8 @@
  *     the response differs           the page is out of date, until it reads that endpoint again
  *     nobody has used the page       it is reloaded; otherwise a notice offers that
  *
- * The page's texts are compared only where that rule cannot apply: to find a read of another route
- * that is still shown, a component that ignores a refresh, or more than the reader's own change.
+ * The page's texts are compared only where that rule cannot decide: to find whether a read is still
+ * shown, a component that ignores a refresh, or more than the reader's own change.
  */
 
 import { selectAll, visibleText } from "../refetch/dom.js";
@@ -45,6 +45,7 @@ export class Fallback {
   readonly #written = new Map<string, string>();
   #pendingWrites = 0;
   #outdated: Read | undefined;
+  #linesBeforeClick: string[] = [];
   #timer = 0;
 
   constructor(connection: Connection) {
@@ -75,7 +76,21 @@ export class Fallback {
   }
 
   noteSignal(read: Read): void {
-    read.hasOthersChange ||= !removeExpired(this.#writes).size;
+    const wasChanged = read.hasOthersChange && (read.signal === "changed" || read.idle);
+    read.hasOthersChange = Boolean(wasChanged) || !removeExpired(this.#writes).size;
+  }
+
+  /** Call before each click, and when the page is quiet. */
+  noteText(isClick: boolean): void {
+    if (!isClick && !this.#linesBeforeClick.length) return;
+    const lines = new Set(visibleText().split("\n"));
+    const removed = this.#linesBeforeClick.filter((line) => !lines.has(line));
+    const closedText = normalize(removed.join(" "));
+    for (const read of closedText ? this.#connection.reads : []) {
+      if (read.route !== currentRoute()) continue;
+      read.isClosed ||= allOf(textsOf(read.shownBody)).some((text) => closedText.includes(text));
+    }
+    this.#linesBeforeClick = isClick ? [...lines] : [];
   }
 
   shown(text = shownText()): Read[] {
@@ -91,6 +106,7 @@ export class Fallback {
     const replies = await Promise.all(signalled.map((read) => this.#repeat(read)));
     const failures = replies.filter((reply) => verdictOf(reply) === "retried");
     if (!failures.length) this.#reloader.noteRefetch(reason);
+    this.#check();
     return failures;
   }
 
@@ -99,7 +115,7 @@ export class Fallback {
     const [reply, body] = await send(read);
     if (verdictOf(reply) === "retried") return reply;
     let { isOutdated = false } = read;
-    if (hasOthersChange && !isOutdated && hasLastingChange(before, body)) {
+    if (hasOthersChange && !isOutdated && before && hasLastingChange(before, body)) {
       const [, again] = await send({ ...read, id: undefined });
       isOutdated = hasLastingChange(before, body, again || body);
     }

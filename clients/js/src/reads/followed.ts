@@ -44,6 +44,8 @@ export interface Read {
   hasOthersChange?: boolean;
   /** True if only the fallback has received such a change. */
   isOutdated?: boolean;
+  /** True if a click has removed one of its texts from the page. */
+  isClosed?: boolean;
   /** True while the page is requesting it again. */
   isLoading?: boolean;
   /** True while a refresh is expected to repeat it. */
@@ -105,7 +107,8 @@ export function mayBeShownAt(read: Read, route: string): boolean {
 
 /**
  * The repeatable reads that a page shows: the latest of each endpoint on its route, and any other
- * that alone explains a part of its `text`, as that of a layout or of a list's first page does.
+ * that alone explains a part of its `text`, as that of a layout or of a list's first page does. That of
+ * a panel no longer counts once the reader has closed all its texts.
  */
 export function shownReads(reads: Reads, route: string, text: string): Read[] {
   const batchOf = (read: Read) => read.batch ?? Number.MAX_VALUE;
@@ -117,11 +120,10 @@ export function shownReads(reads: Reads, route: string, text: string): Read[] {
     const endpoint = endpointOf(read.request);
     if (!latest.has(endpoint)) latest.set(endpoint, batchOf(read));
     const isLatest = (read.route ?? route) === route && latest.get(endpoint) === batchOf(read);
-    const texts = allOf(textsOf(text && read.shownBody)).filter(
-      (own) => !explained.has(own) && text.includes(own),
-    );
+    const texts = allOf(textsOf(text && read.shownBody)).filter((own) => text.includes(own));
+    const isOnlySource = texts.some((own) => !explained.has(own));
     for (const own of texts) explained.add(own);
-    return isLatest || texts.length > 0;
+    return isOnlySource || (isLatest && (!read.isClosed || texts.length > 0));
   });
 }
 

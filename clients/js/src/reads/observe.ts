@@ -80,6 +80,11 @@ class ObservedRead implements Observation {
     this.#departures = connection.departures;
     this.#isInRefresh = refresh !== undefined;
     this.#read = { target, key, headers: `${[...request.headers]}` };
+    // Routers prefetch the data of the link under the pointer.
+    const link = refresh ? null : document.querySelector<HTMLAnchorElement>("a[href]:hover");
+    const isPrefetch =
+      link?.href && url.startsWith(link.href) && !location.href.startsWith(link.href);
+    if (isPrefetch) this.#read.route = link.pathname;
     // A query library refreshes the reads that it has marked.
     if (!isOpaque && !hasHeader(request, "Tidings-Record")) this.#read.request = request;
     // Only the application's recorder can confirm that a POST is a read. Earlier recorders ignore
@@ -152,7 +157,8 @@ class ObservedRead implements Observation {
       );
     }
     const read: Read = { ...this.#read, id, isMoved: isUnrecorded && isUnmarked };
-    if (this.#departures !== this.#connection.departures) read.route = this.#route;
+    if (this.#isInRefresh || this.#departures !== this.#connection.departures)
+      read.route ??= this.#route;
     const newFault = isUnmarked || this.#isInRefresh || previous ? "new" : "old";
     if (hasFailed) read.fault = previous?.fault ?? newFault;
     if (!id && !previous?.request) read.request = undefined;

@@ -22,11 +22,17 @@ import { type Hazard, hazard } from "./status/hazard.js";
 import { offerTexts, report, watchConnection } from "./status/status.js";
 import { takeTurn } from "./turns.js";
 import { type Reply, retryAfterMs } from "./verdict.js";
+import { onWrite } from "./write-guard.js";
 
 /** A refetch that has not ended after this time has failed. */
 export const REFETCH_TIMEOUT_MS = 60_000;
 /** How often a long wait checks whether it is over. */
 const POLL_MS = 200;
+
+let wroteAt = -Infinity;
+onWrite((isOtherTab) => {
+  if (!isOtherTab) wroteAt = performance.now();
+});
 
 export interface FrontEnd {
   /** Starts a refetch, which ends with `follow`, `finish` or `fail`, or if this rejects. */
@@ -159,8 +165,8 @@ export class Refetcher {
   }
 
   #noteDraft({ form, isSending }: Draft): Hazard | undefined {
-    // The signal of the reader's own save can precede its response.
-    if (isSending) return this.#hazard;
+    // The signal of the reader's own write can precede its response, and the closing of its dialog.
+    if (isSending || performance.now() - wroteAt < RENDER_MS) return this.#hazard;
     const notice = this.#scheduler.reason === "changed" ? "changed" : "unsure";
     this.#hazard = { ...hazard("draft", form, "has unsaved input, so the refresh waits"), notice };
     return this.#hazard;

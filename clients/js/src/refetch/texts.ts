@@ -48,6 +48,14 @@ export function valuesOf(data: unknown): Set<string> {
   return new Set(scalars.map((scalar) => `${scalar}`.replaceAll("\r\n", "\n").trim()));
 }
 
+/** The members of `data` that are empty, true or false, as `NAME=VALUE`. */
+export function flagsOf(data: unknown): string[] {
+  const members = partsOf(data).filter((part) => Array.isArray(part));
+  return members
+    .filter(([name, value]) => typeof name === "string" && [null, "", true, false].includes(value))
+    .map(([name, value]) => `${name}=${value ?? ""}`);
+}
+
 /** True if a response has an `error` or `errors` that is not empty, or a failure as its `status`. */
 export function reportsErrors(body: string): boolean {
   const hasErrors = ({ error, errors }: Record<string, unknown>) =>

@@ -44,6 +44,11 @@ function observePage(globals) {
     this.addEventListener("loadend", () => pending.delete(this));
     send.call(this, body);
   };
+  const requestLock = navigator.locks.request.bind(navigator.locks);
+  navigator.locks.request = (...args) => {
+    pending.add(args);
+    return requestLock(...args).finally(() => pending.delete(args));
+  };
   globalThis.isAtRest = (heldRequests = 0) =>
     pending.size === heldRequests && unanswered.size === 0;
 }

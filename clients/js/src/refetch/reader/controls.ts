@@ -28,7 +28,18 @@ export function formOf(path: Element[]): Element | undefined {
     const root = element.getRootNode();
     return root instanceof ShadowRoot && selectAll(element, "slot").length ? root.host : element;
   }
-  return path.find((element) => isTextField(element) && !element.matches("[readonly]"));
+  const field = path.find((element) => isTextField(element) && !element.matches("[readonly]"));
+  if (!field || !isKeyboardProxy(field)) return field;
+  return path.find((element) => element !== field && element.clientHeight > 1);
+}
+
+/** Code editors take keys in a `<textarea>` that has no room, and keep only the last ones in it. */
+export function isKeyboardProxy(field: Element): boolean {
+  const hasNoRoom = (element: Element | null) => {
+    const box = element?.getClientRects()[0];
+    return box !== undefined && Math.min(box.width, box.height) <= 1;
+  };
+  return field.matches("textarea") && [field, field.parentElement].some(hasNoRoom);
 }
 
 /** A *unit* is what is updated whole or not at all: a form, or a control that has none. */

@@ -8,10 +8,10 @@
 
 import { isVisible, selectAll } from "../dom.js";
 import { RENDER_MS, sleep, waitForQuiet } from "../quiet.js";
-import { FORMS, isTextField, stateOf } from "../reader/controls.js";
+import { FORMS, isTextField, OFF, SEARCH, stateOf } from "../reader/controls.js";
 import { isEntered } from "../reader/input.js";
 import type { Refetcher } from "../refetcher.js";
-import { valuesOf } from "../texts.js";
+import { flagsOf, valuesOf } from "../texts.js";
 import { hazard } from "./hazard.js";
 import { Reloader } from "./reloader.js";
 
@@ -39,14 +39,16 @@ export async function checkCopies(
   await sleep(RENDER_MS);
   // Outside a form, a choice or the reader's own text is a filter.
   const mayBeCopy = (field: Element) =>
-    field.closest(FORMS)
-      ? isTextField(field) || field.matches("select")
+    field.closest(FORMS) && !field.closest(`${OFF}, ${SEARCH}`)
+      ? isTextField(field) || field.matches("select, [type=checkbox]")
       : isTextField(field) && !isEntered(field) && Number.isNaN(Number(stateOf(field)));
   const fields = selectAll(document, "input, select, textarea").filter(mayBeCopy).filter(isVisible);
-  const old = valuesOf(fields.length ? before : null);
-  const current = valuesOf(fields.length ? after : null);
+  const contentOf = (data: unknown) =>
+    new Set(fields.length ? [...valuesOf(data), ...flagsOf(data)] : []);
+  const old = contentOf(before);
+  const current = contentOf(after);
   for (const field of fields) {
-    const value = stateOf(field).trim();
+    const value = valueIn(field);
     if (old.has(value) && !current.has(value)) copies.set(field, { value, refetcher });
     if (current.has(value) && !old.has(value)) copies.delete(field);
   }
@@ -55,7 +57,15 @@ export async function checkCopies(
 
 function recheck(): void {
   for (const [field, { value }] of copies) {
-    if (!isVisible(field) || stateOf(field).trim() !== value) copies.delete(field);
+    if (!isVisible(field) || valueIn(field) !== value) copies.delete(field);
   }
   reloader?.consider([...copies.keys()].map((field) => hazard("copy", field, "has an old value")));
+}
+
+/** Only its name relates a checkbox or an empty field to the data. */
+function valueIn(field: Element): string {
+  const value = stateOf(field).trim();
+  return value && !field.matches("[type=checkbox]")
+    ? value
+    : `${field.getAttribute("name")}=${value}`;
 }
