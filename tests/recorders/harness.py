@@ -20,6 +20,9 @@ from waiting import PATIENCE_S, wait_for, wait_or_kill
 TEAMS = range(70_001, 70_041)
 RECORD = {"Tidings-Record": "1"}
 NUMBERS = count(1)
+POST_READS = (
+    "/search, /cached/*, /account/form, /account/renew, /write/*, /refused/*, /undone/*, /stream/*"
+)
 
 NOTES = "id integer primary key, team_id integer, title text, is_done boolean, created_at timestamp"
 SCHEMA = f"""
@@ -162,7 +165,7 @@ def running(application, backend, folder, timeout_s=PATIENCE_S, routes=None):
         "DATABASE_URL": backend.app.database,
         "PORT": str(port),
         "PYTHONPATH": str(ROOT / "clients/python/src"),
-        "TIDINGS_POST_READS": "/search, /cached/*, /account/form, /account/renew",
+        "TIDINGS_POST_READS": POST_READS,
         "TIDINGS_TIMEOUT_S": str(timeout_s),
         "TIDINGS_TOKEN": "a-token",
         "TIDINGS_URL": proxy.url,

@@ -5,13 +5,15 @@ import re
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
+import httpx
 import pytest
 from applications import APPLICATIONS, ON_MYSQL
-from harness import RECORD, TEAMS, replacing, running
+from harness import RECORD, TEAMS, Site, replacing, running
 from waiting import wait_for
 
 TEAM = TEAMS[0]
 HEADER = "Tidings-Recording"
+WROTE = "Tidings-Wrote"
 REFETCH = {"Tidings-Refetch": "1"}
 ONE_OF_EACH = list({application.recorder: application for application in APPLICATIONS}.values())
 also_on_mysql = pytest.mark.parametrize(
@@ -49,12 +51,18 @@ def test_only_a_successful_read_is_recorded_and_only_on_request(site):
     assert not any(HEADER in response.headers for response in responses)
 
 
+def assert_our_headers(response: httpx.Response, *names: str) -> None:
+    """The response has and exposes exactly these, and mentions no other."""
+    exposing = "access-control-expose-headers"
+    ours = [pair for pair in response.headers.multi_items() if "tidings" in str(pair).lower()]
+    assert dict(ours).keys() == {exposing, *map(str.lower, names)}
+    assert sorted(response.headers[exposing].split(", ")) == sorted(names)
+
+
 def assert_skipped(response, setting):
     assert response.status_code == 200
     assert response.headers["Tidings-Skipped"] == setting
-    ours = [pair for pair in response.headers.multi_items() if "tidings" in str(pair).lower()]
-    assert dict(ours).keys() == {"access-control-expose-headers", "tidings-skipped"}
-    assert response.headers["Access-Control-Expose-Headers"] == "Tidings-Skipped"
+    assert_our_headers(response, "Tidings-Skipped")
     assert "no-store" not in response.headers.get("Cache-Control", "")
 
 
@@ -80,10 +88,37 @@ def test_a_post_is_recorded_only_if_it_asks_and_its_path_is_declared(site):
     for headers in [{}, REFETCH]:
         response = site.http.post("/search", json={"team": TEAM}, headers=headers)
         assert response.status_code == 200
-        assert "tidings" not in str(response.headers.multi_items()).lower()
+        if site.application.recorder == "node":
+            assert_our_headers(response, WROTE)
+        else:
+            assert "tidings" not in str(response.headers.multi_items()).lower()
     for headers in [RECORD, replacing("1"), replacing("made-up")]:
         assert_skipped(site.http.post(f"/teams/{TEAM}", headers=headers), "post_reads")
     assert len(site.proxy.starts) == starts
+
+
+def wrote(site: Site, method: str, path: str, headers: dict[str, str] | None = None) -> str | None:
+    return site.http.request(method, path, headers=headers).raise_for_status().headers.get(WROTE)
+
+
+@also_on_mysql
+def test_only_node_reports_a_post_that_wrote_nothing_and_only_on_a_listed_path(site: Site) -> None:
+    assert wrote(site, "POST", f"/teams/{TEAM}") is None
+    assert wrote(site, "GET", f"/teams/{TEAM}", RECORD | {"HX-Request": "true"}) is None
+    if site.application.recorder != "node":
+        return
+    expected = {"write": None, "refused": "0", "undone": None, "stream": None}
+    for headers in [{}, RECORD]:
+        starts = len(site.proxy.starts)
+        found = {route: wrote(site, "POST", f"/{route}/{TEAM}", headers) for route in expected}
+        assert found == expected
+        assert len(site.proxy.starts) - starts == (len(expected) if headers else 0)
+
+    def post(path: str) -> str | None:
+        return site.http.post(path, json={"team": TEAM}).raise_for_status().headers.get(WROTE)
+
+    with ThreadPoolExecutor(20) as pool:
+        assert list(pool.map(post, [f"/write/{TEAM}", "/search"] * 10)) == [None, "0"] * 10
 
 
 def test_a_refetch_is_recorded_and_is_never_answered_with_304(site):

@@ -5,6 +5,7 @@ import { after, before, describe, test } from "node:test";
 
 import { install } from "./front-ends/build.js";
 import {
+  codeMirror,
   markup,
   react,
   SHOELACE_HEAD,
@@ -160,6 +161,11 @@ const DRAFTS = {
     page: tinymce(form(NOTES)),
     begin: [typeInFrame, click("h1")],
     end: [send("Save")],
+  },
+  "CodeMirror, whose field has only the last keys": {
+    page: codeMirror(button("Go", "api.save({ notes: editor.getValue() })")),
+    begin: [click(".CodeMirror"), ({ page }) => page.keyboard.press("x")],
+    end: [send("Go")],
   },
   "a checkbox in data-tidings-draft, until that is removed": {
     page: markup(
@@ -382,6 +388,16 @@ describe("reloads", { skip, concurrency: 3 }, () => {
   test("connectPage: a reload waits for a selected row of Vuetify's table", async (t) => {
     const page = vuetify("table", { onlyReloads: true });
     const { tab } = await changeAfter(t, page, [click("tbody input")]);
+    await tab.keeps(STALE);
+  });
+
+  test("connectPage: a reload waits for the text of a wizard's earlier step", async (t) => {
+    const next =
+      "history.pushState(0, '', '/step/2'); this.remove(); api.readRecord(); return false";
+    const page = RELOADING.connectPage(
+      `<form onsubmit="${next}">${NOTES}<button>Go</button></form>`,
+    );
+    const { tab } = await changeAfter(t, page, [type("Notes"), press("Go")]);
     await tab.keeps(STALE);
   });
 

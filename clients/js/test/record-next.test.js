@@ -266,6 +266,20 @@ describe("Next.js", { skip }, () => {
     await shows(tab, write("ann"));
   });
 
+  test("a server action reports that it wrote nothing", async (t) => {
+    for (const [word, expected] of Object.entries({ no: "0", longer: undefined })) {
+      const tab = await open(t, "/form");
+      // Before hydration, the browser would submit the form itself.
+      await tab.waitForFunction(() => Object.keys(document.forms[0]).join().includes("__react"));
+      await tab.locator("[name=word]").fill(word);
+      const [response] = await Promise.all([
+        tab.waitForResponse((response) => "next-action" in response.request().headers()),
+        tab.keyboard.press("Enter"),
+      ]);
+      assert.deepEqual([response.status(), response.headers()["tidings-wrote"]], [200, expected]);
+    }
+  });
+
   test("notFound() and redirect() take effect in a refresh", async (t) => {
     const second = write("team 2");
     for (const [id, state, expected] of [

@@ -1,4 +1,4 @@
-/** `Tidings-Wrote: 0` where Node differs from the other recorders. It needs no Tidings. */
+/** When the recorder sends `Tidings-Wrote: 0`. It needs no Tidings. */
 
 import assert from "node:assert/strict";
 import { createServer, request as httpRequest } from "node:http";
@@ -69,6 +69,7 @@ describe("with a driver", () => {
     const inner = liveHandler(refuse);
     assert.equal(wrote(liveHandler(inner)(post())), "0");
     assert.equal(wrote(liveHandler(inner, { routes: ["/other"] })(post())), null);
+    assert.equal(wrote(liveHandler(inner, { postReads: ["/other"] })(post())), null);
     const saving = liveHandler(() => Response.json(save()));
     assert.equal(wrote(liveHandler(() => saving(post("/inner")))(post())), null);
   });

@@ -26,7 +26,7 @@ export const script = (body) => reply("text/javascript; charset=utf-8", body);
 export const json = (value) => reply("application/json", JSON.stringify(value));
 
 /** The saving of a form with one of these texts is refused. */
-export const INVALID = { with422: "Too rude", with200: "Too short" };
+export const INVALID = { with422: "Too rude", with200: "Too short", withErrors: "Too long" };
 
 const ROUTES = {
   "/_tidings/loader": (_request, { tidings }) =>
@@ -119,6 +119,7 @@ export class Application {
     const refusal = { body, headers: { ...headers, "tidings-wrote": "0" } };
     if (notes === INVALID.with422) return { body, headers, status: 422 };
     if (notes === INVALID.with200) return refusal;
+    if (notes === INVALID.withErrors) return json({ data: { errors: { notes: "Shorten it" } } });
     this.change({ notes, comments: this.record.comments.concat(comment) });
     return json({ isSaved: true });
   }

@@ -72,8 +72,10 @@ const livewire = {
     },
     "/update"({ body }, app) {
       const [call] = JSON.parse(body).components[0].calls;
-      const { status, headers } = call.method === "save" ? app.save(...call.params) : json({});
-      return { status, headers, body: JSON.stringify({ record: view(app.record) }) };
+      const result = call.method === "save" ? app.save(...call.params) : json({});
+      // Livewire has its validation errors in the snapshot, which is JSON in a string.
+      const response = { record: view(app.record), snapshot: result.body };
+      return { ...result, body: JSON.stringify(response) };
     },
   },
 };

@@ -9,6 +9,7 @@ import { LIVE, NEW, OLD, STALE } from "./tab.js";
 const globals = bundled("scenarios/pages/globals.js");
 const reads = {
   "/count": (_request, { record }) => json({ count: record.count }),
+  "/panel": (_request, { record }) => json({ notes: record.notes, count: record.count }),
   "/title": (_request, { record }) => json({ title: record.title }),
   "/graphql": (_request, { record }) => json({ data: record }),
   "/private": ({ headers }, { record }) =>
@@ -32,6 +33,21 @@ const partialRefresh = pageWith(async ({ connectPage, url, drafts, show }) => {
   show("output", (await read("/count")).count);
   refresh();
 });
+
+const withWidget = pageWith(async ({ connectPage, url, drafts, readRecord, show, widget }) => {
+  const refresh = async () => show("h1", (await readRecord()).title);
+  connectPage({ url, refresh, drafts });
+  document.body.insertAdjacentHTML("beforeend", widget);
+  refresh();
+});
+const PANEL = `<details ontoggle="if (open) fetch('/panel').then((response) => response.json())
+  .then(({ notes, count }) => this.append(notes, count))"><summary>More</summary></details>`;
+
+/** By name: a field, and its member's old and new value. */
+const COPIES = {
+  "an empty field": ['<input name="member">', null, "Filled in"],
+  "a checkbox": ['<input name="member" type="checkbox">', false, true],
+};
 
 const graphql = pageWith(async ({ connectPage, url, drafts, post, show, query, mutation }) => {
   connectPage({ url, drafts });
@@ -86,6 +102,51 @@ export const READS = [
       await tab.keeps({ ...LIVE, ...NEW });
     },
   },
+  {
+    name: "without `drafts`, an omitted read makes the page stale, with no notice or reload",
+    frontEnd: partialRefresh,
+    settings: { drafts: undefined },
+    async run({ app, tab }) {
+      app.change({ count: 2 });
+      await tab.keeps({ state: "stale", hasNotice: false, output: "1" });
+    },
+  },
+  ...[true, false].map((isOpen) => ({
+    name: `the omitted read of ${isOpen ? "an open panel counts" : "a closed panel does not count"}`,
+    frontEnd: withWidget,
+    settings: { widget: PANEL },
+    async run({ app, tab, page }) {
+      await page.click("summary");
+      await tab.until(() => page.getByText("Old notes").isVisible());
+      await tab.elapse(1000, 250);
+      if (!isOpen) await page.click("summary");
+      app.change({ title: "New title", count: 2 });
+      await tab.keeps({ ...NEW, ...(isOpen ? STALE : LIVE) });
+    },
+  })),
+  {
+    name: "the prefetched data of a link does not count",
+    frontEnd: withWidget,
+    settings: { widget: '<a href="/count" onmouseover="fetch(href)">Count</a>' },
+    async run({ app, tab, page }) {
+      const requests = app.count("/count");
+      await page.hover("a");
+      await tab.until(requests, "the prefetch");
+      app.change({ title: "New title", count: 2 });
+      await tab.keeps({ ...LIVE, ...NEW });
+    },
+  },
+  ...Object.entries(COPIES).map(([name, [field, before, after]]) => ({
+    name: `${name} that ignores a refresh reloads the page`,
+    frontEnd: withWidget,
+    settings: { widget: `<form>${field}</form>` },
+    async run({ app, tab }) {
+      app.change({ title: "New title", member: before });
+      await tab.keeps({ ...LIVE, ...NEW });
+      app.change({ member: after });
+      await tab.shows({ isReloaded: true });
+    },
+  })),
   {
     name: "a repeated request to another origin has its cookies",
     frontEnd: pageWith(async ({ connectPage, withFallback, url, otherOrigin, show }) => {

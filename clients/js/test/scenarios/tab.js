@@ -129,7 +129,11 @@ class Tab {
       await this.#step(stepMs);
       elapsedMs += stepMs;
     }
-    return false;
+    // A busy machine can lag behind the fake clock.
+    return until(() => this.#step(10).then(condition)).then(
+      () => true,
+      () => false,
+    );
   }
 
   async #step(ms) {

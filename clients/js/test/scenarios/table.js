@@ -198,7 +198,11 @@ scenario("a draft outlasts a like, and the saving of another form", async (conte
   await expectChangeToWait(context);
 });
 
-const REFUSALS = { "a 422": INVALID.with422, "a 200 that wrote nothing": INVALID.with200 };
+const REFUSALS = {
+  "a 422": INVALID.with422,
+  "a 200 that wrote nothing": INVALID.with200,
+  "a 200 with errors": INVALID.withErrors,
+};
 for (const [name, notes] of Object.entries(REFUSALS)) {
   scenario(`a draft outlasts ${name}`, async (context) => {
     await context.tab.type("Notes", notes);

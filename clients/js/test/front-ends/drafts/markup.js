@@ -7,4 +7,5 @@ globalThis.api = api;
 root.innerHTML = widget;
 document.addEventListener("submit", (event) => event.defaultPrevented || api.submit(event));
 globalThis.tinymce?.init({ selector: "textarea", menubar: false, toolbar: false, height: 150 });
+globalThis.editor = globalThis.CodeMirror?.(root, { value: "Old notes " });
 connect();

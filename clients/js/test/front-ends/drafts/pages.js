@@ -30,6 +30,10 @@ export const react = widgetsOf("react.jsx");
 export const vuetify = widgetsOf("vuetify.js", styleTag("/vuetify/dist/vuetify.min.css"));
 export const markup = widgetsOf("markup.js");
 export const shoelace = widgetsOf("markup.js", scriptTag("/shoelace.js"));
+export const codeMirror = widgetsOf(
+  "markup.js",
+  scriptTag("/codemirror/lib/codemirror.js") + styleTag("/codemirror/lib/codemirror.css"),
+);
 export const tinymce = widgetsOf("markup.js", scriptTag("/tinymce/tinymce.min.js"));
 
 /** A page with the page's script, at `/` and `/other`. `render` takes the record and the path. */

@@ -10,3 +10,7 @@ export async function read(key) {
   const { rows } = await client.execute("select word from words where key = ?", [key]);
   return rows[0]?.word ?? "none";
 }
+
+export async function save(key, word) {
+  await client.execute("insert or replace into words values (?, ?)", [key, word]);
+}
