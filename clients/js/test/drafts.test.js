@@ -125,6 +125,12 @@ const DRAFTS = {
     begin: [press("Open"), type("Comment")],
     end: [press("Close")],
   },
+  "a question that the reader has opened, until it is closed": {
+    page: markup(`${button("Open", "question.showModal()")}<dialog id="question">
+      ${button("Delete", "")}${button("Cancel", "question.close()")}</dialog>`),
+    begin: [press("Open")],
+    end: [press("Cancel")],
+  },
   "text on an inactive Radix tab": {
     page: react("tabs"),
     begin: [type("Notes"), press("History", "tab")],
@@ -229,6 +235,16 @@ const NOT_DRAFTS = {
   "text that a query string has carried": [
     markup(search(`oninput="fetch('/unrelated?' + new URLSearchParams({ q: value }))"`)),
     type("Search"),
+  ],
+  "a dialog that can only be closed": [
+    markup(
+      `${button("Open", "help.showModal()")}<dialog id="help">${button("Close", "")}</dialog>`,
+    ),
+    press("Open"),
+  ],
+  "a dialog that the page has opened": [
+    markup(`<dialog open>${button("Accept", "")}${button("Decline", "")}</dialog>`),
+    click("h1"),
   ],
   "a link in a form": [markup(form('<a href="#help">Help</a>')), press("Help", "link")],
   "a Radix tab in a form": [react("tabs"), press("History", "tab")],

@@ -116,7 +116,9 @@ function watchBodies(): void {
 }
 
 /** Makes the keys that can have read this response poll, since it has no recording. */
-function reportBypass({ url, status }: Response): void {
+function reportBypass({ url, status, headers }: Response): void {
+  // Another front end has asked for it, and reads it before we have seen it.
+  if (headers.has("Tidings-Recording")) return;
   const exchange = url && isOwn(url) && startExchange(`GET ${url}?`);
   if (exchange) endExchange(exchange, { status, id: status < 300 ? UNAVAILABLE : undefined });
 }

@@ -14,7 +14,7 @@
 import { Follower } from "./follower.js";
 import { QUIET_MAX_MS, RENDER_MS, sleep, TICK_MS } from "./quiet.js";
 import type { Draft } from "./reader/draft.js";
-import { findDraft, isActing, watchForLoss } from "./reader/input.js";
+import { findDraftOrDialog, isActing, watchForLoss } from "./reader/input.js";
 import { forgetIdleActions } from "./reader/use.js";
 import { type Outcome, type Reason, Scheduler } from "./scheduler.js";
 import { sharedSocket } from "./socket.js";
@@ -82,7 +82,7 @@ export class Refetcher {
 
   /** The draft for which a refresh has to wait, if there is one. */
   get draft(): Draft | undefined {
-    return !this.#isStopped && this.#frontEnd.waitsForDrafts?.() ? findDraft() : undefined;
+    return !this.#isStopped && this.#frontEnd.waitsForDrafts?.() ? findDraftOrDialog() : undefined;
   }
 
   /**
@@ -164,11 +164,12 @@ export class Refetcher {
     this.#step();
   }
 
-  #noteDraft({ form, isSending }: Draft): Hazard | undefined {
+  #noteDraft({ form, hasInput, isSending }: Draft): Hazard | undefined {
     // The signal of the reader's own write can precede its response, and the closing of its dialog.
     if (isSending || performance.now() - wroteAt < RENDER_MS) return this.#hazard;
     const notice = this.#scheduler.reason === "changed" ? "changed" : "unsure";
-    this.#hazard = { ...hazard("draft", form, "has unsaved input, so the refresh waits"), notice };
+    const finding = `${hasInput ? "has unsaved input" : "is in use"}, so the refresh waits`;
+    this.#hazard = { ...hazard("draft", form, finding), notice };
     return this.#hazard;
   }
 

@@ -46,6 +46,7 @@ const PANEL = `<details ontoggle="if (open) fetch('/panel').then((response) => r
 /** By name: a field, and its member's old and new value. */
 const COPIES = {
   "an empty field": ['<input name="member">', null, "Filled in"],
+  "a form's text": ["<p>Ann</p>", "Ann", "Anna"],
   "a checkbox": ['<input name="member" type="checkbox">', false, true],
 };
 

@@ -18,6 +18,7 @@ import {
   statesIn,
   TICKS,
 } from "./controls.js";
+import { findOpenedDialog, noteOpenDialogs } from "./dialogs.js";
 import { contentOf, Draft } from "./draft.js";
 import { findReordered, forgetOrder, forgetPress, watchReordering } from "./reordering.js";
 import { isRead, observeSave } from "./saves.js";
@@ -106,6 +107,12 @@ export function findDraft(): Draft | undefined {
   return allDrafts().find((draft) => !draft.isClosed) ?? (list && new Draft(list));
 }
 
+/** A refresh also waits for a dialog in which nothing is entered yet. */
+export function findDraftOrDialog(): Draft | undefined {
+  const dialog = findOpenedDialog();
+  return findDraft() ?? (dialog && new Draft(dialog));
+}
+
 /** True while an action may still begin a draft. */
 export function isActing(): boolean {
   return actions.length > 0;
@@ -191,6 +198,7 @@ function isPassive(element: Element | undefined): boolean {
 function startActions(form: Element | undefined, path: Element[], isPress: boolean): void {
   endActions();
   allDrafts();
+  noteOpenDialogs();
   const pressed = path.find((element) => element.matches(`${PASSIVE}, ${PRESSABLE}`));
   const isOnWidget = isPress && !isPassive(pressed);
   // A list of options or a calendar is often far from its form, which has or has had the focus.

@@ -79,12 +79,14 @@ export function pauseMs(): number {
 export function isPageUsed(): boolean {
   noteOriginal();
   if (findDraft() || hasUnseenInput || hasCarriedText || isPlaying(document.body)) return true;
+  // In a window without the focus, Firefox neither matches `:focus` nor reports a frame's.
+  const focused = document.activeElement ?? document.body;
+  const isFocusCounted = !focused.closest(OFF);
+  if (isFocusCounted && focused.matches("iframe")) return true;
   if (!expected.size) return false;
-  const isInUse = (focused: Element) =>
-    !focused.closest(OFF) && (isTextField(focused) || focused.matches("select, :focus-visible"));
   return (
     press !== undefined ||
-    selectAll(document.body, ":focus").some(isInUse) ||
+    (isFocusCounted && (isTextField(focused) || focused.matches("select, :focus-visible"))) ||
     getSelection()?.isCollapsed === false ||
     hasOpenDialog(document.body) ||
     [...expected].some(([measure, value]) => measure() !== value)

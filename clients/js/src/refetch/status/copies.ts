@@ -6,7 +6,7 @@
  *     after    {"name": "Otters"}      the field still has "Badgers", which the data has lost
  */
 
-import { isVisible, selectAll } from "../dom.js";
+import { FIELDS, isVisible, selectAll, textOf } from "../dom.js";
 import { RENDER_MS, sleep, waitForQuiet } from "../quiet.js";
 import { FORMS, isTextField, OFF, SEARCH, stateOf } from "../reader/controls.js";
 import { isEntered } from "../reader/input.js";
@@ -42,7 +42,9 @@ export async function checkCopies(
     field.closest(FORMS) && !field.closest(`${OFF}, ${SEARCH}`)
       ? isTextField(field) || field.matches("select, [type=checkbox]")
       : isTextField(field) && !isEntered(field) && Number.isNaN(Number(stateOf(field)));
-  const fields = selectAll(document, "input, select, textarea").filter(mayBeCopy).filter(isVisible);
+  // A form can show its values as text until the reader presses Edit.
+  const texts = selectAll(document, "form :is(p, dd, output)");
+  const fields = [...selectAll(document, FIELDS).filter(mayBeCopy), ...texts].filter(isVisible);
   const contentOf = (data: unknown) =>
     new Set(fields.length ? [...valuesOf(data), ...flagsOf(data)] : []);
   const old = contentOf(before);
@@ -64,7 +66,7 @@ function recheck(): void {
 
 /** Only its name relates a checkbox or an empty field to the data. */
 function valueIn(field: Element): string {
-  const value = stateOf(field).trim();
+  const value = (field.matches(FIELDS) ? stateOf(field) : textOf(field)).trim();
   return value && !field.matches("[type=checkbox]")
     ? value
     : `${field.getAttribute("name")}=${value}`;

@@ -3,6 +3,9 @@
 const FORCE = 'If that is harmless, give it or an ancestor data-live="morph".';
 const OWN_SETUP = "To update in place, repeat that setup on the event tidings:updated.";
 
+/** Utility classes would fill the console. */
+const ATTRIBUTE_CHARS_MAX = 60;
+
 const ADVICE = {
   edited: "It is updated in place once that is saved or undone.",
   draft: 'If a refresh cannot harm that input, give it data-tidings-draft="off".',
@@ -38,7 +41,7 @@ export interface Hazard {
 export function hazard(cause: Cause, element: Element, finding: string): Hazard {
   const attributes = ["id", "name", "class"]
     .filter((name) => element.getAttribute?.(name))
-    .map((name) => ` ${name}="${element.getAttribute(name)}"`);
+    .map((name) => ` ${name}="${element.getAttribute(name)?.slice(0, ATTRIBUTE_CHARS_MAX)}"`);
   const message = `<${element.localName}${attributes.join("")}> ${finding}. ${ADVICE[cause]}`;
   return { cause, element, message: message.trim() };
 }

@@ -1,0 +1,30 @@
+/**
+ * Finds a dialog that the reader has opened to act on something. A refresh could put another record
+ * behind it, as in a table whose rows are keyed by position, and Delete would then remove that one.
+ */
+
+import { selectAll } from "../dom.js";
+import { CONTROLS, DIALOGS, OFF } from "./controls.js";
+import { isClosed } from "./draft.js";
+
+/** Those that the page had opened by itself, such as a cookie banner. Unset before any action. */
+let unprompted: Element[] | undefined;
+
+/** Call before each action takes effect. */
+export function noteOpenDialogs(): void {
+  unprompted = (unprompted ?? selectAll(document, DIALOGS)).filter((dialog) => !isClosed(dialog));
+}
+
+export function findOpenedDialog(): Element | undefined {
+  if (!unprompted) return undefined;
+  return selectAll(document, DIALOGS).find(
+    (dialog) => !unprompted?.includes(dialog) && canAct(dialog) && !isClosed(dialog),
+  );
+}
+
+/** A single button only closes it. */
+function canAct(dialog: Element): boolean {
+  const count = (selector: string) =>
+    selectAll(dialog, selector).filter((control) => !control.closest(OFF)).length;
+  return count(`form, ${CONTROLS}`) > 0 || count("button, [role=button]") > 1;
+}
