@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from live import App, token
 from shape_clients import Log, Node, events
-from waiting import PATIENCE_S
+from waiting import PATIENCE_S, wait_for
 
 SCHEMA = """
 create table tasks (
@@ -274,6 +274,52 @@ def test_a_row_that_changes_back_between_subsets_is_not_stale(tasks, is_concurre
     tasks.start()
     log.params = before
     assert log.changes() == ["must-refetch"]
+
+
+# Holds each read of a subset, after its snapshot, until the sequence `released` advances. It polls,
+# because the server cancels a read that waits for a lock.
+HOLD_SUBSETS = """
+create sequence released;
+select nextval('released');
+create function hold(task integer) returns boolean immutable strict language plpgsql as $$
+declare turn bigint := (select last_value from released);
+begin
+    if task = 1 and current_query() ~ 'OFFSET \\d+$' then
+        perform pg_advisory_xact_lock_shared(turn);
+        while turn = (select last_value from released) loop perform pg_sleep(0.005); end loop;
+    end if;
+    return true;
+end $$
+"""
+HELD_SUBSETS = """select from pg_locks join pg_stat_activity using (pid), released
+    where locktype = 'advisory' and objid = last_value and datname = current_database()"""
+
+
+@pytest.mark.parametrize("app", ["postgres"], indirect=True)
+def test_a_subset_has_rows_that_were_hidden_only_while_it_was_read(app: App) -> None:
+    app.sql(f"{SCHEMA} insert into tasks (id, team) values (5, 1); {HOLD_SUBSETS}")
+    app.start(CONFIG.replace("and team in", "and hold(id) and team in"))
+    log = Log(app, ANN, log="changes_only", offset="now")
+    log.read()
+    hide = "delete from members where team = 2"
+    show = "insert into members values (2, 'ann')"
+
+    def ids(first: str, *during_reads: str, **subset: object) -> list[int]:
+        app.sql(first)
+        with ThreadPoolExecutor(1) as pool:
+            response = pool.submit(log.ids, subset__order_by="id", **subset)
+            for statement in during_reads:
+                wait_for(lambda: response.done() or app.select(HELD_SUBSETS))
+                app.sql(statement)
+                app.sql("select nextval('released')")
+            return sorted(response.result())
+
+    # The second read of the keys is undisturbed.
+    assert ids(hide, show, "select", "select", subset__where="id < 5") == [1, 2, 4]
+    # Every read is disturbed, including that of the whole shape.
+    assert ids(hide, show, hide, show, subset__where="id < 5") == [1, 2, 4]
+    # The next row replaces one that has left the page.
+    assert ids("select", hide, show, hide, subset__limit=1, subset__offset=1) == [4]
 
 
 def test_the_policy_applies_throughout(tasks):

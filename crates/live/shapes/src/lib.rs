@@ -21,6 +21,7 @@ mod reader;
 mod request;
 mod select;
 mod service;
+mod subset;
 mod value;
 
 pub use clause::Clause;

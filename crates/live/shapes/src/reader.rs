@@ -6,21 +6,28 @@ use std::time::{Duration, Instant};
 
 use database::{Dialect, Row, Visibility};
 use mutex::lock;
-use rows::{ChangeLog, LiveRows, Mark, Transaction};
+use rows::{ChangeLog, LiveRows, Mark, Record, Transaction};
 use source::Fault;
 
+use crate::clause::Clause;
 use crate::horizon::Horizon;
 use crate::invalid;
 use crate::message::{Batch, End};
 use crate::offset::{Offset, Start};
 use crate::request::{Request, Subset};
+use crate::select::Printer;
 use crate::service::{Definition, Shape, Shared, printer};
+use crate::subset::reconcile;
 
 /// A client gets at most one batch without changes in this time.
 const QUIET_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How often a page is read if its rows keep changing meanwhile.
-const PAGE_READS_MAX: usize = 3;
+/// How often a subset's keys are read before the whole shape is. The first attempt also fails
+/// without a concurrent write, if the shape was stale.
+const KEY_READS_MAX: usize = 2;
+
+/// A subset's rows, and a horizon that they include.
+type SubsetRows = (Vec<Arc<Record>>, Horizon);
 
 /// Reads a shape's log from a request's offset.
 ///
@@ -194,41 +201,10 @@ impl Reader {
     /// The database chooses the keys. The values come from the log, so that the subset is part of
     /// a state that the log passes through, and replaying the log onto it is harmless.
     async fn subset(&mut self, subset: &Subset) -> Result<Batch, Fault> {
-        let ((filter, order), table) = (subset.clauses()?, &self.definition.table);
-        let mut printer = printer(&self.request, table)?;
-        printer.allowed = &self.definition.queryable;
-        if let Some(filter) = &filter {
-            printer
-                .filter(filter)
-                .map_err(|problem| invalid("subset__where", problem))?;
-        }
-        for key in &order {
-            printer
-                .sort(key)
-                .map_err(|problem| invalid("subset__order_by", problem))?;
-        }
-        let key = &table.table().key;
-        let (select, skipped) = (printer.finish(key), subset.offset.unwrap_or(0));
-        let mut reads = 1;
-        let (keys, horizon) = loop {
-            let (before, rows) = (self.mark()?, &self.shared.rows);
-            let keys = rows
-                .read_shape(table, &select, subset.limit, skipped)
-                .await?;
-            let horizon = self.catch_up().await?;
-            // A row that no longer matches would leave the page short, without a message about it.
-            if subset.limit.is_none()
-                || reads == PAGE_READS_MAX
-                || !self.has_changed(&keys, before)?
-            {
-                break (keys, horizon);
-            }
-            reads += 1;
+        let (rows, horizon) = match self.subset_by_keys(subset).await? {
+            Some(found) => found,
+            None => self.subset_by_comparison(subset).await?,
         };
-        let rows = self.live.read(|log, _| {
-            let rows = keys.iter().filter_map(|it| log.row(it.get(..key.len())?));
-            rows.cloned().collect()
-        })?;
         self.position = self.position_after_subset();
         let (mut batch, mut metadata) = (self.idle(), horizon.to_json());
         // Until this LSN, the client would skip changes that the snapshot includes. It needs all.
@@ -236,6 +212,82 @@ impl Reader {
         metadata["snapshot_mark"] = (self.shared.subsets.inc() + 1).into();
         (batch.rows, batch.end) = (rows, End::Subset(metadata));
         Ok(batch)
+    }
+
+    /// Reads only the subset's keys. Returns `None` if concurrent writes keep invalidating them.
+    async fn subset_by_keys(&self, subset: &Subset) -> Result<Option<SubsetRows>, Fault> {
+        let table = &self.definition.table;
+        let key = &table.table().key;
+        let printer = self.subset_printer(subset, |printer, filter| {
+            filter.map_or(Ok(()), |filter| printer.filter(filter))
+        })?;
+        let select = printer.finish(key);
+        let offset = subset.offset.unwrap_or(0);
+        for _ in 0..KEY_READS_MAX {
+            let before = self.mark()?;
+            let read = self
+                .shared
+                .rows
+                .read_shape(table, &select, subset.limit, offset);
+            let keys = read.await?;
+            let horizon = self.catch_up().await?;
+            let rows = self.live.read(|log, _| {
+                let rows = keys.iter().filter_map(|it| log.row(it.get(..key.len())?));
+                rows.cloned().collect()
+            })?;
+            // A row that no longer matches would leave the page short, without a message about it.
+            let may_be_short = subset.limit.is_some() && self.has_changed(&keys, before)?;
+            if !may_be_short && self.has_every_state_since(before)? {
+                return Ok(Some((rows, horizon)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Reads the whole shape, and compares it with the log. No write can invalidate the result.
+    async fn subset_by_comparison(&self, subset: &Subset) -> Result<SubsetRows, Fault> {
+        let Definition { table, columns, .. } = &self.definition;
+        let printer = self.subset_printer(subset, Printer::select_verdict)?;
+        let select = printer.finish(columns);
+        let snapshot = self.shared.rows.read_shape(table, &select, None, 0).await?;
+        let horizon = self.catch_up().await?;
+        let records: Vec<_> = self.live.read(|log, _| log.rows().cloned().collect())?;
+        let width = columns.len();
+        let logged = records
+            .iter()
+            .map(|record| (&record.values()[..width], record.clone()));
+        let offset = subset.offset.unwrap_or(0);
+        let rows = reconcile(logged.collect(), &snapshot, width, subset.limit, offset);
+        Ok((rows, horizon))
+    }
+
+    /// A printer with the shape's filter and the subset's order. `add_filter` adds the subset's.
+    fn subset_printer<'a>(
+        &'a self,
+        subset: &Subset,
+        add_filter: impl FnOnce(&mut Printer<'a>, Option<&Clause>) -> Result<(), String>,
+    ) -> Result<Printer<'a>, Fault> {
+        let (filter, order) = subset.clauses()?;
+        let mut printer = printer(&self.request, &self.definition.table)?;
+        printer.allowed = &self.definition.queryable;
+        add_filter(&mut printer, filter.as_ref())
+            .map_err(|problem| invalid("subset__where", problem))?;
+        for key in &order {
+            printer
+                .sort(key)
+                .map_err(|problem| invalid("subset__order_by", problem))?;
+        }
+        Ok(printer)
+    }
+
+    /// False if a row may have changed, and changed back, since `mark` without a trace in the log.
+    fn has_every_state_since(&self, mark: Mark) -> Result<bool, Fault> {
+        let dialect = self.definition.table.dialect();
+        self.live.read(|log, seq| match dialect {
+            // A commit of SQLite's stream can be the net effect of several transactions.
+            Dialect::Mysql | Dialect::Sqlite => seq == mark.seq,
+            Dialect::Postgres => log.exact_from() <= mark.seq,
+        })
     }
 
     /// A client may request several subsets at once, and keeps only the offset of the response that

@@ -31,6 +31,8 @@ pub struct Printer<'a> {
     pub(crate) allowed: &'a [usize],
     params: Vec<(String, String)>,
     conditions: Vec<String>,
+    /// A column that follows those of the table.
+    verdict: Option<String>,
     order: Vec<String>,
 }
 
@@ -45,6 +47,7 @@ impl<'a> Printer<'a> {
             allowed,
             params: Vec::new(),
             conditions: Vec::new(),
+            verdict: None,
             order: Vec::new(),
         }
     }
@@ -53,6 +56,16 @@ impl<'a> Printer<'a> {
     pub fn filter(&mut self, clause: &Clause) -> Result<(), String> {
         let condition = self.condition(&clause.0)?;
         self.conditions.push(condition);
+        Ok(())
+    }
+
+    /// Adds a last column, which is 1 for the rows that satisfy `clause`, if any, and otherwise 0.
+    pub(crate) fn select_verdict(&mut self, clause: Option<&Clause>) -> Printed<()> {
+        let value = match clause {
+            Some(clause) => format!("CASE WHEN {} THEN 1 ELSE 0 END", self.condition(&clause.0)?),
+            None => "1".to_owned(),
+        };
+        self.verdict = Some(format!("{value} AS tidings_verdict"));
         Ok(())
     }
 
@@ -72,7 +85,8 @@ impl<'a> Printer<'a> {
         let names = Vec::from_iter(
             columns
                 .iter()
-                .map(|it| quote(&self.table.columns[*it].name)),
+                .map(|it| quote(&self.table.columns[*it].name))
+                .chain(self.verdict),
         );
         let mut sql = format!("SELECT {} FROM {}", names.join(", "), self.table.sql_name());
         if !self.conditions.is_empty() {

@@ -73,7 +73,7 @@ pub(crate) struct Definition {
     /// The columns that a subset may name.
     pub(crate) queryable: Vec<usize>,
     pub(crate) schema: String,
-    columns: Vec<usize>,
+    pub(crate) columns: Vec<usize>,
     select: Select,
     /// A digest of everything that gives the rows their meaning.
     id: String,
