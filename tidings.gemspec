@@ -9,7 +9,7 @@ Gem::Specification.new do |spec|
   spec.licenses = ["Apache-2.0", "MIT"]
   spec.required_ruby_version = ">= 3.1"
   spec.require_paths = ["clients/ruby/lib"]
-  spec.files = Dir.glob(["clients/ruby/lib/**/*.{js,rb}", "LICENSE-*"], base: __dir__)
+  spec.files = Dir.glob(["clients/ruby/lib/**/*.{js,json,rb}", "LICENSE-*"], base: __dir__)
   spec.add_dependency "activerecord", ">= 6.1"
   spec.add_dependency "railties", ">= 6.1"
 end

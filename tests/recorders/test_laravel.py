@@ -292,6 +292,13 @@ def test_concurrency_warns_and_bounds_the_age_where_laravel_has_it(site):
     assert body.get("max_age_s") == (60 if has_run else None)
 
 
+def test_a_failed_write_that_returns_no_rows_is_sent(site):
+    results, body = run_sql(site, ["insert", "insert into visits values (1, 'hunter2')"])
+    assert results == ["failed"]
+    [write] = body["statements"]
+    assert (write["sql"], write["rows"]) == ("insert into visits values (NULL, NULL)", 0)
+
+
 def test_a_failed_write_is_sent_without_its_values(site):
     _, body = run_sql(site, ["select", "insert into visits values (1, 'hunter2') returning id"])
     assert [entry["rows"] for entry in body["statements"]] == [0]

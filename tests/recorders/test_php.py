@@ -287,11 +287,11 @@ def test_a_recorded_write_has_no_literals_whatever_its_database(site):
         ['update visits set secret = "hunter2" where id = ?', [1], 1],
         ["""update "drafts" set title = 'hunter2'""", [], 3],
         [r"update visits set secret = 'it\'s hunter2'"],
-        [r"insert into visits values ('c:\', 'hunter2')"],
+        [r"insert into visits values ('c:\', 'hunter2')", [], 2],
         ["update visits set secret = $$ hunter2 $$"],
     ]
     _, body = run_sql(site, "record", calls=json.dumps(calls))
-    assert [entry["rows"] for entry in body["statements"]] == [1, 3]
+    assert [entry.get("rows") for entry in body["statements"]] == [1, 3, None, 2]
     assert "hunter2" not in json.dumps(body)
 
 

@@ -7,7 +7,7 @@ from contextlib import closing
 
 import httpx
 import pytest
-from applications import APPLICATIONS, ON_MYSQL
+from applications import APPLICATIONS, ON_MYSQL, ROOT
 from harness import RECORD, TEAMS, Site, replacing, running
 from waiting import wait_for
 
@@ -257,6 +257,39 @@ def test_writes_that_differ_in_literals_are_one_outline_with_the_sum_of_their_ro
     assert not re.search(r"hunter2|\b7000[23]\b", json.dumps(body))
     assert [write["rows"] for write in writes(body, "update counters set label")] == [5]
     assert [write["rows"] for write in writes(body, "delete from counters")] == [0]
+
+
+def test_a_write_after_the_last_byte_is_sent_even_if_it_affects_no_row(site: Site) -> None:
+    for headers in [RECORD, REFETCH]:
+        body = site.proxy.body(site.record(f"/late/{TEAM}", headers)[1])
+        assert [write["rows"] for write in writes(body, "delete from counters")] == [0]
+        assert not body.get("unknown_writes")
+
+
+def test_a_write_with_ambiguous_strings_is_sent_as_its_table_or_as_unknown(site: Site) -> None:
+    # Laravel knows the database, and so where each string ends.
+    if site.application.recorder == "laravel":
+        return
+    site.backend.app.expected_warnings += ["cannot be recorded", "can be missing"]
+    for vector in json.loads((ROOT / "clients/sql-vectors.json").read_text())["manual_writes"]:
+        body = site.proxy.body(site.record(f"/own/{vector['text'].encode().hex()}")[1])
+        sent = [" ".join(entry["sql"].split()) for entry in body["statements"]]
+        assert sent == vector["sent"], vector
+        assert body.get("unknown_writes", False) == bool(body.get("warnings")) == (not sent), vector
+        assert "hunter2" not in json.dumps(body)
+
+
+def test_a_write_beyond_the_limits_is_sent_as_its_table_or_as_unknown(site: Site) -> None:
+    def record(sql: str) -> dict[str, object]:
+        return site.proxy.body(site.record(f"/own/{sql.encode().hex()}")[1])
+
+    site.backend.app.expected_warnings += ["cannot be recorded", "can be missing", "more than 1000"]
+    body = record("update visits set column_NUMBER = 1")
+    assert writes(body, "update visits set$")
+    assert not body.get("unknown_writes")
+    body = record("call procedure_NUMBER()")
+    assert body["unknown_writes"] is True
+    assert body["warnings"]
 
 
 @also_on_mysql

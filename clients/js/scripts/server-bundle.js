@@ -3,7 +3,7 @@
  * build and install without Node.
  */
 
-import { writeFile } from "node:fs/promises";
+import { readFile, writeFile } from "node:fs/promises";
 import { fileURLToPath } from "node:url";
 
 import { build } from "esbuild";
@@ -22,6 +22,14 @@ async function bundle(entry, format) {
   return outputFiles[0].text;
 }
 
+/** Returns the JSON of an object with one regular expression for each of the recorders' rules. */
+async function ruleSources() {
+  const text = await readFile(new URL("clients/recorder-rules.json", ROOT), "utf8");
+  const rules = Object.entries(JSON.parse(text).rules);
+  const sources = rules.map(([name, rule]) => [name, rule.any.join("|")]);
+  return JSON.stringify(Object.fromEntries(sources), null, 2);
+}
+
 /** Returns the text of each bundle for the current sources, by its path in the repository. */
 export async function bundles() {
   // A declaration file consists of re-exports, so it also serves as the entry.
@@ -32,12 +40,17 @@ export async function bundles() {
   const loader = await bundle("clients/js/src/page/loader.ts", "iife");
   const livewire = await bundle("clients/js/src/livewire/main.ts", "iife");
   const loaderModule = `export const LOADER: string = ${JSON.stringify(loader)};\n`;
+  const rules = await ruleSources();
   return {
     "crates/content/library/assets/client.js": BANNER + client,
     "crates/content/library/assets/morph.js": BANNER + morph,
     "crates/web/assets/page.js": page + BANNER,
     "crates/web/assets/connect-page.js": connectPage + BANNER,
     "clients/js/src/record/handlers/loader.ts": BANNER + loaderModule,
+    "clients/js/src/record/rule-sources.ts": `${BANNER}export const SOURCES = ${rules};\n`,
+    "clients/php/core/rules.json": `${rules}\n`,
+    "clients/python/src/tidings/recording/rules.json": `${rules}\n`,
+    "clients/ruby/lib/tidings/rules.json": `${rules}\n`,
     "clients/php/src/livewire.js": BANNER + livewire,
     "clients/php/src/loader.js": BANNER + loader,
     "clients/python/src/tidings/recording/loader.js": BANNER + loader,

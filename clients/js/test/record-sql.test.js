@@ -47,7 +47,7 @@ test("the application can record a statement of any database", async () => {
       ["select a from t where b = $1", undefined],
       ['update "t" set a = NULL', undefined],
       ["update t set a = NULL", undefined],
-      ["update u set a =", undefined],
+      ["update u set", undefined],
     ],
   );
 });

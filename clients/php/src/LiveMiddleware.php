@@ -70,7 +70,7 @@ final class LiveMiddleware
     {
         $visit = Visit::current();
         if ($visit?->request === $request) {
-            $visit->finish($response instanceof Response && $response->isSuccessful());
+            $visit->noteEndOfResponse($response instanceof Response && $response->isSuccessful());
         }
     }
 

@@ -53,8 +53,7 @@ final class TidingsServiceProvider extends ServiceProvider
         });
 
         // Other providers can read for this request while they boot, before any middleware runs.
-        $isWorker = $this->app->runningInConsole() || isset($_SERVER['LARAVEL_OCTANE']);
-        if (!$isWorker && $this->app->bound('request')) {
+        if (!Visit::isInWorker() && $this->app->bound('request')) {
             Visit::begin($this->app->make('request'));
         }
     }

@@ -376,7 +376,7 @@ assert not {"django", "fastapi", "flask", "jinja2", "starlette"} & sys.modules.k
         ("select a #> b from t where c = %s", [[1]], ("select a #> b from t where c = ?", None)),
         ('update "t" set a = %s', ["hunter2"], ('update "t" set a = NULL', None)),
         ('update t set a = "hunter2"', None, ("update t set a = NULL", None)),
-        ("update t set a = 'c:\\', b = 'hunter2'", None, ("update t set a =", None)),
+        ("update t set a = 'c:\\', b = 'hunter2'", None, ("update t set", None)),
     ],
 )
 def test_the_application_can_record_a_statement_of_any_database(mock, sql, params, expected):

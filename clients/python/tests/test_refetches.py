@@ -303,3 +303,16 @@ def test_the_tests_of_an_application_do_not_call_the_default_server(mock, monkey
     assert all('content="unavailable"' in client.get("/pages/a").text for client in clients)
     assert mock.starts == []
     assert all(client.get("/count", headers=REFETCH).json()[1] for client in clients)
+
+
+def test_a_background_task_that_outlasts_the_wait_has_unknown_writes(mock, monkeypatch):
+    monkeypatch.setattr(asgi, "_LATE_WRITES_WAIT_S", 0)
+    app = create_fastapi()
+
+    @app.get("/")
+    def view(tasks: BackgroundTasks) -> None:
+        tasks.add_task(mock.body, "id-1")
+
+    body = recording(mock, TestClient(app).get("/", headers=REFETCH))
+    assert body["unknown_writes"]
+    assert "background task" in body["warnings"][0]

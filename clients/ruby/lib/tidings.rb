@@ -69,7 +69,7 @@ module Tidings
     Database::Manual.record(visit, sql, params) if visit.recording?
     nil
   rescue StandardError => e
-    visit.gaps.note_missing("of #{e.class}")
+    visit.gaps.note_lost("of #{e.class}")
     nil
   end
 end
@@ -82,6 +82,7 @@ require_relative "tidings/database/lexer"
 require_relative "tidings/database/manual"
 require_relative "tidings/database/mysql"
 require_relative "tidings/database/parameters"
+require_relative "tidings/database/read_outline"
 require_relative "tidings/database/session"
 require_relative "tidings/database/mysql_session"
 require_relative "tidings/database/subscriber"
@@ -97,6 +98,7 @@ require_relative "tidings/recording/row_counts"
 require_relative "tidings/recording/statements"
 require_relative "tidings/refetch"
 require_relative "tidings/routes"
+require_relative "tidings/rules"
 require_relative "tidings/schema_dump"
 require_relative "tidings/script"
 require_relative "tidings/sessions/snapshot"

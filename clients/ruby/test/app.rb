@@ -128,6 +128,22 @@ class TeamsController < ActionController::Base
     show
   end
 
+  # Each of Rack's two hooks serves one kind of request.
+  def late
+    sql = "delete from counters where id = 0"
+    write = proc { Team.connection_pool.with_connection { |connection| connection.execute(sql) } }
+    show
+    return request.env["rack.after_reply"] << write if Tidings.refetch?(request)
+
+    response.define_singleton_method(:abort, &write)
+  end
+
+  def own
+    sql = [params[:id]].pack("H*")
+    (1..1005).map { |number| sql.sub("NUMBER", number.to_s) }.uniq.each { Tidings.record(_1) }
+    render json: {}
+  end
+
   def literal
     [70_002, 70_003].each do |id|
       Team.connection.execute("update counters set label = 'hunter2' /* hunter2 */ " \

@@ -5,12 +5,14 @@ require "json"
 require "minitest/autorun"
 require "rack"
 require "set"
+require_relative "../lib/tidings/rules"
 require_relative "../lib/tidings/body"
 require_relative "../lib/tidings/context"
 require_relative "../lib/tidings/database/lexer"
 require_relative "../lib/tidings/database/manual"
 require_relative "../lib/tidings/database/mysql"
 require_relative "../lib/tidings/database/parameters"
+require_relative "../lib/tidings/database/read_outline"
 require_relative "../lib/tidings/database/text"
 require_relative "../lib/tidings/recording/row_counts"
 require_relative "../lib/tidings/recording/statements"
@@ -77,7 +79,7 @@ class RulesTest < Minitest::Test
     sent = JSON.parse(visit.statements.encode({}))["statements"]
     assert_equal([["select a from t where id = ?", [7]], ["select a from t where b = $1", nil],
                   [%(update "t" set a = NULL), nil], ["update t set a = NULL", nil],
-                  ["update u set a =", nil]], sent.map { |entry| entry.values_at("sql", "params") })
+                  ["update u set", nil]], sent.map { |entry| entry.values_at("sql", "params") })
   end
 
   def test_long_lists_become_one_outline_and_other_statements_keep_their_values

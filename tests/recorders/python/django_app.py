@@ -2,6 +2,7 @@
 
 import json
 import os
+import threading
 from datetime import UTC, datetime
 from functools import cache as memoize
 from urllib.parse import urlsplit
@@ -11,9 +12,10 @@ import pymysql
 from django.conf import settings
 from django.contrib import auth
 from django.core.cache import cache
+from django.core.signals import request_finished
 from django.core.wsgi import get_wsgi_application
 from django.db import DatabaseError, connection, models, transaction
-from django.http import HttpResponse, JsonResponse, StreamingHttpResponse
+from django.http import HttpRequest, HttpResponse, JsonResponse, StreamingHttpResponse
 from django.middleware.csrf import get_token
 from django.shortcuts import get_object_or_404, redirect
 from django.template import Context, Template
@@ -22,8 +24,8 @@ from django.views.decorators.cache import cache_page
 from django.views.decorators.csrf import csrf_protect
 from gunicorn_server import Server
 from psycopg.conninfo import conninfo_to_dict
-from texts import COMMITTED_WRITE, LITERAL_WRITES, REPORT, UNDONE_WRITES
-from tidings.django import script_tag
+from texts import COMMITTED_WRITE, LATE_WRITE, LITERAL_WRITES, REPORT, UNDONE_WRITES, own_statements
+from tidings.django import record, script_tag
 
 URL = os.environ["DATABASE_URL"]
 if URL.startswith("mysql:"):
@@ -180,6 +182,25 @@ def write(request, team_id):
 
 
 @route
+def late(request: HttpRequest, team_id: int) -> HttpResponse:
+    thread = threading.current_thread()
+
+    def write_once(**_arguments: object) -> None:
+        if thread is threading.current_thread():
+            request_finished.disconnect(write_once)
+            connection.cursor().execute(LATE_WRITE)
+
+    request_finished.connect(write_once, weak=False)
+    return teams(request, team_id)
+
+
+def own(request: HttpRequest, encoded: str) -> HttpResponse:
+    for sql in own_statements(encoded):
+        record(sql)
+    return JsonResponse({})
+
+
+@route
 def literal(request, team_id):
     with connection.cursor() as cursor:
         for sql in LITERAL_WRITES:
@@ -288,6 +309,7 @@ def account(request, action):
 urlpatterns += [
     path("transaction/<int:team_id>", transaction.atomic(teams)),
     path("search", search),
+    path("own/<encoded>", own),
     path("account/<action>", account),
 ]
 Server(get_wsgi_application(), threads=2).run()

@@ -7,7 +7,7 @@ from typing import Annotated
 
 import account
 import uvicorn
-from fastapi import Depends, FastAPI, HTTPException, Request
+from fastapi import BackgroundTasks, Depends, FastAPI, HTTPException, Request
 from fastapi.responses import HTMLResponse, StreamingResponse
 from fastapi.templating import Jinja2Templates
 from jinja2 import DictLoader, Environment
@@ -28,8 +28,8 @@ from models import (
 )
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from starlette.middleware.sessions import SessionMiddleware
-from texts import REPORT
-from tidings.asgi import LiveMiddleware, script_tag
+from texts import LATE_WRITE, REPORT, own_statements
+from tidings.asgi import LiveMiddleware, record, script_tag
 
 engine = create_async_engine(database_url(sys.argv[1]), **POOL)
 templates = Jinja2Templates(env=Environment(loader=DictLoader({"page": PAGE}), autoescape=True))
@@ -115,6 +115,22 @@ async def write(team_id: int, session: Database):
     await session.execute(SET_SECRET)
     await session.commit()
     return await read_team(session, team_id)
+
+
+@app.get("/late/{team_id}")
+async def late(team_id: int, session: Database, tasks: BackgroundTasks) -> object:
+    async def write_late() -> None:
+        async with engine.begin() as connection:
+            await connection.exec_driver_sql(LATE_WRITE)
+
+    tasks.add_task(write_late)
+    return await read_team(session, team_id)
+
+
+@app.get("/own/{encoded}")
+def own(encoded: str) -> None:
+    for sql in own_statements(encoded):
+        record(sql)
 
 
 @app.get("/literal/{team_id}")

@@ -7,7 +7,7 @@ from typing import Annotated
 
 import account
 import uvicorn
-from fastapi import Depends, FastAPI, HTTPException, Request
+from fastapi import BackgroundTasks, Depends, FastAPI, HTTPException, Request
 from fastapi.responses import HTMLResponse, StreamingResponse
 from fastapi.templating import Jinja2Templates
 from jinja2 import DictLoader, Environment
@@ -29,8 +29,8 @@ from models import (
 from sqlalchemy import create_engine
 from sqlalchemy.orm import Session
 from starlette.middleware.sessions import SessionMiddleware
-from texts import REPORT
-from tidings.asgi import LiveMiddleware, script_tag
+from texts import LATE_WRITE, REPORT, own_statements
+from tidings.asgi import LiveMiddleware, record, script_tag
 
 engine = create_engine(database_url(sys.argv[1]), **POOL)
 templates = Jinja2Templates(env=Environment(loader=DictLoader({"page": PAGE}), autoescape=True))
@@ -109,6 +109,22 @@ def write(team_id: int, session: Database):
     session.execute(SET_SECRET)
     session.commit()
     return read_team(session, team_id)
+
+
+@app.get("/late/{team_id}")
+def late(team_id: int, session: Database, tasks: BackgroundTasks) -> object:
+    def write_late() -> None:
+        with engine.begin() as connection:
+            connection.exec_driver_sql(LATE_WRITE)
+
+    tasks.add_task(write_late)
+    return read_team(session, team_id)
+
+
+@app.get("/own/{encoded}")
+def own(encoded: str) -> None:
+    for sql in own_statements(encoded):
+        record(sql)
 
 
 @app.get("/literal/{team_id}")

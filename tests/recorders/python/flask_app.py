@@ -24,8 +24,8 @@ from models import (
     undo_writes,
     write_literals,
 )
-from texts import REPORT
-from tidings.wsgi import LiveMiddleware, script_tag
+from texts import LATE_WRITE, REPORT, own_statements
+from tidings.wsgi import LiveMiddleware, record, script_tag
 
 app = Flask(__name__)
 app.secret_key = "scenarios"
@@ -96,6 +96,25 @@ def write(team_id):
     db.session.execute(SET_SECRET)
     db.session.commit()
     return read_team(team_id)
+
+
+@app.get("/late/<int:team_id>")
+def late(team_id: int) -> object:
+    response = jsonify(read_team(team_id))
+
+    @response.call_on_close
+    def write_late() -> None:
+        with app.app_context(), db.engine.begin() as connection:
+            connection.exec_driver_sql(LATE_WRITE)
+
+    return response
+
+
+@app.get("/own/<encoded>")
+def own(encoded: str) -> object:
+    for sql in own_statements(encoded):
+        record(sql)
+    return {}
 
 
 @app.get("/literal/<int:team_id>")

@@ -8,3 +8,9 @@ LITERAL_WRITES = [
 COMMITTED_WRITE = "update counters set views = views where id <= 70002"
 UNDONE_WRITES = ["update counters set label = ''", "delete from counters"]
 REPORT = "<!doctype html><html><body>{name}</body></html>"
+LATE_WRITE = "delete from counters where id = 0"
+
+
+def own_statements(encoded: str) -> set[str]:
+    sql = bytes.fromhex(encoded).decode()
+    return {sql.replace("NUMBER", str(number)) for number in range(1, 1006)}

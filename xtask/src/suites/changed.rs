@@ -68,6 +68,7 @@ const RULES: &[Rule] = &[
         "python packaging:test_installing.py",
     ),
     ("clients/python/", "python"),
+    ("clients/recorder-rules.json", "js python recorders"),
     ("clients/ruby/", "recorders:rails"),
     ("clients/settings-vectors.json", "js python recorders"),
     ("clients/sql-vectors.json", "js python recorders"),

@@ -1,5 +1,7 @@
 /** The little that a recorder must know of a statement's text. The server does the analysis. */
 
+import { RULES, without } from "./rules.js";
+
 export type Dialect = "mysql" | "postgres" | "sqlite";
 
 /** Postgres's comments nest. Beyond this depth, the rest of the text counts as a comment. */
@@ -187,6 +189,12 @@ export function writeOutline(sql: string, dialect: Dialect, sqlMode = ""): strin
     .replace(/\0\b/g, "\0 ")
     .replaceAll("\0", "NULL")
     .trim();
+}
+
+/** Returns only a write's verb and table, such as `delete from users`, if they are certain. */
+export function writeTarget(sql: string): string | undefined {
+  if (RULES.further_write.test(sql)) return undefined;
+  return RULES.write_target.exec(without(RULES.comment, sql))?.[0].trim();
 }
 
 /**

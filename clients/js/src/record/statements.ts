@@ -8,7 +8,7 @@
 
 import { shared } from "./context.js";
 import { type Affected, WriteLog } from "./rollbacks.js";
-import { type Dialect, outline } from "./sql-text.js";
+import { type Dialect, outline, writeTarget } from "./sql-text.js";
 import { warnOnce } from "./warnings.js";
 
 const STATEMENTS_MAX = 1000;
@@ -48,6 +48,8 @@ export interface Statement {
 interface Entry extends Omit<Statement, "connection" | "sql"> {
   sql: string;
   connection: number;
+  /** True if a write has only its verb and table left. */
+  isTarget?: boolean;
 }
 
 interface Instrumentation {
@@ -86,6 +88,8 @@ const encoder = new TextEncoder();
 export class Statements {
   /** False if a statement is missing or uncertain. `encode` then limits the recording's age. */
   isComplete = true;
+  /** True if a write can be missing. A warning names the cause. */
+  hasUnknownWrites = false;
   /** False if a statement may have served other calls than its own, so that it belongs to all. */
   hasParts = true;
   /** By their JSON text. */
@@ -102,6 +106,7 @@ export class Statements {
   readonly #warnings = new Set<string>();
   readonly #logsWarnings: boolean;
   #bytes = 0;
+  #hasWaited = false;
 
   constructor({ logsWarnings = true }: { logsWarnings?: boolean } = {}) {
     this.#logsWarnings = logsWarnings;
@@ -150,7 +155,7 @@ export class Statements {
         if (this.#unfinished.delete(finish)) add();
       } catch (error) {
         // A driver calls this on the way to the application, which must not fail.
-        this.markIncomplete(
+        this.markLost(
           `a statement was not recorded because of a ${Object(error).name}`,
           "report this with the version of your driver",
         );
@@ -166,6 +171,12 @@ export class Statements {
     const warning = incompleteWarning(cause, fix);
     this.addWarning(warning);
     if (this.#logsWarnings) warnOnce(warning);
+  }
+
+  /** Like `markIncomplete`, for a statement that is missing, and may have written. */
+  markLost(cause: string, fix: string): void {
+    this.hasUnknownWrites = true;
+    this.markIncomplete(cause, fix);
   }
 
   /** The console shows it. It has at most 300 bytes, and no values. */
@@ -186,9 +197,9 @@ export class Statements {
 
   /** Returns the body of the `PUT`, with these further members. */
   async encode(members: Record<string, unknown>): Promise<string> {
-    if (this.#writesInFlight.size > 0) await this.#waitForWrites();
+    if (this.#writesInFlight.size > 0 && !this.#hasWaited) await this.waitForWrites();
     for (const name of instrumentation().missingHooks ?? []) {
-      this.markIncomplete(...missingHook(name));
+      this.markLost(...missingHook(name));
     }
     for (const finish of this.#unfinished) finish();
     await Promise.all(this.#undescribed);
@@ -202,6 +213,7 @@ export class Statements {
     const rest = JSON.stringify({
       ...members,
       ...(!this.isComplete && { max_age_s: maxAgeS }),
+      ...(this.hasUnknownWrites && { unknown_writes: true }),
       ...(this.#warnings.size > 0 && { warnings: [...this.#warnings] }),
     });
     const entries = this.#encodeEntries();
@@ -209,11 +221,20 @@ export class Statements {
     return rest === "{}" ? `{${lists}}` : `{${lists},${rest.slice(1)}`;
   }
 
-  async #waitForWrites(): Promise<void> {
+  /** Waits for `ended`, and then until a turn of the event loop has left no write running. */
+  async waitForWrites(ended?: Promise<void>): Promise<void> {
+    const wait = async () => {
+      await ended;
+      do {
+        await Promise.all(this.#writesInFlight);
+        await new Promise((resolve) => setTimeout(resolve));
+      } while (this.#writesInFlight.size > 0 && !this.#hasWaited);
+    };
     let timer = 0;
     const timeout = new Promise((resolve) => (timer = setTimeout(resolve, WRITE_WAIT_MS)));
-    await Promise.race([Promise.all(this.#writesInFlight), timeout]);
+    await Promise.race([wait(), timeout]);
     clearTimeout(timer);
+    this.#hasWaited = true;
   }
 
   #encodeEntries(): string[] {
@@ -250,11 +271,8 @@ export class Statements {
     }
     if (this.#outlines.size > 0 && this.#outlines.has(toJson(outlineOf(entry)))) return;
     const isFull = this.#outlines.size >= STATEMENTS_MAX || entry.connection < 0;
-    if (isFull) {
-      this.#reportOverflow();
-      return;
-    }
-    this.#put(entry);
+    if (isFull) this.#leaveOut(entry);
+    else this.#put(entry);
     if (this.#load() > 1) this.#shrink();
   }
 
@@ -295,17 +313,24 @@ export class Statements {
       this.#outlines.add(key);
       this.#put(form.outline);
     }
-    const longestFirst = [...this.#entries.keys()].sort(
-      (left, right) => right.length - left.length,
-    );
-    for (const json of longestFirst) {
-      if (this.#load() <= 1) return;
+    // Targets go last.
+    const weight = ([json, entry]: [string, Entry]) => (entry.isTarget ? 0 : json.length);
+    while (this.#entries.size > 0 && this.#load() > 1) {
+      const [json, entry] = [...this.#entries].reduce((longest, next) =>
+        weight(next) > weight(longest) ? next : longest,
+      );
       this.#remove(json);
-      this.#reportOverflow();
+      this.#leaveOut(entry);
     }
   }
 
-  #reportOverflow(): void {
+  /** Takes a statement that does not fit. Of a write, it keeps the verb and the table. */
+  #leaveOut(entry: Entry): void {
+    if (entry.affected) {
+      const sql = !entry.isTarget && entry.connection >= 0 && writeTarget(entry.sql);
+      if (sql) this.#put({ ...entry, sql, isTarget: true });
+      else this.hasUnknownWrites = true;
+    }
     this.markIncomplete(
       `a request ran more than ${STATEMENTS_MAX} different statements, or 2 MiB of SQL`,
       "divide it into several requests",

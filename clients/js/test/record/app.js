@@ -7,7 +7,7 @@ import assert from "node:assert/strict";
 import { createServer } from "node:http";
 import { json } from "node:stream/consumers";
 import { setImmediate } from "node:timers/promises";
-import { liveHandler, liveMiddleware, scriptTag } from "@tidings/client/record";
+import { liveHandler, liveMiddleware, record, scriptTag } from "@tidings/client/record";
 import { ORMS } from "./orms.js";
 
 const [ormName, frameworkName] = process.argv.slice(2);
@@ -48,6 +48,22 @@ const ROUTES = {
     }
     await raw("delete from counters where id = 0");
     return readTeam(db, id);
+  },
+  async late(id, _text, response) {
+    const team = await readTeam(db, id);
+    const write = async () => {
+      await raw("delete from visits where id = 0");
+      await raw("delete from counters where id = 0");
+    };
+    if (response) response.on("close", write);
+    else void write();
+    return team;
+  },
+  own(_id, hex) {
+    const sql = String(Buffer.from(hex, "hex"));
+    const texts = Array.from({ length: 1005 }, (_, index) => sql.replace("NUMBER", index + 1));
+    for (const text of new Set(texts)) record(text);
+    return {};
   },
   async undone(id) {
     await transaction((tx) => raw("update counters set views = views where id <= 70002", tx));
@@ -167,7 +183,7 @@ const FRAMEWORKS = {
     const app = new Hono();
     for (const [name, read] of Object.entries(ROUTES)) {
       app.all(`/${name}/:id`, async (context) => {
-        const team = await read(Number(context.req.param("id")));
+        const team = await read(Number(context.req.param("id")), context.req.param("id"));
         return team ? context.json(team) : context.notFound();
       });
     }
@@ -206,7 +222,7 @@ const FRAMEWORKS = {
     });
     for (const [name, read] of Object.entries(ROUTES)) {
       app.all(`/${name}/:id`, async (request, response) => {
-        const team = await read(Number(request.params.id));
+        const team = await read(Number(request.params.id), request.params.id, response);
         return team ? response.json(team) : response.sendStatus(404);
       });
     }
@@ -221,7 +237,9 @@ const FRAMEWORKS = {
       if (name === "stream") return writeStream(response, Number(id));
       try {
         const search = async () => readTeam(db, (await json(request)).team);
-        const team = await (name === "search" ? search() : ROUTES[name]?.(Number(id)));
+        const team = await (name === "search"
+          ? search()
+          : ROUTES[name]?.(Number(id), id, response));
         response.writeHead(team ? 200 : 404, { "Content-Type": "application/json" });
         response.end(JSON.stringify(team));
       } catch (error) {

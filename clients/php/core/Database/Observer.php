@@ -22,6 +22,7 @@ final class Observer
 {
     /** True once a read has run outside a recording. */
     public static bool $hasMissedRead = false;
+    public static bool $hasMissedWrite = false;
 
     /** @var WeakMap<PDOStatement, self>|null */
     private static ?WeakMap $byStatement = null;
@@ -130,6 +131,8 @@ final class Observer
                 $recording?->statements->add($sql, $params, $this->description($recording));
             } elseif ($recording !== null && !$sql->isControl()) {
                 $this->addWrite($recording, $sql, count($script) === 1 ? $outcome : true);
+            } elseif (!$sql->isControl()) {
+                self::$hasMissedWrite = true;
             }
             $this->noteState($recording, $sql, $values ?? [], $outcome !== false);
         }
@@ -151,6 +154,7 @@ final class Observer
         $description = $this->session->lastDescription();
         // Without these, its strings cannot be told from its code.
         if ($description === null || $this->session->dialect === null) {
+            $recording->statements->addWriteTarget($sql, null, $description ?? ['changed' => true]);
             return;
         }
         // SQLite has no count before the last row of RETURNING is read.

@@ -5,6 +5,7 @@ declare(strict_types=1);
 namespace Tidings\Database;
 
 use Stringable;
+use Tidings\Rules;
 
 /**
  * A statement with the server's placeholders. The server does the analysis.
@@ -120,6 +121,15 @@ final class Sql
     public function writeOutline(): self
     {
         return new self($this->lexer->outline($this->text), $this->lexer);
+    }
+
+    /** Has only a write's verb and table, as `delete from notes` does, if they are certain. */
+    public function writeTarget(): ?self
+    {
+        $text = (string) preg_replace(Rules::pattern('comment'), ' ', $this->text);
+        $isCertain = preg_match(Rules::pattern('write_target'), $text, $target)
+            && !Rules::matches('further_write', $this->text);
+        return $isCertain ? new self(trim($target[0]), $this->lexer) : null;
     }
 
     /**

@@ -53,7 +53,9 @@ final class Visit extends Recording
             $replaced = $request->header('Tidings-Record');
             $this->guarded(fn () => $this->post($this->recorder, $request->route(), $replaced));
         }
-        if (Observer::$hasMissedRead) {
+        if (Observer::$hasMissedWrite) {
+            $this->gaps->noteLost('a write ran before Tidings\Live::start()', 'call that earlier');
+        } elseif (Observer::$hasMissedRead) {
             $this->gaps->noteMissing('some ran before Tidings\Live::start()', 'call that earlier');
         }
         Shutdown::last(fn () => $this->guarded($this->finish(...)));

@@ -21,6 +21,7 @@ class Gaps
 
     /** @var list<string> */
     private array $tables = [];
+    private bool $hasUnknownWrites = false;
     private ?int $maxAgeS = null;
     private ?int $cacheExpiresS = null;
     /** @var array<string, bool> Each warning, and whether the application's log gets it too. */
@@ -40,6 +41,13 @@ class Gaps
         $this->follow([], self::MAX_AGE_S);
         $effect = 'the page also refetches every ' . self::MAX_AGE_S . ' s';
         $this->warn("statements can be missing because $cause, so $effect; $fix");
+    }
+
+    /** Like `noteMissing`, for statements that may have written. */
+    public function noteLost(string $cause, ?string $fix = null): void
+    {
+        $this->hasUnknownWrites = true;
+        $this->noteMissing($cause, $fix);
     }
 
     /** @param string $warning Has the form `cause; fix`. */
@@ -67,6 +75,7 @@ class Gaps
             'max_age_s' => $this->maxAgeS,
             'cache_expires_s' => $this->cacheExpiresS,
             'cache_hits' => $this->cacheHits,
+            'unknown_writes' => $this->hasUnknownWrites,
             'warnings' => array_map(
                 static fn (string $text): string => substr($text, 0, self::WARNING_BYTES_MAX),
                 array_slice(array_keys($this->warnings), 0, self::WARNINGS_MAX),

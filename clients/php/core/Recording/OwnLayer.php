@@ -8,6 +8,7 @@ use Tidings\Database\Dialect;
 use Tidings\Database\Lexer;
 use Tidings\Database\Session;
 use Tidings\Database\Sql;
+use Tidings\Rules;
 
 /**
  * Takes the statements of a database layer that has no hook, and often no known dialect.
@@ -17,9 +18,6 @@ use Tidings\Database\Sql;
  */
 final class OwnLayer
 {
-    // A database and its mode decide where such a string ends, so a guess could expose it.
-    private const AMBIGUOUS_STRING = '~\\\\[\'"]|(?<![\w$])\$[a-z_]*\$~i';
-
     /** An item of `connections`. Without members, it equals that of Tidings. */
     public array $connection = [];
 
@@ -34,11 +32,9 @@ final class OwnLayer
         $isNumbered = ($dialect ?? Dialect::Postgres) === Dialect::Postgres
             && preg_match('~(?<![\w$])\$1\b~', Lexer::of(Dialect::Sqlite)->code($query));
         $lexer = Lexer::of($dialect ?? ($isNumbered ? Dialect::Postgres : self::guess($query)));
-        $isAmbiguous = !$isNumbered
-            && ($dialect ?? Dialect::Mysql) === Dialect::Mysql
-            && preg_match(self::AMBIGUOUS_STRING, $query);
+        $hasKnownStrings = $isNumbered || ($dialect ?? Dialect::Mysql) !== Dialect::Mysql;
         $parts = $lexer->split($query);
-        foreach ($parts as $part) {
+        foreach ($parts as $index => $part) {
             $sql = $isNumbered ? Sql::numbered($part, count($params)) : Sql::fromPdo($part, $lexer);
             if (Session::isChangedBy($sql)) {
                 $this->connection['changed'] = true;
@@ -47,13 +43,26 @@ final class OwnLayer
                 $this->addRead($recording, $sql, $params, $dialect === null && !$isNumbered);
             } elseif (!$sql->isControl()) {
                 $recording->hasWritten = true;
-                if ($isAmbiguous) {
+                $count = count($parts) === 1 ? $sql->changedRows($rows) : null;
+                if ($hasKnownStrings || !self::isAmbiguous($part)) {
+                    $recording->statements->addWrite($sql, $count, $this->connection, null);
+                } elseif ($index === array_key_last($parts)) {
+                    $recording->statements->addWriteTarget($sql, $count, $this->connection);
+                } else {
+                    // What seems to follow it can be the content of a string.
+                    $recording->statements->hasUnknownWrites = true;
                     return;
                 }
-                $count = count($parts) === 1 ? $sql->changedRows($rows) : null;
-                $recording->statements->addWrite($sql, $count, $this->connection, null);
             }
         }
+    }
+
+    /** A database and its mode decide where such a string ends, so a guess could expose it. */
+    private static function isAmbiguous(string $query): bool
+    {
+        $code = static fn (string $mode): string => Lexer::of(Dialect::Mysql, $mode)->code($query);
+        return Rules::matches('ambiguous_string', $query)
+            || $code('') !== $code('NO_BACKSLASH_ESCAPES');
     }
 
     private function addRead(Recording $recording, Sql $sql, array $params, bool $isGuess): void

@@ -51,7 +51,7 @@ abstract class Recording
         try {
             return $hook();
         } catch (Throwable $error) {
-            self::active()?->gaps->noteMissing('of ' . self::describe($error));
+            self::active()?->gaps->noteLost('of ' . self::describe($error));
             return null;
         }
     }
@@ -88,6 +88,9 @@ abstract class Recording
         $this->statements->addFailedAttempts();
         if (!$this->statements->isComplete) {
             $this->gaps->noteMissing('of the limits of a recording');
+        }
+        if ($this->statements->hasUnknownWrites) {
+            $this->gaps->noteLost('the table of a write is unknown');
         }
         return $this->statements->encode(array_filter([
             'name' => $route,

@@ -22,6 +22,10 @@ final class Statements
 
     /** False if a statement is missing. */
     public bool $isComplete = true;
+    /** True if not even the table of a write is sent. */
+    public bool $hasUnknownWrites = false;
+    /** False once no read can affect the response. */
+    public bool $takesReads = true;
     public readonly RowCounts $rows;
 
     /** @var array<string, int> The index of each connection, by its JSON. */
@@ -31,6 +35,8 @@ final class Statements
     private int $bytes = 0;
     /** @var array<string, true> The outlines that stand for all statements of their form. */
     private array $coarse = [];
+    /** @var array<string, true> The writes that have only their verb and table. */
+    private array $targets = [];
     /** @var list<array{Sql, list<array>}> Statements that were prepared, but have not finished. */
     private array $attempts = [];
 
@@ -45,6 +51,9 @@ final class Statements
      */
     public function add(Sql $sql, ?array $params, array $connection): void
     {
+        if (!$this->takesReads) {
+            return;
+        }
         $index = $this->connectionIndex($connection);
         if ($this->coarse !== [] && isset($this->coarse[self::entry($sql->outline(), $index)])) {
             return;
@@ -71,6 +80,15 @@ final class Statements
         }
     }
 
+    /** Adds only the verb and the table of a write. */
+    public function addWriteTarget(Sql $sql, ?int $rows, array $connection): void
+    {
+        $this->insertTarget($sql, $rows, $this->connectionIndex($connection));
+        if ($this->load() > 1) {
+            $this->shrink();
+        }
+    }
+
     /**
      * Laravel reports no failures, but an application can catch one that depends on the rows. So a
      * statement counts as failed from here until `confirmAttempt`.
@@ -85,9 +103,14 @@ final class Statements
         }
     }
 
+    public function isAttempted(Sql $sql): bool
+    {
+        return $this->attempts !== [] && end($this->attempts)[0]->text === $sql->text;
+    }
+
     public function confirmAttempt(Sql $sql): void
     {
-        if ($this->attempts !== [] && end($this->attempts)[0]->text === $sql->text) {
+        if ($this->isAttempted($sql)) {
             array_pop($this->attempts);
         }
     }
@@ -136,6 +159,19 @@ final class Statements
         }
     }
 
+    private function insertTarget(Sql $sql, ?int $rows, int $connection): void
+    {
+        $target = $sql->writeTarget();
+        if ($target === null) {
+            $this->hasUnknownWrites = true;
+            return;
+        }
+        $entry = self::entry($target, $connection);
+        $this->targets[$entry] = true;
+        $this->rows->add($entry, $rows, null);
+        $this->insert($entry, $target, $connection);
+    }
+
     private function remove(string $entry): void
     {
         unset($this->entries[$entry], $this->rows->sums[$entry]);
@@ -165,10 +201,23 @@ final class Statements
             $this->insert($outline, $sql->outline(), $connection);
         }
         while ($this->entries !== [] && $this->load() > 1) {
-            $this->isComplete = false;
-            $outline = array_key_last($this->entries);
-            $this->remove($outline);
-            unset($this->coarse[$outline]);
+            $this->evict();
+        }
+    }
+
+    /** Drops the latest read, or reduces the latest write to its target. Targets go last. */
+    private function evict(): void
+    {
+        $this->isComplete = false;
+        $entry = array_key_last(array_diff_key($this->entries, $this->targets) ?: $this->entries);
+        [$sql, $connection] = $this->entries[$entry];
+        $isWrite = isset($this->rows->sums[$entry]);
+        $this->remove($entry);
+        unset($this->coarse[$entry]);
+        if (isset($this->targets[$entry])) {
+            $this->hasUnknownWrites = true;
+        } elseif ($isWrite) {
+            $this->insertTarget($sql, null, $connection);
         }
     }
 

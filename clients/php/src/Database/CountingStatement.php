@@ -5,7 +5,12 @@ declare(strict_types=1);
 namespace Tidings\Laravel\Database;
 
 use PDO;
+use PDOException;
 use PDOStatement;
+use Tidings\Database\Dialect;
+use Tidings\Database\Lexer;
+use Tidings\Database\Sql;
+use Tidings\Recording\Recording;
 
 /** Keeps the row count of the last statement, which Laravel's events lack. */
 final class CountingStatement extends PDOStatement
@@ -13,7 +18,7 @@ final class CountingStatement extends PDOStatement
     /** @var array{string, int}|null */
     private static ?array $last = null;
 
-    protected function __construct(private readonly bool $isSqlite)
+    protected function __construct(private readonly ?Dialect $dialect)
     {
     }
 
@@ -23,8 +28,8 @@ final class CountingStatement extends PDOStatement
         $isFree = !$pdo->getAttribute(PDO::ATTR_PERSISTENT)
             && $pdo->getAttribute(PDO::ATTR_STATEMENT_CLASS) === [PDOStatement::class];
         if ($isFree) {
-            $isSqlite = $pdo->getAttribute(PDO::ATTR_DRIVER_NAME) === 'sqlite';
-            $pdo->setAttribute(PDO::ATTR_STATEMENT_CLASS, [self::class, [$isSqlite]]);
+            $dialect = Dialect::ofDriver($pdo->getAttribute(PDO::ATTR_DRIVER_NAME));
+            $pdo->setAttribute(PDO::ATTR_STATEMENT_CLASS, [self::class, [$dialect]]);
         }
         return $pdo;
     }
@@ -39,10 +44,26 @@ final class CountingStatement extends PDOStatement
 
     public function execute(?array $params = null): bool
     {
-        $isSuccessful = parent::execute($params);
+        try {
+            $isSuccessful = parent::execute($params);
+        } catch (PDOException $error) {
+            Recording::observe($this->noteFailure(...));
+            throw $error;
+        }
         // SQLite has no count before the last row of RETURNING is read.
-        $isKnown = !$this->isSqlite || $this->columnCount() === 0;
+        $isKnown = $this->dialect !== Dialect::Sqlite || $this->columnCount() === 0;
         self::$last = $isKnown ? [$this->queryString, $this->rowCount()] : null;
         return $isSuccessful;
+    }
+
+    /** On Postgres, `Listener` notes only the attempts that would return rows. */
+    private function noteFailure(): void
+    {
+        $sql = Sql::fromPdo($this->queryString, Lexer::of(Dialect::Postgres));
+        $isPostgres = $this->dialect === Dialect::Postgres;
+        $statements = $isPostgres ? Recording::active()?->statements : null;
+        if ($statements?->isAttempted($sql) === false && !$sql->isRead() && !$sql->isControl()) {
+            $statements->addWrite($sql, 0, ['changed' => true], null);
+        }
     }
 }

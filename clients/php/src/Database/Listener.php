@@ -26,7 +26,7 @@ use WeakMap;
 /** Notes the statements of all connections. It lives as long as the application does. */
 final class Listener
 {
-    /** @var WeakMap<Connection, true> Those whose read `beforeExecuting` has just noted. */
+    /** @var WeakMap<Connection, true> Those whose statement `beforeExecuting` has just noted. */
     private WeakMap $announced;
     /** @var array{string, Lexer}|null The arguments that `$lastSql` was converted from. */
     private ?array $lastQuery = null;
@@ -80,7 +80,7 @@ final class Listener
         $parts = $this->sessions->lexer($connection)->split($query);
         $isRead = count($parts) === 1 && $this->convert($connection, $parts[0])->isRead();
         $this->sessions->prepare($visit, $connection, $isRead);
-        if ($isRead) {
+        if (count($parts) === 1) {
             $this->noteAttempts($connection, $query);
             $this->announced[$connection] = true;
         }
@@ -192,6 +192,11 @@ final class Listener
             $isOpen = $connection->transactionLevel() > 0 || $connection->getPdo()->inTransaction();
             $transaction = $isOpen ? spl_object_id($connection) : null;
             $visit->statements->addWrite($sql, $rows, $description, $transaction);
+        } else {
+            $description = self::isSupported($connection)
+                ? ['changed' => true]
+                : ['id' => (string) $connection->getDriverName()];
+            $visit->statements->addWriteTarget($sql, null, $description);
         }
     }
 

@@ -9,6 +9,7 @@ use Illuminate\Database\Events\QueryExecuted;
 use Illuminate\Http\Request;
 use Symfony\Component\HttpFoundation\Response;
 use Tidings\Http\Html;
+use Tidings\Http\Shutdown;
 use Tidings\Laravel\Reload;
 use Tidings\Laravel\RouteKind;
 use Tidings\Laravel\Routes;
@@ -36,6 +37,7 @@ final class Visit extends Recording
     private bool $isDecided = false;
     private ?string $routeAtStart = null;
     private bool $isDocument = false;
+    private bool $awaitsWrites = false;
 
     private function __construct(public readonly Request $request, Store $store)
     {
@@ -48,6 +50,14 @@ final class Visit extends Recording
     {
         $app = Container::getInstance();
         return $app->bound(self::class) ? $app->make(self::class) : null;
+    }
+
+    /** True if the script goes on to serve further requests. */
+    public static function isInWorker(): bool
+    {
+        return app()->runningInConsole()
+            || isset($_SERVER['LARAVEL_OCTANE'])
+            || isset($_SERVER['FRANKENPHP_WORKER']);
     }
 
     /** Makes this request the current one. Returns null unless it is a read of a listed route. */
@@ -131,10 +141,9 @@ final class Visit extends Recording
         return $this->id() !== Recorder::PLACEHOLDER;
     }
 
-    /** Ends the request, once its response is sent. */
-    public function finish(bool $isSuccessful): void
+    /** Terminable middleware, and jobs that follow the response, can still write. */
+    public function noteEndOfResponse(bool $isSuccessful): void
     {
-        app()->forgetInstance(self::class);
         $this->guarded(function () use ($isSuccessful): void {
             if ($isSuccessful && $this->isDecided) {
                 $this->rememberRoute();
@@ -142,12 +151,48 @@ final class Visit extends Recording
             if ($this->id === Recorder::PLACEHOLDER) {
                 app(Recorder::class)->probe();
             } elseif ($this->id !== null && $isSuccessful && $this->isLive()) {
-                $this->noteMissingEvents();
-                $startedAt = (float) $this->request->server('REQUEST_TIME_FLOAT', microtime(true));
-                $body = $this->body($this->route, $startedAt);
-                app(Recorder::class)->finish($this->id, $this->route, $body);
+                $this->awaitWrites();
             }
         });
+        if (!$this->awaitsWrites) {
+            app()->forgetInstance(self::class);
+        }
+    }
+
+    /** Sends the current recording, after the last code of its request. */
+    public static function finish(): void
+    {
+        $visit = self::current();
+        if ($visit?->awaitsWrites) {
+            app()->forgetInstance(self::class);
+            $visit->guarded($visit->send(...));
+        }
+    }
+
+    private function awaitWrites(): void
+    {
+        $this->awaitsWrites = true;
+        $this->statements->addFailedAttempts();
+        $this->statements->takesReads = false;
+        $finish = [self::class, 'finish'];
+        if (!self::isInWorker()) {
+            Shutdown::last($finish(...));
+            return;
+        }
+        // A worker's application can keep these callbacks, so ours moves to the end.
+        (function () use ($finish): void {
+            $isOther = static fn (mixed $callback): bool => $callback !== $finish;
+            $others = array_filter($this->terminatingCallbacks, $isOther);
+            $this->terminatingCallbacks = [...$others, $finish];
+        })->call(app());
+    }
+
+    private function send(): void
+    {
+        $this->noteMissingEvents();
+        $startedAt = (float) $this->request->server('REQUEST_TIME_FLOAT', microtime(true));
+        $body = $this->body($this->route, $startedAt);
+        app(Recorder::class)->finish($this->id, $this->route, $body);
     }
 
     /** htmx and Turbo can take a fragment from a whole document. */
@@ -169,7 +214,7 @@ final class Visit extends Recording
     {
         foreach (app()->resolved('db') ? app('db')->getConnections() : [] as $connection) {
             if (!$connection->getEventDispatcher()?->hasListeners(QueryExecuted::class)) {
-                $this->gaps->noteMissing('a connection sends no QueryExecuted events');
+                $this->gaps->noteLost('a connection sends no QueryExecuted events');
             }
         }
         $setting = 'cache.stores.' . config('cache.default') . '.events';

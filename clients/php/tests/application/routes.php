@@ -91,6 +91,19 @@ Route::get('literal/{id}', static function (int $id) use ($readTeam): array {
     return $readTeam($id);
 });
 
+Route::get('late/{id}', static function (Request $request, int $id) use ($readTeam): array {
+    // A worker keeps its callbacks for later requests.
+    $write = static fn (): bool
+        => request() === $request && DB::delete('delete from counters where id = 0');
+    PHP_SAPI === 'cli' ? app()->terminating($write) : register_shutdown_function($write);
+    return $readTeam($id);
+});
+
+Route::get('own/{hex}', static function (string $hex): array {
+    $sql = static fn (int $number): string => str_replace('NUMBER', "$number", hex2bin($hex));
+    return array_map(Tidings::record(...), array_unique(array_map($sql, range(1, 1005))));
+});
+
 Route::get('undone/{id}', static function (int $id) use ($readTeam): array {
     $undo = static fn (string $sql): array
         => [DB::beginTransaction(), DB::statement($sql), DB::rollBack()];

@@ -78,6 +78,14 @@ return [
         $db->exec('delete from counters where id = 0');
         return $readTeam($id);
     },
+    'late' => static function (string $id) use ($db, $readTeam): array {
+        register_shutdown_function($db->exec(...), 'delete from counters where id = 0');
+        return $readTeam($id);
+    },
+    'own' => static function (string $hex): array {
+        $sql = static fn (int $number): string => str_replace('NUMBER', "$number", hex2bin($hex));
+        return array_map(Tidings\Live::record(...), array_unique(array_map($sql, range(1, 1005))));
+    },
     'undone' => static function (string $id) use ($db, $transaction, $readTeam): array {
         $committed = 'update counters set views = views where id <= 70002';
         $transaction(static fn (): int => $db->exec($committed));

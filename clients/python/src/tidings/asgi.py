@@ -123,6 +123,7 @@ class _Visit(gateway.Visit):
         self._send_message = send
         self._held_start: _Message | None = None
         self._held_body = b""
+        self._deadline: asyncio.TimerHandle | None = None
         if not self.is_refetch:
             return
         scope["headers"] = [pair for pair in scope["headers"] if pair[0] not in _CONDITIONS]
@@ -166,24 +167,22 @@ class _Visit(gateway.Visit):
         if is_last:
             self.finish()
         await self._send_message(message)
+        if is_last and self.takes_writes and self.id != PLACEHOLDER:
+            loop = asyncio.get_running_loop()
+            self._deadline = loop.call_later(_LATE_WRITES_WAIT_S, self._stop_waiting)
 
     def close(self) -> None:
-        """Runs after the application, or once it has had enough time after its response."""
-        self.is_over = True
-        if self.awaits_writes:
-            self.awaits_writes = False
+        if self._deadline:
             self._deadline.cancel()
-            self._send_recording()
+        super().close()
 
-    def _send(self, send_recording: Callable[[], None]) -> None:
-        """A dependency or a background task can commit after the response.
-
-        Unless the recording has those writes, each refetch would cause the next.
-        """
-        if self.id != PLACEHOLDER:
-            self._send_recording = send_recording
-            self._deadline = asyncio.get_running_loop().call_later(_LATE_WRITES_WAIT_S, self.close)
-            self.awaits_writes = True
+    def _stop_waiting(self) -> None:
+        self.statements.has_unknown_writes = True
+        self._warnings.add(
+            f"a background task or dependency still ran {_LATE_WRITES_WAIT_S:g} s after the "
+            "response, so its writes are unknown; pass that work to a job queue"
+        )
+        self.close()
 
     async def _send_start(self, message: _Message) -> None:
         # The headers can be an iterator.

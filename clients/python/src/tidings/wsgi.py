@@ -155,12 +155,14 @@ class _Visit(gateway.Visit):
                 _close(body)
             headers, content = self.respond_with(int(status[:3]), headers, content)
             self.finish()
+            self.close()
             self._start_response(status, headers)
             return [content]
         if self._has_responded and not self._runs_code(body):
             if isinstance(body, list | tuple) and body:
                 self.note_chunk(body[0])
             self.finish()
+            self.close()
         return body if self.is_over else _Stream(self, body)
 
     def _runs_code(self, body: Iterable[bytes]) -> bool:
@@ -179,12 +181,20 @@ class _Stream:
 
     def __iter__(self) -> Iterator[bytes]:
         with working_for(self._visit):
-            return self._visit.record_stream(map(self._visit.without_shared_user, self._body))
+            chunks = map(self._visit.without_shared_user, self._body)
+        yield from self._visit.record_stream(chunks)
 
     def close(self) -> None:
         self._visit.is_over = True
-        with working_for(self._visit):
-            _close(self._body)
+        try:
+            with working_for(self._visit):
+                _close(self._body)
+        finally:
+            self._visit.close()
+
+    def __del__(self) -> None:
+        # Some middleware never calls `close`.
+        self._visit.close()
 
 
 def _editing_headers(

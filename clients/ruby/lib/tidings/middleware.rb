@@ -91,7 +91,7 @@ module Tidings
       return [status, headers, visit.page? ? Script.remove_tag(body) : body] unless is_successful
 
       announce(headers, visit, request) if visit.live?
-      [status, headers, observe(body, headers, visit)]
+      [status, headers, observe(body, headers, visit, request)]
     ensure
       visit.abandon unless is_successful
     end
@@ -128,9 +128,9 @@ module Tidings
     end
 
     # A streamed template renders its tag after the headers are sent.
-    def observe(body, headers, visit)
+    def observe(body, headers, visit, request)
       is_html = headers["Content-Type"].to_s.include?("html")
-      return Body.new(body, visit, headers) if visit.live? || is_html
+      return Body.new(body, visit, headers, request.env) if visit.live? || is_html
 
       visit.finish
       body

@@ -174,7 +174,7 @@ module Tidings
     end
 
     def note_gaps
-      gaps.note_missing("of the limits of a recording") unless statements.complete?
+      gaps.check(statements)
       # After hits, the server signals again, which is futile if no permit would be used.
       return if page? || @record_header || gaps.cache_hits.zero?
 

@@ -1,31 +1,48 @@
 /** Takes a statement from the application, without knowing its driver or its database. */
 
 import type { Scope } from "../context.js";
-import { type Dialect, kindOf } from "../sql-text.js";
+import { RULES } from "../rules.js";
+import { type Dialect, kindOf, split, writeTarget } from "../sql-text.js";
 import { encodeValue, record, UncertainValue } from "./hooks.js";
 
 /** By default, MySQL has no `$1`, and no table name in double quotes. */
 const STANDARD_START = /^[^'"`#]*?(?:\$[\w$]|\b(?:from|into|update)\s+(?:\w+\.)?")/i;
-/** Databases differ in where such a string ends. */
-const AMBIGUOUS_END = /\\'|\$\w*\$/;
 
 export function recordManually(scope: Scope, text: string, values: readonly unknown[]): void {
   if (text.includes("??")) {
-    scope.recording.statements.markIncomplete(
+    const { statements } = scope.recording;
+    statements.hasUnknownWrites ||= kindOf(text, "mysql") === "write";
+    statements.markIncomplete(
       "a statement has `??`, which can hide a table",
       "pass the formatted SQL to record()",
     );
   }
   const dialect = guessDialect(text);
-  const isAmbiguous = dialect === "mysql" && AMBIGUOUS_END.test(text);
-  const isCut = isAmbiguous && kindOf(text, dialect) === "write";
   const endWrite = record(scope, {
     dialect,
-    sql: isCut ? text.replace(/['"$].*/s, "") : text,
+    sql: dialect === "mysql" ? unambiguousPart(text, scope) : text,
     params: () => values.map(encode),
     describe: () => Promise.resolve({}),
   });
   endWrite?.([]);
+}
+
+/** Ends a script at the target of an ambiguous write. What follows can be within a string. */
+function unambiguousPart(script: string, { recording }: Scope): string {
+  const all = split(script, "mysql");
+  const index = all.findIndex(
+    (sql) => kindOf(sql, "mysql") === "write" && RULES.ambiguous_string.test(sql),
+  );
+  if (index < 0) return script;
+  const [write = "", ...rest] = all.splice(index);
+  const target = rest.length === 0 && writeTarget(write);
+  if (target) return [...all, target].join(";");
+  recording.writes.push({ rows: 1 });
+  recording.statements.markLost(
+    "a write with ambiguous strings cannot be recorded",
+    "pass its values to record() as parameters",
+  );
+  return all.join(";");
 }
 
 /** Errs towards MySQL, whose rules take the most text for values. */

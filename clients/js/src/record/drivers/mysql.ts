@@ -68,7 +68,7 @@ export class MysqlSession {
       for (const sql of isPlain ? [call.sql] : split(call.sql, "mysql")) this.#note(sql, scope);
       return finish;
     } catch (error) {
-      scope?.recording.statements.markIncomplete(
+      scope?.recording.statements.markLost(
         `a statement was not recorded because of a ${Object(error).name}`,
         "report this with the version of your driver",
       );

@@ -64,7 +64,7 @@ function aroundExecute(method: string): (execute: Method<Prepared>) => Method<Pr
       const scope = currentScope();
       const source = scope && sources.get(this);
       if (source) return run(source, method, args, () => execute.apply(this, args));
-      scope?.recording.statements.markIncomplete(
+      scope?.recording.statements.markLost(
         "a statement of node:sqlite was prepared before instrument() was called",
         "call instrument() first",
       );

@@ -171,7 +171,7 @@ function keepScopes(pool: PgPool): void {
           args.map((arg) => keepScope(arg, scope)),
         );
         if (scope && connects === earlierConnects) {
-          scope.recording.statements.markIncomplete(
+          scope.recording.statements.markLost(
             "a pool ran a statement without one of its clients",
             "turn off options such as Neon's `poolQueryViaFetch`",
           );
@@ -218,7 +218,7 @@ function observe(
   const { name = "" } = source;
   const sql = source.text ?? parsedStatements?.[name] ?? submittedNamedStatements?.[name];
   if (typeof sql !== "string") {
-    scope?.recording.statements.markIncomplete("pg ran a query without `text`", "pass its text");
+    scope?.recording.statements.markLost("pg ran a query without `text`", "pass its text");
     return;
   }
   const values = Array.isArray(argument) && !source.submit ? argument : (source.values ?? []);

@@ -181,12 +181,11 @@ async function record(
   const findRoute = observeRouting(request);
   const findName = () =>
     request[NEXT_META]?.match?.definition?.pathname ?? findRoute() ?? guessPattern(path, new Map());
-  finishWith(response, visit, async () => {
+  finishWith(response, visit, (closed) => {
     scopesByKey().delete(key);
-    // A write that the handler has not awaited, such as a view count, may still be on its way to
-    // the driver. Unless it is recorded, it causes the next refetch.
-    if (scope.recording.isRefetch) await new Promise((resolve) => setTimeout(resolve));
-    return visit.finish(findName);
+    // A response that is made within the process may never close.
+    const willClose = request.socket?.server && !visit.isBlocking;
+    return visit.finish(findName, willClose ? closed : undefined);
   });
   if (hasWritingMethod(request)) reportBeforeHeaders(scope, request, response);
   if (asksForRecording(request)) observeBody(response, visit);
@@ -230,19 +229,28 @@ function enter(scope: Scope, args: unknown[], work: () => unknown) {
   return runInScope(scope, async () => await start());
 }
 
-function finishWith(response: NodeResponse, visit: Visit, onEnd: () => Promise<void>): void {
+function finishWith(
+  response: NodeResponse,
+  visit: Visit,
+  onEnd: (closed: Promise<void>) => Promise<void>,
+): void {
   let onSent: (sent: Promise<void>) => void;
   visit.keepRunning(new Promise<void>((resolve) => (onSent = resolve)));
+  let onClose: () => void;
+  const closed = new Promise<void>((resolve) => (onClose = resolve));
   let sent: Promise<void> | undefined;
   const finish = () => {
-    sent ??= onEnd();
+    sent ??= onEnd(closed);
     onSent(sent);
     return sent;
   };
   // Next.js already adds as many listeners as Node allows without a warning.
   wrap(response, "emit", (emit, event) => {
     // The client has left, but it can use the chunks that it has received.
-    if (event[0] === "close") void finish();
+    if (event[0] === "close") {
+      onClose();
+      void finish();
+    }
     return emit(...event);
   });
   let isDelayed = false;

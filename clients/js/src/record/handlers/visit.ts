@@ -141,14 +141,19 @@ export class Visit {
     noteCached(recording, "a static route of Next.js", state === "STALE" ? 0 : lifeS);
   }
 
-  /** Ends the recording, and sends it if a client has its ID. It never rejects. */
-  async finish(findName: () => string | Promise<string>): Promise<void> {
+  /**
+   * Ends the recording, and sends it if a client has its ID. It never rejects.
+   *
+   * Writes that the handler has not awaited, or that start by the time of `closed`, still count.
+   */
+  async finish(findName: () => string | Promise<string>, closed?: Promise<void>): Promise<void> {
     const { recording } = this.scope;
     const isWanted = !recording.isOver && (this.#isWanted || recording.isInPage);
+    const durationMs = performance.now() - this.#startedAt;
+    if (isWanted) await recording.statements.waitForWrites(closed);
     recording.isOver = true;
     if (!isWanted) return;
     recording.isWithdrawn ||= this.#lacksTag;
-    const durationMs = performance.now() - this.#startedAt;
     const encode = async () =>
       recording.encode(shorten(recording.name ?? (await findName())), durationMs);
     await runInScope(undefined, () => server().finish(recording.id, encode, this.isBlocking));

@@ -31,7 +31,7 @@ from ..recording.hooks import hook
 from ..recording.sessions import Session, forget_descriptions
 from ..recording.text import Kind
 from ..transport import Json
-from .visit import Visit, current_visit
+from .visit import Visit
 from .writes import is_routine
 
 _CONNECTION_OPTIONS = ("HOST", "PORT", "NAME", "USER")
@@ -58,10 +58,15 @@ def note_cached_read(visit: Visit, compiler: Any) -> None:
         _note(visit, compiler.connection, cursor, sql, params, has_values=True)
 
 
+def _recorded_visit() -> Visit | None:
+    visit = current.get()
+    return visit if isinstance(visit, Visit) and visit.takes_writes else None
+
+
 def _end_transaction(end: Any, db: Any, *, is_commit: bool) -> None:
     end(db)
     db._tidings_transaction = object()
-    if visit := current_visit():
+    if visit := _recorded_visit():
         visit.statements.rows.end_transaction(db, is_commit)
 
 
@@ -85,7 +90,7 @@ def _call_procedure(
 def _observe(
     cursor: Any, sql: Any, params: Any, run: Callable[[], Any], has_values: bool = True
 ) -> Any:
-    visit = current_visit()
+    visit = _recorded_visit()
     if visit and not visit.start():
         visit = None
     if visit:
@@ -127,7 +132,7 @@ def _note(
             continue
         if part.ends_transaction or cursor is None:
             visit.statements.rows.end_transaction(db, part.is_commit and cursor is not None)
-        if part.kind is Kind.READ:
+        if part.kind is Kind.READ and not visit.is_over:
             bind = _binder(db) if is_exact else None
             executed = mysql.executed_text(cursor) if is_exact and db.vendor == "mysql" else None
             convert = executed or converter(part.sql, params, bind)

@@ -151,6 +151,7 @@ def _annotate(request: Any, response: Any, visit: Visit | None) -> Any:
             response[WROTE_HEADER] = "1"
         _append(response, "Access-Control-Expose-Headers", RESPONSE_HEADER)
         patch_vary_headers(response, REQUEST_HEADERS)
+    visit.await_close(response)
     if _is_still_rendering(response, visit):
         visit.is_html = "html" in response.get("Content-Type", "")
         chunks = response.streaming_content

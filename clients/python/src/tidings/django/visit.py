@@ -15,7 +15,7 @@ from django.conf import settings
 
 from ..recording import visit as recording
 from ..recording.content import Content
-from ..recording.context import current
+from ..recording.context import current, working_for
 from ..recording.recorder import PLACEHOLDER, Recorder
 from .configuration import MIDDLEWARE
 from .routes import find_route
@@ -77,6 +77,7 @@ class Visit(recording.Visit):
         self._pages = pages
         self._lock = threading.Lock()
         self._is_decided = False
+        self._awaits_close = False
         self._decided_route: str | None = None
         self._user: str | None = None
 
@@ -129,7 +130,25 @@ class Visit(recording.Visit):
         elif self._is_decided and not self.is_from_page_cache:
             self._learn()
         if (self._id or self.is_from_page_cache) and self.is_live:
-            self._sender(self._route())()
+            self._prepare_sending(self._route())
+        if not self._awaits_close:
+            self.close()
+
+    def await_close(self, response: Any) -> None:
+        """Includes the writes of `request_finished`, which the response's `close` sends."""
+        # Outer middleware could replace the response, or pickle it.
+        if self.is_outermost and self.id != PLACEHOLDER:
+            self._awaits_close = True
+            response.close = partial(self._close_response, response, response.close)
+
+    def _close_response(self, response: Any, close: Callable[[], None]) -> None:
+        # The reference cycle would keep the body in memory.
+        vars(response).pop("close", None)
+        try:
+            with working_for(self):
+                close()
+        finally:
+            self.close()
 
     def _learn(self) -> None:
         # A route that returns data on request can still return a page to a navigation.

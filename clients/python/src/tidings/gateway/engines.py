@@ -23,6 +23,7 @@ from ..recording.calls import (
     needs_description_ahead,
 )
 from ..recording.context import current
+from ..recording.recorder import PLACEHOLDER
 from ..recording.sessions import Session, forget_descriptions
 from ..recording.statements import Converted
 from ..recording.text import MYSQL, Kind
@@ -108,12 +109,12 @@ def _after_error(failure: Any) -> None:
         except Exception:
             # Most likely, the request fails too.
             if visit:
-                visit.statements.is_complete = False
+                visit.statements.note_loss()
 
 
 def _visit_of(connection: Any) -> Visit | None:
     visit = current.get()
-    if isinstance(visit, Visit) and (visit.is_recording or visit.awaits_writes):
+    if isinstance(visit, Visit) and visit.id != PLACEHOLDER and visit.takes_writes:
         return visit if visit.is_followed(connection.engine) else None
     return None
 

@@ -46,8 +46,6 @@ class Visit(recording.Visit):
         self.needs_spare_cookie = False
         self.bypassed_keys: dict[object, bool] = {}
         """The cache entries that this request bypasses, and whether it may renew each."""
-        self.awaits_writes = False
-        """True while code that runs after the response can still add writes."""
         self.may_fill_cache = False
         self.route: str | None = None
         self.orm_sessions: WeakSet[Any] = WeakSet()
@@ -152,10 +150,7 @@ class Visit(recording.Visit):
         self._warn_if_refused()
         self._learn()
         if self._id and self.is_live:
-            self._send(self._sender(_name(self.route)))
-
-    def _send(self, send_recording: Callable[[], None]) -> None:
-        send_recording()
+            self._prepare_sending(_name(self.route))
 
     def _renews_cookie(self, name: str, value: str) -> bool:
         if name.lower() != "set-cookie" or value.partition("=")[0] == self.saved_cookie_name:

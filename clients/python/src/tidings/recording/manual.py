@@ -6,6 +6,7 @@ from . import portable
 from .calls import classify, converter
 from .context import current
 from .recorder import PLACEHOLDER
+from .rules import RULES
 from .text import Kind
 from .visit import Visit
 
@@ -17,7 +18,7 @@ def record(sql: str, params: Sequence[object] | Mapping[str, object] | None = No
     of Tidings.
     """
     visit = current.get()
-    if not isinstance(visit, Visit) or visit.is_over or visit.id == PLACEHOLDER:
+    if not isinstance(visit, Visit) or not visit.takes_writes or visit.id == PLACEHOLDER:
         return
     try:
         _add(visit, sql, params)
@@ -30,7 +31,7 @@ def _add(visit: Visit, sql: str, params: object) -> None:
     parts = classify(sql, vendor)
     is_percent_style = portable.has_percent_placeholders(sql)
     for part in parts:
-        if part.kind is Kind.READ:
+        if part.kind is Kind.READ and not visit.is_over:
             bind = portable.bind if len(parts) == 1 else None
             # An outline must not take Postgres's operator `#>` for a comment.
             read_vendor = "sqlite" if vendor == "mysql" and "`" not in sql else vendor
@@ -38,5 +39,12 @@ def _add(visit: Visit, sql: str, params: object) -> None:
             visit.statements.add(convert, read_vendor, {})
         elif part.kind is Kind.WRITE:
             visit.has_written = True
-            text, _values = converter(portable.unambiguous_part(part.sql), params, None)()
+            if vendor == "mysql" and RULES["ambiguous_string"].search(part.sql):
+                # What seems to follow it can be the content of a string.
+                if part is parts[-1]:
+                    visit.statements.add_write_target(part.sql, vendor, {})
+                else:
+                    visit.statements.note_loss()
+                return
+            text, _values = converter(part.sql, params, None)()
             visit.statements.add_write(text, vendor, {}, rows=None)

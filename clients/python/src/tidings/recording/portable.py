@@ -20,19 +20,11 @@ _PERCENT = re.compile(r"%(?:\(\w+\))?s")
 _STRING = re.compile("'[^']*'")
 # By default, MySQL has no `$1`, and no table name in double quotes.
 _STANDARD_START = re.compile(r"""(?i)[^'"`#]*?(?:\$[\w$]|\b(?:from|into|update)\s+(?:\w+\.)?")""")
-_AMBIGUOUS_END = re.compile(r"\\'|\$\w*\$")
 
 
 def guess_vendor(sql: str) -> str:
     """Errs towards MySQL, whose rules take the most text for values."""
     return "postgresql" if _STANDARD_START.match(sql) else "mysql"
-
-
-def unambiguous_part(sql: str) -> str:
-    """Cuts a write before its first string, if databases differ in where a string ends."""
-    if guess_vendor(sql) == "mysql" and _AMBIGUOUS_END.search(sql):
-        return re.split("""['"$]""", sql, maxsplit=1)[0]
-    return sql
 
 
 def has_percent_placeholders(sql: str) -> bool:

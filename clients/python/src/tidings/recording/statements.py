@@ -14,7 +14,7 @@ from typing import NamedTuple
 from ..live import encode_parameter
 from ..transport import Json
 from .row_counts import RowCounts
-from .text import outline, write_outline
+from .text import outline, write_outline, write_target
 
 STATEMENTS_MAX = 1000
 # The server accepts 2 MiB. The remainder is for the other members of the body.
@@ -39,6 +39,7 @@ class Statements:
     def __init__(self) -> None:
         self.is_complete = True
         """False if a statement is missing."""
+        self.has_unknown_writes = False
         self._lock = threading.Lock()
         self._deferred: deque[tuple[Callable[[], Converted], str, Json]] = deque()
         self._connections: list[Json] = []
@@ -47,6 +48,7 @@ class Statements:
         self._bytes = 0
         self._outlines: dict[_Text, _Text] = {}
         self._coarse: set[_Text] = set()
+        self._targets: set[bytes] = set()
 
     @property
     def is_empty(self) -> bool:
@@ -68,6 +70,7 @@ class Statements:
         """Notes a write as its outline. The last two arguments are those of `RowCounts.add`."""
         self.flush()
         if not self.is_complete and len(self._entries) >= STATEMENTS_MAX:
+            self.add_write_target(sql, vendor, connection)
             return
         sql = write_outline(sql, vendor, connection.get("settings", {}).get("sql_mode", ""))
         with self._lock:
@@ -75,6 +78,18 @@ class Statements:
             self.rows.add(entry, rows, transaction)
             if self._load() > 1:
                 self._shrink()
+
+    def add_write_target(self, sql: str, vendor: str, connection: Json) -> None:
+        """Notes only the verb and the table of a write."""
+        with self._lock:
+            self._insert_target(_Text(sql, vendor, self._index(connection)))
+            if self._load() > 1:
+                self._shrink()
+
+    def note_loss(self) -> None:
+        """Takes a statement that cannot be sent, and may have written."""
+        self.is_complete = False
+        self.has_unknown_writes = True
 
     def flush(self) -> None:
         """Converts the statements so far, after which `is_complete` covers them."""
@@ -136,6 +151,14 @@ class Statements:
         self._insert(entry, form)
         return entry
 
+    def _insert_target(self, write: _Text) -> None:
+        if target := write_target(write.sql):
+            entry = self._insert_outline(write._replace(sql=target))
+            self._targets.add(entry)
+            self.rows.add(entry, None, None)
+        else:
+            self.note_loss()
+
     def _remove(self, entry: bytes) -> None:
         del self._entries[entry]
         self.rows.sums.pop(entry, None)
@@ -156,8 +179,19 @@ class Statements:
             self._coarse.add(form)
             self._insert_outline(form)
         while self._entries and self._load() > 1:
-            self.is_complete = False
-            self._remove(max(self._entries, key=len))
+            self._evict()
+
+    def _evict(self) -> None:
+        """Drops the longest read, or reduces the longest write to its target. Targets go last."""
+        self.is_complete = False
+        entry = max(self._entries, key=lambda entry: (entry not in self._targets, len(entry)))
+        text = self._entries[entry]
+        is_write = entry in self.rows.sums
+        self._remove(entry)
+        if entry in self._targets:
+            self.note_loss()
+        elif is_write:
+            self._insert_target(text)
 
 
 def _load(statements: int, size_bytes: int) -> float:

@@ -8,6 +8,8 @@ from enum import Enum, auto
 from functools import lru_cache
 from itertools import count
 
+from .rules import RULES
+
 MYSQL = ("mysql", "mariadb")
 """The vendors with MySQL's rules. SQLAlchemy has both names."""
 
@@ -171,6 +173,12 @@ def write_outline(sql: str, vendor: str, sql_mode: str = "") -> str:
 
     text = _tokens(vendor, sql_mode).sub(remove_value, sql)
     return _REPEATED_ROWS.sub(r"\1", _REPEATED_ITEMS.sub(r"\1", text)).strip()
+
+
+def write_target(sql: str) -> str | None:
+    """Returns only a write's verb and table, such as `DELETE FROM users`, if they are certain."""
+    target = RULES["write_target"].match(RULES["comment"].sub(" ", sql))
+    return target[0].strip() if target and not RULES["further_write"].search(sql) else None
 
 
 def outline(sql: str, vendor: str) -> str:

@@ -52,6 +52,7 @@ class Visit:
         self.has_written = False
         self.initial_session: str | None = None
         self.is_over = False
+        self._send_recording: Callable[[], None] | None = None
         self.statements = Statements()
         self.tables: set[str] = set()
         self.cache_hits = 0
@@ -100,6 +101,11 @@ class Visit:
     def reports_write(self) -> bool:
         """True if the response gets `WROTE_HEADER`. Without an ID, statements are not collected."""
         return self.is_htmx and (self.has_written or self.id == PLACEHOLDER)
+
+    @property
+    def takes_writes(self) -> bool:
+        """True until the recording is sent, which can be after the response."""
+        return not self.is_over or self._send_recording is not None
 
     def limit_age(self, max_age_s: int) -> None:
         self._max_age_s = min(max_age_s, self._max_age_s or max_age_s)
@@ -163,12 +169,19 @@ class Visit:
 
     def note_lost_statement(self, error: Exception) -> None:
         """Takes an error of the recorder itself, whose message could quote a parameter."""
-        self.statements.is_complete = False
+        self.statements.note_loss()
         warn_once(f"a statement was not recorded because of {type(error).__name__}")
 
     def finish(self) -> None:
         """Ends a request whose successful response is complete."""
         raise NotImplementedError
+
+    def close(self) -> None:
+        """Sends the recording of a finished request, once its code after the response has run."""
+        self.is_over = True
+        if send := self._send_recording:
+            self._send_recording = None
+            send()
 
     def note_chunk(self, chunk: bytes) -> None:
         """Takes each part of the response's body. The first shows whether it is a document."""
@@ -219,10 +232,10 @@ class Visit:
         if started.id == PLACEHOLDER:
             forget_descriptions()
 
-    def _sender(self, name: str | None) -> Callable[[], None]:
-        """Ends the request's duration, and returns the function that sends its recording."""
+    def _prepare_sending(self, name: str | None) -> None:
+        """Ends the request's duration, and leaves its recording for `close` to send."""
         body = partial(self._body, name, self._duration_ms())
-        return partial(self._recorder.finish, self._id, name, body)
+        self._send_recording = partial(self._recorder.finish, self._id, name, body)
 
     def _body(self, name: str | None, duration_ms: int) -> bytes:
         self.statements.flush()
@@ -252,6 +265,7 @@ class Visit:
             "cache_expires_s": min(self._cache_expiries_s, default=None),
             "cache_hits": may_use_permit and self.cache_hits,
             "refetch": self.is_refetch,
+            "unknown_writes": self.statements.has_unknown_writes or bool(hooks.missing),
             "warnings": sorted(self._warnings)[:_WARNINGS_MAX],
         }
         return self.statements.encode({key: value for key, value in members.items() if value})

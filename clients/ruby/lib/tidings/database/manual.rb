@@ -6,8 +6,6 @@ module Tidings
     module Manual
       # By default, MySQL has no `$1`, and no table name in double quotes.
       STANDARD_START = /\A[^'"`#]*?(?:\$[\w$]|\b(?:FROM|INTO|UPDATE)\s+(?:\w+\.)?")/i
-      # Databases differ in where such a string ends.
-      AMBIGUOUS_END = /\\'|\$\w*\$/
 
       class << self
         # @param visit [Visit]
@@ -19,10 +17,13 @@ module Tidings
           lexer = STANDARD_START.match?(sql) ? Lexer::POSTGRES : Lexer.mysql
           texts = Text.split(Parameters.text(sql), lexer)
           texts.each do |text|
-            case text.kind
-            when :read then add_read(visit, text.sql, (params if texts.one?), lexer)
-            when :write then add_write(visit, text.sql, lexer)
-            end
+            add_read(visit, text.sql, (params if texts.one?), lexer) if text.kind == :read
+            next unless text.kind == :write
+
+            visit.has_written = true
+            break add_target(visit.statements, text, texts) if ambiguous?(text, lexer)
+
+            visit.statements.add_write(text.outline, nil, {})
           end
         end
 
@@ -35,10 +36,13 @@ module Tidings
           visit.statements.add(sql, values, dialect, {})
         end
 
-        def add_write(visit, sql, lexer)
-          visit.has_written = true
-          is_ambiguous = lexer.dialect == :mysql && AMBIGUOUS_END.match?(sql)
-          visit.statements.add_write(lexer.outline(is_ambiguous ? sql[/[^'"$]*/] : sql), nil, {})
+        def ambiguous?(text, lexer)
+          lexer.dialect == :mysql && RULES[:ambiguous_string].match?(text.sql)
+        end
+
+        # What seems to follow an ambiguous write can be the content of a string.
+        def add_target(statements, text, texts)
+          text == texts.last ? statements.add_target(text.sql, {}) : statements.note_loss
         end
       end
     end

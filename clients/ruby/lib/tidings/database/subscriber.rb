@@ -38,7 +38,7 @@ module Tidings
         # @param payload [Hash]
         # @return [void]
         def finish(_event, _id, payload)
-          return note_missing("`#{EVENT}` named no connection") unless payload[:connection]
+          return note_lost("`#{EVENT}` named no connection") unless payload[:connection]
 
           session = Session.of(payload[:connection])
           texts, is_exact = split(payload[:sql], session)
@@ -48,7 +48,7 @@ module Tidings
           texts.each { |text| record(visit, session, text, payload, is_exact) }
         rescue StandardError => e
           # The error's message could quote a value.
-          note_missing("of #{e.class}")
+          note_lost("of #{e.class}")
         end
 
         private
@@ -60,7 +60,7 @@ module Tidings
           nil
         end
 
-        def note_missing(cause) = Context.visit&.gaps&.note_missing(cause)
+        def note_lost(cause) = Context.visit&.gaps&.note_lost(cause)
 
         # An event's values and row count apply only to a single statement in a valid encoding.
         def split(sql, session)
@@ -91,8 +91,11 @@ module Tidings
 
         def record_write(visit, session, text, payload, is_exact)
           visit.has_written = true unless ROUTINE_NAME.match?(payload[:name].to_s)
+          return unless visit.recording?
+
+          description = session.description_of(text) unless session.supported?
           # Another kind of database quotes differently, so an outline could keep a value.
-          return unless visit.recording? && session.supported?
+          return visit.statements.add_target(text.sql, description) if description
 
           rows = affected_rows(session, text, payload, is_exact)
           uncommitted = session if session.in_transaction?

@@ -38,6 +38,14 @@ module Tidings
       # @return [Array<Text>] its statements
       def self.split(script, lexer) = lexer.split(script).map { |sql| new(sql, lexer) }
 
+      # @param sql [String] a write
+      # @return [String, nil] only its verb and table, if they are certain
+      def self.target(sql)
+        return if RULES[:further_write].match?(sql)
+
+        sql.gsub(RULES[:comment], " ")[RULES[:write_target]]&.strip
+      end
+
       # @return [String]
       attr_reader :sql
 

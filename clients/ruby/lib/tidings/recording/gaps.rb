@@ -40,6 +40,21 @@ module Tidings
                     "every #{MAX_AGE_S} s; #{fix}")
       end
 
+      # Like `note_missing`, for statements that may have written.
+      #
+      # @return [void]
+      def note_lost(...)
+        @has_unknown_writes = true
+        note_missing(...)
+      end
+
+      # @param statements [Statements] all of the request
+      # @return [void]
+      def check(statements)
+        note_missing("of the limits of a recording") unless statements.complete?
+        note_lost("the table of a write is unknown") if statements.unknown_writes?
+      end
+
       # @param life_s [Numeric, nil] until the entry expires, if ever
       # @return [void]
       def note_cached_value(life_s)
@@ -51,10 +66,10 @@ module Tidings
       # @param name [String, nil] of the action
       # @return [Hash] members of the PUT
       def report(name)
-        Hooks.missing.each { |hook| note_missing("`#{hook}` does not exist", "update the gem") }
+        Hooks.missing.each { |hook| note_lost("`#{hook}` does not exist", "update the gem") }
         @faults.each { |fault| Log.warn_once("in #{name || "a request"}, #{fault}") }
         { tables: @tables.sort, max_age_s: @max_ages_s.min, cache_expires_s: @cache_expiries_s.min,
-          cache_hits:, warnings: }
+          cache_hits:, warnings:, unknown_writes: @has_unknown_writes }
       end
 
       private

@@ -12,24 +12,6 @@ module Tidings
       # The server accepts 2 MiB. The remainder is for the other members of the body.
       BYTES_MAX = (2048 - 64) * 1024
 
-      STRING = /(?:'[^']*+')++/
-      ITEM = /#{STRING}|-?\d[\d.]*+(?!\w)|\$\d+|\?/
-      # A placeholder cannot replace the string in `interval '1 day'`, or the 8 in `numeric(8)`.
-      TOKEN = %r{
-        (?<comment>--[^\n]*|/\*.*?\*/) | "[^"]*" | \bE'(?:[^'\\]|\\.|'')*+'
-        | (?<lead>\bIN\s*\()\s*#{ITEM}(?:\s*,\s*#{ITEM})*+\s*(?=\))
-        | (?<lead>(?:[=<>]|\b(?:BETWEEN|I?LIKE|LIMIT|OFFSET)\b)\s*)#{ITEM}
-        | #{STRING} | (?<lead>)(?<!\w)\$\d+
-      }imx
-
-      MYSQL_STRING = /(?:\b[BNX])?(?:'(?:[^'\\]++|\\.)*+')++/im
-      MYSQL_ITEM = /#{MYSQL_STRING}|-?\d[\d.]*+(?!\w)|\?/
-      MYSQL_TOKEN = /
-        (?<comment>#{Database::Lexer::MYSQL_COMMENT}) | `[^`]*` | "(?:[^"\\]|\\.)*+"
-        | (?<lead>\bIN\s*\()\s*#{MYSQL_ITEM}(?:\s*,\s*#{MYSQL_ITEM})*+\s*(?=\))
-        | (?<lead>(?:[=<>]|\b(?:BETWEEN|LIKE|LIMIT|OFFSET)\b)\s*)#{MYSQL_ITEM} | #{MYSQL_STRING}
-      /imx
-
       Text = Struct.new(:sql, :dialect, :connection)
 
       def initialize
@@ -40,6 +22,7 @@ module Tidings
         @rows = RowCounts.new
         @bytes = 0
         @outlines = Set.new
+        @targets = Set.new
         @is_complete = true
       end
 
@@ -47,9 +30,13 @@ module Tidings
       def empty? = @is_complete && @entries.empty?
 
       # @return [Boolean] false if a statement did not fit
-      def complete?
-        @is_complete
-      end
+      def complete? = @is_complete
+
+      # @return [Boolean, nil] true if not even the table of a write is sent
+      def unknown_writes? = @has_unknown_writes
+
+      # @return [void]
+      def note_loss = @has_unknown_writes = true
 
       # @param sql [String]
       # @param params [Array, nil] in the protocol's forms
@@ -75,6 +62,16 @@ module Tidings
         @lock.synchronize do
           entry = insert(Text.new(outline, nil, connection_index(description)), nil)
           @rows.add(entry, rows, session)
+          shrink if load > 1
+        end
+      end
+
+      # @param sql [String] a write, of which only the verb and the table are sent
+      # @param description [Hash] of its connection
+      # @return [void]
+      def add_target(sql, description)
+        @lock.synchronize do
+          insert_target(sql, connection_index(description))
           shrink if load > 1
         end
       end
@@ -111,6 +108,14 @@ module Tidings
         entry
       end
 
+      def insert_target(sql, connection)
+        return note_loss unless (target = Database::Text.target(sql))
+
+        entry = insert(Text.new(target, nil, connection), nil)
+        @targets.add(entry)
+        @rows.add(entry, nil, nil)
+      end
+
       def remove(entry)
         @entries.delete(entry)
         @rows.delete(entry)
@@ -131,10 +136,18 @@ module Tidings
           @outlines.add(form)
           insert(form, nil)
         end
-        while load > 1 && @entries.any?
-          @is_complete = false
-          remove(@entries.keys.max_by(&:bytesize))
-        end
+        evict while load > 1 && @entries.any?
+      end
+
+      # Drops the longest read, or reduces the longest write to its target. Targets go last.
+      def evict
+        @is_complete = false
+        entry, text = @entries.max_by { |json, _text| @targets.include?(json) ? 0 : json.bytesize }
+        is_write = @rows.key?(entry)
+        remove(entry)
+        return note_loss if @targets.include?(entry)
+
+        insert_target(text.sql, text.connection) if is_write
       end
 
       def forms_by_load
@@ -144,14 +157,7 @@ module Tidings
       end
 
       def outline(text)
-        count = 0
-        sql = text.sql.gsub(text.dialect == :mysql ? MYSQL_TOKEN : TOKEN) do |token|
-          next " " if Regexp.last_match(:comment)
-          next token unless (lead = Regexp.last_match(:lead))
-
-          text.dialect == :postgres ? "#{lead}$#{count += 1}" : "#{lead}?"
-        end
-        Text.new(sql, text.dialect, text.connection)
+        Text.new(Database::ReadOutline.of(text.sql, text.dialect), text.dialect, text.connection)
       end
     end
   end
