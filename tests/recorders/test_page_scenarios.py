@@ -3,14 +3,16 @@
 import json
 import re
 import time
+from urllib.parse import quote
 
 import pytest
-from applications import APPLICATIONS
-from harness import RECORD, TEAMS, replacing, running
+from applications import APPLICATIONS, ROOT
+from harness import RECORD, TEAMS, Site, replacing, running
 from waiting import wait_for
 
 TEAM = TEAMS[0]
 REFETCH = {"Tidings-Refetch": "1"}
+SESSIONS = json.loads((ROOT / "clients/session-vectors.json").read_text())
 WITH_PAGES = [application for application in APPLICATIONS if application.has_page]
 
 
@@ -115,6 +117,31 @@ def test_a_token_that_a_refetch_rotates_is_kept(site):
     sign_in(site, 7)
     pages = [site.http.get("/account/rotate", headers=sent) for sent in [{}, REFETCH, REFETCH, {}]]
     assert [page.text.split("|")[1] for page in pages] == ["1", "2", "3", "4"]
+
+
+def assigning(values: dict[str, object], removed: tuple[str, ...] = ()) -> str:
+    return f"/account/assign?json={quote(json.dumps([values, removed]))}"
+
+
+@pytest.mark.parametrize("headers", [{}, REFETCH], ids=["view", "refetch"])
+def test_only_a_replaced_value_is_a_session_write(site: Site, headers: dict[str, str]) -> None:
+    for vector in SESSIONS["writes"]:
+        site.http.cookies.clear()
+        _, first_id = site.record(assigning(vector["before"]), {})
+        assert "session_writes" not in site.proxy.body(first_id)
+        removed = tuple(vector["before"].keys() - vector["after"].keys())
+        response, recording_id = site.record(assigning(vector["after"], removed), headers)
+        body = site.proxy.body(recording_id)
+        assert sorted(body.get("session_writes", [])) == vector["session_writes"], vector
+        assert "hunter" not in json.dumps(body)
+        expected = "changed" if headers and vector["session_writes"] else None
+        assert response.headers.get("Tidings-Session") == expected, vector
+
+
+def test_a_session_that_is_saved_early_has_its_writes(site: Site) -> None:
+    site.http.get("/account/store?json=1")
+    _, recording_id = site.record("/account/store?json=2")
+    assert site.proxy.body(recording_id)["session_writes"] == ["stored"]
 
 
 def test_a_refetch_does_not_renew_the_session(site):

@@ -194,6 +194,14 @@ def test_a_refetch_saves_its_changes_but_neither_a_renewal_nor_a_consumed_flash(
     assert path.stat().st_mtime > renewed_at
 
 
+@pytest.mark.parametrize("handler", ["files", "open", "closed", "wrapped", "unwrapped"])
+def test_a_first_view_reports_a_rotated_token_beside_objects_and_references(site, handler):
+    site.http.cookies.clear()
+    for token, expected in [(1, None), (1, None), (2, ["token"])]:
+        path = f'/shop/session.php?objects&handler={handler}&set={{"token":{token}}}'
+        assert site.proxy.body(site.record(path)[1]).get("session_writes") == expected
+
+
 def test_a_refetch_does_not_weaken_strict_mode(site):
     cookie = {"Cookie": "PHPSESSID=chosen"}
     assert visit_session(site, "files", REFETCH | cookie, user=7).json()["id"] != "chosen"

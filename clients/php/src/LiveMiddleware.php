@@ -101,6 +101,9 @@ final class LiveMiddleware
 
     private static function annotate(Response $response, Visit $visit): void
     {
+        if ($visit->isRefetch && $visit->sessionWrites !== []) {
+            $response->headers->set('Tidings-Session', 'changed');
+        }
         if (!$response->isSuccessful()) {
             Script::removeTag($response);
             return;

@@ -21,6 +21,7 @@ use Tidings\Laravel\Database\CountingConnector;
 use Tidings\Laravel\Database\Listener;
 use Tidings\Laravel\Database\Sessions;
 use Tidings\Laravel\Recording\Visit;
+use Tidings\Laravel\Session\Watcher;
 use Tidings\Recording\Recorder;
 use Tidings\Recording\Recording;
 use Tidings\Recording\Store;
@@ -51,6 +52,7 @@ final class TidingsServiceProvider extends ServiceProvider
         $events->listen(RouteMatched::class, static function (RouteMatched $event): void {
             Visit::current()?->noteRoute($event->route->uri());
         });
+        $events->listen(RouteMatched::class, Watcher::attach(...));
 
         // Other providers can read for this request while they boot, before any middleware runs.
         if (!Visit::isInWorker() && $this->app->bound('request')) {

@@ -232,6 +232,13 @@ class AccountController < ActionController::Base
     render html: helpers.tidings_script + "|#{session[:number]}"
   end
 
+  def assign
+    values, removed = JSON.parse(params[:json])
+    session.update(values)
+    removed.each { |key| session.delete(key) }
+    plain
+  end
+
   def store
     render json: [session[:stored]]
     session[:stored] = JSON.parse(params[:json])

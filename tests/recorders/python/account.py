@@ -27,6 +27,11 @@ def respond(action, request, session, user):
             earlier = session.get("stored")
             session["stored"] = json.loads(query["json"])
             return json.dumps([earlier]), 200, {}
+        case "assign":
+            values, removed = json.loads(query["json"])
+            session.update(values)
+            for key in removed:
+                del session[key]
         case "document":
             token = session.setdefault("csrf_token", uuid4().hex)
             return f"<!doctype html>{query.get('head', '')}{token}", 200, {}

@@ -285,6 +285,11 @@ def account(request, action):
             earlier = session.get("stored")
             session["stored"] = json.loads(request.GET["json"])
             return JsonResponse([earlier], safe=False)
+        case "assign":
+            values, removed = json.loads(request.GET["json"])
+            session.update(values)
+            for key in removed:
+                del session[key]
         case "document":
             return HttpResponse(f"<!doctype html>{request.GET.get('head', '')}{get_token(request)}")
         case "grant":

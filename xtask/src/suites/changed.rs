@@ -70,6 +70,7 @@ const RULES: &[Rule] = &[
     ("clients/python/", "python"),
     ("clients/recorder-rules.json", "js python recorders"),
     ("clients/ruby/", "recorders:rails"),
+    ("clients/session-vectors.json", "recorders"),
     ("clients/settings-vectors.json", "js python recorders"),
     ("clients/sql-vectors.json", "js python recorders"),
     ("clients/subscriber-scripts.json", "client js python"),

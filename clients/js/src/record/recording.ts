@@ -34,6 +34,8 @@ export class Recording {
   /** True once the request has started something whose writes would not be in `writes`. */
   mayHaveHiddenWrites = false;
   hasChangedSession: () => boolean = () => false;
+  /** Returns the keys of the session whose values the request has replaced. */
+  findSessionWrites: () => string[] = () => [];
   /** True once the request has passed work to another thread or process. */
   hasDelegated = false;
   /** True if the application has called `follow`, and so has named what is invisible. */
@@ -91,12 +93,14 @@ export class Recording {
           "pass the tables that it reads to `follow`, or `[]` if there are none",
       );
     }
+    const sessionWrites = this.findSessionWrites();
     return this.statements.encode({
       name,
       refetch: this.isRefetch || undefined,
       duration_ms: Math.max(1, Math.round(durationMs)),
       tables: this.#tables.size > 0 ? [...this.#tables].sort() : undefined,
       max_age_s: this.#maxAgeS,
+      session_writes: sessionWrites.length > 0 ? sessionWrites : undefined,
       cache_hits: this.cacheHits || undefined,
       cache_expires_s: this.cacheExpiresS,
     });

@@ -142,6 +142,12 @@ async function accountRoutes(express) {
       session.stored = JSON.parse(query.json);
       response.json([earlier]);
     })
+    .get("/assign", ({ session, query }, response) => {
+      const [values, removed] = JSON.parse(query.json);
+      Object.assign(session, values);
+      for (const key of removed) delete session[key];
+      response.send(scriptTag());
+    })
     .get("/document", ({ session, query }, response) => {
       session.csrfToken ??= crypto.randomUUID();
       response.send(`<!doctype html>${query.head ?? ""}${session.csrfToken}`);

@@ -54,7 +54,7 @@ final class Exchange
         if ($this->visit === null || !Headers::isSuccessful()) {
             return '';
         }
-        $this->visit->hasTag = true;
+        $this->visit->noteTag();
         $path = $this->entryPath ?? $this->request->entryPath();
         return Html::tag(
             $this->visit->id(),

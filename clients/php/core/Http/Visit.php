@@ -52,6 +52,7 @@ final class Visit extends Recording
         if ($isRequested || $request->expectsPage()) {
             $replaced = $request->header('Tidings-Record');
             $this->guarded(fn () => $this->post($this->recorder, $request->route(), $replaced));
+            $this->guarded($this->session->readAhead(...));
         }
         if (Observer::$hasMissedWrite) {
             $this->gaps->noteLost('a write ran before Tidings\Live::start()', 'call that earlier');
@@ -78,7 +79,17 @@ final class Visit extends Recording
 
     public function start(): bool
     {
-        return !$this->isPaused && $this->id() !== Recorder::PLACEHOLDER;
+        $isRecording = !$this->isPaused && $this->id() !== Recorder::PLACEHOLDER;
+        if ($isRecording) {
+            $this->guarded($this->session->look(...));
+        }
+        return $isRecording;
+    }
+
+    public function noteTag(): void
+    {
+        $this->hasTag = true;
+        $this->start();
     }
 
     /** Takes a hit in a page or fragment cache. True if the entry must be ignored. */
@@ -132,6 +143,10 @@ final class Visit extends Recording
             header('Cache-Control: no-store');
             header_remove('Expires');
             $this->session->filterCookies($this->request->cookies);
+            $this->guarded($this->compareSession(...));
+            if ($this->sessionWrites !== []) {
+                header('Tidings-Session: changed');
+            }
         }
         // Without a buffer, the doctype is sent before the tag is rendered.
         $mayGetTag = !$this->isFinishing && !$this->request->asksForRecording() && $this->start()
@@ -139,6 +154,11 @@ final class Visit extends Recording
         if ($mayGetTag || $this->isLive()) {
             $this->nameRecording();
         }
+    }
+
+    private function compareSession(): void
+    {
+        $this->sessionWrites = $this->session->replacedKeys();
     }
 
     private function nameRecording(): void
@@ -180,6 +200,7 @@ final class Visit extends Recording
         if (!headers_sent()) {
             $this->setHeaders();
         }
+        $this->guarded($this->compareSession(...));
         // A save handler can run statements, and the user's next request should not wait for us.
         NativeSession::close();
         if ($this->id() === Recorder::PLACEHOLDER) {

@@ -12,6 +12,8 @@ abstract class Recording
 {
     public bool $hasTag = false;
     public bool $hasWritten = false;
+    /** @var list<string> The keys of the session whose values the request has replaced. */
+    public array $sessionWrites = [];
     public readonly Statements $statements;
     public readonly OwnLayer $ownLayer;
 
@@ -96,6 +98,7 @@ abstract class Recording
             'name' => $route,
             'duration_ms' => max(1, (int) round((microtime(true) - $startedAt) * 1000)),
             'refetch' => $this->isRefetch,
+            'session_writes' => $this->sessionWrites,
             ...$this->gaps->report($this->store, $route ?? 'a request'),
         ]));
     }

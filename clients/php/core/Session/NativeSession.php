@@ -13,6 +13,10 @@ use Tidings\Http\Headers;
 final class NativeSession
 {
     private ?SaveHandler $handler = null;
+    /** The session as the request has found it, once that is known. */
+    private ?array $loaded = null;
+    /** @var array<string, ?string> The file that the cookie named at the start, by its ID. */
+    private array $files = [];
 
     /** @param Closure(Closure): mixed $unrecorded Runs each call of a save handler. */
     public function __construct(
@@ -56,6 +60,41 @@ final class NativeSession
     public function isUnwatched(): bool
     {
         return isset($_SESSION) && self::id() !== '' && !$this->handler?->hasRead(self::id());
+    }
+
+    /** Reads the file ahead, for a session that is saved before the first call of `look`. */
+    public function readAhead(): void
+    {
+        $id = extension_loaded('session') ? $_COOKIE[session_name()] ?? null : null;
+        if (is_string($id)) {
+            $this->files[$id] = StoredData::readFile($id);
+        }
+    }
+
+    /**
+     * Notes the loaded session, if there is one by now. PHP has no hook for that except the save
+     * handler, which a first view keeps. Without a file, earlier changes are missed.
+     */
+    public function look(): void
+    {
+        if ($this->loaded !== null || empty($_SESSION) || self::id() === '') {
+            return;
+        }
+        // An open session is locked, so no other request has changed its file.
+        $text = $this->handler?->loaded
+            ?? (self::isOpen() ? StoredData::readFile(self::id()) : null)
+            ?? $this->files[self::id()] ?? null;
+        // Serialising an object can run a statement, which calls this again.
+        $this->loaded = [];
+        $this->loaded = ($text === null ? null : StoredData::decode($text))
+            ?? StoredData::present();
+    }
+
+    /** @return list<string> The member `session_writes`. */
+    public function replacedKeys(): array
+    {
+        $this->look();
+        return $this->loaded ? Times::replacedKeys($this->loaded, StoredData::present()) : [];
     }
 
     public function mayHaveChanged(): bool

@@ -23,6 +23,8 @@ final class SaveHandler implements
     SessionUpdateTimestampHandlerInterface
 {
     public bool $hasWritten = false;
+    /** The data that was read first. */
+    public ?string $loaded = null;
 
     /** @var array<string, string> The data that was last read or written, by ID. */
     private array $stored = [];
@@ -64,6 +66,7 @@ final class SaveHandler implements
     {
         $data = $this->call('read', $id);
         $this->stored[$id] = is_string($data) ? $data : '';
+        $this->loaded ??= $this->stored[$id];
         return is_string($data) ? $data : false;
     }
 

@@ -5,6 +5,7 @@ declare(strict_types=1);
 namespace Tidings\Session;
 
 use DateTimeInterface;
+use Tidings\Rules;
 
 /** Recognises the stamps by which an application keeps its own idle timeout. */
 final class Times
@@ -40,6 +41,23 @@ final class Times
             }
         }
         return true;
+    }
+
+    /** Returns such a copy of each value of a session, except null. */
+    public static function copies(array $data): array
+    {
+        $isSet = static fn (mixed $value): bool => $value !== null;
+        return array_map(self::comparable(...), array_filter($data, $isSet));
+    }
+
+    /** @return list<string> The member `session_writes`, given two results of `copies`. */
+    public static function replacedKeys(array $before, array $after): array
+    {
+        $isReplaced = static fn (string $key): bool => !Rules::matches('activity_key', $key)
+            && !Rules::matches('bookkeeping_key', $key)
+            && !self::isSameOrLater($before[$key], $after[$key], $key);
+        $keys = array_map(strval(...), array_keys(array_intersect_key($before, $after)));
+        return array_values(array_filter($keys, $isReplaced));
     }
 
     /** Returns NAN unless the value is the ISO text of a time, or a Unix time in s or ms. */

@@ -154,6 +154,13 @@ Route::prefix('account')->middleware(StartSession::class)->group(static function
         session()->put('stored', json_decode(request('json'), true));
         return [$earlier];
     });
+    app()->instance('assign', static function (Request $request, Closure $next): mixed {
+        [$values, $removed] = json_decode($request->query('json'), true);
+        session()->put($values);
+        session()->forget($removed);
+        return $next($request);
+    });
+    Route::get('assign', $tag)->middleware('assign');
     Route::get('stamp', static fn (): array => [session('seen'), session()->put('seen', now())]);
     Route::get('document', static fn (): string
         => '<!doctype html>' . request('head') . csrf_token());

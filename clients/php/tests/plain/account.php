@@ -8,6 +8,10 @@ use Tidings\Live;
 
 return static function (string $action): mixed {
     session_start();
+    if ($action === 'assign') {
+        [$values, $removed] = json_decode($_GET['json'], true);
+        $_SESSION = array_diff_key($values + $_SESSION, array_flip($removed));
+    }
     $tag = Live::script(user: $_SESSION['user'] ?? null);
     $token = static fn (): string => $_SESSION['csrf'] ??= bin2hex(random_bytes(8));
     $isForged = ($_SERVER['HTTP_X_CSRF_TOKEN'] ?? '') !== ($_SESSION['csrf'] ?? null);

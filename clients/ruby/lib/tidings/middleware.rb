@@ -86,7 +86,7 @@ module Tidings
       status, headers, body = Context.with(visit) { @app.call(request.env) }
       headers = Headers[headers.to_hash]
       visit.note_response(headers)
-      mark_refetch(request, headers) if visit.refetch?
+      mark_refetch(request, headers, visit) if visit.refetch?
       is_successful = (200..299).cover?(status.to_i)
       return [status, headers, visit.page? ? Script.remove_tag(body) : body] unless is_successful
 
@@ -105,7 +105,8 @@ module Tidings
       request.env["rack-cache.force-pass"] = true if @has_rack_cache && visit.permitted?
     end
 
-    def mark_refetch(request, headers)
+    def mark_refetch(request, headers, visit)
+      headers["Tidings-Session"] = "changed" if visit.session_writes.any?
       headers["Tidings-Recorder"] = "1"
       return unless Tidings.refetch?(request)
 

@@ -37,6 +37,9 @@ module Tidings
       @lock = Mutex.new
     end
 
+    # @return [Array<String>] the keys of the session whose values it has replaced
+    def session_writes = @session_writes ||= []
+
     # @return [Boolean]
     def refetch? = @is_refetch
 
@@ -132,7 +135,7 @@ module Tidings
 
       note_gaps
       members = { name: @name, duration_ms: now_ms - @started_at_ms, refetch: refetch?,
-                  **gaps.report(@name) }.compact
+                  session_writes: session_writes.presence, **gaps.report(@name) }.compact
       Recording::Recorder.current.finish(id, @name) { statements.encode(members) }
     end
 

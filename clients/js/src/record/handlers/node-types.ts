@@ -60,18 +60,28 @@ export function wrap<Name extends string>(
   target[name] = (...args) => replacement(original, args);
 }
 
+/** The listeners of each observed property, by its getter. */
+const observers = new WeakMap<object, (() => void)[]>();
+
 /** Calls `onAssigned` now, and after each assignment of the property. */
 export function observe<Target>(target: Target, name: keyof Target, onAssigned: () => void): void {
   onAssigned();
-  if (Object.getOwnPropertyDescriptor(target, name)?.get) return;
+  const getter = Object.getOwnPropertyDescriptor(target, name)?.get;
+  if (getter) {
+    observers.get(getter)?.push(onAssigned);
+    return;
+  }
   let value = target[name];
+  const get = () => value;
+  const listeners = [onAssigned];
+  observers.set(get, listeners);
   Object.defineProperty(target, name, {
     configurable: true,
     enumerable: target !== globalThis,
-    get: () => value,
+    get,
     set(assigned) {
       value = assigned;
-      onAssigned();
+      for (const listener of listeners) listener();
     },
   });
 }

@@ -20,7 +20,7 @@ import { NEXT_META, type NodeRequest, type NodeResponse, SCOPE, wrap } from "./n
 import { asksForLoader, serveLoader, templatePages } from "./pages.js";
 import { markReload } from "./reload.js";
 import { excludingSetting, mayReportWrites, type Paths, unlistedRequests } from "./routes.js";
-import { protectSessions } from "./session-middleware.js";
+import { protectSessions, watchSession } from "./session-middleware.js";
 import { applySpareCookies } from "./spare-cookie.js";
 import { observeUser } from "./user.js";
 import { isSuccess, type RecordOptions, Visit } from "./visit.js";
@@ -189,6 +189,7 @@ async function record(
   });
   if (hasWritingMethod(request)) reportBeforeHeaders(scope, request, response);
   if (asksForRecording(request)) observeBody(response, visit);
+  scope.recording.findSessionWrites = watchSession(request);
   if (scope.recording.isRefetch) cookieRules = protectSessions(request, response);
   else if (header(request, "hx-request"))
     scope.recording.hasChangedSession = observeSession(request);

@@ -7,6 +7,7 @@
  *     saved         { token: 2, flash: { info: ["Saved"] } }
  */
 
+import { RULES } from "../rules.js";
 import { type CookieRule, cookiesOf, type SessionRule } from "./cookies.js";
 import { header } from "./headers.js";
 import { type NodeRequest, type NodeResponse, observe, wrap } from "./node-types.js";
@@ -14,8 +15,7 @@ import { isReload } from "./reload.js";
 import { asSpare } from "./spare-cookie.js";
 import { isSameOrLater } from "./times.js";
 
-/** The manual of cookie-session renews a session with `nowInMinutes`. */
-const SUPPRESSED_KEY = /^(?:cookie|flash|nowInMinutes|last_?(?:seen|active|activity)(?:_?at)?)$/i;
+const SUPPRESSED_KEY = new RegExp(`^(?:cookie|flash)$|${RULES.activity_key.source}`, "i");
 const CSRF_KEY = /[cx]srf/i;
 const USER_KEY = /^(?:(?:current_?)?(?:user|account)(?:_?id|name)?|uid)$/i;
 
@@ -35,6 +35,38 @@ interface Store {
 
 export function protectSessions(request: NodeRequest, response: NodeResponse): SessionRule[] {
   return [protectStoredSession(request, response), protectCookieSession(request, response)];
+}
+
+/** The result returns the member `session_writes`. */
+export function watchSession(request: NodeRequest): () => string[] {
+  let loaded: Data | undefined;
+  // Other session libraries skip a request that already has the property `session`.
+  observe(request, "sessionStore", () => {
+    if (!request.sessionStore) return;
+    observe(request, "session", () => {
+      if (request.session) loaded ??= snapshot(request.session);
+    });
+  });
+  return () => {
+    const name = request.sessionOptions && (request.sessionOptions.name ?? "session");
+    const before = name ? decodeSession(cookiesOf(request).get(name)) : loaded;
+    try {
+      return before ? replacedKeys(before, snapshot(request.session ?? {})) : [];
+    } catch {
+      // Such a session cannot be saved either: it has no JSON, or its cookie is invalid.
+      return [];
+    }
+  };
+}
+
+function replacedKeys(before: Data, after: Data): string[] {
+  return Object.keys(before).filter(
+    (key) =>
+      [before[key], after[key]].every((value) => value !== undefined && value !== null) &&
+      !RULES.activity_key.test(key) &&
+      !RULES.bookkeeping_key.test(key) &&
+      !isSameOrLater(before[key], after[key], key),
+  );
 }
 
 function protectStoredSession(request: NodeRequest, response: NodeResponse): SessionRule {

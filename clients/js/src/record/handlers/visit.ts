@@ -104,6 +104,7 @@ export class Visit {
     const { recording } = this.scope;
     if (recording.isRefetch) {
       headers.set("Tidings-Recorder", "1");
+      if (recording.findSessionWrites().length > 0) headers.set("Tidings-Session", "changed");
       // This includes the login page to which a refetch is redirected.
       removeRenewals(this.#cookies, headers, cookieRules, recording);
     }

@@ -21,6 +21,7 @@ from ..recording.visit import (
     RECORDER_HEADER,
     REQUEST_HEADERS,
     RESPONSE_HEADER,
+    SESSION_HEADER,
     WROTE_HEADER,
     has_our_headers,
     wsgi_header,
@@ -32,7 +33,7 @@ from .configuration import setting
 from .database import observe_statements
 from .script import loader_path, loader_response, remove_tag, remove_user, response_content
 from .visit import Visit, current_visit
-from .writes import has_changed_session, observe_session
+from .writes import has_changed_session, observe_session, observe_session_store
 
 
 class LiveMiddleware:
@@ -90,6 +91,7 @@ class LiveMiddleware:
         is_off = is_off_for_tests(hasattr(imported("django.core.mail"), "outbox"), setting)
         is_offline = is_off and not has_our_headers(header)
         observe_workers()
+        observe_session_store()
         is_reload = request.method == "GET" and mark_reload(request.META)
         visit = Visit(request, OFFLINE if is_offline else self._recorder, self._pages)
         if visit.is_refetch:
@@ -132,8 +134,11 @@ def _annotate(request: Any, response: Any, visit: Visit | None) -> Any:
         response[RECORDER_HEADER] = "1"
     # A refetch must lack the user if its first view does.
     is_public = is_shareable(response.get("Cache-Control", ""))
+    visit.compare_session()
     if visit.is_refetch:
         refetch.complete(request, response)
+        if visit.session_writes:
+            response[SESSION_HEADER] = "changed"
     if not 200 <= response.status_code < 300:
         visit.is_over = True
         if visit.has_tag:

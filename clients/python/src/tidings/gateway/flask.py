@@ -58,6 +58,9 @@ def _prepare(app: Any, **_extra: Any) -> None:
     flask = sys.modules["flask"]
     visit.route = getattr(flask.request.url_rule, "rule", None)
     observe_caches(app)
+    if visit.needs_start:
+        session = _session()
+        visit.watch_session(session, lambda: session)
     if visit.is_htmx or visit.is_refetch:
         hook(app.session_interface.__class__, "save_session", _save_session)
     if visit.is_htmx:

@@ -45,7 +45,7 @@ def observe_sessions() -> None:
 async def _guard_session(call: Any, middleware: Any, scope: Any, receive: Any, send: Any) -> None:
     """Runs around `SessionMiddleware`, and skips its cookie if a refetch has only renewed it."""
     visit = current_visit()
-    if not (visit and visit.is_refetch and scope["type"] == "http"):
+    if not (visit and visit.needs_start and scope["type"] == "http"):
         await call(middleware, scope, receive, send)
         return
     prefix = f"{middleware.session_cookie}="
@@ -53,6 +53,10 @@ async def _guard_session(call: Any, middleware: Any, scope: Any, receive: Any, s
     has_cookie = any(cookie.strip().startswith(prefix) for cookie in cookies)
 
     async def app(scope: Any, receive: Any, send_with_cookie: Any) -> None:
+        visit.watch_session(scope["session"], lambda: scope["session"])
+        if not visit.is_refetch:
+            await middleware.app(scope, receive, send_with_cookie)
+            return
         is_dead = has_cookie and not scope["session"]
         initial = InitialSession(scope["session"], is_dead=is_dead, is_reload=visit.is_reload)
 

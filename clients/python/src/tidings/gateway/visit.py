@@ -115,11 +115,14 @@ class Visit(recording.Visit):
         """Returns the headers to send. Afterwards, `is_over` is true if the body is irrelevant."""
         # A refetch must lack the user if its first view does.
         self._is_shareable = is_shareable(header(headers, "cache-control"))
+        self.compare_session()
         if self.is_refetch:
             headers = _without(headers, "cache-control", "expires", RECORDER_HEADER.lower())
             headers = [pair for pair in headers if not self._renews_cookie(*pair)]
             headers = [(name, self._as_spare(name, value)) for name, value in headers]
             headers += [("Cache-Control", "no-store"), (RECORDER_HEADER, "1")]
+            if self.session_writes:
+                headers.append((recording.SESSION_HEADER, "changed"))
         self.is_html = "html" in header(headers, "content-type")
         if not 200 <= status < 300:
             self.is_over = True

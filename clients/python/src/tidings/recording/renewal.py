@@ -21,11 +21,8 @@ from math import nan
 from time import time
 from typing import Any
 
-# Those of django-session-timeout, django-session-security and django-auto-logout, and usual names.
-_ACTIVITY_KEY = re.compile(
-    "_session_init_timestamp_|_session_security|django_auto_logout_last_request"
-    "|_?last_?(active|activity|seen)(_at|_time)?"
-)
+from .rules import RULES
+
 # A time under any other key can be a cooldown, which a header must not lift.
 _STAMP_KEY = re.compile(
     "(?i)activ|seen|idle|touch|access|visit|last_?request|expir|timeout|^(atime|exp|iat|nbf)$"
@@ -38,15 +35,30 @@ _TIME_DISTANCE_MAX_S = 400 * 24 * 3600
 
 
 class InitialSession:
-    """A session as a refetch has loaded it."""
+    """A session as a request has loaded it."""
 
-    def __init__(self, data: Mapping[str, Any], *, is_dead: bool, is_reload: bool) -> None:
+    def __init__(
+        self, data: Mapping[str, Any], *, is_dead: bool = False, is_reload: bool = False
+    ) -> None:
         """`is_dead` is true if the request has a cookie, but its session is gone or invalid."""
         self.is_dead = is_dead
         self.needs_spare_cookie = False
         self._is_reload = is_reload
         self._values = dict(data)
-        self._copy = _comparable(data)
+        self._copy = {key: _comparable(value) for key, value in data.items()}
+
+    def replaced_keys(self, data: Mapping[str, Any]) -> list[str]:
+        """Returns the member `session_writes`, given the session's present data."""
+        return [
+            str(key)
+            for key, value in data.items()
+            if value is not None
+            and self._values.get(key) is not None
+            and not any(
+                RULES[name].search(str(key)) for name in ("activity_key", "bookkeeping_key")
+            )
+            and not _is_same_or_later(self._copy[key], _comparable(value), str(key))
+        ]
 
     def undo_renewal(self, data: MutableMapping[str, Any]) -> bool:
         """Resets the stamps in `data`. True if what remains must be saved."""
@@ -77,7 +89,7 @@ def _is_renewed(key: str, initial: object, value: object) -> bool:
     # Django stores a fixed end in ISO format. An earlier one is no renewal.
     if key == "_session_expiry":
         return isinstance(initial, str) and isinstance(value, str) and value > initial
-    return bool(_ACTIVITY_KEY.fullmatch(key)) and value != initial
+    return bool(RULES["activity_key"].search(key)) and value != initial
 
 
 def _comparable(value: object) -> object:

@@ -13,11 +13,13 @@ from .content import TAG, Content, content_of
 from .context import current, working_for
 from .page_cache import personal_cookies
 from .recorder import PLACEHOLDER, Recorder, Started, warn_once
+from .renewal import InitialSession
 from .sessions import forget_descriptions
 from .statements import Statements
 
 RESPONSE_HEADER = "Tidings-Recording"
 RECORDER_HEADER = "Tidings-Recorder"
+SESSION_HEADER = "Tidings-Session"
 WROTE_HEADER = "Tidings-Wrote"
 REQUEST_HEADERS = ("Tidings-Record", "Tidings-Refetch")
 NAME_CHARS_MAX = 200
@@ -51,6 +53,8 @@ class Visit:
         self.is_from_page_cache = False
         self.has_written = False
         self.initial_session: str | None = None
+        self.session_writes: list[str] = []
+        self._find_session_writes: Callable[[], list[str]] | None = None
         self.is_over = False
         self._send_recording: Callable[[], None] | None = None
         self.statements = Statements()
@@ -106,6 +110,17 @@ class Visit:
     def takes_writes(self) -> bool:
         """True until the recording is sent, which can be after the response."""
         return not self.is_over or self._send_recording is not None
+
+    def watch_session(self, loaded: object, present: Callable[[], object]) -> None:
+        """Takes the data of the request's session. Only the first call counts."""
+        if self._find_session_writes is None:
+            initial = InitialSession(_data_of(loaded))
+            self._find_session_writes = lambda: initial.replaced_keys(_data_of(present()))
+
+    def compare_session(self) -> None:
+        """Sets `session_writes`. Frameworks save the session just before the headers are sent."""
+        if self._find_session_writes:
+            self.session_writes = self._find_session_writes()
 
     def limit_age(self, max_age_s: int) -> None:
         self._max_age_s = min(max_age_s, self._max_age_s or max_age_s)
@@ -265,10 +280,16 @@ class Visit:
             "cache_expires_s": min(self._cache_expiries_s, default=None),
             "cache_hits": may_use_permit and self.cache_hits,
             "refetch": self.is_refetch,
+            "session_writes": self.session_writes,
             "unknown_writes": self.statements.has_unknown_writes or bool(hooks.missing),
             "warnings": sorted(self._warnings)[:_WARNINGS_MAX],
         }
         return self.statements.encode({key: value for key, value in members.items() if value})
+
+
+def _data_of(session: object) -> dict[str, Any]:
+    """The session's own methods would add `Vary: Cookie`."""
+    return dict(dict.items(session)) if isinstance(session, dict) else {}
 
 
 def wsgi_header(environ: dict[str, Any], name: str) -> str:

@@ -43,6 +43,15 @@ module Tidings
         changed_keys(session).all? { |key| Times.same_or_later?(@values[key], values[key], key) }
       end
 
+      # @param session [#to_hash]
+      # @return [Array<String>] the member `session_writes`
+      def replaced_keys(session)
+        values = comparable(session.to_hash).compact
+        keys = values.keys & @values.compact.keys
+        keys.grep_v(RULES[:activity_key]).grep_v(RULES[:bookkeeping_key])
+            .reject { |key| Times.same_or_later?(@values[key], values[key], key) }
+      end
+
       # Puts back the pending messages, beside any new ones.
       #
       # @return [void]

@@ -93,10 +93,13 @@ module Tidings
       # @return [void]
       def commit_session(request, _response)
         visit = Context.visit
-        return super unless visit&.requested?
+        return super unless visit
 
         snapshot = Sessions.snapshots(request)[self]
-        visit.has_written ||= snapshot&.data_changed?(request.session)
+        if snapshot
+          visit.has_written ||= snapshot.data_changed?(request.session)
+          visit.session_writes.concat(snapshot.replaced_keys(request.session))
+        end
         return super unless visit.refetch?
 
         super if Sessions.reconcile(snapshot, request, key) { load_session(request) }
@@ -107,7 +110,7 @@ module Tidings
     module Loading
       # @return [Array] the session's ID and data
       def load_session(request)
-        return super unless Context.visit&.requested?
+        return super unless Context.visit
 
         sent_id = request.session.id
         super.tap do |id, data|

@@ -35,6 +35,10 @@ if ($kind !== 'open') {
 }
 echo json_encode(['id' => session_id(), 'data' => $_SESSION]);
 $_SESSION = array_filter(json_decode($_GET['set'] ?? '{}', true) + $_SESSION);
+if (isset($_GET['objects'])) {
+    $_SESSION['cart'] ??= new ArrayObject([new DateTime(), 'a|b";}']);
+    $_SESSION['alias'] = $_SESSION['cart'];
+}
 if ($kind === 'closed') {
     session_write_close();
 }
