@@ -82,6 +82,25 @@ def test_only_a_navigation_with_the_cookie_is_a_reload(site):
         assert ("Tidings-Recorder" in response.headers) == is_reload
 
 
+def test_a_reload_that_names_its_url_marks_no_other_visit(site: Site) -> None:
+    for reloaded, visited, is_reload in [
+        ("/account/plain", "/account/plain", True),
+        ("/account/plain?a=%C3%A9+b%25&c=?", "/account/plain?a=%c3%a9+b%25&c=%3F", True),
+        ("/caf%C3%A9%20+", "/caf%C3%A9%20+", True),
+        ("/prefix/account/plain?a", "/account/plain?a", True),
+        ("/", "/", True),
+        ("/", "/account/plain", False),
+        ("/account/", "/", False),
+        ("/account/plain?a=1", "/account/plain?a=2", False),
+        ("/?next=/account/plain", "/account/plain", False),
+        ("/%ff%", "/account/plain", False),
+    ]:
+        cookie = f"tidings-reload=1; tidings-reload-url={quote(reloaded, safe='')}"
+        response = site.http.get(visited, headers={"Cookie": cookie})
+        assert not response.is_server_error
+        assert ("Tidings-Recorder" in response.headers) == is_reload, (reloaded, visited)
+
+
 @pytest.mark.parametrize("has_session", [False, True])
 def test_a_reload_saves_the_session_only_for_a_new_csrf_token(site, has_session):
     if has_session:

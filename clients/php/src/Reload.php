@@ -5,6 +5,7 @@ declare(strict_types=1);
 namespace Tidings\Laravel;
 
 use Illuminate\Http\Request;
+use Tidings\Http\Request as PlainRequest;
 
 /** A reload by the page's script counts as a refetch, but can send only a cookie. */
 final class Reload
@@ -19,7 +20,9 @@ final class Reload
             ? str_contains($request->headers->get('Accept', ''), 'text/html')
             : $mode === 'navigate';
         $isGet = $request->getRealMethod() === 'GET';
-        if ($isGet && $isNavigation && $request->cookie('tidings-reload') === '1') {
+        $isReload = $isGet && $isNavigation && $request->cookie('tidings-reload') === '1'
+            && PlainRequest::isReloadedUrl($request->cookies->all(), $request->getRequestUri());
+        if ($isReload) {
             $request->attributes->set(self::ATTRIBUTE, true);
             $request->headers->set('Tidings-Refetch', '1');
             $request->server->set('HTTP_TIDINGS_REFETCH', '1');

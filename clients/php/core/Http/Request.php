@@ -75,7 +75,24 @@ final class Request
         $mode = $this->header('Sec-Fetch-Mode');
         $isNavigation = $mode === null ? $this->acceptsHtml() : $mode === 'navigate';
         $hasCookie = ($this->cookies['tidings-reload'] ?? null) === '1';
-        return $this->method === 'GET' && $isNavigation && $hasCookie;
+        return $this->method === 'GET' && $isNavigation && $hasCookie
+            && self::isReloadedUrl($this->cookies, $this->server['REQUEST_URI'] ?? '/');
+    }
+
+    /** False if the page that reloads has named another URL than this path and query. */
+    public static function isReloadedUrl(array $cookies, string $target): bool
+    {
+        $reloaded = $cookies['tidings-reload-url'] ?? '';
+        if (!is_string($reloaded) || $reloaded === '') {
+            return true;
+        }
+        $decode = static fn (string $url): array
+            => array_map(rawurldecode(...), explode('?', $url, 2) + ['', '']);
+        [$reloadedPath, $reloadedQuery] = $decode($reloaded);
+        [$path, $query] = $decode($target);
+        // A proxy can have removed a prefix.
+        return $reloadedQuery === $query
+            && ($path === '/' ? $reloadedPath === '/' : str_ends_with($reloadedPath, $path));
     }
 
     public function claimsRefetch(): bool

@@ -92,8 +92,9 @@ class LiveMiddleware:
             return
         observe_sessions()
         observe_workers()
-        reload_headers = map(header, ("cookie", "sec-fetch-mode", "accept"))
-        is_reloading = scope["method"] == "GET" and is_reload(*reload_headers)
+        query = scope.get("query_string", b"").decode("latin-1")
+        full_path = _application_root(scope) + path
+        is_reloading = scope["method"] == "GET" and is_reload(header, full_path, query)
         if is_reloading and not header("tidings-refetch"):
             scope["headers"] = [*scope["headers"], (b"tidings-refetch", b"1")]
         recorder = OFFLINE if is_off and not has_our_headers(header) else self._recorder

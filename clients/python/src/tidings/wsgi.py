@@ -80,7 +80,8 @@ class LiveMiddleware:
             return self.app(environ, start_response)
         observe_workers()
         recorder = OFFLINE if is_off else self._recorder
-        is_reload = method == "GET" and mark_reload(environ)
+        full_path = _text(environ.get("SCRIPT_NAME", "")) + path
+        is_reload = method == "GET" and mark_reload(environ, full_path)
         visit = _Visit(recorder, self._routes, self._is_followed, path, header, is_reload)
         visit.attach(self, environ, start_response)
         if visit.needs_start:

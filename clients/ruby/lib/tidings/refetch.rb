@@ -7,6 +7,7 @@ module Tidings
     IS_IGNORED = "tidings.is_ignored"
     IS_POST_READ = "tidings.is_post_read"
     RELOAD_COOKIE = /(\A|[;,])\s*tidings-reload=1\s*([;,]|\z)/
+    URL_COOKIE = /(?:\A|[;,])\s*tidings-reload-url=([^;,\s]+)/
 
     # A reload by the page's script counts as a refetch, but can send only a cookie.
     #
@@ -17,8 +18,22 @@ module Tidings
       is_navigation = mode ? mode == "navigate" : env["HTTP_ACCEPT"].to_s.include?("text/html")
       return unless is_navigation && RELOAD_COOKIE.match?(env["HTTP_COOKIE"].to_s.b)
 
-      env.update("HTTP_TIDINGS_REFETCH" => "1", IS_RELOAD => true)
+      env.update("HTTP_TIDINGS_REFETCH" => "1", IS_RELOAD => true) if reloaded_url?(env)
     end
+
+    # @param env [Hash]
+    # @return [Boolean] false if the page has named another URL
+    def self.reloaded_url?(env)
+      return true unless (url = env["HTTP_COOKIE"].b[URL_COOKIE, 1])
+
+      reloaded_path, _mark, query = decode(url).partition("?").map { |part| decode(part) }
+      path = decode(Rack::Request.new(env).path)
+      # A proxy can have removed a prefix.
+      is_same_path = reloaded_path == path || (path.size > 1 && reloaded_path.end_with?(path))
+      is_same_path && query == decode(env["QUERY_STRING"].to_s)
+    end
+
+    def self.decode(text) = Rack::Utils.unescape_path(text.b).b
 
     # @param request [ActionDispatch::Request]
     # @return [void]
@@ -82,6 +97,6 @@ module Tidings
       # The application's serializer can raise any error.
       nil
     end
-    private_class_method :repeats?, :received?, :unseal
+    private_class_method :reloaded_url?, :decode, :repeats?, :received?, :unseal
   end
 end

@@ -92,7 +92,7 @@ class LiveMiddleware:
         is_offline = is_off and not has_our_headers(header)
         observe_workers()
         observe_session_store()
-        is_reload = request.method == "GET" and mark_reload(request.META)
+        is_reload = request.method == "GET" and mark_reload(request.META, request.path)
         visit = Visit(request, OFFLINE if is_offline else self._recorder, self._pages)
         if visit.is_refetch:
             refetch.prepare(request, is_reload)

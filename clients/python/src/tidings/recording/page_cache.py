@@ -7,7 +7,7 @@ from .recorder import PLACEHOLDER
 
 # Our own, and those of analytics and CDNs: Google, Meta, Hotjar, Matomo and Cloudflare.
 _IMPERSONAL_COOKIE = re.compile(
-    r"tidings-reload|_ga(_\w+)?|_gat(_.+)?|_gid|_gcl_\w+|__utm\w|_fb[cp]|_hj\w+|_pk_.+"
+    r"tidings-reload(-url)?|_ga(_\w+)?|_gat(_.+)?|_gid|_gcl_\w+|__utm\w|_fb[cp]|_hj\w+|_pk_.+"
     r"|__cf_bm|_cfuvid|cf_clearance"
 )
 
