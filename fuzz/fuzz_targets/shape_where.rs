@@ -36,6 +36,7 @@ fuzz_target!(|input: &str| {
         type_name: format!("{kind:?}").replace("Array", "text"),
         is_nullable: true,
         is_captured: true,
+        is_set_on_update: false,
         comparison: Comparison::Order,
         collation: None,
     });

@@ -51,6 +51,7 @@ impl Database for Synthetic {
             type_name: String::new(),
             is_nullable: false,
             is_captured: true,
+            is_set_on_update: false,
             comparison: Comparison::Order,
             collation: None,
         });

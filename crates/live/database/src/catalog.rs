@@ -158,6 +158,8 @@ pub struct Column {
     pub is_nullable: bool,
     /// False if changes lack its value, as for a generated column in Postgres.
     pub is_captured: bool,
+    /// True if every update of its row sets it, as MySQL's `ON UPDATE CURRENT_TIMESTAMP` does.
+    pub is_set_on_update: bool,
     /// How far the database's comparison agrees with that of [`Value`](crate::Value).
     pub comparison: Comparison,
     /// Its collation in SQL, if that makes different strings equal.

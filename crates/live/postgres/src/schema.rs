@@ -444,6 +444,7 @@ fn column(row: &Row) -> Column {
         type_name: row.text(9).to_owned(),
         is_nullable: !row.flag(5),
         is_captured: row.flag(6),
+        is_set_on_update: false,
         comparison: comparison.min(collation),
         collation: row.optional_text(10),
     }

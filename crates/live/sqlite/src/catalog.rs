@@ -67,6 +67,7 @@ fn inspect(db: &Connection, table: &mut Table, is_virtual: bool) -> Result<()> {
             type_name: String::new(),
             is_nullable: true,
             is_captured: true,
+            is_set_on_update: false,
             comparison: Comparison::None,
             collation: None,
         });

@@ -84,6 +84,7 @@ impl Declaration {
             type_name: self.data_type.clone(),
             is_nullable: self.is_nullable,
             is_captured: self.encoding() != Encoding::Unknown,
+            is_set_on_update: self.extra.to_lowercase().contains("on update"),
             comparison,
             collation: Some(self.collation.clone()).filter(|name| !name.is_empty()),
         }

@@ -79,6 +79,7 @@ fn decoder() -> Decoder {
         type_name: String::new(),
         is_nullable: true,
         is_captured: true,
+        is_set_on_update: false,
         collation: None,
         comparison: Comparison::Order,
     });

@@ -121,6 +121,7 @@ fn table(name: &str, columns: &str, view: Option<&str>) -> Arc<Table> {
             type_name: type_name.to_owned(),
             is_nullable: name != "id" && name != "due",
             is_captured: comparison != Comparison::None,
+            is_set_on_update: false,
             comparison,
             collation: (comparison == Comparison::Folded).then(|| "utf8mb4_general_ci".to_owned()),
         }
