@@ -5,6 +5,7 @@ import random
 import pytest
 from live import only
 from recorder import Page
+from test_mysql import MysqlSite
 from test_recorded_statements import NOT_FOLLOWED, NUMBERS, Site, assert_finding
 from waiting import wait_for
 
@@ -111,6 +112,40 @@ def test_writes_to_other_rows_do_not_hide_an_echo(site):
     running.finish()
     running.settle()
     assert (idle.page.reasons(), running.page.reasons()) == ([], [])
+
+
+def test_a_refetch_of_another_row_does_not_account_for_an_edit(site):
+    [idle] = open_tabs(site, 1)
+    other_write = COUNT_VISIT.replace("id = 1", "id = 2")
+    [other] = open_tabs(site, 1, read=USER.replace("?", "2 and visits >= ?"), write=other_write)
+    other.start()
+    site.app.sql("update users set visits = 77 where id = 1")
+    other.finish()
+    assert idle.page.reason() == "unsure"
+    other.settle()
+    assert other.page.reasons() == []
+
+
+def test_a_job_that_a_refetch_happens_to_run_is_no_echo(site):
+    idle, running = open_tabs(site, 2)
+    running.start()
+    site.app.sql(RENAME)
+    writes = [{"sql": sql, "rows": 1} for sql in [COUNT_VISIT, RENAME]]
+    site.recorder.put(running.id, site.statement(USER, 1), *writes, refetch=True, **running.members)
+    assert idle.page.reason() in ["changed", "unsure"]
+    assert Page(site.app, running.id).reason() in ["changed", "unsure"]
+
+
+@only("mysql", "mariadb")
+def test_a_column_that_each_update_sets_is_part_of_the_echo(app):
+    stamp = "timestamp(6) null on update current_timestamp(6)"
+    app.sql(f"create table users (id int primary key, name text, visits int, stamp {stamp})")
+    app.sql("insert into users (id, name, visits) values (1, 'ann', 0)")
+    first, second = open_tabs(MysqlSite(app), 2, read="select * from users where id = ?")
+    first.load()
+    assert (first.page.reasons(), second.page.reasons()) == ([], [])
+    app.sql("update users set name = 'bob'")
+    assert second.page.reason() == "changed"
 
 
 def test_an_echo_is_shown_after_a_delay(site):

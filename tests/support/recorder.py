@@ -83,6 +83,7 @@ class Socket:
         self.socket = connect(url, max_queue=None, legacy=True, **options)
         self.received: list[str] = []
         self.reasons: dict[str, deque[str]] = defaultdict(deque)
+        self.modes: dict[str, str] = defaultdict(lambda: "live")
         self._numbers = count()
         self.send(t="hello", v=1)
         assert self.receive()["t"] == "hello"
@@ -94,6 +95,8 @@ class Socket:
         """Waits for a frame, and adds its items to the `reasons` of its scope."""
         self.received.append(self.socket.recv(PATIENCE_S))
         frame = json.loads(self.received[-1])
+        if frame["t"] == "mode":
+            self.modes[frame["scope"]] = frame["mode"]
         for item in frame.get("changes", []):
             assert item["op"] == "refetch", frame
             self.reasons[frame["scope"]].append(item["reason"])
@@ -141,6 +144,11 @@ class Page:
         """Waits for the item that ends the subscription."""
         reason = self.reason()
         return self.reason() if reason == "unsure" else reason
+
+    def mode(self) -> str:
+        """The last mode that has arrived."""
+        self.socket.drain()
+        return self.socket.modes[self.scope]
 
     def reasons(self) -> list[str]:
         """The items that have arrived, and that `reason` has not returned."""

@@ -100,6 +100,12 @@ impl Routed for App {
         &self.context
     }
 
+    fn note_fault(&self, route: &Route, fault: &Fault) {
+        if let Some(rows) = &self.rows {
+            crate::recordings::note_fault(rows, route, fault);
+        }
+    }
+
     fn routes(&self) -> &[&'static Route] {
         &self.routes
     }

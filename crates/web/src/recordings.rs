@@ -94,6 +94,13 @@ fn authorize(call: &Call) -> Result<Rows, Fault> {
     Ok(rows.clone())
 }
 
+/// Counts a recorder whose token is refused.
+pub(crate) fn note_fault(rows: &Rows, route: &Route, fault: &Fault) {
+    if route.id == START.id && matches!(fault.code, Code::Unauthorized | Code::NotPermitted) {
+        rows.count_refused_recorder();
+    }
+}
+
 fn advise_on_size(mut fault: Fault) -> Fault {
     if let (Code::TooLarge, Some(detail)) = (fault.code, &mut fault.detail) {
         *detail += "; send the largest statements without `params`";

@@ -7,7 +7,7 @@ use std::time::Duration;
 use jiff::{Span, SpanRelativeTo};
 use matcher::KeySecret;
 use serde::de::Error;
-use serde::{Deserialize, Deserializer};
+use serde::{Deserialize, Deserializer, Serialize};
 use sql::Values;
 
 use crate::live::handle::HandleKey;
@@ -60,6 +60,10 @@ pub struct RecordingsConfig {
     pub tables: Vec<String>,
     /// The tables and columns that never signal.
     pub ignore: Vec<String>,
+    /// The tables and columns that a refetch may write. `None` allows all.
+    pub allow_writes: Option<Vec<String>>,
+    /// The first entry that matches a route applies to it.
+    pub routes: Vec<RouteConfig>,
     /// How long a page goes without a refetch.
     pub max_age: Duration,
     /// The seconds of the application's time that refetches may take per second. It is positive.
@@ -71,10 +75,39 @@ impl Default for RecordingsConfig {
         Self {
             tables: vec!["*".to_owned()],
             ignore: Vec::new(),
+            allow_writes: None,
+            routes: Vec::new(),
             max_age: Duration::from_hours(1),
             refetch_budget: 1.0,
         }
     }
+}
+
+/// An entry of `[[recordings.routes]]`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, expecting = "a table with `name`")]
+pub struct RouteConfig {
+    /// A route, or the start of several and then `*`.
+    pub name: String,
+    /// What its pages do after a change.
+    #[serde(default)]
+    pub mode: Mode,
+    /// Further tables that its pages depend on.
+    #[serde(default)]
+    pub follow: Vec<String>,
+}
+
+/// What a page does after a change. A later variant is stricter.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Mode {
+    /// It refetches.
+    #[default]
+    Live,
+    /// It shows a notice, and sends no request.
+    Notify,
+    /// It is not signalled.
+    Off,
 }
 
 /// Names the records of a table.

@@ -41,7 +41,8 @@ mod sleep;
 mod subscribe;
 
 pub use config::{
-    ChannelSpec, Config, EntitySpec, MutationSpec, PublishSpec, QuerySpec, RecordingsConfig,
+    ChannelSpec, Config, EntitySpec, Mode, MutationSpec, PublishSpec, QuerySpec, RecordingsConfig,
+    RouteConfig,
 };
 pub use diagnosis::explain::{Explanation, MissingIndex};
 pub use diagnosis::inspect::{Declarations, QueryReport};

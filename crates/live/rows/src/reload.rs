@@ -155,6 +155,7 @@ fn apply(shared: &Shared, config: Config, stream: Arc<Stream>) {
     };
     let has_other_tables = recorded_tables(&shared.config.borrow()) != recorded_tables(&config);
     shared.config.send_replace(config);
+    shared.reconfigure_pages();
     let keys = shared.handle_keys().unwrap_or_default();
     let is_key_removed = previous_keys
         .iter()

@@ -45,6 +45,9 @@ pub trait Routed: Sized + 'static {
     fn is_public(_route: &Route<Self>, _head: &Parts) -> bool {
         false
     }
+
+    /// Sees each error of a route, also one that precedes its handler.
+    fn note_fault(&self, _route: &Route<Self>, _fault: &Fault) {}
 }
 
 /// Routes a request and responds to it.
@@ -70,6 +73,9 @@ pub async fn serve<S: Routed>(
     }
     let is_private = login::has_cookie(context, &head.headers);
     let result = answer(&app, peer, head, body, is_public, &common, &mut route).await;
+    if let (Some(route), Err(fault)) = (route, &result) {
+        app.note_fault(route, fault);
+    }
     let wants_sse = wants_sse && route.is_none_or(|route| route.has_event_errors);
     let mut answer = result.unwrap_or_else(|fault| error_response(context, &fault, wants_sse));
     if is_private {

@@ -58,6 +58,10 @@ impl Settings {
             ])
             .to_string()
         }));
+        let config = &self.recordings;
+        if config.allow_writes.is_some() || !config.routes.is_empty() {
+            text += &json!([config.allow_writes, config.routes]).to_string();
+        }
         ContentHash::of(text.as_bytes()).hex()
     }
 

@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use commands::terminal::printable;
 use database::CaptureMode;
-use rows::Values;
+use rows::{RouteConfig, Values};
 
 use super::error::BACKSLASH_FIX;
 use super::secret::{SECRET_LEN_MIN, Secret};
-use super::{ConfigError, NotifyRoot, Settings, value};
+use super::{ConfigError, NotifyRoot, Settings, recordings, value};
 
 pub(super) type Field<T> = fn(&mut Settings) -> &mut T;
 
@@ -27,6 +27,8 @@ pub(crate) struct Key {
 /// What a key may hold.
 pub(super) enum Kind {
     Address(Field<SocketAddr>),
+    /// A list that differs from an empty one while it is unset.
+    Allowlist(Field<Option<Vec<String>>>),
     Capture(Field<CaptureMode>),
     Count(u64, u64, Field<usize>),
     Count32(u32, u32, Field<u32>),
@@ -53,6 +55,8 @@ pub(super) enum Kind {
     PowerOfTwo(u64, u64, Field<usize>),
     /// A file of roots, or `system`.
     Root(Field<Option<NotifyRoot>>),
+    /// A list of tables, which are written inline in a variable.
+    Routes(Field<Vec<RouteConfig>>),
     Secret(Field<Option<Secret>>),
     /// A list that is never shown.
     SecretList(Field<Vec<Secret>>),
@@ -134,7 +138,9 @@ impl Key {
             | Kind::Number(..)
             | Kind::OptionalNumber(..)
             | Kind::Values(_) => Some(word.to_ascii_lowercase()),
-            Kind::List(_) | Kind::OptionalList(_) | Kind::SecretList(_) => value::list(line),
+            Kind::Allowlist(_) | Kind::List(_) | Kind::OptionalList(_) | Kind::SecretList(_) => {
+                value::list(line)
+            }
             Kind::OptionalPath(_) | Kind::Path(_) | Kind::Root(_) => Some(value::path(typed)),
             Kind::Millis(..) => value::milliseconds(word).map(|it| it.to_string()),
             _ if self.is_size() => value::bytes(word).map(|it| it.to_string()),
@@ -183,7 +189,7 @@ impl Key {
     }
 
     pub(super) const fn takes_table(&self) -> bool {
-        matches!(self.kind, Kind::Map(_))
+        matches!(self.kind, Kind::Map(_) | Kind::Routes(_))
     }
 
     fn is_size(&self) -> bool {
@@ -207,11 +213,9 @@ impl Key {
                 *field(settings) = (interval >= *min).then_some(interval)?;
             }
             Kind::Number(min, max, field) => *field(settings) = within(value, *min, *max)?,
-            Kind::List(field) => {
-                let texts = value.split(',').map(str::trim);
-                let given = texts.filter(|text| !text.is_empty());
-                *field(settings) = given.map(str::to_owned).collect();
-            }
+            Kind::List(field) => *field(settings) = split_list(value),
+            Kind::Allowlist(field) => *field(settings) = Some(split_list(value)),
+            Kind::Routes(field) => *field(settings) = recordings::parse_routes(value).ok()?,
             Kind::Listener(field) => {
                 let is_off = value == OFF;
                 let address = (!is_off).then(|| value.parse()).transpose();
@@ -291,6 +295,9 @@ impl Key {
             Kind::Format(field) => quoted(field(settings).as_str().to_owned()),
             Kind::Interval(_, field) => quoted(value::print_duration(*field(settings))),
             Kind::Number(_, _, field) => format!("{:?}", field(settings)),
+            Kind::Allowlist(field) => toml::Value::from(field(settings).clone()?).to_string(),
+            Kind::Routes(field) if field(settings).is_empty() => return None,
+            Kind::Routes(field) => toml::Value::try_from(field(settings)).ok()?.to_string(),
             Kind::List(field) => toml::Value::from(field(settings).clone()).to_string(),
             Kind::Listener(field) => {
                 let address = field(settings).map(|address| address.to_string());
@@ -321,7 +328,12 @@ impl Key {
 
     /// The texts of a list as they stand in one text; `None` if no list is taken.
     pub(super) fn joined(&self, texts: &[toml::Value]) -> Option<String> {
-        let (Kind::List(_) | Kind::OptionalList(_) | Kind::SecretList(_)) = self.kind else {
+        if let Kind::Routes(_) = self.kind {
+            return Some(toml::Value::from(texts.to_vec()).to_string());
+        }
+        let (Kind::Allowlist(_) | Kind::List(_) | Kind::OptionalList(_) | Kind::SecretList(_)) =
+            self.kind
+        else {
             return None;
         };
         let texts: Option<Vec<&str>> = texts.iter().map(toml::Value::as_str).collect();
@@ -347,10 +359,11 @@ impl Key {
             Kind::Number(min, max, _) | Kind::OptionalNumber(min, max, _) => {
                 format!("a number from {min} to {max}")
             }
-            Kind::List(_) | Kind::SecretList(_) => {
+            Kind::Allowlist(_) | Kind::List(_) | Kind::SecretList(_) => {
                 "a list of strings (comma-separated in a variable)".to_owned()
             }
             Kind::Listener(_) => format!("{ADDRESS}, or \"{OFF}\""),
+            Kind::Routes(_) => "a list of tables".to_owned(),
             Kind::Map(_) => "a table of strings".to_owned(),
             Kind::Millis(min, max, _) => {
                 format!("an integer from {min} to {max} (milliseconds)")
@@ -367,6 +380,15 @@ impl Key {
 
     /// The error of a value that isn't what it must be.
     pub(super) fn refuse(&self, found: &str, place: &str) -> ConfigError {
+        if let Kind::Routes(_) = self.kind
+            && let Err(problem) = recordings::parse_routes(found)
+        {
+            let problem = printable(&problem);
+            return ConfigError::Problems(vec![format!(
+                "{place}: {}: {problem}",
+                self.full_name()
+            )]);
+        }
         let units = match self.kind {
             Kind::Millis(..) => ", or a duration in that range such as 20s",
             _ if self.is_size() => ", or a size in that range such as 16MiB",
@@ -421,6 +443,8 @@ impl Key {
             | Kind::Count(0 | 1, MANY, _)
             | Kind::Count32(0 | 1, MANY_32, _)
             | Kind::Flag(_)
+            | Kind::Allowlist(_)
+            | Kind::Routes(_)
             | Kind::List(_)
             | Kind::Map(_)
             | Kind::Millis(0 | 1, DAY_MS, _)
@@ -445,6 +469,12 @@ impl Key {
 fn within<T: FromStr + PartialOrd>(text: &str, min: T, max: T) -> Option<T> {
     let number = text.parse().ok()?;
     (min..=max).contains(&number).then_some(number)
+}
+
+fn split_list(text: &str) -> Vec<String> {
+    let items = text.split(',').map(str::trim);
+    let given = items.filter(|item| !item.is_empty());
+    given.map(str::to_owned).collect()
 }
 
 fn capture_mode(text: &str) -> Option<CaptureMode> {

@@ -3,8 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use rows::RecordingsConfig;
+use rows::{RecordingsConfig, RouteConfig};
+use toml::Value;
 
+use super::error::in_toml_terms;
 use super::key::{Key, Kind, key};
 use super::{ConfigError, Settings};
 
@@ -18,6 +20,20 @@ pub(super) const KEYS: &[Key] = &[
         Kind::List(|settings| &mut settings.recordings.ignore),
         "Tables and columns whose changes cause no refetch: `TABLE`, `TABLE.COLUMN`, or \
          `TABLE.COLUMN in ROUTE`.",
+    ),
+    key(
+        SECTION,
+        "allow_writes",
+        Kind::Allowlist(|settings| &mut settings.recordings.allow_writes),
+        "The writes that a refetch may repeat, written as in `ignore`. A page whose request has \
+         written anything else shows a notice instead. If it is unset, all are allowed.",
+    ),
+    key(
+        SECTION,
+        "routes",
+        Kind::Routes(|settings| &mut settings.recordings.routes),
+        "Each `[[recordings.routes]]` has a route's `name`, its `mode` (`live`, `notify` or `off`) \
+         and further tables to `follow`. The first match applies.",
     ),
     key(
         SECTION,
@@ -53,6 +69,39 @@ pub(super) fn off() -> RecordingsConfig {
         tables: Vec::new(),
         ..RecordingsConfig::default()
     }
+}
+
+/// Reads `recordings.routes` from a TOML value.
+pub(super) fn parse_routes(text: &str) -> Result<Vec<RouteConfig>, String> {
+    let Ok(Value::Array(entries)) = text.parse() else {
+        return Err("expected a list of tables; start each with [[recordings.routes]]".to_owned());
+    };
+    let numbered = entries.into_iter().zip(1..);
+    numbered
+        .map(|(entry, number)| {
+            parse_route(entry).map_err(|error| format!("entry {number}: {error}"))
+        })
+        .collect()
+}
+
+fn parse_route(mut entry: Value) -> Result<RouteConfig, String> {
+    if let Some(mode) = entry.get_mut("mode") {
+        let word = mode.as_str().unwrap_or_default().trim().to_lowercase();
+        if !matches!(&*word, "live" | "notify" | "off") {
+            return Err(format!(
+                r#"`mode` must be "live", "notify" or "off", not {mode}"#
+            ));
+        }
+        *mode = word.into();
+    }
+    let explain =
+        |error: toml::de::Error| in_toml_terms(&error.to_string().trim().replace('\n', " "));
+    let mut route: RouteConfig = entry.try_into().map_err(explain)?;
+    route.name = route.name.trim().to_owned();
+    if route.name.is_empty() {
+        return Err("`name` is empty; write a route as the console names it, or `*`".to_owned());
+    }
+    Ok(route)
 }
 
 impl Settings {

@@ -94,6 +94,12 @@
 /**
  * @typedef {object} RouteActivity
  * @property {string} name
+ * @property {"live" | "notify" | "off"} mode
+ * @property {Advice[]} write_advice
+ * @property {Count} failed
+ * @property {boolean} is_failing
+ * @property {Count} cached
+ * @property {Count} repeated_renders
  * @property {Count} requests
  * @property {number} open_pages
  * @property {number | null} mean_duration_seconds
@@ -123,6 +129,7 @@
  * @property {string[]} disabled
  * @property {QueryActivity[]} queries
  * @property {{ title: string, lagging: Lagging }[] | null} lagging_statements Of recordings.
+ * @property {number | null} refused_recorders In the last five minutes.
  * @property {Advice | null} ignore_advice For all routes.
  * @property {RouteActivity[] | null} routes Null if recordings are off.
  */

@@ -10,7 +10,7 @@ import { Chart } from "./chart.js";
 import { badge, card, element, facts, link, notice, prose, table, update } from "./dom.js";
 import { bytes, clock, count, duration } from "./format.js";
 import { lagNotice, queryNotices, queryTable, refreshIndexes } from "./query-table.js";
-import { routeNotices } from "./route-table.js";
+import { refusedNotice, routeNotices, routeTable } from "./route-table.js";
 import { open, poll, showState, view } from "./shell.js";
 
 /**
@@ -24,6 +24,7 @@ import { open, poll, showState, view } from "./shell.js";
  */
 
 const SAMPLES_KEPT = 120;
+const ROUTES_SHOWN = 5;
 const QUERIES_SHOWN = 5;
 const CHANGES_SHOWN = 12;
 
@@ -82,6 +83,7 @@ const ASLEEP =
 
 const about = element("div", "title");
 const problems = element("div", "stack");
+const pages = element("div", "stack");
 const queries = element("div", "stack");
 const cards = element("div", { id: "cards", className: "stack" });
 const changes = element("div");
@@ -218,7 +220,7 @@ async function followSamples() {
     if (name !== "sample") continue;
     if (!about.isConnected) {
       const charts = element("div", "grid", ...traffic.map(({ chart }) => chart.element));
-      view.replaceChildren(about, problems, cards, queries, charts, news);
+      view.replaceChildren(about, problems, pages, cards, queries, charts, news);
     }
     showState("live");
     showAbout(sample);
@@ -250,14 +252,16 @@ function showActivity(activity) {
     problems,
     ...failures,
     ...warnings,
+    refusedNotice(activity.refused_recorders),
     disabled.length > 0 && notice("bad", "Disabled until they fit the database", ...disabled),
     health?.memory?.over && notice("bad", "Memory is short", prose(memory)),
     lag && notice("warning", "The change stream is late", prose(lag), prose(STREAM_LATE)),
     lagNotice(activity, "slowed"),
     !hasCause && lagNotice(activity, "behind"),
-    ...(hasCause ? [] : queryNotices(activity.queries)),
     ...(hasCause ? [] : routeNotices(activity.routes ?? [])),
+    ...(hasCause ? [] : queryNotices(activity.queries)),
   );
+  showPages(activity.routes ?? []);
   const all = link(urlOf("console/queries"), "All queries");
   update(
     queries,
@@ -268,6 +272,13 @@ function showActivity(activity) {
         queryTable(activity.queries, QUERIES_SHOWN),
       ),
   );
+}
+
+/** @param {import("./api.js").RouteActivity[]} routes */
+function showPages(routes) {
+  const all = link(urlOf("console/pages"), "All routes");
+  const list = routeTable(routes, ROUTES_SHOWN);
+  update(pages, routes.length > 0 && card("Live pages, last five minutes", all, list));
 }
 
 async function refreshActivity() {

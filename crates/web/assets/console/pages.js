@@ -4,7 +4,7 @@ import { report, urlOf } from "./api.js";
 import { badge, card, element, link, notice, prose, table, tiles, update } from "./dom.js";
 import { LAGS, lagFindings } from "./findings.js";
 import { count, duration, plural } from "./format.js";
-import { RESTLESS, recentRefetches, routeTable } from "./route-table.js";
+import { FAILING, RESTLESS, recentRefetches, refusedNotice, routeTable } from "./route-table.js";
 import { open, pageParams, poll, view } from "./shell.js";
 import { sqlBlock } from "./sql.js";
 
@@ -22,7 +22,7 @@ const CAUSES = {
   "coarse-write": "A write may have changed a result",
   clock: "The database's clock changed a result",
   poll: "A poll found a result changed, or could not rule that out",
-  interruption: "The change stream was interrupted, or the schema changed",
+  interruption: "The change stream was interrupted, or the schema or the settings changed",
   "own-write": "A write to a table that the route itself writes",
   echo: "A refetch wrote what the page shows, some minutes earlier",
   replica: "A replica may have lacked a recent write",
@@ -49,11 +49,20 @@ const PRECISIONS = {
 function showList() {
   open("Live pages");
   poll(async () => {
-    const { routes, ignore_advice, lagging_statements } = await report("activity");
-    if (!routes?.length) return update(view, prose(routes ? EMPTY : OFF, "empty"));
+    const { routes, ignore_advice, lagging_statements, refused_recorders } =
+      await report("activity");
+    const refused = refusedNotice(refused_recorders);
+    if (!routes?.length) return update(view, refused, prose(routes ? EMPTY : OFF, "empty"));
     const list = card("Last five minutes", "", routeTable(routes));
     const advice = ignore_advice && adviceNotice(ignore_advice);
-    update(view, advice, list, prose(LEGEND, "soft"), laggingCard(lagging_statements ?? []));
+    update(
+      view,
+      refused,
+      advice,
+      list,
+      prose(LEGEND, "soft"),
+      laggingCard(lagging_statements ?? []),
+    );
   });
 }
 
@@ -84,9 +93,10 @@ function showRoute(name) {
   open(link(urlOf("console/pages"), "Live pages"), element("span", "soft", " / "), name);
   poll(async () => {
     const route = await report("route", { name });
-    const advice = route.advice.map(adviceNotice);
+    const advice = [...route.write_advice, ...route.advice].map(adviceNotice);
+    const failing = route.is_failing && notice("bad", FAILING.title, prose(FAILING.text));
     const restless = route.is_restless && notice("bad", RESTLESS.title, prose(RESTLESS.text));
-    update(view, restless, ...advice, figures(route), causes(route), statements(route));
+    update(view, failing, restless, ...advice, figures(route), causes(route), statements(route));
   });
 }
 
@@ -101,6 +111,7 @@ function figures(route) {
     ["Open pages", count(route.open_pages), "on this node"],
     ["Requests, 5 min", count(requests.recent), `${mean} on average`],
     ["Refetches, 5 min", count(recentRefetches(route)), reasons.join(", ")],
+    ["Failed, 5 min", count(route.failed.recent), "including retries"],
     [
       "Delayed, 5 min",
       count(delayed.recent),

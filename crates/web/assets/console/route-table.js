@@ -16,6 +16,23 @@ export const RESTLESS = {
   text: "Most of its refetches lead straight to another, although no change was found.",
 };
 
+/** @type {Problem} */
+export const FAILING = {
+  tone: "bad",
+  title: "Refetches fail",
+  text:
+    "Most of its refetches of the last five minutes have failed, which leaves pages out of date. " +
+    "Look for requests with the header `Tidings-Refetch` in the logs of the application and its proxy.",
+};
+
+/** @param {number | null} calls */
+export function refusedNotice(calls) {
+  const text =
+    `Calls without a token that can record, in the last five minutes: ${count(calls ?? 0)}. ` +
+    "Their pages are not live. Give the application a `TIDINGS_TOKEN` from `tidings token add --record`.";
+  return Boolean(calls) && notice("bad", "A recorder is refused", prose(text));
+}
+
 /** @param {RouteActivity} route */
 export function recentRefetches({ changed, unsure, expired }) {
   return changed.recent + unsure.recent + expired.recent;
@@ -28,22 +45,34 @@ export function recentRefetches({ changed, unsure, expired }) {
 function problemsOf(route) {
   /** @type {(Problem | false)[]} */
   const problems = [
+    route.is_failing && FAILING,
     route.unfollowed_statements > 0 && {
       tone: "bad",
       title: "Not fully followed",
       text: "Its pages can be out of date, because a statement is not followed.",
     },
     route.is_restless && RESTLESS,
+    route.write_advice[0] !== undefined && {
+      tone: "warning",
+      title: route.write_advice[0].title,
+      text: "Decide whether a refetch may repeat what its requests write.",
+    },
+    route.cached.recent + route.repeated_renders.recent > 0 && {
+      tone: "warning",
+      title: "Behind a cache",
+      text: "Refetches do not renew a cache that serves it, such as a proxy's.",
+    },
     route.polled_statements > 0 && {
       tone: "warning",
       title: "Polled",
       text: "Some changes reach its pages only with the next poll.",
     },
-    route.delayed.recent > 0 && {
-      tone: "warning",
-      title: "Delayed",
-      text: `Refetches waited ${duration(route.mean_delay_seconds)} for \`refetch_budget\`.`,
-    },
+    route.delayed.recent > 0 &&
+      !route.is_failing && {
+        tone: "warning",
+        title: "Delayed",
+        text: `Refetches waited ${duration(route.mean_delay_seconds)} for \`refetch_budget\`.`,
+      },
   ];
   return problems.filter((problem) => problem !== false);
 }
@@ -71,7 +100,7 @@ export function routeNotices(routes) {
 }
 
 /** @param {RouteActivity[]} routes */
-export function routeTable(routes) {
+export function routeTable(routes, limit = Infinity) {
   return table(
     [
       ["Route"],
@@ -83,7 +112,7 @@ export function routeTable(routes) {
       ["Expired", "number optional"],
       ["Changed nothing", "number"],
     ],
-    ranked(routes).map(cellsOf),
+    ranked(routes).slice(0, limit).map(cellsOf),
   );
 }
 
@@ -94,6 +123,7 @@ function cellsOf(route) {
     "div",
     "title",
     link(urlOf("console/pages", { name }), name || '""'),
+    route.mode !== "live" && badge("plain", route.mode),
     ...problemsOf(route).map(({ tone, title }) => badge(tone, title)),
     route.cache_hits.recent > 0 && badge("warning", "Cache hits"),
     route.coarse_statements > 0 && badge("plain", "Coarse statements"),

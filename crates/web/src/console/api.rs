@@ -64,6 +64,7 @@ fn activity(call: &Call) -> Value {
         "ignore_advice": rows.and_then(rows::Rows::ignore_advice),
         "lagging_statements": rows.map(rows::Rows::lagging_statements),
         "queries": rows.map(rows::Rows::activity).unwrap_or_default(),
+        "refused_recorders": rows.map(rows::Rows::refused_recorders),
         "routes": rows.and_then(rows::Rows::route_activity),
     })
 }

@@ -87,12 +87,18 @@ impl Matcher {
 
     /// Decides who has made the changes of a result. One that is being read waits until that ends.
     fn find_echoes(&mut self, id: Id) {
-        let instance = self.instances.get(&id);
-        if let Some(contents) = instance.and_then(|instance| instance.contents.as_ref()) {
+        if let Some(instance) = self.instances.get(&id)
+            && let Some(contents) = &instance.contents
+        {
             self.watches.decide(id, |change, first_view| {
                 let log = &self.commit_log;
-                self.echoes
-                    .judge(change, first_view, &contents.read_set, log)
+                self.echoes.judge(
+                    change,
+                    first_view,
+                    &instance.resume_id,
+                    &contents.read_set,
+                    log,
+                )
             });
         }
     }

@@ -13,14 +13,14 @@
 //! commits 14, 15   change `views` of topic 7     ambiguous: two changes, and one reported row
 //! ```
 //!
-//! Requests that overlap are counted together. If they set only some columns, and the result has
-//! changed in no other, only the changes to its own rows count, so that pages of a busy table rest
-//! too. A real change of just those columns can then pass for an echo, which delays it by minutes.
+//! Requests that overlap are counted together. If they have read the result, set only some columns,
+//! and it has changed in no other, only the changes to its own rows count, so that pages of a busy
+//! table rest too. Otherwise every change to the table must have been reported.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use database::{Table, TableId};
+use database::{ResumeId, Table, TableId};
 use serde::{Deserialize, Serialize};
 
 use super::commit_log::{AGE_MAX, CommitLog, Entry, StartPosition, Write};
@@ -41,6 +41,9 @@ pub struct RequestWrites {
     pub end: u64,
     /// Its writes.
     pub statements: Vec<StatementWrite>,
+    /// The results that it has read, if they are known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub results: Option<BTreeSet<ResumeId>>,
 }
 
 /// What one statement has written. It has names, because the nodes of a cluster share no IDs.
@@ -98,6 +101,8 @@ struct Group<'a> {
     start: u64,
     end: u64,
     writes: Vec<&'a StatementWrite>,
+    /// The rows that were written by those which have read the result that is judged.
+    readers_rows: usize,
 }
 
 /// The part of a [`ResultChange`] that concerns one table.
@@ -105,6 +110,7 @@ struct TableChange<'a> {
     id: TableId,
     name: String,
     columns: Option<Vec<&'a String>>,
+    result: &'a ResumeId,
     read_set: &'a ReadSet,
 }
 
@@ -142,12 +148,13 @@ impl Echoes {
             .retain(|_, (ended_at, _)| now - *ended_at < AGE_MAX);
     }
 
-    /// Judges a change of the result that has `read_set`. The writes of a `first_view` count as
+    /// Judges a change of `result`, which has `read_set`. The writes of a `first_view` count as
     /// those of a refetch.
     pub(crate) fn judge(
         &self,
         change: &ResultChange,
         first_view: Option<&RequestWrites>,
+        result: &ResumeId,
         read_set: &ReadSet,
         log: &CommitLog,
     ) -> Verdict {
@@ -158,7 +165,7 @@ impl Echoes {
             .filter(|reach| !reach.is_ignored);
         let tables = BTreeMap::from_iter(reaches.map(|reach| (reach.id, reach)));
         let verdicts = tables.into_iter().filter_map(|(id, reach)| {
-            let table = TableChange::new(change, id, &reach.table, read_set);
+            let table = TableChange::new(change, id, &reach.table, result, read_set);
             match change.span {
                 Span::Commits { .. } if reach.is_polled => None,
                 Span::Commits { after, until } => {
@@ -207,7 +214,7 @@ impl Echoes {
             }
         };
         let mut verdict = Verdict::Echo;
-        for group in self.groups(&table.name, after.history, first_view) {
+        for group in self.groups(table, after.history, first_view) {
             let within = causes.extract_if(.., |seq| group.start < *seq && *seq <= group.end);
             let is_reported = |entries| group.accounts_for(entries, table);
             if within.count() > 0 && !entries(group.start, group.end).is_some_and(is_reported) {
@@ -257,7 +264,7 @@ impl Echoes {
 
     fn groups<'a>(
         &'a self,
-        table: &str,
+        table: &TableChange<'_>,
         history: u64,
         first_view: Option<&'a RequestWrites>,
     ) -> Vec<Group<'a>> {
@@ -271,11 +278,14 @@ impl Echoes {
         requests.sort_unstable_by_key(|request| request.start.seq);
         let mut groups = Vec::<Group<'_>>::new();
         for request in requests {
+            let results = request.results.as_ref();
+            let has_read = results.is_none_or(|results| results.contains(table.result));
             for write in request
                 .statements
                 .iter()
-                .filter(|write| write.table == table)
+                .filter(|write| write.table == table.name)
             {
+                let readers_rows = if has_read { write.rows as usize } else { 0 };
                 match groups
                     .last_mut()
                     .filter(|last| request.start.seq < last.end)
@@ -283,11 +293,13 @@ impl Echoes {
                     Some(last) => {
                         last.end = last.end.max(request.end);
                         last.writes.push(write);
+                        last.readers_rows += readers_rows;
                     }
                     None => groups.push(Group {
                         start: request.start.seq,
                         end: request.end,
                         writes: vec![write],
+                        readers_rows,
                     }),
                 }
             }
@@ -305,7 +317,9 @@ impl Group<'_> {
     ) -> bool {
         let rows: usize = self.writes.iter().map(|write| write.rows as usize).sum();
         if table.is_within_columns_of(&self.writes) {
-            return entries.filter(|entry| table.is_touched_by(entry)).count() <= rows;
+            let (own, others): (Vec<_>, Vec<_>) =
+                entries.partition(|entry| table.is_touched_by(entry));
+            return own.len() <= self.readers_rows || own.len() + others.len() <= rows;
         }
         let writes_whole_rows = self.writes.iter().any(|write| write.columns.is_none());
         (writes_whole_rows || table.columns.is_none()) && entries.count() <= rows
@@ -313,7 +327,13 @@ impl Group<'_> {
 }
 
 impl<'a> TableChange<'a> {
-    fn new(change: &ResultChange, id: TableId, table: &'a Table, read_set: &'a ReadSet) -> Self {
+    fn new(
+        change: &ResultChange,
+        id: TableId,
+        table: &'a Table,
+        result: &'a ResumeId,
+        read_set: &'a ReadSet,
+    ) -> Self {
         let names = |columns: &Vec<(TableId, usize)>| {
             let own = columns.iter().filter(|(owner, _)| *owner == id);
             own.map(|(_, column)| Some(&table.columns.get(*column)?.name))
@@ -323,6 +343,7 @@ impl<'a> TableChange<'a> {
             id,
             name: table.sql_name(),
             columns: change.columns.as_ref().and_then(names),
+            result,
             read_set,
         }
     }

@@ -6,7 +6,8 @@ use database::{Catalog, TableId};
 use source::{Code, Fault};
 use sql::Ignored;
 
-use crate::config::Config;
+use crate::config::{Config, Mode, RouteConfig};
+use crate::recordings::policy::{SESSION, UNKNOWN};
 
 const TABLE_FORMS: &str = "`TABLE`, `SCHEMA.TABLE`, `SCHEMA.*`, `*.TABLE` or `*`";
 const COLUMN_FORMS: &str = "`TABLE.COLUMN`, `*.COLUMN` or `TABLE.COLUMN in ROUTE`";
@@ -39,17 +40,21 @@ pub(crate) fn ignored(patterns: &[String], catalog: &Catalog) -> Ignored {
 
 /// The patterns of the entries `PATTERN in ROUTE` that apply to `route`.
 pub(crate) fn ignored_in_route<'a>(entries: &'a [String], route: &str) -> Vec<&'a str> {
-    let applies = |routes: &str| match routes.strip_suffix('*') {
-        Some(prefix) => route.starts_with(prefix),
-        None => route == routes,
-    };
     let scoped = entries.iter().filter_map(|entry| split_route(entry));
-    let own = scoped.filter(|(_, routes)| applies(routes));
+    let own = scoped.filter(|(_, routes)| matches_route(routes, route));
     own.map(|(pattern, _)| pattern).collect()
 }
 
+/// True if `routes` is `route`, or its start and then `*`.
+pub(crate) fn matches_route(routes: &str, route: &str) -> bool {
+    match routes.strip_suffix('*') {
+        Some(prefix) => route.starts_with(prefix),
+        None => route == routes,
+    }
+}
+
 /// Splits `users.name in /boards/*` into its pattern and its routes.
-fn split_route(entry: &str) -> Option<(&str, &str)> {
+pub(crate) fn split_route(entry: &str) -> Option<(&str, &str)> {
     let (pattern, routes) = entry.split_once(" in ")?;
     Some((pattern.trim(), routes.trim()))
 }
@@ -68,6 +73,39 @@ fn ignore_problem(entry: &str, catalog: &Catalog) -> Option<String> {
         )),
         Err(unknown) => Some(with_forms(unknown, pattern, &forms)),
     }
+}
+
+/// Why an entry of `recordings.allow_writes` may have no effect.
+fn allowed_write_problem(entry: &str, catalog: &Catalog) -> Option<String> {
+    let (pattern, routes) = split_route(entry).unwrap_or((entry, "*"));
+    let is_known = matches!(pattern.split('.').next(), Some(SESSION | UNKNOWN))
+        || find(pattern, catalog).is_ok()
+        || find_ignored(&format!("*.{pattern}"), catalog).is_ok_and(|found| {
+            found
+                .iter()
+                .all(|(_, column)| column.is_some() == pattern.contains('.'))
+        });
+    let problem = ignore_problem(pattern, catalog).filter(|_| !is_known);
+    problem.or_else(|| route_problem(routes))
+}
+
+/// Why entries of `recordings.routes` have no effect.
+fn route_warnings(routes: &[RouteConfig]) -> impl Iterator<Item = String> {
+    routes.iter().enumerate().filter_map(|(index, route)| {
+        let name = &route.name;
+        // The off switch is meant to override the others.
+        let is_off_switch = |route: &RouteConfig| route.name == "*" && route.mode == Mode::Off;
+        let earlier = routes[..index].iter().filter(|route| !is_off_switch(route));
+        let mut earlier = earlier.map(|route| &route.name);
+        let problem = match earlier.find(|earlier| matches_route(earlier, name)) {
+            Some(earlier) => format!(
+                "`{name}` has no effect while `{earlier}` precedes it, because only the first \
+                 match applies"
+            ),
+            None => route_problem(name)?,
+        };
+        Some(format!("recordings.routes: {problem}"))
+    })
 }
 
 /// Only recordings name routes, so this judges the form. A route such as `/files/*path` has a `*`.
@@ -99,6 +137,12 @@ pub(crate) fn warnings(config: &Config, catalog: &Catalog) -> Vec<String> {
     if let Some(recordings) = &config.recordings {
         check("recordings.tables", &recordings.tables, problem);
         check("recordings.ignore", &recordings.ignore, ignore_problem);
+        let allowed = recordings.allow_writes.as_deref().unwrap_or_default();
+        check("recordings.allow_writes", allowed, allowed_write_problem);
+        for route in &recordings.routes {
+            check("recordings.routes", &route.follow, problem);
+        }
+        warnings.extend(route_warnings(&recordings.routes));
     }
     warnings
 }

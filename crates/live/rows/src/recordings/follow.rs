@@ -6,9 +6,7 @@ use std::time::{Duration, Instant};
 use auth::Identity;
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
-use matcher::{
-    Caller, OutputGuard, OwnWrites, Reason, RequestWrites, Signal, Trigger, WatchEvent, resume_id,
-};
+use matcher::{Caller, OutputGuard, OwnWrites, Reason, Signal, Trigger, WatchEvent, resume_id};
 use mutex::lock;
 use source::{Code, Fault, RETRY_SOON};
 use tokio::task::AbortHandle;
@@ -19,11 +17,13 @@ use super::bodies::Body;
 use super::follower::{Follower, Stop};
 use super::id::RecordingId;
 use super::lifetime::{Limits, cache_wait, expiry};
-use super::page::{Page, Subscriber};
+use super::page::{Page, Request, Subscriber};
 use super::request::RecordingRequest;
 use super::signals::{Started, with_replica_doubt};
 use super::statements::{self, Resolved};
-use super::subscribe::{PREFIX, parse};
+use super::stats::RouteStats;
+use super::subscribe::{PREFIX, Report, parse};
+use crate::config::{Mode, RecordingsConfig};
 use crate::fault;
 use crate::shared::Shared;
 
@@ -45,8 +45,7 @@ pub(super) fn subscribe(shared: &Arc<Shared>, scope: &Arc<str>) -> Result<Arc<Su
     let recordings = &shared.recordings;
     let (id_text, part) = parse(scope)?;
     let id = RecordingId::parse(id_text);
-    let usual_cost = lock(&recordings.pacer).estimate(None);
-    let page = Page::new(id.as_ref(), part, usual_cost);
+    let page = Page::new(shared, id.as_ref(), part);
     let Some(id) = id else {
         end(shared, &page, expiry(Trigger::Unknown));
         return Ok(page.subscribe(recordings));
@@ -76,14 +75,23 @@ pub(super) fn subscribe(shared: &Arc<Shared>, scope: &Arc<str>) -> Result<Arc<Su
     Ok(subscriber)
 }
 
-/// Counts a needless refetch of `ID` or `ID/PART`. Returns a subscriber that is never signalled.
-pub(super) fn report_unchanged(recordings: &Recordings, target: &str) -> Arc<Subscriber> {
-    if let Some(known) = lock(&recordings.following).get(format!("{PREFIX}{target}").as_str()) {
-        known.page.note_unchanged();
+/// Takes a page's report on `ID` or `ID/PART`. Returns a subscriber that is never signalled.
+pub(super) fn report(shared: &Shared, report: Report, target: &str) -> Arc<Subscriber> {
+    let recordings = &shared.recordings;
+    let scope = format!("{PREFIX}{target}");
+    let known = lock(&recordings.following)
+        .get(scope.as_str())
+        .map(|known| known.page.clone());
+    let page = known.unwrap_or_else(|| Page::new(shared, None, None));
+    match report {
+        Report::Unchanged => page.note_unchanged(),
+        Report::Ended(outcome) => {
+            if let Some(id) = target.split('/').next().and_then(RecordingId::parse) {
+                recordings.track(|progress| progress.report(id.key(), outcome, Instant::now()));
+            }
+        }
     }
-    let page = Page::new(None, None, Duration::ZERO);
-    page.acknowledge();
-    page.subscribe(recordings)
+    page.observe()
 }
 
 /// True if this node follows the recording `id`, and has found no reason to refetch.
@@ -155,11 +163,7 @@ async fn start(follower: &mut Follower<'_>, body: Body) -> Result<Started, Stop>
     let _room = follower.run(room).await?;
     let request = RecordingRequest::parse(&body.json)?;
     let route = request.route_of(part);
-    let stats = shared.recordings.stats.route(route);
-    let sharing_parts = part.map_or(1, |_| request.part_count());
-    let cost = request.duration().unwrap_or(body.delay) / sharing_parts;
-    shared.recordings.measure(route, id, &request, cost);
-    page.describe(route, cost, &stats);
+    let stats = describe(follower, &config, &request, part, body.delay)?;
     let caller = Caller::user(&Identity {
         subject: Some(route.to_owned()),
         tenant: None,
@@ -186,9 +190,11 @@ async fn start(follower: &mut Follower<'_>, body: Body) -> Result<Started, Stop>
     };
     follower.results = guards;
     let page_stats = stats.record_followed(&resolved);
-    let findings = resolved.findings.iter();
-    let noticeable = findings.filter(|finding| finding.is_unfollowed() || finding.is_polled());
-    page.set_warnings(noticeable.map(ToString::to_string).collect());
+    // The catalog has now been read.
+    let writes = statements::attempted_writes(shared, &request, part);
+    let advice = stats.record_attempted_writes(route, &writes, &config);
+    page.set_writes(shared, writes);
+    page.set_warnings(resolved.warnings().chain(advice).collect());
     if request.refetch && request.cache_hits > 0 {
         // The signal permits the next refetch to bypass the cache.
         page.signal(
@@ -213,6 +219,37 @@ async fn start(follower: &mut Follower<'_>, body: Body) -> Result<Started, Stop>
     })
 }
 
+/// Gives the page its route, price and mode. A page that is off stops here, and costs no reads.
+fn describe(
+    follower: &Follower<'_>,
+    config: &RecordingsConfig,
+    request: &RecordingRequest,
+    part: Option<&str>,
+    body_delay: Duration,
+) -> Result<Arc<RouteStats>, Stop> {
+    let Follower {
+        shared, id, page, ..
+    } = *follower;
+    let recordings = &shared.recordings;
+    let route = request.route_of(part);
+    let stats = recordings.stats.route(route);
+    let sharing_parts = part.map_or(1, |_| request.part_count());
+    let cost = request.duration().unwrap_or(body_delay) / sharing_parts;
+    recordings.measure(route, id, request, cost);
+    let previous = lock(&recordings.pacer).progress.previous_duration(id.key());
+    let description = Request {
+        stats: stats.clone(),
+        own_price: previous.map_or(cost, |previous| previous.min(cost)),
+        writes: statements::attempted_writes(shared, request, part),
+        followed_tables: config.followed_tables(route).to_vec(),
+    };
+    page.describe(shared, route, cost, description);
+    match page.mode() {
+        Mode::Live | Mode::Notify => Ok(stats),
+        Mode::Off => Err(Stop::Expired(expiry(Trigger::Interruption))),
+    }
+}
+
 /// The stream must have delivered the request's commits.
 fn own_writes(
     shared: &Shared,
@@ -228,12 +265,8 @@ fn own_writes(
     if !own.ignores_echoes {
         return own;
     }
+    let writes = resolved.request_writes(id, shared.matcher(|matcher| matcher.position()));
     shared.matcher(|matcher| {
-        let writes = RequestWrites {
-            start: id.start,
-            end: matcher.position(),
-            statements: resolved.writes.counted.clone(),
-        };
         if is_refetch {
             // The report that follows its PUT can still be on its way.
             matcher.finish_refetch(id.key(), writes, Instant::now());

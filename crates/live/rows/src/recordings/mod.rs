@@ -10,7 +10,8 @@
 //!
 //! `lifetime` decides when a recording expires or is forgotten, and `follower` runs that on the
 //! clock. `signals` delays a signal for the `replicas`. `refetches` reports what a refetch has
-//! written, and `permits` decides whether it bypasses caches.
+//! written, and `permits` decides whether it bypasses caches. `policy` decides whether a page may
+//! refetch at all.
 //!
 //! Everything is in memory. An ID that the server does not know is `expired`, and its page makes a
 //! new recording, so a restart loses nothing.
@@ -21,9 +22,11 @@ mod follower;
 pub(crate) mod fuzz;
 mod id;
 mod lifetime;
+mod occasional;
 mod pacing;
 mod page;
 mod permits;
+pub(crate) mod policy;
 pub(crate) mod refetches;
 mod replicas;
 pub(crate) mod request;
@@ -35,7 +38,7 @@ mod tasks;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -48,8 +51,9 @@ use tokio::sync::{Notify, Semaphore};
 use self::bodies::Bodies;
 use self::follow::Following;
 use self::id::{RecordingId, route_digest};
-use self::pacing::{Pacer, Sample};
-use self::page::Delivery;
+use self::occasional::OccasionalWrites;
+use self::pacing::{Pacer, Progress, Sample};
+use self::page::{Delivery, Page};
 use self::permits::Permits;
 use self::refetches::{Notice, Step};
 use self::replicas::Replicas;
@@ -88,6 +92,9 @@ pub(crate) struct Recordings {
     permits: Mutex<Permits>,
     /// The digests of the routes whose requests have written.
     writing_routes: Mutex<BTreeSet<u8>>,
+    occasional: Mutex<OccasionalWrites>,
+    /// Every page, also those without a task, so that a reload reaches them.
+    pages: Mutex<Vec<Weak<Page>>>,
     reports: Semaphore,
     replicas: Replicas,
     /// By scope.
@@ -109,6 +116,8 @@ impl Recordings {
             statements: StatementCache::default(),
             permits: Mutex::default(),
             writing_routes: Mutex::default(),
+            occasional: Mutex::default(),
+            pages: Mutex::default(),
             reports: Semaphore::new(REPORTS_MAX),
             replicas: Replicas::default(),
             following: Mutex::default(),
@@ -134,6 +143,22 @@ impl Recordings {
         }
     }
 
+    /// Applies news of a refetch, which can make room for another.
+    fn track(&self, update: impl FnOnce(&mut Progress)) {
+        update(&mut lock(&self.pacer).progress);
+        self.has_deliveries.notify_one();
+    }
+
+    fn register(&self, page: &Arc<Page>) {
+        let mut pages = lock(&self.pages);
+        if pages.len() == pages.capacity() {
+            pages.retain(|page| page.strong_count() > 0);
+            let open_count = pages.len();
+            pages.reserve(open_count);
+        }
+        pages.push(Arc::downgrade(page));
+    }
+
     /// The lag of the slowest listed replica, while all of them report their positions.
     pub(crate) fn replica_lag(&self) -> Option<Duration> {
         self.replicas.lag()
@@ -141,6 +166,20 @@ impl Recordings {
 }
 
 impl Shared {
+    /// Applies a reloaded `[recordings]` to the open pages.
+    pub(crate) fn reconfigure_pages(&self) {
+        let pages = lock(&self.recordings.pages).clone();
+        for page in pages.iter().filter_map(Weak::upgrade) {
+            page.update_mode(self);
+        }
+    }
+
+    /// A reload that turns recordings off still has to signal the open pages.
+    fn refetch_budget(&self) -> f64 {
+        let config = self.recordings_config();
+        config.map_or(1.0, |config| config.refetch_budget)
+    }
+
     /// Fails if recordings are off.
     fn recordings_config(&self) -> Result<Arc<RecordingsConfig>, Fault> {
         self.config.borrow().recordings.clone().ok_or_else(|| {
@@ -191,6 +230,7 @@ impl Rows {
         })?;
         let request = RecordingRequest::parse(body)?;
         let recordings = &self.0.recordings;
+        refetches::find_occasional_writes(&self.0, id, &request);
         // A copy, because an upload's buffer can be much larger than its contents.
         let body = Bytes::copy_from_slice(body);
         if lock(&recordings.bodies).insert(id, body, Instant::now())? {
@@ -206,6 +246,14 @@ impl Rows {
             );
             let route = recordings.stats.route(request.route());
             route.record_request(&request, duration);
+            if request.refetch {
+                let step = Step::Rendered {
+                    key: id.key(),
+                    route: request.route().to_owned(),
+                    duration_us: duration.as_micros() as u64,
+                };
+                refetches::announce(&self.0, step);
+            }
             refetches::finish(&self.0, id, request);
         }
         Ok(())

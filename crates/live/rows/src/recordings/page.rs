@@ -11,8 +11,10 @@ use tokio::sync::{Notify, watch};
 use super::Recordings;
 use super::id::RecordingId;
 use super::pacing::{Due, Refetch, Route, Urgency};
+use super::policy::Write;
 use super::refetches::{self, Step};
 use super::stats::{OpenPage, RouteStats};
+use crate::config::Mode;
 use crate::shared::Shared;
 
 /// One recording, or one part of it.
@@ -21,6 +23,8 @@ pub(super) struct Page {
     /// True once subscriptions can be acknowledged. Each subscriber holds a receiver.
     is_ready: watch::Sender<bool>,
     has_new_subscriber: Notify,
+    /// Notified when a reload has turned it off, or has changed the tables that it must follow.
+    is_superseded: Notify,
     /// The [key](RecordingId::key) and the `idle_repeats` of its ID.
     key: u64,
     idle_repeats: u8,
@@ -34,7 +38,9 @@ struct PageState {
     route: Route,
     cost: Duration,
     /// Known once the statements have arrived.
-    stats: Option<Arc<RouteStats>>,
+    request: Option<Request>,
+    mode: Mode,
+    mode_changes: u64,
     /// The statements that are not followed.
     warnings: Vec<String>,
     signal: Option<Signal>,
@@ -43,11 +49,29 @@ struct PageState {
     subscribers: Vec<Weak<Subscriber>>,
 }
 
+/// What a page keeps of its request.
+#[derive(Debug)]
+pub(super) struct Request {
+    pub(super) stats: Arc<RouteStats>,
+    /// See [`Refetch::own_price`].
+    pub(super) own_price: Duration,
+    pub(super) writes: Vec<Write>,
+    /// The `follow` of its route when it was planned.
+    pub(super) followed_tables: Vec<String>,
+}
+
+impl PageState {
+    fn stats(&self) -> Option<&Arc<RouteStats>> {
+        self.request.as_ref().map(|request| &request.stats)
+    }
+}
+
 /// One subscription to a [`Page`].
 #[derive(Debug)]
 pub(super) struct Subscriber {
     pub(super) page: Arc<Page>,
-    pub(super) is_ready: watch::Receiver<bool>,
+    /// `None` for an observer, which receives only the mode, and keeps no results followed.
+    pub(super) is_ready: Option<watch::Receiver<bool>>,
     state: Mutex<SubscriberState>,
 }
 
@@ -61,6 +85,14 @@ struct SubscriberState {
     open_page: Option<OpenPage>,
 }
 
+/// What a subscriber is to know.
+pub(super) struct Status {
+    /// The last reason whose turn has come.
+    pub(super) due: Option<Reason>,
+    pub(super) mode: Mode,
+    pub(super) mode_changes: u64,
+}
+
 /// A subscriber that waits in the pacer.
 #[derive(Debug)]
 pub(super) struct Delivery {
@@ -72,36 +104,90 @@ pub(super) struct Delivery {
 struct Ticket;
 
 impl Page {
-    /// Until its statements arrive, its refetch is paced by what its ID claims, or as `cost`.
-    pub(super) fn new(id: Option<&RecordingId>, part: Option<&str>, cost: Duration) -> Arc<Self> {
+    /// Until its statements arrive, its refetch is paced by what its ID claims.
+    pub(super) fn new(shared: &Shared, id: Option<&RecordingId>, part: Option<&str>) -> Arc<Self> {
+        let usual_cost = || lock(&shared.recordings.pacer).estimate(None);
         let state = PageState {
             route: Route::Claimed(id.map_or(0, |id| id.route)),
-            cost: id.map_or(cost, RecordingId::cost),
-            stats: None,
+            cost: id.map_or_else(usual_cost, RecordingId::cost),
+            request: None,
+            mode: Mode::Live,
+            mode_changes: 0,
             warnings: Vec::new(),
             signal: None,
             unreported: 0,
             subscribers: Vec::new(),
         };
-        Arc::new(Self {
+        let page = Arc::new(Self {
+            is_superseded: Notify::new(),
             is_ready: watch::Sender::new(false),
             has_new_subscriber: Notify::new(),
             key: id.map_or(0, RecordingId::key),
             idle_repeats: id.map_or(0, |id| id.idle_repeats),
             is_shareable: id.is_some() && part.is_none(),
             state: Mutex::new(state),
-        })
+        });
+        shared.recordings.register(&page);
+        page.update_mode(shared);
+        page
     }
 
     /// Notes the route of its request, and how long that took.
-    pub(super) fn describe(&self, name: &str, cost: Duration, stats: &Arc<RouteStats>) {
+    pub(super) fn describe(&self, shared: &Shared, name: &str, cost: Duration, request: Request) {
         let mut state = lock(&self.state);
+        for subscriber in state.subscribers.iter().filter_map(Weak::upgrade) {
+            let is_open = subscriber.is_ready.is_some();
+            lock(&subscriber.state).open_page = is_open.then(|| request.stats.open_page());
+        }
         state.route = Route::Named(name.into());
         state.cost = cost;
-        state.stats = Some(stats.clone());
-        for subscriber in state.subscribers.iter().filter_map(Weak::upgrade) {
-            lock(&subscriber.state).open_page = Some(stats.open_page());
+        state.request = Some(request);
+        drop(state);
+        self.update_mode(shared);
+    }
+
+    pub(super) fn set_writes(&self, shared: &Shared, writes: Vec<Write>) {
+        if let Some(request) = &mut lock(&self.state).request {
+            request.writes = writes;
         }
+        self.update_mode(shared);
+    }
+
+    pub(super) fn mode(&self) -> Mode {
+        lock(&self.state).mode
+    }
+
+    /// Applies the present configuration. A signal waits while the page is off.
+    pub(super) fn update_mode(&self, shared: &Shared) {
+        // The configuration is read under this lock, so that an older one cannot be applied last.
+        let mut state = lock(&self.state);
+        let Ok(config) = shared.recordings_config() else {
+            return;
+        };
+        let mut mode = config.common_mode();
+        if let (Route::Named(route), Some(request)) = (&state.route, &state.request) {
+            mode = config.mode(route, &request.writes);
+            if mode == Mode::Off || config.followed_tables(route) != request.followed_tables {
+                self.is_superseded.notify_one();
+            }
+        }
+        let previous = std::mem::replace(&mut state.mode, mode);
+        if previous == mode {
+            return;
+        }
+        state.mode_changes += 1;
+        for subscriber in state.subscribers.iter().filter_map(Weak::upgrade) {
+            if previous == Mode::Off {
+                self.enqueue(&state, &subscriber, &shared.recordings);
+            }
+            let mut own = lock(&subscriber.state);
+            own.queued.take_if(|_| mode == Mode::Off);
+            own.wake_readers();
+        }
+    }
+
+    pub(super) async fn wait_until_superseded(&self) {
+        self.is_superseded.notified().await;
     }
 
     /// Lets its subscriptions be acknowledged.
@@ -129,7 +215,7 @@ impl Page {
     /// Counts a refetch that has changed nothing. Anyone can claim one, but only once for a signal.
     pub(super) fn note_unchanged(&self) {
         let state = &mut *lock(&self.state);
-        if let (Some(stats), Some(signal), 1..) = (&state.stats, &state.signal, state.unreported) {
+        if let (Some(stats), Some(signal), 1..) = (state.stats(), &state.signal, state.unreported) {
             stats.record_unchanged(signal);
             state.unreported -= 1;
         }
@@ -147,9 +233,9 @@ impl Page {
         let mut state = lock(&self.state);
         let subscriber = Arc::new(Subscriber {
             page: self.clone(),
-            is_ready: self.is_ready.subscribe(),
+            is_ready: Some(self.is_ready.subscribe()),
             state: Mutex::new(SubscriberState {
-                open_page: state.stats.as_ref().map(RouteStats::open_page),
+                open_page: state.stats().map(RouteStats::open_page),
                 ..SubscriberState::default()
             }),
         });
@@ -158,6 +244,19 @@ impl Page {
         self.has_new_subscriber.notify_one();
         self.enqueue(&state, &subscriber, recordings);
         subscriber
+    }
+
+    /// Returns a subscriber that is never signalled.
+    pub(super) fn observe(self: &Arc<Self>) -> Arc<Subscriber> {
+        let observer = Arc::new(Subscriber {
+            page: self.clone(),
+            is_ready: None,
+            state: Mutex::default(),
+        });
+        let subscribers = &mut lock(&self.state).subscribers;
+        subscribers.retain(|other| other.strong_count() > 0);
+        subscribers.push(Arc::downgrade(&observer));
+        observer
     }
 
     /// Queues `signal` for every present and later subscriber.
@@ -175,6 +274,9 @@ impl Page {
     /// A subscriber that is queued gets the latest signal, and moves if that is more urgent.
     fn enqueue(&self, state: &PageState, subscriber: &Arc<Subscriber>, recordings: &Recordings) {
         let Some(signal) = &state.signal else { return };
+        if state.mode == Mode::Off || subscriber.is_ready.is_none() {
+            return;
+        }
         let urgency = match signal.reason {
             Reason::Changed if signal.is_sign_out() => Urgency::SignOut,
             Reason::Changed => Urgency::Change,
@@ -193,10 +295,13 @@ impl Page {
             subscriber: Arc::downgrade(subscriber),
             ticket: Arc::downgrade(ticket),
         };
+        let request = state.request.as_ref();
         let is_first_signal = own.due.is_none();
         lock(&recordings.pacer).push(Refetch {
             route: state.route.clone(),
+            key: self.key,
             cost: state.cost,
+            own_price: request.map_or(Duration::ZERO, |request| request.own_price),
             urgency,
             origin: signal.origin.unwrap_or(Origin {
                 seq: 0,
@@ -211,9 +316,13 @@ impl Page {
 }
 
 impl Subscriber {
-    /// The last reason whose turn has come.
-    pub(super) fn due(&self) -> Option<Reason> {
-        lock(&self.state).due
+    pub(super) fn status(&self) -> Status {
+        let page = lock(&self.page.state);
+        Status {
+            due: lock(&self.state).due.filter(|_| page.mode != Mode::Off),
+            mode: page.mode,
+            mode_changes: page.mode_changes,
+        }
     }
 
     /// Wakes `reader` whenever that changes.
@@ -221,6 +330,14 @@ impl Subscriber {
         let readers = &mut lock(&self.state).readers;
         readers.retain(|other| other.strong_count() > 0);
         readers.push(Arc::downgrade(reader));
+    }
+}
+
+impl SubscriberState {
+    fn wake_readers(&self) {
+        for reader in self.readers.iter().filter_map(Weak::upgrade) {
+            reader.notify();
+        }
     }
 }
 
@@ -238,7 +355,7 @@ impl Delivery {
         page.unreported = page.unreported.saturating_add(1);
         let Some(signal) = &page.signal else { return };
         // Anyone can make up an ID, so only one with statements gets a permit.
-        if due.may_render && page.stats.is_some() {
+        if due.may_render && page.request.is_some() {
             let idle_repeats = match (signal.reason, signal.trigger) {
                 (Reason::Expired, Trigger::Echo | Trigger::Cache) => {
                     subscriber.page.idle_repeats.saturating_add(1)
@@ -251,12 +368,10 @@ impl Delivery {
         shared
             .recordings
             .stats
-            .record_refetch(page.stats.as_deref(), signal, due.waited);
+            .record_refetch(page.stats().map(Arc::as_ref), signal, due.waited);
         let mut state = lock(&subscriber.state);
         state.queued = None;
         state.due = Some(signal.reason);
-        for reader in state.readers.iter().filter_map(Weak::upgrade) {
-            reader.notify();
-        }
+        state.wake_readers();
     }
 }

@@ -29,6 +29,18 @@ pub(super) enum Step {
     Received { key: u64 },
     /// A subscriber has been asked to refetch.
     Signalled { key: u64, idle_repeats: u8 },
+    /// The refetch of a signalled recording has started.
+    Replacing { key: u64, replaced: u64 },
+    /// The statements of a refetch have arrived.
+    Rendered {
+        key: u64,
+        route: String,
+        duration_us: u64,
+    },
+    /// These statements of a refetch cause no echo.
+    Occasional { key: u64, statements: Vec<usize> },
+    /// The sender's refetches have cost this much less than it has reported.
+    Refunded { cost_us: u64 },
     /// A page cache has given a newer response to a refetch that replaces this recording.
     Hit { key: u64, cost_us: u64 },
     /// A refetch of a route that writes has started.
@@ -56,8 +68,27 @@ pub(super) fn apply(shared: &Shared, step: Step) {
         Step::Signalled { key, idle_repeats } => {
             lock(&recordings.permits).grant(key, idle_repeats, now)
         }
+        Step::Replacing { key, replaced } => {
+            recordings.track(|progress| progress.start(key, replaced, now));
+        }
+        Step::Rendered {
+            key,
+            route,
+            duration_us,
+        } => {
+            let duration = Duration::from_micros(duration_us);
+            recordings.track(|progress| progress.finish(key, &route, duration, now));
+        }
+        Step::Occasional { key, statements } => {
+            lock(&recordings.occasional).remember(key, statements, now);
+        }
+        Step::Refunded { cost_us } => {
+            let budget = shared.refetch_budget();
+            lock(&recordings.pacer).refund(Duration::from_micros(cost_us), budget);
+            recordings.has_deliveries.notify_one();
+        }
         Step::Hit { key, cost_us } => {
-            lock(&recordings.pacer).note_hit(key, Duration::from_micros(cost_us));
+            lock(&recordings.pacer).note_hit(key, Duration::from_micros(cost_us), now);
             recordings.has_deliveries.notify_one();
         }
         Step::Started { key, start } => {
@@ -79,6 +110,10 @@ pub(super) fn start(shared: &Shared, id: &mut RecordingId, replaces: Option<&str
     let replaced = replaces.and_then(RecordingId::parse).filter(is_same_route);
     let permit = replaced.and_then(|old| lock(&recordings.permits).redeem(old.key()));
     id.idle_repeats = permit.unwrap_or(0);
+    if let Some(replaced) = replaced.as_ref().map(RecordingId::key) {
+        let key = id.key();
+        announce(shared, Step::Replacing { key, replaced });
+    }
     if lock(&recordings.writing_routes).contains(&id.route) {
         announce(
             shared,
@@ -112,6 +147,18 @@ pub(super) fn accept_cached(shared: &Shared, request: &NewRecording) -> Option<R
         announce(shared, Step::Hit { key, cost_us });
     }
     Some(cached)
+}
+
+/// Call before a page can get the statements of the recording `id`.
+pub(super) fn find_occasional_writes(shared: &Shared, id: RecordingId, request: &RecordingRequest) {
+    let writes = statements::effective_writes(shared, request);
+    let now = Instant::now();
+    let statements =
+        lock(&shared.recordings.occasional).find(request.route(), writes, request.refetch, now);
+    if !statements.is_empty() {
+        let key = id.key();
+        announce(shared, Step::Occasional { key, statements });
+    }
 }
 
 /// Reports the writes of a refetch. Other pages wait for that, even if its own never subscribes.
@@ -148,9 +195,8 @@ async fn writes_of(
     if !request.has_written() {
         return Ok(RequestWrites::default());
     }
-    Ok(RequestWrites {
-        start: id.start,
-        end: shared.sync_in_task().await?,
-        statements: statements::counted_writes(shared, request).await?,
-    })
+    let end = shared.sync_in_task().await?;
+    let config = shared.recordings_config()?;
+    let resolved = statements::resolve(shared, &config, request, None, id).await?;
+    Ok(resolved.request_writes(id, end))
 }

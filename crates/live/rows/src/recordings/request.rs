@@ -82,6 +82,12 @@ pub struct RecordingRequest {
     /// True if the request has the header `Tidings-Refetch`.
     #[serde(default)]
     pub(super) refetch: bool,
+    /// The keys of the stored session whose values the request has replaced.
+    #[serde(default)]
+    pub(super) session_writes: Vec<String>,
+    /// True if it has made a write that `statements` lacks.
+    #[serde(default)]
+    pub(super) unknown_writes: bool,
     /// What the recorder could not follow, each as `cause; fix`. The console shows the first 20.
     #[serde(default)]
     pub(super) warnings: Vec<String>,
@@ -230,6 +236,12 @@ impl RecordingRequest {
 }
 
 impl RecordedStatement {
+    /// Every statement is in the whole recording, which has no `part`.
+    pub(super) fn is_in(&self, part: Option<&str>) -> bool {
+        let parts = part.zip(self.part.as_deref());
+        parts.is_none_or(|(wanted, own)| wanted == own)
+    }
+
     fn check(&self, index: usize, connections: usize) -> Result<(), Fault> {
         if self.connection.unwrap_or(0) >= connections.max(1) {
             return Err(invalid(format!(

@@ -44,6 +44,10 @@ impl Started {
                 event = follower.run(self.events.next()) => event?,
                 // The page's next recording may be followed better.
                 () = &mut replaced => return Ok(expiry(Trigger::Interruption)),
+                () = page.wait_until_superseded() => {
+                    follower.results = Vec::new();
+                    return Ok(expiry(Trigger::Interruption));
+                }
             };
             match event {
                 Some(WatchEvent::Followed) => page.acknowledge(),

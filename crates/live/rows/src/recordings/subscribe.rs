@@ -1,10 +1,10 @@
 //! Subscriptions to `recording:ID` and `recording:ID/PART`.
 //!
 //! The ID is the whole capability, so they need no token. Their position is 0 at first, 1 after
-//! `unsure`, and 2 after the last item.
+//! `unsure`, and 2 after the last item. Each change of the page's mode adds 3.
 //!
-//! `recording:unchanged/ID` reports that the refetch for a signal of `ID` has changed nothing. It
-//! is acknowledged, and has no item.
+//! A scope such as `recording:failed/ID` reports what has become of a signal of `ID`. It has no
+//! item, but receives the page's mode, so that a page which keeps retrying can be turned off.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock};
@@ -21,13 +21,13 @@ use tokio::time::timeout;
 use wire::{Cursor, Epoch, Seq};
 
 use super::follow;
-use super::page::Subscriber;
+use super::pacing::Outcome;
+use super::page::{Status, Subscriber};
 use super::request::is_part;
+use crate::config::Mode;
 use crate::service::Rows;
 
 pub(crate) const PREFIX: &str = "recording:";
-
-const UNCHANGED_PREFIX: &str = "recording:unchanged/";
 
 const ID_LEN_MAX: usize = 128;
 
@@ -35,6 +35,27 @@ const ID_LEN_MAX: usize = 128;
 const ACKNOWLEDGEMENT_WAIT: Duration = Duration::from_secs(5);
 
 const LAST_POSITION: u64 = 2;
+
+/// What a page says about a signal.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Report {
+    /// Its refetch has changed nothing.
+    Unchanged,
+    Ended(Outcome),
+}
+
+/// The report in a scope, and the recording that it is about.
+fn parse_report(scope: &str) -> Option<(Report, &str)> {
+    let (word, target) = scope.strip_prefix(PREFIX)?.split_once('/')?;
+    let report = match word {
+        "unchanged" => Report::Unchanged,
+        "failed" => Report::Ended(Outcome::Failed),
+        "declined" => Report::Ended(Outcome::Declined),
+        "cached" => Report::Ended(Outcome::Cached),
+        _ => return None,
+    };
+    Some((report, target))
+}
 
 /// The ID and the part in a scope.
 pub(crate) fn parse(scope: &str) -> Result<(&str, Option<&str>), Fault> {
@@ -63,20 +84,16 @@ pub(crate) fn authorize(
 
     rows.require_recordings()?;
     let scope = Arc::<str>::from(scope);
-    let subscriber = match scope.strip_prefix(UNCHANGED_PREFIX) {
-        Some(target) => follow::report_unchanged(&rows.0.recordings, target),
+    let subscriber = match parse_report(&scope) {
+        Some((report, target)) => follow::report(&rows.0, report, target),
         None => follow::subscribe(&rows.0, &scope)?,
     };
     let is_dev = access.grants.is_dev();
     Ok(Box::pin(async move {
-        let mut is_ready = subscriber.is_ready.clone();
-        drop(
-            timeout(
-                ACKNOWLEDGEMENT_WAIT,
-                is_ready.wait_for(|is_ready| *is_ready),
-            )
-            .await,
-        );
+        if let Some(mut is_ready) = subscriber.is_ready.clone() {
+            let ready = is_ready.wait_for(|is_ready| *is_ready);
+            drop(timeout(ACKNOWLEDGEMENT_WAIT, ready).await);
+        }
         Ok(Arc::new(RecordingSubscription {
             scope,
             number: NEXT_NUMBER.fetch_add(1, Ordering::Relaxed),
@@ -96,17 +113,18 @@ struct RecordingSubscription {
 }
 
 impl RecordingSubscription {
-    fn reader(&self, position: u64, outlet: &Arc<Outlet>) -> Box<dyn Reader> {
+    fn reader(&self, position: u64, mode_changes: u64, outlet: &Arc<Outlet>) -> Box<dyn Reader> {
         let notifier = Arc::new(Notifier::new(outlet));
         self.subscriber.add_reader(&notifier);
         Box::new(RecordingReader {
             subscriber: self.subscriber.clone(),
             notifier,
             position,
+            mode_changes,
         })
     }
 
-    /// In development, the statements that are not followed.
+    /// In development, the statements that are not followed, and the writes.
     fn warnings(&self) -> Option<Snapshot> {
         let warnings = self.subscriber.page.warnings();
         (self.is_dev && !warnings.is_empty()).then(|| Snapshot {
@@ -130,11 +148,16 @@ impl Subscription for RecordingSubscription {
         let mut start = Start::new(since, cursor(position), None);
         start.is_resumed = since.cursor() == Some(&start.cursor);
         start.snapshots.extend(self.warnings());
-        (self.reader(position, outlet), start)
+        (self.reader(position, 0, outlet), start)
     }
 
     fn open_shared(&self, outlet: &Arc<Outlet>) -> Box<dyn Reader> {
-        self.reader(self.subscriber.due().map_or(0, position_after), outlet)
+        let status = self.subscriber.status();
+        self.reader(
+            status.due.map_or(0, position_after),
+            status.mode_changes,
+            outlet,
+        )
     }
 
     fn reauthorize(&self, _: &Access) -> Recheck {
@@ -151,19 +174,36 @@ struct RecordingReader {
     subscriber: Arc<Subscriber>,
     notifier: Arc<Notifier>,
     position: u64,
+    mode_changes: u64,
 }
 
 impl Reader for RecordingReader {
     fn read(&mut self, _: &Access, batch: &mut Batch) -> ReadStatus {
-        let due = self.subscriber.due();
+        let Status {
+            due,
+            mode,
+            mode_changes,
+        } = self.subscriber.status();
+        if self.mode_changes < mode_changes {
+            self.mode_changes = mode_changes;
+            batch.push(Item {
+                kind: Kind::Frame("mode"),
+                cursor: self.position(),
+                data: json!({ "op": "mode", "mode": mode }).to_string().into(),
+                scope: 0,
+            });
+        }
         if let Some(reason) = due.filter(|reason| position_after(*reason) > self.position) {
             self.position = position_after(reason);
             let cursor = self.position();
-            let item = json!({
+            let mut item = json!({
                 "op": "refetch",
                 "reason": reason.as_str(),
                 "cursor": cursor.to_string(),
             });
+            if mode == Mode::Notify {
+                item["notify"] = true.into();
+            }
             batch.push(Item {
                 kind: Kind::Change("refetch"),
                 cursor,
@@ -179,7 +219,7 @@ impl Reader for RecordingReader {
     }
 
     fn position(&self) -> Cursor {
-        cursor(self.position)
+        cursor(self.position + (LAST_POSITION + 1) * self.mode_changes)
     }
 
     fn tokens(&self) -> Vec<Token> {

@@ -6,6 +6,7 @@ use mutex::lock;
 use tokio::time::{interval, sleep, sleep_until};
 
 use super::page::Delivery;
+use super::refetches::{Notice, Step};
 use super::replicas;
 use crate::shared::Shared;
 
@@ -31,9 +32,8 @@ async fn deliver_signals(shared: &Shared) {
     let recordings = &shared.recordings;
     let mut sweeps = interval(SWEEP_INTERVAL);
     loop {
-        let config = shared.recordings_config();
-        // A reload that turns recordings off still has to signal the open pages.
-        let budget = config.map_or(1.0, |config| config.refetch_budget);
+        let budget = shared.refetch_budget();
+        settle(shared, budget);
         let now = Instant::now();
         let next = || lock(&recordings.pacer).pop(budget, now, Delivery::is_wanted);
         let mut cost = Duration::ZERO;
@@ -46,7 +46,7 @@ async fn deliver_signals(shared: &Shared) {
         if let Some(peers) = recordings.peers.get().filter(|_| !cost.is_zero()) {
             peers.report_refetches(cost);
         }
-        let due_at = lock(&recordings.pacer).next_due();
+        let due_at = lock(&recordings.pacer).next_due(budget);
         tokio::select! {
             () = recordings.has_deliveries.notified() => {}
             () = sleep_until(due_at.unwrap_or(now).into()), if due_at.is_some() => {}
@@ -55,11 +55,25 @@ async fn deliver_signals(shared: &Shared) {
     }
 }
 
+/// Corrects the budget for what has become of earlier signals, and counts that.
+fn settle(shared: &Shared, budget: f64) {
+    let recordings = &shared.recordings;
+    let (events, refunded) = lock(&recordings.pacer).settle(budget);
+    for (route, event) in &events {
+        recordings.stats.record_progress(route, event);
+    }
+    if let Some(peers) = recordings.peers.get().filter(|_| !refunded.is_zero()) {
+        let cost_us = refunded.as_micros() as u64;
+        peers.announce(Notice(Step::Refunded { cost_us }));
+    }
+}
+
 fn sweep(shared: &Shared) {
     let recordings = &shared.recordings;
     let now = Instant::now();
     lock(&recordings.bodies).sweep(now);
     lock(&recordings.permits).sweep(now);
+    lock(&recordings.occasional).sweep(now);
     let position = shared.matcher(|matcher| matcher.start_position());
     recordings.replicas.note_position(position, now);
     let (waiting, longest_wait) = lock(&recordings.pacer).sweep(now, Delivery::is_wanted);

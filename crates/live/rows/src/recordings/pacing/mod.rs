@@ -9,13 +9,16 @@
 //! 0.12 s  board 12, and then one every 100 ms
 //! ```
 //!
-//! A refetch that takes seconds is paid for over many turns, so that other routes can pass.
+//! A refetch that takes seconds is paid for over many turns, so that other routes can pass. A
+//! route also waits while more of its refetches are running than the budget has seconds.
 //!
 //! `queue` orders the refetches of a route, `costs` prices them, and `crowds` holds the viewers of
-//! a cached page until one has renewed it. None has a clock or I/O.
+//! a cached page until one has renewed it. `progress` follows each signal, and corrects its price.
+//! None has a clock or I/O.
 
 mod costs;
 mod crowds;
+mod progress;
 mod queue;
 #[cfg(test)]
 mod tests;
@@ -29,6 +32,8 @@ use matcher::Origin;
 pub(super) use self::costs::Sample;
 use self::costs::{Costs, UNCONFIRMED_COST_MAX};
 use self::crowds::{Admission, Crowds};
+use self::progress::Sent;
+pub(super) use self::progress::{Event, Outcome, Progress};
 use self::queue::Queue;
 pub(super) use self::queue::Urgency;
 
@@ -49,8 +54,8 @@ const REACTION_TO_DOUBT: Duration = Duration::from_millis(1_250);
 const RENEWAL_MAX: Duration = Duration::from_secs(5);
 
 /// Whose turns a refetch takes.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Route {
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) enum Route {
     Named(Arc<str>),
     /// What the ID of an unknown recording claims. Anyone can make those up, so together they get
     /// the time of one route.
@@ -61,8 +66,12 @@ pub(super) enum Route {
 #[derive(Debug)]
 pub(super) struct Refetch<T> {
     pub(super) route: Route,
-    /// What it costs if its route has no price.
+    /// The key of its recording.
+    pub(super) key: u64,
+    /// How long its page's last request took, or what its ID claims.
     pub(super) cost: Duration,
+    /// The least that it is charged: the lesser of its page's last two durations.
+    pub(super) own_price: Duration,
     pub(super) urgency: Urgency,
     pub(super) origin: Origin,
     /// The key of its recording, if other viewers can have the same response.
@@ -74,6 +83,7 @@ pub(super) struct Refetch<T> {
 #[derive(Debug)]
 pub(super) struct Pacer<T> {
     accounts: BTreeMap<Route, Account<T>>,
+    pub(super) progress: Progress,
     costs: Costs,
     crowds: Crowds<Refetch<T>>,
     /// When the budget has paid for all refetches so far.
@@ -92,6 +102,19 @@ struct Account<T> {
 }
 
 impl<T> Account<T> {
+    fn new() -> Self {
+        Self {
+            waiting: Queue::new(),
+            served: Duration::ZERO,
+            debt: Duration::ZERO,
+        }
+    }
+
+    fn can_take_turn(&self, running: usize, budget: f64) -> bool {
+        let may_signal = !self.waiting.is_empty() && running as f64 <= budget;
+        may_signal || self.waiting.has_sign_out() || !self.debt.is_zero()
+    }
+
     fn needs_turn(&self) -> bool {
         !self.waiting.is_empty() || !self.debt.is_zero()
     }
@@ -122,6 +145,7 @@ impl<T> Pacer<T> {
     pub(super) fn new(now: Instant) -> Self {
         Self {
             accounts: BTreeMap::new(),
+            progress: Progress::default(),
             costs: Costs::default(),
             crowds: Crowds::new(),
             paid_at: now,
@@ -132,9 +156,38 @@ impl<T> Pacer<T> {
     /// Takes a request that no cache has answered.
     pub(super) fn record(&mut self, route: &str, sample: Sample) {
         self.costs.record(route, sample);
-        if let Some(account) = self.accounts.get_mut(&Route::Named(route.into())) {
-            account.debt = account.debt.min(self.costs.estimate(Some(route)));
+    }
+
+    /// Applies the corrections of `progress`. Returns its events, and the part of the refunds that
+    /// turns had already paid.
+    pub(super) fn settle(&mut self, budget: f64) -> (Vec<(Route, Event)>, Duration) {
+        let events = std::mem::take(&mut self.progress.events);
+        let mut refunded = Duration::ZERO;
+        for (route, event) in &events {
+            let entry = self.accounts.entry(route.clone());
+            let account = entry.or_insert_with(Account::new);
+            match *event {
+                Event::Charge(cost) => {
+                    account.served = account.served.max(self.served_min);
+                    account.debt = (account.debt + cost).min(DELAY_MAX.mul_f64(budget));
+                }
+                Event::Refund(cost) => {
+                    let paid = cost.saturating_sub(account.debt);
+                    account.debt -= cost - paid;
+                    account.served = account.served.saturating_sub(paid).max(self.served_min);
+                    refunded += paid;
+                }
+                Event::Ended(_) | Event::Lag(_) | Event::RepeatedRender => {}
+            }
         }
+        self.refund(refunded, budget);
+        (events, refunded)
+    }
+
+    /// Undoes a [`charge`](Self::charge).
+    pub(super) fn refund(&mut self, cost: Duration, budget: f64) {
+        let earlier = self.paid_at.checked_sub(time_to_pay(cost, budget));
+        self.paid_at = earlier.unwrap_or(self.paid_at);
     }
 
     /// What a request to `route` usually takes.
@@ -143,7 +196,8 @@ impl<T> Pacer<T> {
     }
 
     /// Notes that a cache has given a newer response to a viewer of the recording `key`.
-    pub(super) fn note_hit(&mut self, key: u64, cost: Duration) {
+    pub(super) fn note_hit(&mut self, key: u64, cost: Duration, now: Instant) {
+        self.progress.finish_from_cache(key, cost, now);
         for refetch in self.crowds.note_hit(key, cost) {
             self.push(refetch);
         }
@@ -151,11 +205,7 @@ impl<T> Pacer<T> {
 
     pub(super) fn push(&mut self, refetch: Refetch<T>) {
         let entry = self.accounts.entry(refetch.route.clone());
-        let account = entry.or_insert_with(|| Account {
-            waiting: Queue::new(),
-            served: Duration::ZERO,
-            debt: Duration::ZERO,
-        });
+        let account = entry.or_insert_with(Account::new);
         account.served = account.served.max(self.served_min);
         account
             .waiting
@@ -178,7 +228,9 @@ impl<T> Pacer<T> {
         }
         while self.paid_at <= now + BURST {
             let accounts = self.accounts.iter_mut();
-            let mut waiting = Vec::from_iter(accounts.filter(|(_, account)| account.needs_turn()));
+            let mut waiting = Vec::from_iter(accounts.filter(|(route, account)| {
+                account.can_take_turn(self.progress.running_count(route), budget)
+            }));
             let is_claimed = |route: &Route| matches!(route, Route::Claimed(_));
             let claimed = waiting.iter().filter(|(route, _)| is_claimed(route));
             let claimed_count = claimed.count() as u32;
@@ -189,11 +241,21 @@ impl<T> Pacer<T> {
             let mut due = None;
             if account.debt.is_zero() || account.waiting.has_sign_out() {
                 let refetch = account.waiting.pop().filter(|next| is_wanted(&next.item));
-                let admit = |refetch| admit(refetch, &self.costs, &mut self.crowds, now);
+                let price_max = cost_of(DELAY_MAX);
+                let admit = |refetch| {
+                    admit(
+                        refetch,
+                        price_max,
+                        &self.costs,
+                        &mut self.crowds,
+                        &mut self.progress,
+                        now,
+                    )
+                };
                 let Some((admitted, cost)) = refetch.and_then(admit) else {
                     continue;
                 };
-                account.debt = (account.debt + cost).min(cost_of(DELAY_MAX));
+                account.debt = (account.debt + cost).min(price_max);
                 due = Some(admitted);
             }
             let turn_max = cost_of(TURN_MAX).max(Duration::from_nanos(1));
@@ -208,14 +270,15 @@ impl<T> Pacer<T> {
 
     /// Uses `cost` of the budget.
     pub(super) fn charge(&mut self, cost: Duration, budget: f64, now: Instant) {
-        let delay = Duration::try_from_secs_f64(cost.as_secs_f64() / budget);
-        let paid_at = self.paid_at.max(now) + delay.unwrap_or(DELAY_MAX).min(DELAY_MAX);
+        let paid_at = self.paid_at.max(now) + time_to_pay(cost, budget);
         self.paid_at = paid_at.min(now + BURST + DELAY_MAX);
     }
 
     /// When [`pop`](Self::pop) next has work.
-    pub(super) fn next_due(&self) -> Option<Instant> {
-        let is_needed = self.accounts.values().any(Account::needs_turn);
+    pub(super) fn next_due(&self, budget: f64) -> Option<Instant> {
+        let is_needed = self.accounts.iter().any(|(route, account)| {
+            account.can_take_turn(self.progress.running_count(route), budget)
+        });
         let turn_at = is_needed.then(|| self.paid_at.checked_sub(BURST).unwrap_or(self.paid_at));
         turn_at.into_iter().chain(self.crowds.next_wave_at()).min()
     }
@@ -228,6 +291,7 @@ impl<T> Pacer<T> {
         is_wanted: impl Fn(&T) -> bool,
     ) -> (usize, Duration) {
         self.crowds.sweep(now);
+        self.progress.sweep(now);
         for account in self.accounts.values_mut() {
             account.waiting.retain(|refetch| is_wanted(&refetch.item));
         }
@@ -244,18 +308,26 @@ impl<T> Pacer<T> {
     }
 }
 
+fn time_to_pay(cost: Duration, budget: f64) -> Duration {
+    let time = Duration::try_from_secs_f64(cost.as_secs_f64() / budget);
+    time.unwrap_or(DELAY_MAX).min(DELAY_MAX)
+}
+
 /// Returns a refetch with its cost, unless its crowd holds it.
 fn admit<T>(
     refetch: Refetch<T>,
+    price_max: Duration,
     costs: &Costs,
     crowds: &mut Crowds<Refetch<T>>,
+    progress: &mut Progress,
     now: Instant,
 ) -> Option<(Due<T>, Duration)> {
     let price = match &refetch.route {
         Route::Named(name) => costs.price(name),
         Route::Claimed(_) => None,
     };
-    let price = price.unwrap_or_else(|| refetch.cost.min(UNCONFIRMED_COST_MAX));
+    let route_price = price.unwrap_or_else(|| refetch.cost.min(UNCONFIRMED_COST_MAX));
+    let price = route_price.max(refetch.own_price);
     let reaction = match refetch.urgency {
         Urgency::Doubt => REACTION_TO_DOUBT,
         Urgency::Change | Urgency::SignOut => REACTION,
@@ -271,10 +343,21 @@ fn admit<T>(
         Admission::Hit(refetch, cost) => (refetch, Some(cost.min(price))),
         Admission::Held => return None,
     };
+    let price = hit_cost.unwrap_or(price).min(price_max);
+    let sent = Sent {
+        route: refetch.route,
+        price,
+        route_price,
+        charged: price,
+        changed_at: (refetch.urgency != Urgency::Doubt).then_some(refetch.queued_at),
+        since: now,
+        is_shareable: refetch.crowd.is_some(),
+    };
+    progress.add(refetch.key, refetch.cost, sent);
     let due = Due {
         item: refetch.item,
         waited: now - refetch.queued_at,
         may_render: hit_cost.is_none(),
     };
-    Some((due, hit_cost.unwrap_or(price)))
+    Some((due, price))
 }

@@ -1,6 +1,7 @@
 //! The default budget, on a simulated clock that counts milliseconds.
 
 mod bounds;
+mod outcomes;
 
 use proptest::prelude::*;
 
@@ -70,7 +71,9 @@ impl Simulation {
         for index in 0..count {
             let mut refetch = Refetch {
                 route: Route::Named(BOARD.into()),
+                key: index,
                 cost: millis(100),
+                own_price: Duration::ZERO,
                 urgency: Urgency::Change,
                 origin: Origin { seq: 1, result: 1 },
                 crowd: None,
@@ -85,7 +88,7 @@ impl Simulation {
     /// Returns the next item, after the time at which it is due.
     fn next(&mut self) -> Option<(u64, Due<&'static str>)> {
         loop {
-            self.now = self.now.max(self.pacer.next_due()?);
+            self.now = self.now.max(self.pacer.next_due(self.budget)?);
             let turn = self
                 .pacer
                 .pop(self.budget, self.now, |item| *item != "closed");
@@ -188,7 +191,11 @@ fn a_route_that_has_only_waited_is_repriced_by_its_first_refetch() {
     simulation.signal(11, "board", unadjusted);
     assert_eq!(simulation.take(2), [(0, "board"); 2]);
     simulation.measure(BOARD, &[10]);
-    assert_eq!(simulation.drain().last(), Some(&(190, "board")));
+    let progress = &mut simulation.pacer.progress;
+    progress.start(100, 0, simulation.now);
+    progress.finish(100, BOARD, millis(10), simulation.now);
+    simulation.pacer.settle(simulation.budget);
+    assert_eq!(simulation.drain().last(), Some(&(90, "board")));
 }
 
 #[test]
@@ -262,7 +269,7 @@ fn endless_sign_outs_do_not_stop_other_routes() {
 #[test]
 fn the_viewers_of_a_cached_page_follow_its_renewal_at_the_price_of_a_hit() {
     let mut simulation = Simulation::with_boards(100);
-    simulation.pacer.note_hit(ENTRY, millis(1));
+    simulation.pacer.note_hit(ENTRY, millis(1), simulation.now);
     simulation.signal(1_000, "viewer", of_one_entry);
     assert_eq!(simulation.take(2), [(0, "viewer"), (450, "viewer")]);
     assert_eq!(simulation.turns_now(), 0);
@@ -272,7 +279,9 @@ fn the_viewers_of_a_cached_page_follow_its_renewal_at_the_price_of_a_hit() {
     );
 
     for cost_ms in [3, 80] {
-        simulation.pacer.note_hit(ENTRY, millis(cost_ms));
+        simulation
+            .pacer
+            .note_hit(ENTRY, millis(cost_ms), simulation.now);
     }
     let others = Vec::from_iter(std::iter::from_fn(|| simulation.next()));
     assert!(others.iter().all(|(_, due)| !due.may_render));
@@ -320,7 +329,7 @@ proptest! {
             match next {
                 0 => released.extend(simulation.take(1)),
                 1 => _ = simulation.pacer.sweep(simulation.now, |item| *item != "closed"),
-                2 => simulation.pacer.note_hit(seq, millis(100)),
+                2 => simulation.pacer.note_hit(seq, millis(100), simulation.now),
                 _ => {}
             }
         }

@@ -82,10 +82,7 @@ pub(super) fn of(
     let sessions = Vec::from_iter(request.connections.iter().map(session));
     let own_session = session(&RecordedConnection::default());
     let duration = request.duration().unwrap_or_default();
-    let is_wanted = |statement: &&RecordedStatement| {
-        part.zip(statement.part.as_deref())
-            .is_none_or(|(wanted, own)| wanted == own)
-    };
+    let is_wanted = |statement: &&RecordedStatement| statement.is_in(part);
     let ignored_columns = tables::ignored_in_route(&config.ignore, request.route_of(part));
     let mut groups = Vec::<Group>::new();
     let mut positions = HashMap::new();
@@ -132,7 +129,9 @@ pub(super) fn of(
         .iter()
         .filter(|session| session.target != Target::Other);
     let session = own_sessions.next().unwrap_or(&own_session);
-    groups.extend(request.tables.iter().map(|name| named(name, session)));
+    let followed = config.followed_tables(request.route_of(part));
+    let further_tables = request.tables.iter().chain(followed);
+    groups.extend(further_tables.map(|name| named(name, session)));
     groups
 }
 

@@ -5,10 +5,11 @@
 //! 2. `scope` finds their tables, and says which of those are followed.
 //! 3. `capture` has the stream cover all of them in one step.
 //! 4. `follow` plans each group, or falls back to its tables.
-//! 5. `writes` lists what the request has written.
+//! 5. `writes` lists what the request has written, and `attempted` what a refetch could write.
 //!
 //! Once its forms are planned, a recording needs neither the tokenizer nor the database.
 
+mod attempted;
 mod capture;
 mod follow;
 mod groups;
@@ -24,12 +25,13 @@ use std::time::{Duration, Instant};
 
 use database::{CaptureMode, Catalog, Dialect, Row};
 use futures_util::{StreamExt, TryStreamExt, stream};
-use matcher::{Caller, OutputGuard, Query, StatementWrite, resume_id};
+use matcher::{Caller, OutputGuard, Query, RequestWrites, resume_id};
 use mutex::lock;
 use source::Fault;
 use sql::{Advice, MovingBounds};
 use tokio::time::{sleep, timeout};
 
+pub(super) use self::attempted::{attempted_writes, effective_writes};
 use self::follow::{Outcome, follow, follow_relation};
 use self::groups::Group;
 use self::scope::Scope;
@@ -154,7 +156,7 @@ pub(super) async fn resolve(
         .try_collect()
         .await?;
     let mut resolved = Resolved {
-        writes: writes::of(shared, &scope, request),
+        writes: writes::of(shared, &scope, request, id),
         ..Resolved::default()
     };
     let is_obstructed = reads.iter().any(|relations| scope.is_obstructed(relations));
@@ -181,15 +183,6 @@ pub(super) async fn resolve(
     resolved.findings.sort();
     resolved.findings.dedup();
     Ok(resolved)
-}
-
-/// The writes whose rows the recorder has counted.
-pub(super) async fn counted_writes(
-    shared: &Shared,
-    request: &RecordingRequest,
-) -> Result<Vec<StatementWrite>, Fault> {
-    let scope = current_scope(shared, &*shared.recordings_config()?).await?;
-    Ok(writes::of(shared, &scope, request).counted)
 }
 
 /// Completes once `catalog` has been replaced, as by a `GRANT` or a new table. Cancel-safe.
@@ -223,6 +216,25 @@ impl StatementCache {
 }
 
 impl Resolved {
+    /// The findings that a page's readers can notice.
+    pub(super) fn warnings(&self) -> impl Iterator<Item = String> {
+        let findings = self.findings.iter();
+        let noticeable = findings.filter(|finding| finding.is_unfollowed() || finding.is_polled());
+        noticeable.map(ToString::to_string)
+    }
+
+    /// The counted writes of the recording `id`, none of which follows the position `end`.
+    pub(super) fn request_writes(&self, id: RecordingId, end: u64) -> RequestWrites {
+        let results = self.results.iter();
+        let results = results.map(|(query, inputs)| resume_id(&query.name, inputs));
+        RequestWrites {
+            start: id.start,
+            end,
+            statements: self.writes.counted.clone(),
+            results: Some(results.collect()),
+        }
+    }
+
     /// Starts to read the new results, and waits until the stream has delivered every commit that
     /// the application can have seen. The guards keep the results meanwhile. Cancel-safe.
     pub(super) async fn read_and_sync(

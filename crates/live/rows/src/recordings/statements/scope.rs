@@ -282,7 +282,12 @@ impl Scope {
         }
     }
 
-    fn id(&self, schema: Option<&str>, name: &str, search_path: &[String]) -> Option<TableId> {
+    pub(super) fn id(
+        &self,
+        schema: Option<&str>,
+        name: &str,
+        search_path: &[String],
+    ) -> Option<TableId> {
         let is_same = |written: &str, own: &str| match self.catalog.dialect {
             Dialect::Postgres => written == own,
             Dialect::Mysql | Dialect::Sqlite => written.eq_ignore_ascii_case(own),

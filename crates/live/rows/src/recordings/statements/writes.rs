@@ -2,12 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use database::{Table, TableId};
+use database::{Column, Table, TableId};
 use matcher::StatementWrite;
+use mutex::lock;
 use sql::Outline;
 
 use super::scope::Scope;
 use super::session::{Session, Target};
+use crate::recordings::id::RecordingId;
 use crate::recordings::request::{RecordedConnection, RecordingRequest};
 use crate::shared::Shared;
 
@@ -18,16 +20,20 @@ pub(crate) struct Writes {
     pub(crate) uncounted: BTreeSet<TableId>,
 }
 
-/// The writes among the statements of all parts.
-pub(super) fn of(shared: &Shared, scope: &Scope, request: &RecordingRequest) -> Writes {
+/// The writes among the statements of all parts, apart from the occasional ones.
+pub(super) fn of(
+    shared: &Shared,
+    scope: &Scope,
+    request: &RecordingRequest,
+    id: RecordingId,
+) -> Writes {
     let catalog = &scope.catalog;
     let texts = &shared.recordings.statements.texts;
     let own_connection = RecordedConnection::default();
     let mut writes = Writes::default();
-    for statement in &request.statements {
-        let keyword = statement.sql.trim_start().get(.."select".len());
-        let is_select = keyword.is_some_and(|keyword| keyword.eq_ignore_ascii_case("select"));
-        if is_select && !statement.sql.contains(';') || statement.rows == Some(0) {
+    let occasional = lock(&shared.recordings.occasional).of(id.key());
+    for (index, statement) in request.statements.iter().enumerate() {
+        if is_select(&statement.sql) || statement.rows == Some(0) || occasional.contains(&index) {
             continue;
         }
         let outline = texts.outline(&statement.sql, catalog.dialect);
@@ -63,15 +69,27 @@ pub(super) fn of(shared: &Shared, scope: &Scope, request: &RecordingRequest) -> 
     writes
 }
 
-/// Returns `None` if it writes whole rows, as an ORM does that saves every field.
+/// Rules most reads out without the tokenizer.
+pub(super) fn is_select(sql: &str) -> bool {
+    let keyword = sql.trim_start().get(.."select".len());
+    keyword.is_some_and(|keyword| keyword.eq_ignore_ascii_case("select")) && !sql.contains(';')
+}
+
+/// Returns `None` if it writes whole rows.
 fn assigned_columns(outline: &Outline, table: &Table) -> Option<BTreeSet<String>> {
+    let assigned = outline.assigned.as_ref()?;
+    let is_set = |column: &&Column| {
+        column.is_set_on_update || assigned.contains(&column.name.to_lowercase())
+    };
+    let columns = table.columns.iter().filter(is_set);
+    let names = columns.map(|column| column.name.clone());
+    (!is_whole_row(assigned.len(), table)).then(|| names.collect())
+}
+
+/// True if an update of this many columns looks like an ORM's, which saves every field.
+pub(super) fn is_whole_row(assigned: usize, table: &Table) -> bool {
     /// Room for a counter and a few times. A model can lack some of its table's columns.
     const ASSIGNED_MAX: usize = 5;
 
-    let assigned = outline.assigned.as_ref()?;
-    let names = table.columns.iter().map(|column| &column.name);
-    let names = names.filter(|name| assigned.contains(&name.to_lowercase()));
-    let is_whole = assigned.len() > ASSIGNED_MAX
-        || assigned.len() > 1 && assigned.len() + table.key.len() >= table.columns.len();
-    (!is_whole).then(|| names.cloned().collect())
+    assigned > ASSIGNED_MAX || assigned > 1 && assigned + table.key.len() >= table.columns.len()
 }

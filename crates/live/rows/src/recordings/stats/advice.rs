@@ -33,17 +33,17 @@ const OLD_VALUES_EFFECT: &str = "They add WAL to each update and delete. On Post
 
 #[derive(Debug, Serialize)]
 pub(super) struct Advice {
-    title: &'static str,
+    pub(super) title: &'static str,
     /// Backticks mark code.
-    text: String,
+    pub(super) text: String,
     /// SQL, or a line of the configuration, to copy.
-    fix: Option<String>,
+    pub(super) fix: Option<String>,
     /// The statement that it is about.
-    statement: Option<String>,
+    pub(super) statement: Option<String>,
 }
 
 impl Advice {
-    const fn new(title: &'static str, text: String) -> Self {
+    pub(super) const fn new(title: &'static str, text: String) -> Self {
         Self {
             title,
             text,
@@ -64,7 +64,8 @@ pub(super) fn for_route(report: &RouteReport, config: &RecordingsConfig) -> Vec<
     for cause in recent {
         advice.extend(for_cause(cause, summary.is_restless));
     }
-    advice.extend(delays(summary, config));
+    advice.extend(proxy_cache(summary));
+    advice.extend(delays(summary, config).filter(|_| !summary.is_failing));
     advice.extend(cache_hits(summary));
     advice
 }
@@ -254,6 +255,27 @@ fn delays(summary: &RouteSummary, config: &RecordingsConfig) -> Option<Advice> {
     (summary.delayed.recent > 0).then(|| Advice::new("Delayed by the budget", text))
 }
 
+fn proxy_cache(summary: &RouteSummary) -> Option<Advice> {
+    let text = format!(
+        "A cache that refetches do not renew, such as a proxy's, serves this route. In the last \
+         five minutes, its viewers have caused {} of a page that was already rendered, and have \
+         got an outdated page again {}. Stop caching the route, or set this in tidings.toml, \
+         with `off` for no notice either:",
+        plural(summary.repeated_renders.recent, "render", "renders"),
+        plural(summary.cached.recent, "time", "times"),
+    );
+    (summary.repeated_renders.recent + summary.cached.recent > 0).then(|| Advice {
+        fix: Some(notify_lines(&summary.name)),
+        ..Advice::new("Behind a cache", text)
+    })
+}
+
+/// The entry that stops the refetches of `route`.
+pub(super) fn notify_lines(route: &str) -> String {
+    let name = serde_json::Value::from(route);
+    format!("[[recordings.routes]]\nname = {name}\nmode = \"notify\"")
+}
+
 fn cache_hits(summary: &RouteSummary) -> Option<Advice> {
     let text = format!(
         "In the last five minutes, requests had {} in a page or fragment cache. The statements \
@@ -275,9 +297,12 @@ fn ignore_entries<'a>(table: &str, columns: impl IntoIterator<Item = &'a String>
     entries
 }
 
-/// The present setting with `entries` added, or `None` if it has them all.
 fn ignore_line(entries: &[String], config: &RecordingsConfig) -> Option<String> {
-    let present = &config.ignore;
+    list_line("ignore", &config.ignore, entries)
+}
+
+/// The `present` setting with `entries` added, or `None` if it has them all.
+pub(super) fn list_line(key: &str, present: &[String], entries: &[String]) -> Option<String> {
     let added = Vec::from_iter(entries.iter().filter(|entry| !present.contains(entry)));
     if added.is_empty() {
         return None;
@@ -287,13 +312,13 @@ fn ignore_line(entries: &[String], config: &RecordingsConfig) -> Option<String> 
     let all = all.map(|entry| serde_json::Value::from(entry.as_str()).to_string());
     let all = Vec::from_iter(all);
     Some(match all.len() {
-        ..=2 => format!("ignore = [{}]", all.join(", ")),
-        _ => format!("ignore = [\n  {},\n]", all.join(",\n  ")),
+        ..=2 => format!("{key} = [{}]", all.join(", ")),
+        _ => format!("{key} = [\n  {},\n]", all.join(",\n  ")),
     })
 }
 
-fn code_list(names: &[String]) -> String {
-    format!("`{}`", names.join("`, `"))
+pub(super) fn code_list(names: &[String]) -> String {
+    format!("`{}`", names.join("`, `").replace(char::is_control, " "))
 }
 
 fn plural(count: u64, one: &str, many: &str) -> String {

@@ -12,6 +12,7 @@ use mutex::lock;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::{Metric, Registry};
 use tracing::{info, warn};
 
@@ -19,6 +20,7 @@ use super::lagging::LaggingStatements;
 use crate::diagnosis::old_values::explain_unlisted;
 use crate::diagnosis::stats::{REPAIRED, title_by_tables};
 use crate::fault;
+use crate::recordings::pacing::Outcome;
 use crate::recordings::statements::Finding;
 
 /// A backend can send any number of distinct statements.
@@ -26,6 +28,8 @@ const LOGGED_STATEMENTS_MAX: usize = 1_000;
 
 /// One error can end thousands of results.
 const FAILURE_LOG_INTERVAL: Duration = Duration::from_secs(60);
+
+const LAG_BUCKETS_S: [f64; 10] = [0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0];
 
 type CounterByLabel = Family<[(&'static str, &'static str); 1], Counter>;
 
@@ -73,6 +77,9 @@ pub(super) struct Totals {
     pub(super) waiting_signals: Gauge,
     pub(super) longest_wait: Gauge<f64, AtomicU64>,
     pub(super) lagging: LaggingStatements,
+    pub(super) refetch_lag: Histogram,
+    pub(super) refused: Counter,
+    outcomes: CounterByLabel,
     slowed_results: Gauge,
     refetches: CounterByLabel,
     causes: CounterByLabel,
@@ -82,6 +89,7 @@ pub(super) struct Totals {
     failures: Counter,
     repairs: Counter,
     logged_statements: Mutex<HashSet<u64>>,
+    logged_writes: Mutex<HashSet<u64>>,
     failure_logged_at: Mutex<Option<Instant>>,
 }
 
@@ -94,7 +102,13 @@ fn add<M: Metric + Clone + Default>(registry: &mut Registry, name: &str, help: &
 impl Totals {
     pub(super) fn register(registry: &mut Registry) -> Self {
         let registry = registry.sub_registry_with_prefix("tidings_recordings");
+        let refetch_lag = Histogram::new(LAG_BUCKETS_S);
+        let help = "Time from finding a change to the end of its refetch";
+        registry.register("refetch_lag_seconds", help, refetch_lag.clone());
         let totals = Self {
+            refetch_lag,
+            refused: add(registry, "refused", "Calls without a token that can record"),
+            outcomes: add(registry, "outcomes", "What became of signals and retries"),
             requests: add(registry, "requests", "Recordings received"),
             followed: add(
                 registry,
@@ -124,6 +138,7 @@ impl Totals {
             failures: add(registry, "failures", "Results ended by an error"),
             repairs: add(registry, "repairs", "Checks that found a difference"),
             logged_statements: Mutex::default(),
+            logged_writes: Mutex::default(),
             failure_logged_at: Mutex::default(),
         };
         for reason in [Reason::Changed, Reason::Unsure, Reason::Expired] {
@@ -133,7 +148,24 @@ impl Totals {
         for label in TRIGGER_LABELS {
             drop(totals.causes.get_or_create(&[("cause", *label)]));
         }
+        for outcome in Outcome::ALL {
+            totals.outcome(outcome);
+        }
         totals
+    }
+
+    pub(super) fn outcome(&self, outcome: Outcome) -> Counter {
+        let labels = [("outcome", outcome.as_str())];
+        self.outcomes.get_or_create(&labels).clone()
+    }
+
+    /// Logs the advice on a route's writes, unless that was done before.
+    pub(super) fn log_writes(&self, route: &str, advice: &str) {
+        let digest = Digest::new().string(route).string(advice).finish();
+        let mut logged = lock(&self.logged_writes);
+        if logged.len() < LOGGED_STATEMENTS_MAX && logged.insert(digest) {
+            info!("{route}: {advice}");
+        }
     }
 
     pub(super) fn count_refetch(&self, signal: &Signal) {

@@ -12,6 +12,7 @@ mod loops;
 mod metrics;
 mod needless;
 mod route;
+mod writes;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -22,10 +23,13 @@ use mutex::lock;
 use prometheus_client::registry::Registry;
 use serde::Serialize;
 use source::{Code, Fault};
+use tracing::info;
 
+use self::count::{Counter, Minute};
 use self::metrics::Totals;
 use self::route::RouteReport;
 pub(super) use self::route::{OpenPage, PageStats, RouteStats};
+use super::pacing::{Event, Route};
 use crate::service::Rows;
 
 /// The most routes that have statistics of their own.
@@ -46,12 +50,16 @@ const NAME_BYTES_MAX: usize = 200;
 pub(crate) struct RecordingStats {
     routes: Mutex<BTreeMap<Arc<str>, Arc<RouteStats>>>,
     totals: Arc<Totals>,
+    refused_recorders: Mutex<Counter>,
+    created_at: Instant,
 }
 
 impl RecordingStats {
     pub(super) fn register(registry: &mut Registry) -> Self {
         Self {
             routes: Mutex::default(),
+            refused_recorders: Mutex::default(),
+            created_at: Instant::now(),
             totals: Arc::new(Totals::register(registry)),
         }
     }
@@ -89,6 +97,27 @@ impl RecordingStats {
         }
     }
 
+    /// Counts what has become of a signal.
+    pub(super) fn record_progress(&self, route: &Route, event: &Event) {
+        let name = match route {
+            Route::Named(name) => name,
+            Route::Claimed(_) => UNKNOWN_ROUTE,
+        };
+        match *event {
+            Event::Ended(outcome) => {
+                self.totals.outcome(outcome).inc();
+                self.route(name).record_outcome(outcome);
+            }
+            Event::Lag(lag) => self.totals.refetch_lag.observe(lag.as_secs_f64()),
+            Event::RepeatedRender => self.route(name).record_repeated_render(),
+            Event::Charge(_) | Event::Refund(_) => {}
+        }
+    }
+
+    fn minute(&self) -> Minute {
+        Minute::between(self.created_at, Instant::now())
+    }
+
     /// Called every second, with the recordings that have a task and the signals that wait.
     pub(super) fn sample(&self, followed: usize, waiting: usize, longest_wait: Duration) {
         let now = Instant::now();
@@ -106,12 +135,31 @@ impl RecordingStats {
 }
 
 impl Rows {
+    /// Counts a call whose token cannot record. Anyone can make one, so it is no warning.
+    pub fn count_refused_recorder(&self) {
+        let stats = &self.0.recordings.stats;
+        if self.refused_recorders() == 0 {
+            info!(
+                fix = "give the application a TIDINGS_TOKEN from `tidings token add --record`",
+                "a recorder was refused, so its pages are not live"
+            );
+        }
+        stats.totals.refused.inc();
+        lock(&stats.refused_recorders).add(1, stats.minute());
+    }
+
+    /// The number of those calls in the last five minutes.
+    pub fn refused_recorders(&self) -> u64 {
+        let stats = &self.0.recordings.stats;
+        lock(&stats.refused_recorders).get(stats.minute()).recent
+    }
+
     /// A summary of each route that has sent recordings, or `None` if they are off.
     pub fn route_activity(&self) -> Option<impl Serialize + use<>> {
-        self.require_recordings().ok()?;
+        let config = self.0.recordings_config().ok()?;
         let routes = Vec::from_iter(lock(&self.0.recordings.stats.routes).values().cloned());
         let now = Instant::now();
-        let summaries = routes.iter().map(|route| route.summary(now));
+        let summaries = routes.iter().map(|route| route.summary(&config, now));
         Some(Vec::from_iter(summaries))
     }
 
@@ -137,7 +185,7 @@ impl Rows {
         let route = route.ok_or_else(|| {
             Fault::detailed(Code::NotFound, "this node has no recording of that route")
         })?;
-        let mut report: RouteReport = route.report(Instant::now());
+        let mut report: RouteReport = route.report(&config, Instant::now());
         report.advice = advice::for_route(&report, &config);
         Ok(report)
     }

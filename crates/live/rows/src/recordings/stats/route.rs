@@ -18,8 +18,12 @@ use super::advice::Advice;
 use super::count::{Count, Counter, Minute};
 use super::loops::Loops;
 use super::metrics::{Totals, trigger_label};
+use super::writes;
+use crate::config::{Mode, RecordingsConfig};
 use crate::diagnosis::old_values::old_values_sql;
 use crate::diagnosis::stats::table_name;
+use crate::recordings::pacing::Outcome;
+use crate::recordings::policy::Write;
 use crate::recordings::request::RecordingRequest;
 use crate::recordings::statements::{Finding, Precision, Resolved};
 
@@ -64,6 +68,12 @@ struct State {
     writing_refetches: Counter,
     /// What they have written, as `TABLE` or `TABLE.COLUMN`.
     refetch_writes: BTreeSet<String>,
+    /// What its requests have tried to write, each with the last time.
+    writes: BTreeMap<Write, Instant>,
+    refetched: Counter,
+    failed: Counter,
+    cached: Counter,
+    repeated_renders: Counter,
     changed: Counter,
     unsure: Counter,
     expired: Counter,
@@ -105,6 +115,15 @@ pub(super) struct Cause {
 #[derive(Debug, Serialize)]
 pub(super) struct RouteSummary {
     pub(super) name: Arc<str>,
+    /// As `recordings.routes` sets it.
+    mode: Mode,
+    /// What the owner has still to decide about its writes.
+    write_advice: Vec<Advice>,
+    failed: Count,
+    /// True if most of its recent refetches have failed.
+    pub(super) is_failing: bool,
+    pub(super) cached: Count,
+    pub(super) repeated_renders: Count,
     requests: Count,
     open_pages: u64,
     mean_duration_seconds: Option<f64>,
@@ -204,6 +223,44 @@ impl RouteStats {
             let room = COLUMNS_MAX - state.refetch_writes.len();
             state.refetch_writes.extend(names.take(room));
         });
+    }
+
+    /// Notes and logs the writes of a request to `route`. Returns the warnings for its page.
+    pub(crate) fn record_attempted_writes(
+        &self,
+        route: &str,
+        writes: &[Write],
+        config: &RecordingsConfig,
+    ) -> Vec<String> {
+        let now = Instant::now();
+        self.update(|state, _| {
+            let known = &mut state.writes;
+            known.retain(|_, seen_at| now - *seen_at < FINDING_RETENTION);
+            known.extend(writes.iter().map(|write| (write.clone(), now)));
+            while known.len() > FINDINGS_MAX {
+                known.pop_last();
+            }
+        });
+        let mut warnings = Vec::new();
+        for advice in writes::advice(route, writes, config) {
+            let warning = format!("{}\n{}", advice.text, advice.fix.unwrap_or_default());
+            self.totals.log_writes(route, &warning);
+            warnings.push(warning);
+        }
+        warnings
+    }
+
+    pub(super) fn record_outcome(&self, outcome: Outcome) {
+        self.update(|state, minute| match outcome {
+            Outcome::Refetched => state.refetched.add(1, minute),
+            Outcome::Failed => state.failed.add(1, minute),
+            Outcome::Cached => state.cached.add(1, minute),
+            Outcome::Declined | Outcome::Unanswered => {}
+        });
+    }
+
+    pub(super) fn record_repeated_render(&self) {
+        self.update(|state, minute| state.repeated_renders.add(1, minute));
     }
 
     /// Takes the results and findings of a recording that is now followed.
@@ -321,7 +378,7 @@ impl RouteStats {
         lock(&self.state).loops.exists(minute)
     }
 
-    pub(super) fn summary(&self, now: Instant) -> RouteSummary {
+    pub(super) fn summary(&self, config: &RecordingsConfig, now: Instant) -> RouteSummary {
         let minute = Minute::between(self.created_at, now);
         let state = lock(&self.state);
         let requests = state.requests.get(minute);
@@ -330,8 +387,16 @@ impl RouteStats {
         let findings = || state.findings.keys();
         let unfollowed = findings().filter(|finding| finding.is_unfollowed()).count();
         let polled = findings().filter(|finding| finding.is_polled()).count();
+        let writes = Vec::from_iter(state.writes.keys().cloned());
+        let failed = state.failed.get(minute);
         RouteSummary {
             name: self.name.clone(),
+            mode: config.mode(&self.name, &[]),
+            write_advice: writes::advice(&self.name, &writes, config),
+            failed,
+            is_failing: failed.recent > state.refetched.get(minute).recent,
+            cached: state.cached.get(minute),
+            repeated_renders: state.repeated_renders.get(minute),
             requests,
             open_pages: state.open_pages,
             mean_duration_seconds: (requests.total > 0)
@@ -368,8 +433,8 @@ impl RouteStats {
     }
 
     /// Its report, without advice.
-    pub(super) fn report(&self, now: Instant) -> RouteReport {
-        let summary = self.summary(now);
+    pub(super) fn report(&self, config: &RecordingsConfig, now: Instant) -> RouteReport {
+        let summary = self.summary(config, now);
         let causes = self.causes(now);
         let state = lock(&self.state);
         let findings = state.findings.iter();

@@ -124,7 +124,9 @@ fn a_hit_costs_no_more_than_a_render() {
     let mut simulation = Simulation::with_boards(100);
     simulation.signal(13, "viewer", of_one_entry);
     simulation.take(1);
-    simulation.pacer.note_hit(ENTRY, millis(5_000));
+    simulation
+        .pacer
+        .note_hit(ENTRY, millis(5_000), simulation.now);
     assert_eq!(simulation.drain().last(), Some(&(200, "viewer")));
 }
 

@@ -1,0 +1,161 @@
+//! Decides whether a page may repeat its request. It has no I/O, and needs no catalog.
+//!
+//! With `allow_writes = ["users.last_seen"]`:
+//!
+//! | The request has run | Mode |
+//! |---|---|
+//! | only reads | `live` |
+//! | `update users set last_seen = …` | `live` |
+//! | `update users set last_seen = …, name = …` | `notify` |
+//! | `delete from drafts …`, even if no row matched | `notify` |
+//!
+//! An entry of `recordings.routes` can make that stricter, but never allows a write.
+
+use std::collections::BTreeSet;
+
+use crate::config::{Mode, RecordingsConfig, RouteConfig};
+use crate::live::tables::{matches_route, split_route};
+
+/// In `allow_writes`, the stored session is a table whose columns are its keys.
+pub(crate) const SESSION: &str = "$session";
+
+/// Stands for the tables of a write that does not name them, such as a `CALL`.
+pub(crate) const UNKNOWN: &str = "$unknown";
+
+/// What a statement writes in one table.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) struct Write {
+    pub(super) schema: String,
+    pub(super) table: String,
+    /// Empty unless it is a plain `UPDATE`.
+    pub(super) columns: BTreeSet<String>,
+    /// True if it sets so many columns that it can put old values back.
+    pub(super) saves_whole_rows: bool,
+}
+
+impl Write {
+    pub(super) fn of_table(table: &str) -> Self {
+        Self {
+            table: table.to_owned(),
+            ..Self::default()
+        }
+    }
+
+    /// The narrowest entries of `allow_writes` that allow it.
+    pub(super) fn entries(&self) -> Vec<String> {
+        if self.columns.is_empty() || self.saves_whole_rows {
+            return vec![self.table.clone()];
+        }
+        let qualify = |column| format!("{}.{column}", self.table);
+        self.columns.iter().map(qualify).collect()
+    }
+
+    pub(super) fn is_listed(&self, config: &RecordingsConfig, route: &str) -> bool {
+        let entries = config.allow_writes.iter().flatten();
+        let patterns = Vec::from_iter(entries.filter_map(|entry| match split_route(entry) {
+            Some((pattern, routes)) => matches_route(routes, route).then_some(pattern),
+            None => Some(entry.as_str()),
+        }));
+        let is_listed = |path: &[&str]| {
+            let names_path = |pattern: &&str| names(pattern, path) || names(pattern, &path[1..]);
+            patterns.iter().any(names_path)
+        };
+        let is_column_listed = |column: &String| is_listed(&[&self.schema, &self.table, column]);
+        is_listed(&[&self.schema, &self.table])
+            || !self.columns.is_empty() && self.columns.iter().all(is_column_listed)
+    }
+}
+
+/// True if `pattern` has one part for each name in `path`. The last name can contain dots.
+fn names(pattern: &str, path: &[&str]) -> bool {
+    let mut parts = pattern.splitn(path.len(), '.');
+    path.iter().all(|name| {
+        let part = parts.next().map(|part| part.trim_matches(['"', '`']));
+        part.is_some_and(|part| part == "*" || part.eq_ignore_ascii_case(name))
+    })
+}
+
+impl RecordingsConfig {
+    fn route(&self, name: &str) -> Option<&RouteConfig> {
+        let mut routes = self.routes.iter();
+        routes.find(|route| matches_route(&route.name, name))
+    }
+
+    /// The further tables that the pages of `route` follow.
+    pub(super) fn followed_tables(&self, route: &str) -> &[String] {
+        self.route(route).map_or(&[], |route| &route.follow)
+    }
+
+    /// The mode of a page of `route`, whose request has made `writes`.
+    pub(super) fn mode(&self, route: &str, writes: &[Write]) -> Mode {
+        let declared = self.route(route).map_or(Mode::Live, |route| route.mode);
+        let is_listed = |write: &Write| write.is_listed(self, route);
+        if self.allow_writes.is_none() || writes.iter().all(is_listed) {
+            declared
+        } else {
+            declared.max(Mode::Notify)
+        }
+    }
+
+    /// The mode of a page whose route is unknown: the least strict one that any route has.
+    pub(super) fn common_mode(&self) -> Mode {
+        let catch_all = self.routes.iter().position(|route| route.name == "*");
+        let reachable = &self.routes[..catch_all.map_or(0, |index| index + 1)];
+        let modes = reachable.iter().map(|route| route.mode);
+        modes.min().unwrap_or(Mode::Live)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn mode_of(entries: &[&str], columns: &[&str]) -> Mode {
+        let config = RecordingsConfig {
+            allow_writes: Some(entries.iter().map(ToString::to_string).collect()),
+            ..RecordingsConfig::default()
+        };
+        let write = Write {
+            schema: "app".to_owned(),
+            columns: columns.iter().map(ToString::to_string).collect(),
+            ..Write::of_table("users")
+        };
+        config.mode("/a/b", &[write])
+    }
+
+    #[test]
+    fn a_table_allows_any_write_and_a_column_only_its_update() {
+        for table in ["*", "\"Users\"", "app.*", "*.users", "users in /a/*"] {
+            assert_eq!(mode_of(&[table], &[]), Mode::Live, "{table}");
+            assert_eq!(mode_of(&[table], &["seen"]), Mode::Live, "{table}");
+        }
+        for column in ["users.seen", "*.seen", "app.users.seen in /a/b"] {
+            assert_eq!(mode_of(&[column], &["seen"]), Mode::Live, "{column}");
+            assert_eq!(mode_of(&[column], &["seen", "name"]), Mode::Notify);
+            assert_eq!(mode_of(&[column], &[]), Mode::Notify, "{column}");
+        }
+        for other in ["app", "seen", "other.users", "users in /a", "posts.seen"] {
+            assert_eq!(mode_of(&[other], &["seen"]), Mode::Notify, "{other}");
+        }
+    }
+
+    #[test]
+    fn an_unknown_page_is_off_only_if_every_route_is() {
+        let common_mode = |routes: &[(&str, Mode)]| {
+            let routes = routes.iter().map(|(name, mode)| RouteConfig {
+                name: (*name).to_owned(),
+                mode: *mode,
+                follow: Vec::new(),
+            });
+            let config = RecordingsConfig {
+                routes: routes.collect(),
+                ..RecordingsConfig::default()
+            };
+            config.common_mode()
+        };
+        let all_off = ("*", Mode::Off);
+        assert_eq!(common_mode(&[("/a", Mode::Off)]), Mode::Live);
+        assert_eq!(common_mode(&[("/a", Mode::Live), all_off]), Mode::Live);
+        assert_eq!(common_mode(&[all_off, ("/a", Mode::Live)]), Mode::Off);
+    }
+}

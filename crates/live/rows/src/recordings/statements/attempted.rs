@@ -1,0 +1,120 @@
+//! Lists a request's writes by name, for `allow_writes`.
+//!
+//! It never waits for the database, so a page is judged even if it cannot be followed. Until the
+//! catalog has been read, a session's table counts like any other, which errs towards the notice.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use database::Dialect;
+use mutex::lock;
+use sql::{Outline, RelationName, StatementKind};
+
+use super::scope::Scope;
+use super::writes::{is_select, is_whole_row};
+use crate::recordings::policy::{SESSION, UNKNOWN, Write};
+use crate::recordings::request::{RecordedStatement, RecordingRequest};
+use crate::shared::Shared;
+
+/// A statement that starts with one of these is a write, even if no table is found in it.
+const WRITE_KEYWORDS: [&str; 9] = [
+    "alter", "create", "delete", "drop", "insert", "merge", "refresh", "replace", "update",
+];
+
+/// The writes of `part`, or of all parts, including those that have affected no row.
+pub(crate) fn attempted_writes(
+    shared: &Shared,
+    request: &RecordingRequest,
+    part: Option<&str>,
+) -> Vec<Write> {
+    let statements = request.statements.iter();
+    let own = statements.filter(|statement| statement.is_in(part));
+    let mut writes =
+        BTreeSet::from_iter(own.flat_map(|statement| writes_of(shared, request, statement)));
+    if !request.session_writes.is_empty() {
+        writes.insert(Write {
+            columns: request.session_writes.iter().cloned().collect(),
+            ..Write::of_table(SESSION)
+        });
+    }
+    writes.extend(request.unknown_writes.then(|| Write::of_table(UNKNOWN)));
+    Vec::from_iter(writes)
+}
+
+/// The writes that have affected a row, each with the index of its statement.
+pub(crate) fn effective_writes(shared: &Shared, request: &RecordingRequest) -> Vec<(usize, Write)> {
+    let mut writes = Vec::new();
+    for (index, statement) in request.statements.iter().enumerate() {
+        if statement.rows > Some(0) {
+            // Without what the catalog adds, so that the first request compares with later ones.
+            let outline = outline(shared, statement, None);
+            let tables = outline.writes.iter();
+            writes.extend(tables.map(|table| (index, as_written(table, &outline))));
+        }
+    }
+    writes
+}
+
+fn writes_of(
+    shared: &Shared,
+    request: &RecordingRequest,
+    statement: &RecordedStatement,
+) -> Vec<Write> {
+    if is_select(&statement.sql) {
+        return Vec::new();
+    }
+    let scope = lock(&shared.recordings.statements.scope).clone();
+    let outline = outline(shared, statement, scope.as_deref());
+    let connection = request.connections.get(statement.connection.unwrap_or(0));
+    let search_path = connection.and_then(|connection| connection.search_path.as_deref());
+    let mut writes = Vec::new();
+    if outline.kind == StatementKind::Procedure
+        || outline.writes.is_empty() && starts_like_write(&statement.sql)
+    {
+        writes.push(Write::of_table(UNKNOWN));
+    }
+    for name in &outline.writes {
+        let mut write = as_written(name, &outline);
+        if let Some(scope) = &scope
+            && let Some(id) = scope.id(
+                name.schema.as_deref(),
+                &name.name,
+                search_path.unwrap_or_default(),
+            )
+        {
+            if scope.is_session(id) {
+                continue;
+            }
+            let table = &scope.catalog.tables[id];
+            write.schema.clone_from(&table.schema);
+            write.saves_whole_rows = is_whole_row(write.columns.len(), table);
+        }
+        writes.push(write);
+    }
+    writes
+}
+
+fn outline(shared: &Shared, statement: &RecordedStatement, scope: Option<&Scope>) -> Arc<Outline> {
+    let texts = &shared.recordings.statements.texts;
+    match scope.map_or_else(|| shared.dialect(), |scope| Ok(scope.catalog.dialect)) {
+        Ok(dialect) => texts.outline(&statement.sql, dialect),
+        // It has the quotation marks and placeholders of all three.
+        Err(_) => Outline::of(&statement.sql, Dialect::Sqlite).into(),
+    }
+}
+
+fn as_written(name: &RelationName, outline: &Outline) -> Write {
+    Write {
+        schema: name.schema.clone().unwrap_or_default(),
+        columns: outline.assigned.clone().unwrap_or_default(),
+        ..Write::of_table(&name.name)
+    }
+}
+
+fn starts_like_write(sql: &str) -> bool {
+    let mut words = sql.split_whitespace().map(str::to_ascii_lowercase);
+    let is_write = words
+        .next()
+        .is_some_and(|first| WRITE_KEYWORDS.contains(&first.as_str()));
+    is_write && !matches!(words.next().as_deref(), Some("temp" | "temporary"))
+}

@@ -1,0 +1,76 @@
+//! Names what the requests of a route write, with the lines that allow it or stop its refetches.
+
+use std::collections::BTreeSet;
+
+use super::advice::{Advice, code_list, list_line, notify_lines};
+use crate::config::{Mode, RecordingsConfig};
+use crate::recordings::policy::{SESSION, UNKNOWN, Write};
+
+/// What the owner has still to decide about `writes`, the most harmful first.
+pub(super) fn advice(route: &str, writes: &[Write], config: &RecordingsConfig) -> Vec<Advice> {
+    if writes.is_empty() || config.mode(route, &[]) != Mode::Live {
+        return Vec::new();
+    }
+    let (saves, others): (Vec<_>, Vec<_>) = writes
+        .iter()
+        .cloned()
+        .partition(|write| write.saves_whole_rows);
+    let advice = [
+        whole_rows(route, &saves, config),
+        unlisted(route, &others, config),
+    ];
+    advice.into_iter().flatten().collect()
+}
+
+fn whole_rows(route: &str, saves: &[Write], config: &RecordingsConfig) -> Option<Advice> {
+    let text = format!(
+        "This route saves whole rows of {}. {} Do not list that in `allow_writes`: a refetch runs \
+         while others edit the row, and can overwrite their edits. Have the view update only the \
+         columns that it changes, or set this in tidings.toml:",
+        code_list(&entries(saves)),
+        effect(route, saves, config),
+    );
+    (!saves.is_empty()).then(|| Advice {
+        fix: Some(notify_lines(route)),
+        ..Advice::new("Saves whole rows", text)
+    })
+}
+
+fn unlisted(route: &str, writes: &[Write], config: &RecordingsConfig) -> Option<Advice> {
+    let unlisted = writes
+        .iter()
+        .filter(|write| !write.is_listed(config, route));
+    let unlisted = Vec::from_iter(unlisted.cloned());
+    let entries = entries(&unlisted);
+    let mut text = format!("This route writes {}. ", code_list(&entries));
+    for (table, meaning) in [
+        (
+            SESSION,
+            "the session, where a new token invalidates other tabs' forms",
+        ),
+        (UNKNOWN, "a statement that names no table, such as CALL"),
+    ] {
+        if unlisted.iter().any(|write| write.table == table) {
+            text += &format!("`{table}` is {meaning}. ");
+        }
+    }
+    text += effect(route, writes, config);
+    text += " Under `[recordings]` in tidings.toml, list only what may happen without a reader, \
+             such as filling a cache, and never a save of whole rows:";
+    let present = config.allow_writes.as_deref().unwrap_or_default();
+    Some(Advice {
+        fix: Some(list_line("allow_writes", present, &entries)?),
+        ..Advice::new("Writes when it is viewed", text)
+    })
+}
+
+fn entries(writes: &[Write]) -> Vec<String> {
+    Vec::from_iter(BTreeSet::from_iter(writes.iter().flat_map(Write::entries)))
+}
+
+fn effect(route: &str, writes: &[Write], config: &RecordingsConfig) -> &'static str {
+    match config.mode(route, writes) {
+        Mode::Live => "Its refetches can repeat that.",
+        Mode::Notify | Mode::Off => "Such a page shows the notice instead of refetching.",
+    }
+}
