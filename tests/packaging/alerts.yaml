@@ -160,6 +160,31 @@ tests:
       - eval_time: 60m
         expr: ALERTS{alertstate="firing"}
         exp_samples: []
+  # Refetches fail, and a recorder is refused, for a moment in minute 1, and then from minute 10 to 20.
+  - interval: 30s
+    input_series:
+      - {series: 'up{job="tidings"}', values: 1x60}
+      - {series: 'tidings_recordings_outcomes_total{job="tidings", outcome="refetched"}', values: 0+9x20 180x19 189+9x19}
+      - {series: 'tidings_recordings_outcomes_total{job="tidings", outcome="failed"}', values: 0 0 50x18 51+1x19 70x19}
+      - {series: 'tidings_recordings_refused_total{job="tidings"}', values: 0 0 50x18 51+1x19 70x19}
+    promql_expr_test:
+      - {eval_time: 4m, expr: &firing 'count by (alertname) (ALERTS{alertstate="firing"})', exp_samples: []}
+      - eval_time: 15m
+        expr: *firing
+        exp_samples:
+          - {labels: '{alertname="TidingsRefetchesFailing"}', value: 1}
+          - {labels: '{alertname="TidingsRecorderRefused"}', value: 1}
+      - {eval_time: 25m, expr: *firing, exp_samples: []}
+  # For 20 minutes, a tenth of the refetches take over 30 s.
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="tidings"}', values: 1x30}
+      - {series: 'tidings_recordings_refetch_lag_seconds_bucket{job="tidings", le="30.0"}', values: 0+9x20 190+10x9}
+      - {series: 'tidings_recordings_refetch_lag_seconds_bucket{job="tidings", le="60.0"}', values: 0+10x30}
+      - {series: 'tidings_recordings_refetch_lag_seconds_bucket{job="tidings", le="+Inf"}', values: 0+10x30}
+    promql_expr_test:
+      - {eval_time: 20m, expr: *firing, exp_samples: [{labels: '{alertname="TidingsPagesLagging"}', value: 1}]}
+      - {eval_time: 30m, expr: *firing, exp_samples: []}
   # One repair of a query, and much later one of a recorded statement.
   - interval: 10m
     input_series:

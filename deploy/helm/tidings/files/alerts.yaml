@@ -246,6 +246,35 @@ groups:
           summary: "Live pages wait up to {{ $value | humanizeDuration }} for `recordings.refetch_budget`."
           description: /console/pages shows which routes use the budget, and why.
 
+      # Pages retry once a minute, so a lasting failure is in every window.
+      - alert: TidingsRefetchesFailing
+        expr: >-
+          sum by (job) (rate(tidings_recordings_outcomes_total{job="tidings", outcome="failed"}[2m]))
+          > 0.1 * sum by (job) (rate(tidings_recordings_outcomes_total{job="tidings", outcome="refetched"}[2m]))
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: Live pages are out of date, because their refetches fail.
+          description: /console/pages names the routes. See the logs of the application and its proxy.
+
+      - alert: TidingsPagesLagging
+        expr: >-
+          histogram_quantile(0.95,
+          sum by (job, le) (rate(tidings_recordings_refetch_lag_seconds_bucket{job="tidings"}[5m]))) > 30
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: One change in twenty takes over 30 s to reach its live page.
+          description: /console/pages shows which routes are slow, fail, or wait for the budget.
+
+      - alert: TidingsRecorderRefused
+        expr: sum by (job) (rate(tidings_recordings_refused_total{job="tidings"}[2m])) > 0
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: A recorder has no token that can record, so its pages are not live.
+          description: Give the application a TIDINGS_TOKEN from `tidings token add --record`.
+
       - alert: TidingsPagesRestless
         expr: max by (job) (tidings_recordings_restless_routes{job="tidings"}) > 0
         for: 15m
