@@ -68,7 +68,7 @@ export function liveSWR(options: LiveOptions): Middleware {
       });
     };
     const onErrorRetry: Config["onErrorRetry"] = (...args) => {
-      if (!entry?.key.isThrottled) merged.onErrorRetry(...args);
+      if (!entry?.key.isRetried) merged.onErrorRetry(...args);
     };
     const response = useNext(key, fetcher && (observed as typeof fetcher), {
       ...config,

@@ -33,22 +33,22 @@ export class LiveComponent {
   onFailure: ((status: number) => void) | undefined;
   /** Asks for a refresh. */
   readonly signal: (reason: Reason) => void;
-  readonly #follower: Follower;
+  readonly follower: Follower;
 
-  constructor(component: Component, serverUrl: string, onSignal: (reason: Reason) => void) {
+  constructor(component: Component, serverUrl: string, refetcher: Refetcher) {
     this.component = component;
     this.signal = (reason) => {
       this.isSignalled = true;
-      onSignal(reason);
+      refetcher.signal(reason);
     };
-    this.#follower = new Follower(serverUrl, this.signal);
+    this.follower = new Follower(serverUrl, this.signal, refetcher.step);
   }
 
   follow(recording: string | undefined): void {
     report(this, undefined);
     this.recording = recording;
     this.isSignalled = false;
-    this.#follower.follow(recording ? [recording] : []);
+    this.follower.follow(recording ? [recording] : []);
   }
 
   /** After a failure, Livewire 3 never settles its promise. */
@@ -83,6 +83,8 @@ export class Components {
       isNeeded: () => due().length > 0,
       isBusy: (waitedMs) => !isQuiet(waitedMs),
       waitsForDrafts,
+      subscriptions: () =>
+        (due().length ? due() : [...this.#all.values()]).flatMap((live) => live.follower.current),
     });
   }
 
@@ -92,9 +94,7 @@ export class Components {
 
   /** Without a recording, it is refreshed to get one. */
   add(component: Component, recording: string | undefined): void {
-    const live = new LiveComponent(component, this.#serverUrl, (reason) =>
-      this.refetcher.signal(reason),
-    );
+    const live = new LiveComponent(component, this.#serverUrl, this.refetcher);
     this.remove(this.find(component.id)?.component);
     if (waitsForDrafts()) watchCopies();
     if (!this.#all.size) this.refetcher.follow([]);

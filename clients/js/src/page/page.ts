@@ -24,6 +24,7 @@ import { baseOf } from "./morph/links.js";
 import { PageView, regionsOf } from "./page-view.js";
 import { Reader } from "./reader/state.js";
 import { fetchAgain, parse, recordingOf, setRecording } from "./response.js";
+import { replaceRotated } from "./rotation.js";
 import { renewTokens } from "./session.js";
 import { currentTrace, traceSetup } from "./trace.js";
 import type { Host, View } from "./view.js";
@@ -39,7 +40,11 @@ export class LivePage implements Host {
   #reloader = new Reloader({
     recheck: () => this.#recheck(),
     refetch: () => this.#refetchBeforeReload(),
-    isBusy: () => isSubmitting() || this.reader.hasUnsavedValues || this.#refetcher.isFailing,
+    isBusy: () =>
+      isSubmitting() ||
+      this.reader.hasUnsavedValues ||
+      this.#refetcher.isFailing ||
+      this.#refetcher.mode !== "live",
   });
   #visits = new Visits(this);
   #serverUrl: string;
@@ -61,6 +66,8 @@ export class LivePage implements Host {
   #isBlocked = false;
   /** Set if the page has stayed after a refusal, for the sake of a draft. */
   #refusal: Hazard | undefined;
+  /** Set if a refetch has rotated a token that only a reload can replace. */
+  #oldToken: Hazard | undefined;
   #request = new AbortController();
   /** Set while the page refreshes itself. */
   #takeoverTimer: number | undefined;
@@ -87,6 +94,10 @@ export class LivePage implements Host {
 
   canReload(): boolean {
     return this.#reloader.delayMs() === 0;
+  }
+
+  mayRepeatRequests(): boolean {
+    return this.#refetcher.isConfirmedLive;
   }
 
   noteRefetch(reason: Reason): void {
@@ -210,7 +221,7 @@ export class LivePage implements Host {
   #resolveHazards(): void {
     if (this.#opening || isTurboVisiting()) return;
     const hazards = [...this.#views(), this.#data].flatMap((part) => part.hazards);
-    this.#reloader.consider(hazards);
+    this.#reloader.consider(this.#oldToken ? [this.#oldToken, ...hazards] : hazards);
     report(this, this.#refusal && "stale", this.#refusal);
   }
 
@@ -270,6 +281,7 @@ export class LivePage implements Host {
     this.#takeoverTimer = undefined;
     this.#opening = undefined;
     this.#refusal = undefined;
+    this.#oldToken = undefined;
     this.#view = undefined;
   }
 
@@ -327,6 +339,8 @@ export class LivePage implements Host {
       !this.#isConfirmed && !this.#view.hazards.length && !this.#fragments.all.length;
     this.#isConfirmed = true;
     this.noteRefetch(reason);
+    const rotated = response.headers.get("Tidings-Rotated");
+    if (rotated) this.#oldToken = replaceRotated(rotated, this.#view.base, next) ?? this.#oldToken;
     // Earlier recorders discard the session of a refetch, and so its tokens.
     if (response.headers.has("Tidings-Recorder")) renewTokens(next);
     const isChanged = this.#view.showPage(next);

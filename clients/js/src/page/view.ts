@@ -52,6 +52,8 @@ export interface Host {
   reader: Reader;
   /** True if the page could be reloaded right now. */
   canReload: () => boolean;
+  /** False unless the server lets the page itself refetch. */
+  mayRepeatRequests: () => boolean;
   /** Called when a view's hazards may have changed. */
   step: () => void;
   /** Called before the response to a refetch is shown. */

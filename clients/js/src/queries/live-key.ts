@@ -81,6 +81,11 @@ export class LiveKey {
     return !!failure?.isRefetch && failure.exchanges.some((reply) => retryAfterMs(reply) > 0);
   }
 
+  /** True if we repeat its failed refetch. Endless retries by the library could not be turned off. */
+  get isRetried(): boolean {
+    return this.isThrottled || (!!this.#failure?.isRefetch && !this.#failure.isRefused);
+  }
+
   /** Runs the query function of one page. `previous` is the call that the page shows now. */
   async call<Result>(
     previous: Call | undefined,

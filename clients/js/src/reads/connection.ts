@@ -12,8 +12,8 @@ import {
 import { currentRoute } from "../refetch/reader/use.js";
 import { Refetcher } from "../refetch/refetcher.js";
 import type { Reason } from "../refetch/scheduler.js";
-import { sharedSocket } from "../refetch/socket.js";
 import { report } from "../refetch/status/status.js";
+import { Subscription } from "../refetch/subscription.js";
 import { warnNotLive } from "../refetch/warnings.js";
 import { Fallback, outdatedHazard } from "./fallback.js";
 import {
@@ -63,6 +63,7 @@ export class Connection {
     this.hasRefresh = (options.refresh ?? noRefresh) !== noRefresh;
     this.refetcher = new Refetcher(options.url, {
       refetch: (reason) => this.#refetch(reason),
+      subscriptions: () => this.#subscriptions(),
       isNeeded: () => [...this.reads].some((read) => read.signal),
       isBusy: (waitedMs) => options.isBusy?.() || !isQuiet(waitedMs) || this.#isStarting(waitedMs),
       waitsForDrafts: () => options.drafts === "wait" || Boolean(options.isBusy?.()),
@@ -104,13 +105,22 @@ export class Connection {
     this.#isChanged ||= !isSame;
     if (isSame && previous?.signal && previous.id) this.refetcher.reportUnchanged(previous.id);
     this.#lastRoute = currentRoute();
+    if (previous && !read.id && read.fault === "new") {
+      // It is polled, until the mode of its last recording forbids that.
+      read.subscription = previous.subscription;
+      read.stop = previous.stop;
+      previous.stop = undefined;
+      read.subscription?.report("failed");
+    }
     addRead(this.reads, read);
     if (read.id) {
-      const unsubscribe = sharedSocket(this.options.url).subscribe(read.id, (event) => {
-        if (event !== "ack" && this.reads.has(read) && !read.idle) this.signal(read, event);
+      const subscription = new Subscription(this.options.url, read.id, (event) => {
+        if (event === "ack") this.refetcher.step();
+        else if (this.reads.has(read) && !read.idle) this.signal(read, event);
       });
+      read.subscription = subscription;
       // Its results stay followed until the recording that replaces it is acknowledged.
-      read.stop = () => setTimeout(unsubscribe, ACK_MAX_MS);
+      read.stop = () => setTimeout(() => subscription.stop(), ACK_MAX_MS);
     }
     if (reason) this.signal(read, reason);
     this.#settle();
@@ -125,6 +135,19 @@ export class Connection {
     }
     if (read.signal !== "changed") read.signal = reason;
     this.refetcher.signal(reason);
+  }
+
+  /** Those that a refresh can repeat: the reads of this route, and the signalled ones if it has keys. */
+  #subscriptions(): Subscription[] {
+    const route = currentRoute();
+    const reads = [...this.reads].filter((read) => !read.idle || read.isLoading);
+    const signalled = reads.filter((read) => read.signal || read.idle);
+    const isSelective =
+      signalled.length > 0 && (this.options.key !== undefined || !this.hasRefresh);
+    const repeated = isSelective
+      ? signalled
+      : reads.filter((read) => read.signal || (read.route ?? route) === route);
+    return repeated.flatMap((read) => read.subscription ?? []);
   }
 
   /** For data whose request was not seen. Only a refresh can give it a recording. */
@@ -172,6 +195,7 @@ export class Connection {
     });
     this.#noteLocation();
     this.#isSettling = false;
+    this.refetcher.step();
     this.#checkOmitted();
   }
 

@@ -37,7 +37,10 @@ export class Fallback {
   readonly #reloader = new Reloader({
     recheck: () => this.#check(),
     refetch: () => this.#outdated && this.#connection.signal(this.#outdated, "unsure"),
-    isBusy: () => this.#isWriting || Boolean(this.#connection.options.isBusy?.()),
+    isBusy: () =>
+      this.#isWriting ||
+      !this.shown().every(mayRepeat) ||
+      Boolean(this.#connection.options.isBusy?.()),
   });
   /** Until when a signal can be the effect of each write of this page. */
   readonly #writes = new Map<SentRequest, number>();
@@ -102,7 +105,7 @@ export class Fallback {
     const omitted = this.shown().filter((read) => !read.isLoading && (read.isDue || read.idle));
     // Those that are still current stay followed.
     for (const read of omitted) read.isDue = false;
-    const signalled = omitted.filter((read) => read.signal || read.idle);
+    const signalled = omitted.filter((read) => (read.signal || read.idle) && mayRepeat(read));
     const replies = await Promise.all(signalled.map((read) => this.#repeat(read)));
     const failures = replies.filter((reply) => verdictOf(reply) === "retried");
     if (!failures.length) this.#reloader.noteRefetch(reason);
@@ -123,7 +126,7 @@ export class Fallback {
     isOutdated ||= Boolean(hasOthersChange) && !before && signal === "changed";
     // Further responses could not be shown, and a request alone can mark a message as read.
     const id = isOutdated ? undefined : reply.id;
-    const { idle, stop, ...kept } = read;
+    const { idle, stop, subscription, ...kept } = read;
     const next = { ...kept, id, body, isOutdated, signal: undefined, hasOthersChange: false };
     if (this.#connection.reads.has(read)) this.#connection.follow(next, undefined, read);
     return reply;
@@ -166,6 +169,10 @@ export class Fallback {
     }
     return undefined;
   }
+}
+
+function mayRepeat({ subscription }: Read): boolean {
+  return !subscription || subscription.mode === "live";
 }
 
 export function outdatedHazard({ request }: Read): Hazard {

@@ -11,6 +11,7 @@
 
 import type { SentRequest } from "../refetch/requests.js";
 import type { Reason } from "../refetch/scheduler.js";
+import type { Subscription } from "../refetch/subscription.js";
 import { allOf, parseJson, textsOf } from "../refetch/texts.js";
 
 /** Older responses are forgotten. A view with more requests than this is rare. */
@@ -28,6 +29,8 @@ export interface Read {
   id?: string | null | undefined;
   /** Set if it has failed: "new" if it is expected to recover, so that it is polled. */
   fault?: "new" | "old" | undefined;
+  /** The successes in a row that have had no recording. */
+  unrecordedCount?: number;
   /** True if it has worked only without our headers, as after a redirect to another origin. */
   isMoved?: boolean;
   /** The page's route when it was next quiet. A router can read before it changes the URL. */
@@ -54,8 +57,9 @@ export interface Read {
   idle?: "unused" | "replaced";
   /** True if it has become idle although its data had changed. */
   isOmitted?: boolean;
+  subscription?: Subscription | undefined;
   /** Ends its subscription. */
-  stop?: () => void;
+  stop?: (() => void) | undefined;
 }
 
 /** Oldest first. */
@@ -92,7 +96,8 @@ export function endRefresh(reads: Reads, sentKeys: unknown[], hasFailed: boolean
       read.idle = sentKeys.includes(read.key) ? "replaced" : "unused";
       read.isOmitted ||= read.signal === "changed";
       read.signal = undefined;
-      read.stop?.();
+      // A request that is being retried needs its mode.
+      if (!read.isLoading) read.stop?.();
       if (!read.target) reads.delete(read);
     }
     read.isDue = false;

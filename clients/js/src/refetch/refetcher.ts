@@ -12,14 +12,16 @@
  */
 
 import { Follower } from "./follower.js";
+import { UNAVAILABLE } from "./headers.js";
 import { QUIET_MAX_MS, RENDER_MS, sleep, TICK_MS } from "./quiet.js";
 import type { Draft } from "./reader/draft.js";
 import { findDraftOrDialog, isActing, watchForLoss } from "./reader/input.js";
 import { forgetIdleActions } from "./reader/use.js";
 import { type Outcome, type Reason, Scheduler } from "./scheduler.js";
-import { sharedSocket } from "./socket.js";
-import { type Hazard, hazard } from "./status/hazard.js";
+import { type Mode, sharedSocket } from "./socket.js";
+import { type Cause, type Hazard, hazard } from "./status/hazard.js";
 import { offerTexts, report, watchConnection } from "./status/status.js";
+import { commonMode, type Report, type Subscription } from "./subscription.js";
 import { takeTurn } from "./turns.js";
 import { type Reply, retryAfterMs } from "./verdict.js";
 import { onWrite } from "./write-guard.js";
@@ -28,6 +30,8 @@ import { onWrite } from "./write-guard.js";
 export const REFETCH_TIMEOUT_MS = 60_000;
 /** How often a long wait checks whether it is over. */
 const POLL_MS = 200;
+/** After this many successes without a recording, in about 15 s, the recorder has been removed. */
+export const UNRECORDED_MAX = 5;
 
 let wroteAt = -Infinity;
 onWrite((isOtherTab) => {
@@ -43,6 +47,8 @@ export interface FrontEnd {
   waitsForDrafts?(): boolean;
   /** False if the page's own requests have replaced all that was signalled. */
   isNeeded?(): boolean;
+  /** Those of the requests that a refetch would repeat, if `follow` does not get them. */
+  subscriptions?(): Subscription[];
   /** True if the application has started the refetch by itself. */
   delegate?(reason: Reason): boolean;
 }
@@ -57,6 +63,9 @@ export class Refetcher {
   /** Set while a refetch runs. */
   #end: (() => void) | undefined;
   #hasFailed = false;
+  /** The refetches in a row that have had no recording, and that have had the signalled one. */
+  #unrecordedCount = 0;
+  #cachedCount = 0;
   /** The requests that are being repeated unseen, each with the end of its `Retry-After`. */
   readonly #retries = new Map<object, number>();
   /** Why a change is withheld, until it is shown. */
@@ -68,12 +77,21 @@ export class Refetcher {
   constructor(url: string, frontEnd: FrontEnd) {
     this.#url = url;
     this.#frontEnd = frontEnd;
-    this.#follower = new Follower(url, (reason) => this.signal(reason));
+    this.#follower = new Follower(url, (reason) => this.signal(reason), this.step);
   }
 
   /** The followed recordings that the server has signalled. */
   get signalled(): string[] {
     return this.#follower.signalled;
+  }
+
+  get mode(): Mode {
+    return commonMode(this.#subscriptions());
+  }
+
+  /** True once the server has had the chance to forbid a refetch, and has not done so. */
+  get isConfirmedLive(): boolean {
+    return this.mode === "live" && this.#subscriptions().every((own) => own.isAcknowledged);
   }
 
   get isFailing(): boolean {
@@ -91,10 +109,12 @@ export class Refetcher {
    * @param isChanged False if the content is the same as before, which slows sustained refetching.
    */
   follow(ids: string[], isChanged = true): void {
-    document.addEventListener("visibilitychange", this.#step);
+    document.addEventListener("visibilitychange", this.step);
     watchConnection(this.#url);
     this.#isStopped = false;
-    if (!isChanged) for (const id of this.signalled) this.reportUnchanged(id);
+    this.#unrecordedCount = this.#end && !ids.length ? this.#unrecordedCount + 1 : 0;
+    this.#noteCached(ids);
+    if (!isChanged && !this.#cachedCount) for (const id of this.signalled) this.reportUnchanged(id);
     this.#follower.follow(ids);
     this.#cancel();
     this.finish(isChanged ? "changed" : "unchanged");
@@ -109,24 +129,27 @@ export class Refetcher {
       this.#hasFailed = outcome === "failed";
       if (!this.draft) this.#hazard = undefined;
     }
-    this.#step();
+    this.step();
   }
 
   /** Ends the refetch in flight, and repeats it after a delay, which the `replies` can extend. */
   fail(...replies: Reply[]): void {
+    if (this.#end) this.#reportOutcome("failed");
+    if (replies.some(({ status, id }) => status === 200 && !id)) this.#unrecordedCount++;
     this.finish("failed", Math.max(0, ...replies.map(retryAfterMs)));
   }
 
   /** Asks for a refetch, as the server does. */
   signal(reason: Reason): void {
     this.#scheduler.signal(reason, performance.now());
-    this.#step();
+    this.step();
   }
 
   /** Unsubscribes and stops refetching, until the next `follow`. */
   stop(): void {
-    document.removeEventListener("visibilitychange", this.#step);
+    document.removeEventListener("visibilitychange", this.step);
     this.#isStopped = true;
+    this.#reportOutcome("declined");
     this.#follower.follow([]);
     this.finish("cancelled");
   }
@@ -143,11 +166,13 @@ export class Refetcher {
    * Waits before a request is repeated whose failure the framework must not see: from 1 to 15 s, or
    * as `reply` asks. The page is offline until `endRetries`.
    */
-  backOff(request: object, failures: number, reply: Reply): Promise<void> {
+  async backOff(request: object, failures: number, reply: Reply): Promise<void> {
     this.#retries.set(request, performance.now() + retryAfterMs(reply));
     this.#report();
     const jitteredMs = Math.min(1000 * 2 ** failures, 15_000) * (1 - Math.random() / 4);
-    return sleep(Math.max(jitteredMs, retryAfterMs(reply)));
+    this.#reportOutcome("failed");
+    await sleep(Math.max(jitteredMs, retryAfterMs(reply)));
+    while (this.mode !== "live" && this.#retries.has(request)) await sleep(POLL_MS);
   }
 
   endRetries(request: object): void {
@@ -161,7 +186,46 @@ export class Refetcher {
       await sleep(POLL_MS);
     }
     report(find, undefined);
-    this.#step();
+    this.step();
+  }
+
+  #subscriptions(): Subscription[] {
+    return this.#frontEnd.subscriptions?.() ?? this.#follower.current;
+  }
+
+  #reportOutcome(outcome: Report): void {
+    for (const subscription of this.#subscriptions()) subscription.report(outcome);
+  }
+
+  /** Each render has a new recording, so only a cache returns one that has ended. */
+  #noteCached(ids: string[]): void {
+    const isRepeated = ({ id, signal }: Subscription) =>
+      signal && signal !== "unsure" && !id.startsWith(UNAVAILABLE) && ids.includes(id);
+    const repeated = this.#end ? this.#follower.current.filter(isRepeated) : [];
+    this.#cachedCount = repeated.length ? this.#cachedCount + 1 : 0;
+    for (const subscription of repeated) subscription.report("cached");
+  }
+
+  /** Why a refetch that is due is not sent at all, or does not help. */
+  #findObstacle(): Hazard | undefined {
+    const obstacle = (cause: Cause, finding: string): Hazard => ({
+      ...hazard(cause, document.body, finding),
+      notice: this.#scheduler.reason === "changed" ? "changed" : "unsure",
+    });
+    const isDue = this.#scheduler.dueAt !== undefined;
+    if (isDue && this.mode === "notify") {
+      return obstacle(
+        "notify",
+        "is not refetched, by recordings.allow_writes or recordings.routes",
+      );
+    }
+    if (isDue && this.#unrecordedCount >= UNRECORDED_MAX) {
+      return obstacle("unrecorded", "is no longer recorded, so it has stopped refetching");
+    }
+    if (!this.#cachedCount) return undefined;
+    // A page cache lets the next attempt pass.
+    const notice = this.#cachedCount > 1 ? "unsure" : "none";
+    return { ...obstacle("cache", "has come from a cache again"), notice };
   }
 
   #noteDraft({ form, hasInput, isSending }: Draft): Hazard | undefined {
@@ -181,11 +245,14 @@ export class Refetcher {
   }
 
   #report(): void {
-    const state = this.#hazard ? "stale" : this.isFailing ? "offline" : "live";
-    report(this, this.#isStopped ? undefined : state, this.#hazard);
+    const isOff = this.mode === "off";
+    const cause = isOff || this.#isStopped ? undefined : (this.#findObstacle() ?? this.#hazard);
+    const state = cause ? "stale" : isOff || this.isFailing ? "offline" : "live";
+    report(this, this.#isStopped ? undefined : state, cause);
   }
 
-  readonly #step = (): void => {
+  /** Starts a refetch if one is due, and reports the state. */
+  readonly step = (): void => {
     if (this.#end || this.#isAwaitingTurn || !this.#mayStart()) return;
     if (this.#frontEnd.delegate?.(this.#scheduler.reason)) return void this.#begin();
     this.#isAwaitingTurn = true;
@@ -206,7 +273,7 @@ export class Refetcher {
   #mayStart(): boolean {
     const delayMs = this.#delayMs();
     clearTimeout(this.#timer);
-    if (delayMs) this.#timer = setTimeout(this.#step, delayMs);
+    if (delayMs) this.#timer = setTimeout(this.step, delayMs);
     this.#report();
     return delayMs === 0;
   }
@@ -216,9 +283,13 @@ export class Refetcher {
     if (this.#frontEnd.isNeeded?.() === false) this.#cancel();
     const { dueAt } = this.#scheduler;
     if (dueAt === undefined && !this.draft) this.#hazard = undefined;
-    if (dueAt === undefined || this.#isStopped || document.hidden) return undefined;
-    const now = performance.now();
+    if (dueAt === undefined || this.#isStopped) return undefined;
+    const isHalted =
+      document.hidden || this.mode !== "live" || this.#unrecordedCount >= UNRECORDED_MAX;
     const { draft } = this;
+    if (isHalted || draft) this.#reportOutcome("declined");
+    if (isHalted) return undefined;
+    const now = performance.now();
     if (draft) {
       this.#noteDraft(draft);
       this.#busySince = undefined;
@@ -232,6 +303,7 @@ export class Refetcher {
     const waitsForDrafts = this.#frontEnd.waitsForDrafts?.();
     if (!this.#frontEnd.isBusy?.(waitedMs) && !(waitsForDrafts && isActing())) return 0;
     if (waitedMs < QUIET_MAX_MS) return TICK_MS;
+    this.#reportOutcome("declined");
     // The page's script reports its own waits.
     if (waitsForDrafts === undefined || this.isFailing) return POLL_MS;
     this.#hazard ??= {

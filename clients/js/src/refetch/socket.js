@@ -14,16 +14,19 @@ const FRAME_BURST_MS = 200 * FRAME_MS;
 const RATE_LIMITED_MS = 1000;
 
 /** @typedef {import("./scheduler.js").Reason} Reason */
+/** @typedef {"live" | "notify" | "off"} Mode What the owner lets a page do after a change. */
 
 /**
- * Called with "ack" once the recording is followed, and with the reason of each signal.
- * @typedef {(event: Reason | "ack") => void} Listener
+ * Called with "ack" once the recording is followed, and with the reason of each signal. A new
+ * mode comes as a further "ack", because older listeners take any other event for a signal.
+ * @typedef {(event: Reason | "ack", mode?: Mode) => void} Listener
  */
 
 /**
  * @typedef {object} Subscription
  * @property {Set<Listener>} listeners
  * @property {Set<Reason | "ack">} events What a listener that joins later has missed.
+ * @property {Mode} [mode]
  */
 
 /**
@@ -41,7 +44,8 @@ const RATE_LIMITED_MS = 1000;
  * @property {string} [detail]
  * @property {string} [fix]
  * @property {string[]} [warnings]
- * @property {{op: string, reason: Reason}[]} [changes]
+ * @property {{op: string, reason: Reason, notify?: boolean}[]} [changes]
+ * @property {Mode} [mode]
  */
 
 /**
@@ -101,10 +105,12 @@ class RecordingSocket {
    */
   subscribe(id, listener) {
     const known = this.#find(id);
+    /** @type {Subscription} */
     const subscription = known ?? { listeners: new Set(), events: new Set() };
     const { listeners, events } = subscription;
     listeners.add(listener);
-    for (const event of events) queueMicrotask(() => listeners.has(listener) && listener(event));
+    for (const event of events)
+      queueMicrotask(() => listeners.has(listener) && listener(event, subscription.mode));
     if (!known) this.#add(id, subscription);
     return () => {
       listeners.delete(listener);
@@ -257,9 +263,14 @@ class RecordingSocket {
         this.#watcher?.(true);
         break;
       case "changes":
-        for (const { op, reason } of frame.changes ?? []) {
-          if (op === "refetch") this.#deliver(id, reason);
+        for (const { op, reason, notify } of frame.changes ?? []) {
+          // `expired` can mean that the server does not know the recording.
+          const known = reason === "expired" ? undefined : "live";
+          if (op === "refetch") this.#deliver(id, reason, notify ? "notify" : known);
         }
+        break;
+      case "mode":
+        this.#deliver(id, "ack", frame.mode);
         break;
       case "gap":
         this.#deliver(id, "unsure");
@@ -275,14 +286,16 @@ class RecordingSocket {
   /**
    * @param {string} id
    * @param {Reason | "ack"} event
+   * @param {Mode} [mode]
    */
-  #deliver(id, event) {
+  #deliver(id, event, mode) {
     const subscription = this.#subscriptions.get(id);
     if (!subscription) return;
+    if (mode) subscription.mode = mode;
     if (event === "ack" || event === "unsure") subscription.events.add(event);
     else this.#subscriptions.delete(id);
     for (const listener of [...subscription.listeners]) {
-      if (subscription.listeners.has(listener)) listener(event);
+      if (subscription.listeners.has(listener)) listener(event, mode);
     }
   }
 

@@ -45,6 +45,20 @@ class Tidings extends ScriptedTidings {
   reads = new Set();
   #outdated = new Set();
   #isReachable = true;
+  #mode = "live";
+
+  setMode(mode) {
+    this.#mode = mode;
+    for (const id of [...this.subscribed, ...this.reports]) this.#sendMode(id);
+  }
+
+  #sendMode(id) {
+    this.send({ t: "mode", scope: `recording:${id}`, mode: this.#mode });
+  }
+
+  hasReport(word) {
+    return this.reports.some((report) => report.startsWith(word));
+  }
 
   noteWrite() {
     this.#outdated = new Set(this.reads);
@@ -57,18 +71,20 @@ class Tidings extends ScriptedTidings {
   }
 
   send(frame) {
+    if (frame.changes && this.#mode === "notify") frame.changes[0].notify = true;
     if (this.#isReachable) super.send(frame);
     else this.sockets.at(-1).terminate();
   }
 
   ack(id) {
     super.ack(id);
+    if (this.#mode !== "live") this.#sendMode(id);
     this.#signalIfOutdated(id);
   }
 
   #signalIfOutdated(id) {
     const outdated = this.isAlwaysSignalling ? this.reads : this.#outdated;
-    if (outdated.has(id)) this.signal(id);
+    if (outdated.has(id) && this.#mode !== "off") this.signal(id);
   }
 }
 

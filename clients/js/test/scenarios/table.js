@@ -47,6 +47,28 @@ scenario(
   },
 );
 
+scenario("`notify` shows the notice, and `off` ends retries", async ({ app, tab, frontEnd }) => {
+  const { tidings } = app;
+  const requests = app.count(frontEnd.dataPath);
+  tidings.setMode("notify");
+  app.fail({ status: 500 });
+  await tab.keeps({ ...STALE, ...OLD });
+  await tab.until(() => tidings.hasReport("declined"));
+  assert.equal(requests(), 0);
+
+  tidings.setMode("live");
+  await tab.until(() => tidings.hasReport("failed"));
+  tidings.setMode("off");
+  await tab.keeps({ state: "offline", hasNotice: false, ...OLD });
+  const retries = app.count(frontEnd.dataPath);
+  await tab.elapse(150_000, 30_000);
+  assert.equal(retries(), 0);
+
+  app.failure = undefined;
+  tidings.setMode("live");
+  await tab.shows({ ...LIVE, ...NEW });
+});
+
 scenario("a 429 is repeated only after its Retry-After", async ({ app, tab, frontEnd }) => {
   const requests = app.count(frontEnd.dataPath);
   await tab.pauseClock();

@@ -121,6 +121,8 @@ export class ScriptedTidings {
   subscribed = new Set();
   /** The recordings whose refetch the page has reported as unchanged. */
   unchanged = [];
+  /** Its other reports, such as `failed/ID`. */
+  reports = [];
   /** Set to false to acknowledge with `ack`. */
   isAcknowledging = true;
   #count = 0;
@@ -178,6 +180,10 @@ export class ScriptedTidings {
     if (t === "hello") this.send({ t, v: 1, heartbeat_ms: 3_600_000 });
     if (t === "subscribe" && id.startsWith("unchanged/")) {
       this.unchanged.push(id.replace("unchanged/", ""));
+      return this.ack(id);
+    }
+    if (t === "subscribe" && /^(cached|declined|failed)\//.test(id)) {
+      this.reports.push(id);
       return this.ack(id);
     }
     if (t === "unsubscribe") subscribed.delete(id);

@@ -34,9 +34,10 @@ export class Source extends Refetcher {
   constructor(
     url: string,
     loaded: Loaded,
+    mayRepeat: () => boolean,
     onResponse: (reason: Reason, isChanged: boolean) => void,
   ) {
-    super(url, { refetch: () => this.#load() });
+    super(url, { refetch: () => this.#load(), isBusy: () => !mayRepeat() });
     this.url = loaded.url;
     this.#loaded = loaded;
     this.#onResponse = onResponse;

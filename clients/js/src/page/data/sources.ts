@@ -97,11 +97,16 @@ export class DataSources {
       await new Promise((resolve) => setTimeout(resolve, delayMs));
       const region = findRegionShowing(loaded.text);
       if (!region || this.#entries.length >= SOURCES_MAX) continue;
-      const source = new Source(this.#serverUrl, loaded, (reason, isChanged) => {
-        this.#host.noteRefetch(reason);
-        if (isChanged && currentTrace()?.hasOwnSetup) this.#announce();
-        this.#host.step();
-      });
+      const source = new Source(
+        this.#serverUrl,
+        loaded,
+        () => this.#host.mayRepeatRequests(),
+        (reason, isChanged) => {
+          this.#host.noteRefetch(reason);
+          if (isChanged && currentTrace()?.hasOwnSetup) this.#announce();
+          this.#host.step();
+        },
+      );
       this.#entries.push({ source, region, pathname });
       return;
     }

@@ -25,6 +25,9 @@ const ADVICE = {
   refused: "",
   mode: "",
   notify: "",
+  cache: "Have the proxy or CDN pass requests with Tidings-Refetch or the cookie tidings-reload.",
+  unrecorded: "",
+  token: "To update in place, keep one token for the whole session.",
 };
 
 export type Cause = keyof typeof ADVICE;

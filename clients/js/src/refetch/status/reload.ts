@@ -1,6 +1,7 @@
 /** Reloads the page, and carries across what the next document needs to know. */
 
 import { ancestorsOf, isElement, selectAll } from "../dom.js";
+import { UNAVAILABLE } from "../headers.js";
 import { onWrite } from "../write-guard.js";
 import type { Pace } from "./reload-pace.js";
 import { load, store } from "./storage.js";
@@ -16,8 +17,18 @@ const COOKIE_MAX_AGE_S = 10;
 interface Handover {
   url: string;
   message: string;
+  /** The recording with which the document was loaded. */
+  recording?: string;
   /** Browsers restore at most the position of the window. */
   scrolled: [selector: string, left: number, top: number][];
+}
+
+let firstRecording: string | undefined;
+let wasCached = false;
+
+/** True if our reload has brought the very response that it was to replace. */
+export function isReloadCached(): boolean {
+  return wasCached;
 }
 
 export function storedPace(): Pace | undefined {
@@ -32,8 +43,12 @@ export function reloadAsRefetch(
 ): boolean {
   if (!store(PACE_KEY, pace)) return false;
   const setCookie = (maxAgeS: number) => {
-    // biome-ignore lint/suspicious/noDocumentCookie: the Cookie Store API needs HTTPS, and waits.
-    document.cookie = `tidings-reload=1; Path=${location.pathname}; Max-Age=${maxAgeS}; SameSite=Lax`;
+    // A path also covers the pages below it, which other tabs can open meanwhile.
+    const url = encodeURIComponent(location.pathname + location.search);
+    for (const cookie of [`tidings-reload-url=${url}`, "tidings-reload=1"]) {
+      // biome-ignore lint/suspicious/noDocumentCookie: the Cookie Store API needs HTTPS, and waits.
+      document.cookie = `${cookie}; Path=${location.pathname}; Max-Age=${maxAgeS}; SameSite=Lax`;
+    }
   };
   setCookie(COOKIE_MAX_AGE_S);
   addEventListener("pagehide", () => setCookie(0), { once: true });
@@ -60,7 +75,7 @@ export function reload(message = ""): void {
   const scrolled = selectAll(document, "*")
     .filter((element) => element.scrollTop || element.scrollLeft)
     .map((element) => [pathTo(element), element.scrollLeft, element.scrollTop]);
-  store(HANDOVER_KEY, { url: location.href, message, scrolled });
+  store(HANDOVER_KEY, { url: location.href, message, scrolled, recording: firstRecording });
   history.scrollRestoration = "auto";
   // This makes a `GET` of a history entry that began as a `POST`.
   history.replaceState(history.state, "", location.href);
@@ -70,10 +85,14 @@ export function reload(message = ""): void {
 
 /** Call in each new document. */
 export function finishReload(): void {
+  firstRecording ??= selectAll<HTMLMetaElement>(document, "meta[name=tidings-recording]")[0]
+    ?.content;
   const handover = load<Handover>(HANDOVER_KEY);
   if (!handover) return;
   store(HANDOVER_KEY, null);
   if (handover.url !== location.href) return;
+  const isKnown = Boolean(firstRecording) && firstRecording !== UNAVAILABLE;
+  wasCached = isKnown && handover.message !== "" && handover.recording === firstRecording;
   if (handover.message) console.info(`Tidings: reloaded the page: ${handover.message}`);
   for (const [selector, left, top] of handover.scrolled) {
     selectAll(document, selector)[0]?.scrollTo({ left, top, behavior: "instant" });

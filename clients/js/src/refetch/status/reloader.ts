@@ -4,8 +4,8 @@ import { dispatch } from "../dom.js";
 import { isPageUsed, pauseMs, watchUse } from "../reader/use.js";
 import type { Reason } from "../scheduler.js";
 import { isAnyTabWriting } from "../write-guard.js";
-import type { Hazard } from "./hazard.js";
-import { reloadAsRefetch, storedPace } from "./reload.js";
+import { type Hazard, hazard } from "./hazard.js";
+import { isReloadCached, reloadAsRefetch, storedPace } from "./reload.js";
 import { afterReload, nextReloadAt } from "./reload-pace.js";
 import { isOfferingText, report } from "./status.js";
 
@@ -54,7 +54,9 @@ export class Reloader {
   consider(hazards: Hazard[]): void {
     if (this.isLeaving) return;
     clearTimeout(this.#timer);
-    const [first] = hazards;
+    let [first] = hazards;
+    if (first && isReloadCached())
+      first = hazard("cache", document.body, "was reloaded from a cache");
     report(this, first && "stale", first);
     this.#neededAt = first && (this.#neededAt ?? Date.now());
     if (!first || hazards.some(({ cause }) => cause === "notify")) return;
@@ -66,7 +68,7 @@ export class Reloader {
 
   /** The time until a reload is allowed. It is infinite if that takes more than time. */
   delayMs(): number {
-    if (this.#hasTried || this.isLeaving || document.hidden) return Infinity;
+    if (this.#hasTried || this.isLeaving || document.hidden || isReloadCached()) return Infinity;
     const now = Date.now();
     const pacedMs = nextReloadAt(storedPace(), this.#neededAt ?? now, this.#isConfirmed) - now;
     const delayMs = Math.max(pacedMs, pauseMs());
@@ -75,15 +77,15 @@ export class Reloader {
     return this.#page.isBusy?.() || isAnyTabWriting() ? RECHECK_MS : 0;
   }
 
-  #reload(hazard: Hazard): void {
+  #reload(cause: Hazard): void {
     this.#hasTried = true;
-    if (!dispatch(document, "tidings:reload", hazard)) return;
+    if (!dispatch(document, "tidings:reload", cause)) return;
     const pace = afterReload(storedPace(), Date.now(), this.#isConfirmed);
     const onInterrupt = (isByReader: boolean) => {
       this.#hasTried &&= isByReader;
       this.#stay();
     };
-    if (reloadAsRefetch(pace, hazard.message, onInterrupt)) this.#leave();
+    if (reloadAsRefetch(pace, cause.message, onInterrupt)) this.#leave();
   }
 
   #leave(): void {
