@@ -132,7 +132,7 @@ def test_each_statement_has_the_state_of_its_connection(site):
     )
     states = [(each["search_path"], "changed" in each) for each in connections_of(body)]
     assert states[0] == (["public"], False)
-    assert states[2:] == [(["tenant"], True), (["public"], True), (["tenant", "public"], True)]
+    assert states[2:] == [(["tenant"], True), (["public"], False), (["tenant", "public"], True)]
 
     _, body = run_sql(site, read(1), connection="other")
     assert connections_of(body)[0]["id"] == "memory"

@@ -157,6 +157,18 @@ def test_only_a_replaced_value_is_a_session_write(site: Site, headers: dict[str,
         assert response.headers.get("Tidings-Session") == expected, vector
 
 
+def test_only_a_sign_in_replaces_a_dead_cookie(site: Site) -> None:
+    # PHP's own sessions keep the cookie, or get a spare one, whatever their keys.
+    if site.application.recorder == "php":
+        return
+    sign_in(site, 7)
+    names = set(site.http.cookies)
+    dead = {"Cookie": "; ".join(f"{name}={'0' * 32}" for name in names)}
+    for key, is_sign_in in SESSIONS["sign_ins"].items():
+        response = site.http.get(assigning({key: 7}), headers=REFETCH | dead).raise_for_status()
+        assert bool(names & set(response.cookies)) == is_sign_in, key
+
+
 def test_a_session_that_is_saved_early_has_its_writes(site: Site) -> None:
     site.http.get("/account/store?json=1")
     _, recording_id = site.record("/account/store?json=2")

@@ -72,6 +72,7 @@ def test_the_shared_sql_vectors():
         assert normalize(result) == normalize(vector), vector["text"]
     scripts = vectors["scripts"] + vectors["mysql"]["scripts"]
     assert vector_results()["scripts"] == [script["statements"] for script in scripts]
+    assert vector_results()["sequences"] == [vector["changed"] for vector in vectors["sequences"]]
 
 
 def test_the_shared_forms_of_variables():

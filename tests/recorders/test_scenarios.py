@@ -342,6 +342,8 @@ def test_the_search_path_of_one_request_applies_to_it_alone(site):
         assert page.last_reason() == "changed"
     for _connection in range(2):
         _, page = site.open(f"/teams/{TEAM}")
+        connections = site.proxy.body(page.scope.removeprefix("recording:"))["connections"]
+        assert not any(connection.get("changed") for connection in connections)
         backend.change("notes", "title", TEAM)
         assert page.last_reason() == "changed"
 

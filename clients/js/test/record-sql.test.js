@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 
-import { effectOf } from "../dist/record/sessions.js";
+import { DescriptionCache, effectOf, Session } from "../dist/record/sessions.js";
 import { kindOf, split, writeOutline } from "../dist/record/sql-text.js";
 import { record } from "../dist/record.js";
 import { recorded } from "./record/support.js";
@@ -27,6 +27,15 @@ test("each script has the shared statements", () => {
       split(text, dialect).map((statement) => statement.trim()),
       statements,
     );
+  }
+});
+
+test("each sequence marks its connection as in every recorder", async () => {
+  for (const { statements, changed } of vectors.sequences) {
+    const session = new Session(new DescriptionCache());
+    for (const sql of statements) session.note(sql, []);
+    const description = await session.describe("select 1", () => ["{}"]);
+    assert.equal(description.changed ?? false, changed, String(statements));
   }
 });
 

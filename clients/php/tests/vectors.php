@@ -8,6 +8,7 @@ use Tidings\Database\Dialect;
 use Tidings\Database\Lexer;
 use Tidings\Database\Session;
 use Tidings\Database\Sql;
+use Tidings\Recording\Store;
 use Tidings\Settings;
 
 require __DIR__ . '/../autoload.php';
@@ -38,6 +39,17 @@ foreach ([...$vectors->statements, ...$vectors->mysql->statements] as $vector) {
 }
 foreach ([...$vectors->scripts, ...$vectors->mysql->scripts] as $vector) {
     $results['scripts'][] = array_map(trim(...), $lexer($vector)->split($vector->text));
+}
+foreach ($vectors->sequences as $vector) {
+    $pdo = new PDO('sqlite::memory:');
+    $session = new Session(Store::temporary(), $pdo, 'sequence', isShared: false);
+    foreach ($vector->statements as $text) {
+        $sql = new Sql($text, Lexer::of(Dialect::Postgres));
+        if ($sql->endsTransaction() || Session::isChangedBy($sql)) {
+            $session->note($sql, []);
+        }
+    }
+    $results['sequences'][] = $session->describe($pdo)['changed'] ?? false;
 }
 
 $properties = [

@@ -167,6 +167,14 @@ def test_changes_of_the_session_are_recognised(sql, expected):
     assert classify(sql, "postgresql")[0].changes_session == expected
 
 
+@pytest.mark.parametrize("sequence", VECTORS["sequences"])
+def test_a_sequence_marks_its_connection_as_in_every_recorder(sequence):
+    session = Session()
+    for part in classify(";".join(sequence["statements"]), "postgresql"):
+        part.apply_to(session, None, is_committed=False)
+    assert session.describe("sequence", None, dict).get("changed", False) == sequence["changed"]
+
+
 def test_sessions_with_the_same_history_share_a_description():
     forget_descriptions()
     inspected = []

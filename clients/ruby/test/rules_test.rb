@@ -13,6 +13,7 @@ require_relative "../lib/tidings/database/manual"
 require_relative "../lib/tidings/database/mysql"
 require_relative "../lib/tidings/database/parameters"
 require_relative "../lib/tidings/database/read_outline"
+require_relative "../lib/tidings/database/session"
 require_relative "../lib/tidings/database/text"
 require_relative "../lib/tidings/recording/row_counts"
 require_relative "../lib/tidings/recording/statements"
@@ -56,6 +57,16 @@ class RulesTest < Minitest::Test
   def test_the_shared_scripts
     vectors("scripts").each do |vector|
       assert_equal vector["statements"], split(vector).map(&:sql).map(&:strip)
+    end
+  end
+
+  def test_the_shared_sequences
+    VECTORS["sequences"].each do |vector|
+      adapter = Struct.new(:adapter_name, :lock).new("Other", Mutex.new)
+      adapter.instance_variable_set(:@connection, Object.new)
+      session = Tidings::Database::Session.new(adapter)
+      vector["statements"].each { |sql| session.note(Text.split(sql, Lexer::POSTGRES), false) }
+      assert_equal vector["changed"], session.description_of(nil).key?(:changed), vector
     end
   end
 

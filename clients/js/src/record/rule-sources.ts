@@ -5,5 +5,22 @@ export const SOURCES = {
   "write_target": "^\\s*(?:insert|merge|replace)(?:\\s+(?:delayed|high_priority|ignore|low_priority|or\\s+\\w+))*\\s+into\\s+(?:[\\w$.]|`[^`']+`|\"[^\"']+\"|\\[[^\\]']+\\])+(?![^\\s(])|^\\s*update(?:\\s+(?:ignore|low_priority|only|or\\s+\\w+))*\\s+(?:[\\w$.]|`[^`']+`|\"[^\"']+\"|\\[[^\\]']+\\])+(?:\\s+(?:as\\s+)?\\w+)?\\s+set\\b|^\\s*delete(?:\\s+(?:ignore|low_priority|quick))*\\s+from\\s+(?:only\\s+)?(?:[\\w$.]|`[^`']+`|\"[^\"']+\"|\\[[^\\]']+\\])+(?!\\S|\\s*[,.])",
   "further_write": ";\\s*(?:delete|insert|merge|replace|update)\\s[^;]*?\\b(?:from|into|set)\\s|;\\s*(?:call|truncate)\\s",
   "activity_key": "^_session_init_timestamp_$|^_session_security$|^django_auto_logout_last_request$|^nowInMinutes$|^_?last_?(?:active|activity|seen)(?:_?at|_time)?$",
-  "bookkeeping_key": "flash|^cookie$|^_(?:messages|session_expiry)$|^_(?:fresh|permanent)$|^session_id$|^_previous$|^_sf2_meta$|^__?ci_(?:last_regenerate|previous_url|vars)$"
+  "bookkeeping_key": "flash|^cookie$|^_(?:messages|session_expiry)$|^_(?:fresh|permanent)$|^session_id$|^_previous$|^_sf2_meta$|^__?ci_(?:last_regenerate|previous_url|vars)$",
+  "stamp_key": "activ|seen|idle|touch|access|visit|last_?request|expir|timeout|^(?:atime|exp|iat|nbf)$",
+  "user_key": "(?:user|account)(?:_?id|_?name)?$|^uid$|^warden\\.user\\..+\\.key$|_credentials$",
+  "csrf_key": "[cx]srf",
+  "read": "^(?:select|table|values)\\b",
+  "control": "^(?:abort|begin|commit|end|release|rollback|savepoint|start)\\b|^(?:attach|detach|discard|pragma|reset|set|show)\\b|^(?:analyze|close|deallocate|fetch|lock|move|vacuum)\\b|^(?:listen|notify|unlisten)\\b|^load$|^(?:desc|describe|flush|unlock|use|xa)\\b",
+  "transaction_end": "^(?:abort|commit|end|rollback|prepare transaction)\\b",
+  "savepoint_rollback": "^rollback\\b.*\\bto\\b",
+  "setting_change": "^(?:attach|detach|discard|load|reset|set)\\b|^create (?:or replace )?(?:global |local )?temp(?:orary)?\\b|^pragma (?:\\w*\\.)?(?:case_sensitive_like|reverse_unordered_selects)\\b",
+  "set_config_call": "\\bset_config ?\\(|^do\\b",
+  "harmless_setting": "^(?:re)?set (?:local |session )?(?:\\w+_timeout|application_name|characteristics|client_min_messages|constraints|intervalstyle|standard_conforming_strings ?(?:=|to) ?on|transaction|work_mem)\\b",
+  "local_setting": "^set local\\b|^(?:select|with)\\b(?!.*\\bset_config ?\\((?!(?:[^()]|\\([^()]*\\))*, ?true ?\\)))",
+  "identity_setting": "role|schema|search_path|authorization|zone|\\ball\\b",
+  "mysql_identity_setting": "sql_mode|time_zone|collation|char(?:acter|set)|\\b(?:names|use)\\b",
+  "mysql_change": "^(?:use|set role|create (?:or replace )?temporary)\\b",
+  "mysql_harmless": "(?<![\\w@])(?:@@)?(?:autocommit|default_storage_engine|\\w+_checks|\\w+_timeout|max_\\w+_time|sql_big_selects|sql_notes|sql_safe_updates|(?:transaction|tx)_\\w+) ?:?=|\\bsql_auto_is_null ?= ?(?:0|off)\\b",
+  "mysql_described": "\\b(?:names|charset|character set)\\b|(?<![\\w@])(?:@@)?(?:character_set_\\w+|collation_connection|sql_mode|time_zone) ?:?=",
+  "mysql_reading_set": "^set\\b.*?(?:\\b(?:from|table)\\b|(?<!@)@[\\w$.]* ?:?=[^(]*\\()"
 };

@@ -14,7 +14,8 @@
 
 import { POSTGRES_STATE } from "../adapters/connection-state.js";
 import { runInScope } from "./context.js";
-import { type Dialect, fromKeyword, keywordsOf, split } from "./sql-text.js";
+import { RULES, without } from "./rules.js";
+import { type Dialect, fromKeyword, split, wordsOf } from "./sql-text.js";
 import type { Description } from "./statements.js";
 import { warnOnce } from "./warnings.js";
 
@@ -43,33 +44,10 @@ export const INSPECTION = `select json_build_object(
 const FAILED_TRANSACTION = "25P02";
 
 const PLAIN = /^\s*(?:select|insert|update|delete|with)\b/i;
-const CHANGE = /^(?:set|reset|discard|load|create\s+(?:\w+\s+)?temp(?:orary)?)\b/i;
-const SQLITE_CHANGE = /^(?:attach|detach|create|pragma\s+(?:\w+\.)?case_sensitive_like)\b/i;
-const HARMLESS = new RegExp(
-  String.raw`^(?:re)?set\s+(?:local\s+|session\s+)?(?:\w+_timeout|application_name|` +
-    "characteristics|client_min_messages|constraints|intervalstyle|transaction|work_mem|" +
-    String.raw`standard_conforming_strings\s*(?:=|to)\s*on)\b`,
-  "i",
-);
 /** The description has the zone, so the server needs no further notice of it. */
 const TIME_ZONE = /^set\s+(?:local\s+|session\s+)?time\s*zone\b/i;
-const IDENTITY = /role|schema|search_path|authorization|zone|\ball\b/i;
-const TRANSACTION_END = /^(?:commit|end|abort|rollback|prepare\s+transaction)\b/i;
 /** These must precede the snapshot of their transaction, which an inspection would take. */
 const BEFORE_SNAPSHOT = /^(?:begin|lock|start|set\s+(?:local\s+|session\s+)?transaction)/i;
-
-const MYSQL_VARIABLE = String.raw`(?<![\w@])(?:@@)?`;
-const MYSQL_HARMLESS = new RegExp(
-  String.raw`${MYSQL_VARIABLE}(?:autocommit|default_storage_engine|\w+_checks|\w+_timeout|` +
-    String.raw`max_\w+_time|sql_notes|sql_safe_updates|(?:transaction|tx)_\w+)\s*:?=|` +
-    String.raw`\bsql_auto_is_null\s*=\s*(?:0|off)\b`,
-  "gi",
-);
-const MYSQL_DESCRIBED = new RegExp(
-  String.raw`\b(?:names|charset|character\s+set)\b|${MYSQL_VARIABLE}` +
-    String.raw`(?:character_set_\w+|collation_connection|sql_mode|time_zone)\s*:?=`,
-  "gi",
-);
 
 /** Keeps one description for a while. */
 export class DescriptionCache {
@@ -173,13 +151,13 @@ export class Session {
 
   #noteEnd(text: string): void {
     if (this.#local.hasOwnIdentity) this.#own.clear();
-    if (/\bto\b/i.test(text)) return;
+    if (RULES.savepoint_rollback.test(wordsOf(text, "postgres"))) return;
     this.#local = { isChanged: false, hasOwnIdentity: false };
     this.isInTransaction = /\band\s+chain\b/i.test(text);
   }
 
   #noteChange(text: string, values: unknown): void {
-    const isLasting = !isLocal(text);
+    const isLasting = !RULES.local_setting.test(wordsOf(text, "postgres"));
     const isIdentity = changesIdentity(text, values);
     // A rollback undoes a lasting change too, so each change is also noted as local.
     for (const changes of isLasting ? [this.#lasting, this.#local] : [this.#local]) {
@@ -197,24 +175,25 @@ export class Session {
 
 /** Whether later results on the connection can differ after a statement. */
 export function effectOf(sql: string, dialect: Dialect): "changed" | "transaction_end" | "none" {
-  const text = fromKeyword(sql, dialect);
-  if (TRANSACTION_END.test(text)) return "transaction_end";
-  if (dialect === "mysql") return mysqlEffectOf(text) === "none" ? "none" : "changed";
-  if (dialect === "sqlite") return SQLITE_CHANGE.test(text) ? "changed" : "none";
-  if (CHANGE.test(text)) return HARMLESS.test(text) ? "none" : "changed";
-  if (!/set_config/i.test(text)) return "none";
-  // The body of `DO` is a string.
-  const isCall = /^do\b|"set_config"/i.test(text) || /set_config/i.test(keywordsOf(text, dialect));
-  return isCall ? "changed" : "none";
+  const hasSetConfig = /set_config/i.test(sql);
+  if (PLAIN.test(sql) && !hasSetConfig) return "none";
+  const words = wordsOf(sql, dialect);
+  if (RULES.transaction_end.test(words)) return "transaction_end";
+  if (dialect === "mysql") return mysqlEffectOf(sql) === "none" ? "none" : "changed";
+  const isChange = RULES.setting_change.test(words)
+    ? !RULES.harmless_setting.test(words)
+    : hasSetConfig && RULES.set_config_call.test(words);
+  return isChange ? "changed" : "none";
 }
 
 /** After a change that is `described`, a new description shows all that differs. */
 export function mysqlEffectOf(sql: string): "changed" | "described" | "none" {
-  const text = fromKeyword(sql, "mysql");
-  if (/^(?:use|set\s+role|create\s+temporary)\b/i.test(text)) return "changed";
-  if (!/^set\b/i.test(text)) return "none";
-  const assignments = keywordsOf(text, "mysql").replace(MYSQL_HARMLESS, " ");
-  const undescribed = assignments.replace(MYSQL_DESCRIBED, " ");
+  if (PLAIN.test(sql)) return "none";
+  const words = wordsOf(sql, "mysql");
+  if (RULES.mysql_change.test(words)) return "changed";
+  if (!/^set\b/i.test(words)) return "none";
+  const assignments = without(RULES.mysql_harmless, words);
+  const undescribed = without(RULES.mysql_described, assignments);
   if (undescribed.includes("=")) return "changed";
   return undescribed === assignments ? "none" : "described";
 }
@@ -223,14 +202,7 @@ export function mysqlEffectOf(sql: string): "changed" | "described" | "none" {
 export function changesIdentity(statement: string, values?: unknown): boolean {
   const text = fromKeyword(statement);
   if (effectOf(text, "postgres") !== "changed") return false;
-  const isIdentity = (value: unknown) => typeof value === "string" && IDENTITY.test(value);
+  const isIdentity = (value: unknown) =>
+    typeof value === "string" && RULES.identity_setting.test(value);
   return isIdentity(text) || (Array.isArray(values) && values.some(isIdentity));
-}
-
-/** True if a change certainly ends with its transaction. */
-function isLocal(text: string): boolean {
-  if (/^set\s+local\b/i.test(text)) return true;
-  const calls = text.match(/set_config/gi)?.length;
-  const localCalls = text.match(/,\s*true\s*\)/gi)?.length;
-  return calls !== undefined && calls === localCalls && !/\bfalse\b/i.test(text);
 }

@@ -87,14 +87,6 @@ const LEADING = {
 /** `FOR UPDATE` only locks. */
 const WRITE = new RegExp(String.raw`\b(?<!\bfor\s+(?:no\s+key\s+)?)${WRITE_KEYWORD}`, "i");
 const NESTED_WRITE = new RegExp(String.raw`\(\s*${WRITE_KEYWORD}`, "i");
-const CONTROL = new RegExp(
-  "^(?:abort|analyze|attach|begin|close|commit|deallocate|detach|discard|end|fetch|listen|lock|" +
-    "move|notify|pragma|release|reset|rollback|savepoint|set|show|start|unlisten|vacuum)\\b",
-  "i",
-);
-const MYSQL_CONTROL = /^(?:desc|describe|unlock|use)\b/i;
-/** Its subquery or stored function can read a table, whose rows a later statement returns. */
-const MYSQL_READING_SET = /\b(?:from|table)\b|(?<!@)@[\w$.]*\s*:?=[^(]*\(/i;
 
 /** Returns the statements of a script, without empty ones. */
 export function split(sql: string, dialect: Dialect): string[] {
@@ -121,17 +113,25 @@ export function keywordsOf(statement: string, dialect: Dialect): string {
   return statement.replace(SEMICOLON[dialect], " ");
 }
 
+/** Returns the form to which the shared rules apply. Some query builders quote functions. */
+export function wordsOf(statement: string, dialect: Dialect): string {
+  const text = fromKeyword(statement, dialect).replaceAll('"set_config"', "set_config");
+  return keywordsOf(text, dialect).replace(/\s+/g, " ").trim();
+}
+
 /**
  * A `control`, such as `BEGIN` or `SET`, returns nothing from a table. Whatever is not certainly a
  * `read` is a `write`, whose values are not sent.
  */
 export function kindOf(statement: string, dialect: Dialect): "read" | "write" | "control" {
   const text = fromKeyword(statement, dialect);
-  if (/^(?:select|table|values)\b/i.test(text)) return "read";
-  const isAssignment = dialect === "mysql" && /^set\b/i.test(text);
-  if (isAssignment && MYSQL_READING_SET.test(keywordsOf(text, dialect))) return "read";
-  if (CONTROL.test(text) || (dialect === "mysql" && MYSQL_CONTROL.test(text))) return "control";
-  return /^with\b/i.test(text) && !WRITE.test(keywordsOf(text, dialect)) ? "read" : "write";
+  if (RULES.read.test(text)) return "read";
+  // The text of a write can be long.
+  if (/^(?:insert|update)\b/i.test(text)) return "write";
+  const words = wordsOf(text, dialect);
+  if (dialect === "mysql" && RULES.mysql_reading_set.test(words)) return "read";
+  if (RULES.control.test(words)) return "control";
+  return /^with\b/i.test(words) && !WRITE.test(words) ? "read" : "write";
 }
 
 export function isRead(statement: string): boolean {

@@ -6,6 +6,7 @@ namespace Tidings\Database;
 
 use PDO;
 use Tidings\Recording\Store;
+use Tidings\Rules;
 
 /**
  * What has been set on one physical connection, by any request or outside of one.
@@ -21,25 +22,13 @@ final class Session
 {
     // A description names the time at which Postgres started, so a restart outdates it.
     private const DESCRIPTION_MAX_AGE_S = 10;
-    private const CHANGE_WORDS = ['attach', 'create', 'discard', 'load', 'pragma', 'reset', 'set'];
-    private const HARMLESS = '~^\s*(?:(?:re)?set\s+(?:local\s+|session\s+)?'
-        . '(?:\w+_timeout|application_name|characteristics|client_min_messages|constraints'
-        . '|intervalstyle|standard_conforming_strings\s*(?:=|to)\s*on|transaction|work_mem)\b'
-        . '|pragma\s++(?!case_sensitive_like|reverse_unordered_selects)|create\s++(?!temp))~i';
-    private const IDENTITY = '~role|schema|search_path|authorization|zone|\ball\b~i';
-    // Each of these two matches assignments in a `SET` of MySQL.
-    private const MYSQL_HARMLESS = 'transaction\b.*|sql_auto_is_null\s*=\s*0'
-        . '|(?:\w+_timeout|autocommit|foreign_key_checks|max_execution_time|max_statement_time'
-        . '|sql_big_selects|sql_notes|sql_safe_updates|unique_checks)\s*:?=[^,]*+';
-    private const MYSQL_DESCRIBED = '(?:character\s+set|charset|collation_connection|names|sql_mode'
-        . '|time_zone)\b(?:[^,()]|(?<group>\((?:[^()]|(?&group))*+\)))*+';
-    private const MYSQL_IDENTITY = '~\buse\b|names|char|collation|sql_mode|time_zone~i';
 
     /** Null for a database that Tidings cannot follow. */
     public readonly ?Dialect $dialect;
 
     private readonly bool $isPersistent;
     private bool $isChanged = false;
+    private bool $hasLocalChange = false;
     /** @var array{members: array, inspectedAt: int}|null */
     private ?array $description = null;
     private bool $wasInTransaction = false;
@@ -68,41 +57,42 @@ final class Session
     public static function isChangedBy(Sql $sql): bool
     {
         if ($sql->isMysql()) {
-            $other = '~^\s*(?:use|create\s+(?:or\s+replace\s+)?temporary)\b~i';
-            return $sql->verb === 'set'
-                ? !self::setsOnly($sql, self::MYSQL_HARMLESS)
-                : preg_match($other, $sql->code) === 1;
+            return self::hasUndescribedEffect($sql)
+                || ($sql->verb === 'set' && $sql->matches('mysql_described'));
         }
-        return in_array($sql->verb, self::CHANGE_WORDS, true)
-            ? !preg_match(self::HARMLESS, $sql->code)
-            : preg_match('~\bset_config\s*\(~i', $sql->code) === 1;
+        return $sql->matches('setting_change')
+            ? !$sql->matches('harmless_setting')
+            : stripos($sql->text, 'set_config') !== false && $sql->matches('set_config_call');
     }
 
     /** Takes a statement that changes the session, or ends a transaction. */
     public function note(Sql $sql, array $bindings): void
     {
         if ($sql->endsTransaction()) {
-            $this->noteTransaction();
+            $this->noteTransaction(isOver: !$sql->matches('savepoint_rollback'));
             return;
         }
         // Many applications run `SET NAMES` in each request, and a description shows its effect.
-        $isDescribed = $sql->isMysql()
-            && self::setsOnly($sql, self::MYSQL_HARMLESS . '|' . self::MYSQL_DESCRIBED);
-        if ($this->isPersistent && !$this->isChanged) {
+        $isDescribed = $sql->isMysql() && !self::hasUndescribedEffect($sql);
+        $isLocal = !$sql->isMysql() && $sql->matches('local_setting');
+        $this->hasLocalChange = $this->hasLocalChange || $isLocal;
+        if ($this->isPersistent && !$this->isChanged && !$isLocal) {
             $earlier = $this->store->get("changed $this->key");
             $this->store->put("changed $this->key", $earlier || !$isDescribed);
         }
-        $this->isChanged = $this->isChanged || !$isDescribed;
+        $this->isChanged = $this->isChanged || !($isDescribed || $isLocal);
         $words = implode(' ', [$sql->text, ...array_filter($bindings, is_string(...))]);
-        if (preg_match($sql->isMysql() ? self::MYSQL_IDENTITY : self::IDENTITY, $words)) {
+        $rule = $sql->isMysql() ? 'mysql_identity_setting' : 'identity_setting';
+        if (Rules::matches($rule, $words)) {
             $this->isShared = false;
             $this->description = null;
         }
     }
 
     /** Except on MySQL, a `SET` can end with its transaction or savepoint. */
-    public function noteTransaction(): void
+    public function noteTransaction(bool $isOver = false): void
     {
+        $this->hasLocalChange = $this->hasLocalChange && !$isOver;
         if (!$this->isShared && $this->dialect !== Dialect::Mysql) {
             $this->description = null;
         }
@@ -135,7 +125,8 @@ final class Session
     public function lastDescription(): ?array
     {
         $members = $this->description['members'] ?? null;
-        return $members && $this->isChanged ? $members + ['changed' => true] : $members;
+        $isChanged = $this->isChanged || $this->hasLocalChange;
+        return $members && $isChanged ? $members + ['changed' => true] : $members;
     }
 
     /** On MySQL, it is certain only while the connection has a description. */
@@ -145,11 +136,11 @@ final class Session
         return Lexer::of($this->dialect ?? Dialect::Sqlite, $sqlMode);
     }
 
-    private static function setsOnly(Sql $sql, string $assignment): bool
+    private static function hasUndescribedEffect(Sql $sql): bool
     {
-        $scope = '(?:session\s+|local\s+|@@(?:session\.|local\.)?)?';
-        $list = "~^\s*set\s(?:\s*$scope(?:$assignment)\s*(?:,|$))++$~is";
-        return preg_match($list, $sql->code) === 1;
+        $known = array_map(Rules::pattern(...), ['mysql_harmless', 'mysql_described']);
+        return $sql->matches('mysql_change')
+            || ($sql->verb === 'set' && str_contains(preg_replace($known, ' ', $sql->code), '='));
     }
 
     private static function isFresh(?array $description): bool

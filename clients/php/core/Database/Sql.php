@@ -18,18 +18,7 @@ final class Sql
     private const ITEM = "(?:[\\x00?]|-?\\d++|'[^']*+')";
     private const ITEMS = '\(\s*+' . self::ITEM . '(?:\s*+,\s*+' . self::ITEM . ')*+\s*+\)';
 
-    /** These return nothing from a table. */
-    private const CONTROL_WORDS = [
-        '', 'abort', 'analyze', 'attach', 'begin', 'close', 'commit', 'deallocate', 'detach',
-        'discard', 'end', 'fetch', 'listen', 'load', 'lock', 'move', 'notify', 'pragma', 'release',
-        'reset', 'rollback', 'savepoint', 'set', 'show', 'start', 'unlisten', 'vacuum',
-    ];
-    private const MYSQL_CONTROL_WORDS = [
-        '', 'analyze', 'begin', 'commit', 'deallocate', 'desc', 'describe', 'flush', 'lock',
-        'release', 'rollback', 'savepoint', 'set', 'show', 'start', 'unlock', 'use', 'xa',
-    ];
-
-    /** The text without its strings, quoted names and comments. */
+    /** The text from its first keyword, without strings, quoted names and comments. */
     public readonly string $code;
     /** The first keyword, in lower case. */
     public readonly string $verb;
@@ -42,10 +31,13 @@ final class Sql
         public readonly Lexer $lexer,
         private readonly array $keys = [],
     ) {
-        $this->code = $lexer->code($text);
+        // Some query builders quote the name of a function.
+        $code = $lexer->code(str_replace('"set_config"', 'set_config', $text));
         // In MariaDB, `set statement … for` precedes another statement.
-        preg_match('~^(?:\s*set\s+statement\s.*?\bfor\b)?[\s(]*+(\w*)~is', $this->code, $match);
-        $this->verb = strtolower($match[1]);
+        $leading = '~^(?:set statement .*?\bfor\b)?[ (]*+~i';
+        $this->code = preg_replace(['~\s+~', $leading], [' ', ''], trim($code));
+        preg_match('~^\w*~', $this->code, $match);
+        $this->verb = strtolower($match[0]);
     }
 
     /** Replaces PDO's placeholders, `?` and `:name`. */
@@ -80,15 +72,20 @@ final class Sql
         return $this->lexer->dialect === Dialect::Mysql;
     }
 
+    /** Applies one of the `Rules` to its code. */
+    public function matches(string $rule): bool
+    {
+        return Rules::matches($rule, $this->code);
+    }
+
     public function isControl(): bool
     {
-        $words = $this->isMysql() ? self::MYSQL_CONTROL_WORDS : self::CONTROL_WORDS;
-        return in_array($this->verb, $words, true) && !$this->isReadingSet();
+        return $this->code === '' || ($this->matches('control') && !$this->isReadingSet());
     }
 
     public function endsTransaction(): bool
     {
-        return in_array($this->verb, ['abort', 'commit', 'end', 'rollback'], true);
+        return $this->matches('transaction_end');
     }
 
     /** Returns at most the rows that a successful write has changed, given the driver's count. */
@@ -112,7 +109,7 @@ final class Sql
     public function isRead(): bool
     {
         $write = '~[()]\s*+(?:delete|insert|merge|replace\s+into|update)\b~i';
-        return in_array($this->verb, ['select', 'table', 'values'], true)
+        return $this->matches('read')
             || ($this->verb === 'with' && preg_match($write, $this->code) === 0)
             || $this->isReadingSet();
     }
@@ -172,11 +169,9 @@ final class Sql
         return $this->outline ??= new self($this->withoutValues(), $this->lexer);
     }
 
-    /** Its subquery or stored function can read a table, whose rows a later statement returns. */
     private function isReadingSet(): bool
     {
-        $reading = '~\b(?:from|table)\b|(?<!@)@[\w$.]*\s*:?=[^(]*\(~i';
-        return $this->verb === 'set' && $this->isMysql() && preg_match($reading, $this->code) === 1;
+        return $this->isMysql() && $this->matches('mysql_reading_set');
     }
 
     private function withoutValues(): string

@@ -10,10 +10,6 @@ use Tidings\Rules;
 /** Recognises the stamps by which an application keeps its own idle timeout. */
 final class Times
 {
-    // A time under any other key can be a cooldown, which a header must not lift.
-    private const STAMP_KEY =
-        '/activ|seen|idle|touch|access|visit|last_?request|expir|timeout|^(atime|exp|iat|nbf)$/i';
-
     // A number that is further from the present is taken for a counter or an ID.
     private const DISTANCE_MAX_S = 400 * 24 * 3600;
 
@@ -32,7 +28,7 @@ final class Times
     public static function isSameOrLater(mixed $before, mixed $after, string $name = ''): bool
     {
         if (!is_array($before) || !is_array($after)) {
-            return $before === $after || (preg_match(self::STAMP_KEY, $name)
+            return $before === $after || (Rules::matches('stamp_key', $name)
                 && self::seconds($before) <= self::seconds($after));
         }
         foreach (array_keys($before + $after) as $key) {

@@ -148,7 +148,7 @@ final class Listener
             self::endTransaction($event->connection, isCommitted: false);
         }
         foreach ($this->sessions->of($event->connection, 'write') as $session) {
-            $session->noteTransaction();
+            $session->noteTransaction(isOver: $event->connection->transactionLevel() === 0);
         }
     }
 
@@ -156,6 +156,9 @@ final class Listener
     {
         if ($event->connection->transactionLevel() === 0) {
             self::endTransaction($event->connection, isCommitted: true);
+            foreach ($this->sessions->of($event->connection, 'write') as $session) {
+                $session->noteTransaction(isOver: true);
+            }
         }
     }
 

@@ -9,6 +9,7 @@ use Illuminate\Session\Store;
 use Illuminate\Support\Arr;
 use Tidings\Laravel\Reload;
 use Tidings\Laravel\Tidings;
+use Tidings\Rules;
 use Tidings\Session\Times;
 
 /**
@@ -77,7 +78,9 @@ final class Snapshot
      */
     private function needsNewSession(Request $request, string $content, array $changed): bool
     {
-        if ($request->attributes->has(Reload::ATTRIBUTE) || preg_grep('/^login_/', $changed)) {
+        $hasUser = preg_grep('/^login_/', $changed)
+            || preg_grep(Rules::pattern('user_key'), $changed);
+        if ($hasUser || $request->attributes->has(Reload::ATTRIBUTE)) {
             return true;
         }
         return !$request->cookies->has($this->session->getName())

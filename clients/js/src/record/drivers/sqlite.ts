@@ -37,6 +37,7 @@ const INSPECTION = [
   "pragma function_list",
   `select datetime('2026-01-01', 'localtime') || ' ' || datetime('2026-07-01', 'localtime') as time,
      iif('a' like 'A' and not '\u00e4' like '\u00c4', 'default', 'changed') as matching`,
+  "pragma reverse_unordered_selects",
 ];
 
 export function recordSqlite(
@@ -45,7 +46,9 @@ export function recordSqlite(
   text: string,
   valueAt: ValueAt,
 ): EndWrite | undefined {
-  const isChange = (statement: string) => effectOf(statement, "sqlite") === "changed";
+  // A virtual table can register functions.
+  const isChange = (statement: string) =>
+    /^\s*create\b/i.test(statement) || effectOf(statement, "sqlite") === "changed";
   if (split(text, "sqlite").some(isChange)) connection.cache.clear();
   const placeholders: Placeholder[] = [];
   const indexes = new Map<string, number>();
@@ -73,19 +76,23 @@ export function recordSqlite(
 export async function inspectSqlite(
   run: (sql: string) => Rows | Promise<Rows>,
 ): Promise<Description> {
-  const [databases = [], functions = [], [state] = []] = await Promise.all(INSPECTION.map(run));
+  const [databases = [], functions = [], [state] = [], [order] = []] = await Promise.all(
+    INSPECTION.map(run),
+  );
   const registered = functions.filter((row) => Number(row.builtin) === 0);
   const names = new Set(registered.map((row) => String(row.name)));
   // `pragma case_sensitive_like` registers `like` again, also when it restores the default.
   if (state?.matching === "changed") names.add("like");
   else names.delete("like");
   const path = String(databases[0]?.file ?? "");
+  const hasAttached = databases.some((row) => row.name !== "main" && row.name !== "temp");
+  const isReversed = Number(order?.reverse_unordered_selects) === 1;
   return {
     // Without an `id`, the server would take the database for its own.
     id: fileId(path) ?? "memory",
     settings: { localtime: String(state?.time) },
     functions: [...names].sort(),
-    ...(databases.some((row) => row.name !== "main" && row.name !== "temp") && { changed: true }),
+    ...((hasAttached || isReversed) && { changed: true }),
   };
 }
 

@@ -16,8 +16,6 @@ import { asSpare } from "./spare-cookie.js";
 import { isSameOrLater } from "./times.js";
 
 const SUPPRESSED_KEY = new RegExp(`^(?:cookie|flash)$|${RULES.activity_key.source}`, "i");
-const CSRF_KEY = /[cx]srf/i;
-const USER_KEY = /^(?:(?:current_?)?(?:user|account)(?:_?id|name)?|uid)$/i;
 
 type Data = Record<string, unknown>;
 type Done = (error?: unknown) => void;
@@ -109,7 +107,7 @@ function spareIf(isNeeded: () => boolean): SessionRule["substitute"] {
 }
 
 function hasCsrfToken({ session }: NodeRequest): boolean {
-  return Object.keys(session ?? {}).some((key) => CSRF_KEY.test(key));
+  return Object.keys(session ?? {}).some((key) => RULES.csrf_key.test(key));
 }
 
 /** A client can percent-encode any character of its cookie. */
@@ -209,7 +207,9 @@ function beforeHeaderHooks(response: NodeResponse, listener: () => void): void {
 /** True for a sign-in from a remember-me token, and for a reload, whose forms need a session. */
 function mayReplaceDeadCookie(request: NodeRequest): boolean {
   const { session } = request;
-  const hasUser = Object.entries(session ?? {}).some(([key, value]) => value && USER_KEY.test(key));
+  const hasUser = Object.entries(session ?? {}).some(
+    ([key, value]) => value && RULES.user_key.test(key),
+  );
   return hasUser || session?.passport?.user !== undefined || isReload(request);
 }
 

@@ -1,8 +1,7 @@
 /** Recognises the renewal of a session by its data. */
 
-/** A time under any other key can be a cooldown, which a header must not lift. */
-const STAMP_KEY =
-  /activ|seen|idle|touch|access|visit|last_?request|expir|timeout|^(atime|exp|iat|nbf)$/i;
+import { RULES } from "../rules.js";
+
 const ISO_TIME = /^\d{4}-\d\d-\d\d[T ]\d\d:\d\d/;
 /** A number that is further from the present is taken for a counter or an ID. */
 const TIME_DISTANCE_MAX_MS = 400 * 24 * 3600 * 1000;
@@ -14,7 +13,7 @@ export function isSameOrLater(before: unknown, after: unknown, name = ""): boole
     return keys.every((key) => isSameOrLater(before[key], after[key], key));
   }
   if (JSON.stringify(before) === JSON.stringify(after)) return true;
-  return STAMP_KEY.test(name) && timeOf(before) <= timeOf(after);
+  return RULES.stamp_key.test(name) && timeOf(before) <= timeOf(after);
 }
 
 function isData(value: unknown): value is Record<string, unknown> {

@@ -66,6 +66,8 @@ def _recorded_visit() -> Visit | None:
 def _end_transaction(end: Any, db: Any, *, is_commit: bool) -> None:
     end(db)
     db._tidings_transaction = object()
+    if db.vendor == "postgresql" and db.connection is not None:
+        _session(db).note_end_of_transaction()
     if visit := _recorded_visit():
         visit.statements.rows.end_transaction(db, is_commit)
 
@@ -121,11 +123,9 @@ def _note(
     parts = classify(sql, db.vendor)
     is_exact = has_values and cursor is not None and len(parts) == 1
     for part in parts:
-        if part.changes_session:
+        if part.changes_session or part.ends_transaction:
             is_final = db.vendor != "postgresql" or commits_each_statement(db.connection)
-            _session(db).note_change(part.sql, params, is_exact and is_final, part.is_described)
-        elif part.ends_transaction:
-            _session(db).note_end_of_transaction()
+            part.apply_to(_session(db), params, is_exact and is_final)
         if part.kind is Kind.READ and _has_older_snapshot(db) and visit:
             visit.note_older_snapshot()
         if visit is None:

@@ -92,6 +92,15 @@ def _end_transaction(connection: Any, *, is_commit: bool) -> None:
         visit.statements.rows.end_transaction(ref(connection), is_commit)
 
 
+def _before_end(connection: Any, *, is_commit: bool) -> None:
+    # `info` would try to reconnect.
+    if not (connection.closed or connection.invalidated):
+        # An engine's first connection has none.
+        with suppress(NotImplementedError):
+            _session(connection).note_end_of_transaction()
+    _end_transaction(connection, is_commit=is_commit)
+
+
 def _after_error(failure: Any) -> None:
     # The event of a commit precedes it, and its failure has no statement.
     if failure.connection and not failure.statement and (visit := _visit_of(failure.connection)):
@@ -132,12 +141,10 @@ def _note(
         # A write counts even on an engine that is not recorded.
         if is_write and (writer := current_visit()):
             writer.has_written = True
-        if part.changes_session:
+        if part.changes_session or part.ends_transaction:
             # On Postgres, a rollback undoes it.
             is_committed = has_values and dialect.name != "postgresql"
-            _session(connection).note_change(part.sql, params, is_committed, part.is_described)
-        elif part.ends_transaction:
-            _session(connection).note_end_of_transaction()
+            part.apply_to(_session(connection), params, is_committed)
         if part.ends_transaction or cursor is None:
             _end_transaction(connection, is_commit=part.is_commit and cursor is not None)
         if part.kind is Kind.READ and _has_older_snapshot(connection) and visit:
@@ -223,5 +230,5 @@ for _name in ("do_execute", "do_execute_no_params", "do_executemany"):
     event.listen(Engine, _name, _before_execute)
 event.listen(Engine, "after_cursor_execute", _after_execute)
 event.listen(Engine, "handle_error", _after_error)
-event.listen(Engine, "commit", partial(_end_transaction, is_commit=True))
-event.listen(Engine, "rollback", partial(_end_transaction, is_commit=False))
+event.listen(Engine, "commit", partial(_before_end, is_commit=True))
+event.listen(Engine, "rollback", partial(_before_end, is_commit=False))

@@ -14,7 +14,8 @@ from ..orm.connection import commits_each_statement, describe_connection
 from ..orm.parameters import replace_placeholders
 from ..transport import Json
 from . import mysql
-from .sessions import changes_session, ends_transaction
+from .rules import RULES
+from .sessions import Session, changes_session
 from .statements import Converted
 from .text import MYSQL, Kind, first_word, keywords, kind, split
 
@@ -36,6 +37,16 @@ class Part(NamedTuple):
     ends_transaction: bool
     is_described: bool
     """True if a description of the session shows all that it changes."""
+    is_local: bool
+    """True if its change ends with the transaction."""
+    is_savepoint_rollback: bool
+
+    def apply_to(self, session: Session, params: object, is_committed: bool) -> None:
+        """Takes a statement that has run, and changes the session or ends a transaction."""
+        if self.changes_session:
+            session.note_change(self.sql, params, is_committed, self.is_described, self.is_local)
+        elif self.ends_transaction:
+            session.note_end_of_transaction(self.is_savepoint_rollback)
 
     @property
     def is_commit(self) -> bool:
@@ -122,12 +133,22 @@ def _classify(sql: str, vendor: str) -> list[Part]:
     for text in split(sql, vendor):
         words = keywords(text, vendor)
         is_change, is_described = (
-            mysql.session_effect(text, words)
+            mysql.session_effect(words)
             if vendor in MYSQL
-            else (changes_session(words), False)
+            else (changes_session(text, words), False)
         )
-        is_end = ends_transaction(words)
-        parts.append(Part(text, kind(words, vendor), is_change, is_end, is_described))
+        part = Part(
+            text,
+            kind(words, vendor),
+            changes_session=is_change,
+            ends_transaction=bool(RULES["transaction_end"].match(words)),
+            is_described=is_described,
+            is_local=is_change
+            and vendor not in MYSQL
+            and bool(RULES["local_setting"].match(words)),
+            is_savepoint_rollback=bool(RULES["savepoint_rollback"].match(words)),
+        )
+        parts.append(part)
     return parts
 
 

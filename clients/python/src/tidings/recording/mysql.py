@@ -6,26 +6,14 @@ from contextlib import closing, suppress
 from typing import Any
 
 from ..transport import Json
+from .rules import RULES
 from .statements import Converted
-from .text import keywords
 
 _DESCRIPTION = (
     "select database(), concat(@@hostname, ':', @@port), @@read_only, @@sql_mode, @@time_zone, "
     "@@collation_connection"
 )
 _SETTINGS = ("sql_mode", "time_zone", "collation_connection")
-_DEFAULT_ASSIGNMENT = re.compile(r"(?i)\bsql_auto_is_null\s*=\s*(?:0|off)\b")
-_VARIABLE = r"(?<![\w@])(?:@@)?(?:{})\s*:?="
-_HARMLESS = re.compile(
-    _VARIABLE.format(
-        r"autocommit|default_storage_engine|\w+_checks|\w+_timeout|max_\w+_time|sql_notes"
-        r"|sql_safe_updates|(?:transaction|tx)_\w+"
-    )
-)
-_DESCRIBED = re.compile(
-    r"\b(?:names|charset|character set)\b|"
-    + _VARIABLE.format(r"character_set_\w+|" + "|".join(_SETTINGS))
-)
 _ABOUT_PREVIOUS = re.compile(r"(?i)\b(?:found_rows|row_count)\s*\(|@@[\w.]*(?:error|warning)_count")
 _UPSERT = re.compile(r"(?i)^\s*replace\b|\bon\s+duplicate\s+key\b")
 # SERVER_STATUS_IN_TRANS in the protocol.
@@ -49,14 +37,14 @@ def describe(connection: Any) -> Json:
     }
 
 
-def session_effect(sql: str, words: str) -> tuple[bool, bool]:
+def session_effect(words: str) -> tuple[bool, bool]:
     """Returns whether later results can differ, and if so whether a description shows why."""
-    if not words.startswith("set"):
-        return words.startswith(("use", "create temporary")), False
-    rest = _HARMLESS.sub(" ", keywords(_DEFAULT_ASSIGNMENT.sub("", sql), "mysql"))
-    if "=" in _DESCRIBED.sub(" ", rest) or rest.startswith("set role"):
+    if RULES["mysql_change"].match(words):
         return True, False
-    is_described = bool(_DESCRIBED.search(rest))
+    rest = RULES["mysql_harmless"].sub(" ", words) if words.startswith("set") else ""
+    if "=" in RULES["mysql_described"].sub(" ", rest):
+        return True, False
+    is_described = bool(RULES["mysql_described"].search(rest))
     return is_described, is_described
 
 

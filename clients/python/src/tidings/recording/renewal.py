@@ -23,12 +23,6 @@ from typing import Any
 
 from .rules import RULES
 
-# A time under any other key can be a cooldown, which a header must not lift.
-_STAMP_KEY = re.compile(
-    "(?i)activ|seen|idle|touch|access|visit|last_?request|expir|timeout|^(atime|exp|iat|nbf)$"
-)
-_USER_KEY = re.compile("(?i)(user|account)(_?id|_?name)?$|^uid$")
-_CSRF_KEY = re.compile("(?i)[cx]srf")
 _ISO_TIME = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d")
 # A number that is further from the present is taken for a counter or an ID.
 _TIME_DISTANCE_MAX_S = 400 * 24 * 3600
@@ -63,10 +57,10 @@ class InitialSession:
     def undo_renewal(self, data: MutableMapping[str, Any]) -> bool:
         """Resets the stamps in `data`. True if what remains must be saved."""
         if self.is_dead:
-            has_user = any(_USER_KEY.search(str(key)) and data[key] for key in data)
+            has_user = any(RULES["user_key"].search(str(key)) and data[key] for key in data)
             self.needs_spare_cookie = not (has_user or self._is_reload)
             # The page's forms would be refused if their CSRF token were discarded.
-            return has_user or any(_CSRF_KEY.search(str(key)) for key in data)
+            return has_user or any(RULES["csrf_key"].search(str(key)) for key in data)
         for key, initial in self._values.items():
             if key in data and _is_renewed(str(key), initial, data[key]):
                 data[key] = initial
@@ -106,7 +100,7 @@ def _is_same_or_later(before: object, after: object, name: str = "") -> bool:
             _is_same_or_later(before[key], after[key], str(key)) for key in before
         )
     return before == after or (
-        bool(_STAMP_KEY.search(name)) and _seconds(before) <= _seconds(after)
+        bool(RULES["stamp_key"].search(name)) and _seconds(before) <= _seconds(after)
     )
 
 

@@ -10,13 +10,13 @@ the same state, so they share a description, even if each request opens its own:
 Any other `SET` only marks the session as changed, which makes the server err towards a refetch.
 """
 
-import re
 from collections.abc import Callable, Hashable
 from time import monotonic
 from typing import Any, NamedTuple
 from weakref import ref
 
 from ..transport import Json
+from .rules import RULES
 from .text import first_word, keywords
 
 # A description names the time at which Postgres started, so a restart outdates it. The server then
@@ -24,20 +24,6 @@ from .text import first_word, keywords
 DESCRIPTION_MAX_AGE_S = 10.0
 _DESCRIPTIONS_MAX = 1024
 _HISTORY_LEN_MAX = 8
-
-_CHANGE_WORDS = {"attach", "create", "discard", "load", "pragma", "reset", "set"}
-_HARMLESS = re.compile(
-    r"\s*(?:re)?set\s+(?:local\s+|session\s+)?"
-    r"(?:\w+_timeout|application_name|characteristics|constraints|transaction|work_mem"
-    r"|client_min_messages|intervalstyle|standard_conforming_strings\s*(?:=|to)\s*on)\b"
-    r"|\s*pragma\s++(?!case_sensitive_like|reverse_unordered_selects)|\s*create\s++(?!temp)",
-    re.IGNORECASE,
-)
-_IDENTITY = re.compile(
-    r"role|schema|search_path|authorization|zone|sql_mode|collation|char(?:acter|set)"
-    r"|\b(?:all|names|use)\b",
-    re.IGNORECASE,
-)
 
 
 class _Description(NamedTuple):
@@ -49,16 +35,11 @@ class _Description(NamedTuple):
 _shared: dict[Hashable, _Description] = {}
 
 
-def changes_session(words: str) -> bool:
+def changes_session(sql: str, words: str) -> bool:
     """True if a statement with these `keywords` can change what later ones return."""
-    if first_word(words) in _CHANGE_WORDS:
-        return not _HARMLESS.match(words)
-    return "set_config" in words
-
-
-def ends_transaction(words: str) -> bool:
-    """True if a statement with these `keywords` can undo a `SET`."""
-    return first_word(words) in ("abort", "commit", "end", "rollback")
+    if RULES["setting_change"].match(words):
+        return not RULES["harmless_setting"].match(words)
+    return bool(RULES["set_config_call"].search(words)) and "set_config" in sql.lower()
 
 
 def forget_descriptions() -> None:
@@ -71,6 +52,7 @@ class Session:
 
     def __init__(self) -> None:
         self._is_changed = False
+        self._has_local_change = False
         # `None` if the statements do not determine the state.
         self._history: tuple[str, ...] | None = ()
         self._last_assignment = ""
@@ -79,12 +61,21 @@ class Session:
         self._snapshot: tuple[object, ref[Any] | None] | None = None
 
     def note_change(
-        self, sql: str, params: object, is_committed: bool, is_described: bool = False
+        self,
+        sql: str,
+        params: object,
+        is_committed: bool,
+        is_described: bool = False,
+        is_local: bool = False,
     ) -> None:
         """Takes a statement for which `changes_session` is true."""
-        self._is_changed |= not is_described
+        self._is_changed |= not (is_described or is_local)
+        self._has_local_change |= is_local
         change = f"{sql} {params!r}"
-        if not _IDENTITY.search(change):
+        if not (
+            RULES["identity_setting"].search(change)
+            or RULES["mysql_identity_setting"].search(change)
+        ):
             return
         self._latest = None
         is_assignment = first_word(keywords(sql, "postgresql")) in ("set", "reset", "use")
@@ -96,8 +87,9 @@ class Session:
             is_known = is_assignment and is_committed and len(history) <= _HISTORY_LEN_MAX
             self._history = history if is_known else None
 
-    def note_end_of_transaction(self) -> None:
-        """Takes a statement for which `ends_transaction` is true."""
+    def note_end_of_transaction(self, is_savepoint: bool = False) -> None:
+        """Takes a commit or a rollback, which can undo a `SET`."""
+        self._has_local_change &= is_savepoint
         self._own.clear()
 
     def note_snapshot_read(self, transaction: object, request: object) -> bool:
@@ -143,4 +135,5 @@ class Session:
         """Runs no statement. Raises `LookupError` if the last description is outdated."""
         if self._latest is None:
             raise LookupError
-        return self._latest | {"changed": True} if self._is_changed else self._latest
+        is_changed = self._is_changed or self._has_local_change
+        return self._latest | {"changed": True} if is_changed else self._latest

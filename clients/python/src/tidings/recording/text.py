@@ -67,18 +67,8 @@ _MYSQL_NUMBER = r"(?<![\w$])(?:0[bx][\da-f]+|[$.]?\d[\d.]*+(?:e[+-]?\d+)?|true|f
 _MARIADB_OPTIONS = re.compile(r"^set statement .*? for ")
 _FIRST_WORD = re.compile(r"[\s(]*+(\w*)")
 _NESTED_WRITE = re.compile(r"(?<!\bfor )(?<!\bkey )\b(?:insert|update|delete|merge|replace into)\b")
-# MySQL's SET with a subquery or a stored function, whose value a later statement returns.
-_READING_SET = re.compile(r"\b(?:from|table)\b|(?<!@)@[\w$.]*\s*:?=[^(]*\(")
 _REPEATED_ITEMS = re.compile(r"(\bin\s*\(\s*(NULL(?:::[\w ]+)?))(?:\s*,\s*\2)++(?=\s*\))", _FLAGS)
 _REPEATED_ROWS = re.compile(r"(\bvalues\s*(\((?:[^()]|\([^()]*\))*+\)))(?:\s*,\s*\2)++", _FLAGS)
-_READ_WORDS = {"select", "table", "values", "with"}
-_CONTROL_WORDS = {
-    *("abort", "begin", "commit", "end", "release", "rollback", "savepoint", "start"),
-    *("attach", "detach", "discard", "load", "pragma", "reset", "set", "show"),
-    *("analyze", "close", "deallocate", "fetch", "lock", "move", "vacuum"),
-    *("", "listen", "notify", "unlisten"),
-}
-_MYSQL_CONTROL_WORDS = _CONTROL_WORDS - {"load"} | {"desc", "describe", "unlock", "use"}
 
 # A placeholder cannot replace the string in `interval '1 day'`, or a number in `numeric(8, 2)`.
 _BEFORE_STRING = r"(?:[=<>(,|\[]|\b(?:and|between|else|i?like|or|select|then|when))\s*"
@@ -129,14 +119,15 @@ def split(sql: str, vendor: str) -> list[str]:
 
 
 def keywords(sql: str, vendor: str) -> str:
-    """Returns what decides a statement's kind, in lower case: no comment, value or quoted name."""
+    """Returns what decides a statement's kind, in lower case: no comment, string or quoted name."""
     word = first_word(sql)
     if word in ("select", "insert", "update", "delete") and "set_config" not in sql.lower():
         return word
     # Some query builders quote the name of a function.
     unquoted = sql.replace('"set_config"', "set_config")
-    words = " ".join(_tokens(vendor).sub(" ", unquoted).lower().split())
-    return _MARIADB_OPTIONS.sub("", words)
+    code = _tokens(vendor).sub(lambda token: token[0] if token[0].isalnum() else " ", unquoted)
+    words = " ".join(code.lower().split())
+    return _MARIADB_OPTIONS.sub("", words).lstrip("( \ufeff")
 
 
 def first_word(sql: str) -> str:
@@ -148,12 +139,11 @@ def first_word(sql: str) -> str:
 def kind(words: str, vendor: str) -> Kind:
     """Takes the `keywords` of one statement."""
     word = first_word(words)
-    if word == "with" and _NESTED_WRITE.search(words):
-        return Kind.WRITE
-    if word in _READ_WORDS or word == "set" and vendor in MYSQL and _READING_SET.search(words):
+    if word == "with":
+        return Kind.WRITE if _NESTED_WRITE.search(words) else Kind.READ
+    if RULES["read"].match(words) or vendor in MYSQL and RULES["mysql_reading_set"].match(words):
         return Kind.READ
-    control_words = _MYSQL_CONTROL_WORDS if vendor in MYSQL else _CONTROL_WORDS
-    return Kind.CONTROL if word in control_words else Kind.WRITE
+    return Kind.CONTROL if not words or RULES["control"].match(words) else Kind.WRITE
 
 
 def write_outline(sql: str, vendor: str, sql_mode: str = "") -> str:

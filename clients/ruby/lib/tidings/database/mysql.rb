@@ -10,17 +10,6 @@ module Tidings
       ABOUT_PREVIOUS = /\b(?:FOUND_ROWS|ROW_COUNT)\s*\(|@@[\w.]*(?:error|warning)_count/i
       UPSERT = /\A\s*REPLACE\b|\bON\s+DUPLICATE\s+KEY\b/i
 
-      VARIABLE = /(?<![\w@])(?:@@)?/
-      HARMLESS = /
-        #{VARIABLE}(?:autocommit|default_storage_engine|\w+_checks|\w+_timeout|max_\w+_time
-          |sql_notes|sql_safe_updates|(?:transaction|tx)_\w+)\s*:?=
-        | \bsql_auto_is_null\s*=\s*(?:0|OFF)\b
-      /ix
-      DESCRIBED = /
-        \b(?:NAMES|CHARSET|CHARACTER\s+SET)\b
-        | #{VARIABLE}(?:character_set_\w+|collation_connection|sql_mode|time_zone)\s*:?=
-      /ix
-
       class << self
         # It reads no table, and so takes no snapshot.
         #
@@ -37,9 +26,8 @@ module Tidings
         # @return [Symbol, nil] as for `Text#effect`
         def effect(code)
           case code
-          when /\A\s*+(?:USE|SET\s+ROLE|CREATE\s+TEMPORARY)\b/i then :other
-          when /\A\s*+(?:COMMIT|ROLLBACK)\b/i then :transaction_end
-          when /\A\s*+SET\b/i then effect_of_assignments(code.gsub(HARMLESS, " "))
+          when RULES[:mysql_change] then :other
+          when /\ASET\b/i then effect_of_assignments(code.gsub(RULES[:mysql_harmless], " "))
           end
         end
 
@@ -53,9 +41,9 @@ module Tidings
         private
 
         def effect_of_assignments(code)
-          return :other if code.gsub(DESCRIBED, " ").include?("=")
+          return :other if code.gsub(RULES[:mysql_described], " ").include?("=")
 
-          :described if DESCRIBED.match?(code)
+          :described if RULES[:mysql_described].match?(code)
         end
       end
     end

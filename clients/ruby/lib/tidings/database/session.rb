@@ -64,22 +64,34 @@ module Tidings
       # @return [Hash] its item of a recording's `connections`
       def description_of(_text) = describe
 
-      # @param text [Text] a statement that has just run
+      # @param texts [Array<Text>] the statements of a call that has just run
       # @param has_failed [Boolean]
       # @return [void]
-      def note(text, has_failed)
+      def note(texts, has_failed)
+        texts.each { |text| note_effect(text, has_failed) }
+        # The reads of a longer script are yet to be described.
+        return unless @has_local_change && texts.one? && texts.first.final?
+
+        @has_local_change = false
+        forget
+      end
+
+      private
+
+      def note_effect(text, has_failed)
         case text.effect
         when :search_path
           has_failed || transaction_status != :idle ? forget : @search_path = text.sql.dup
         when :described then forget
-        when :other
-          @is_changed = true
-          forget
+        when :other then note_change(text)
         when :transaction_end then forget if @has_uncommitted_change
         end
       end
 
-      private
+      def note_change(text)
+        text.local? ? @has_local_change = true : @is_changed = true
+        forget
+      end
 
       def describe
         note_reconnection
@@ -110,7 +122,7 @@ module Tidings
 
       def inspect_connection
         description = @adapter.lock.synchronize { read_description }
-        @is_changed ? description.merge(changed: true) : description
+        @is_changed || @has_local_change ? description.merge(changed: true) : description
       end
 
       def read_description

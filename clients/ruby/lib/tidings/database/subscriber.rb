@@ -42,7 +42,7 @@ module Tidings
 
           session = Session.of(payload[:connection])
           texts, is_exact = split(payload[:sql], session)
-          texts.each { |text| session.note(text, payload.key?(:exception)) }
+          session.note(texts, payload.key?(:exception))
           return if !(visit = Context.visit) || SKIPPED_NAME.match?(payload[:name].to_s)
 
           texts.each { |text| record(visit, session, text, payload, is_exact) }

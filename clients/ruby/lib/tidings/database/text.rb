@@ -5,33 +5,10 @@ module Tidings
     # The little that a recorder must know of a statement's text. The server does the analysis.
     class Text
       PLAIN_READ = /\A\s*SELECT\b/i
-      READ = /\A[\s(]*+(?:SELECT|TABLE|VALUES|WITH)\b/i
       WRITE = /(?:\A|[()])\s*+(?:INSERT|UPDATE|DELETE|MERGE|REPLACE\s+INTO)\b/i
-      CONTROL = /
-        \A\s*+(?:ABORT|ANALYZE|ATTACH|BEGIN|CLOSE|COMMIT|DEALLOCATE|DETACH|DISCARD|END|FETCH|LISTEN
-          |LOAD|LOCK|MOVE|NOTIFY|PRAGMA|RELEASE|RESET|ROLLBACK|SAVEPOINT|SET|SHOW|START|UNLISTEN
-          |VACUUM)\b
-      /ix
-      MYSQL_CONTROL = /\A\s*+(?:DESC|DESCRIBE|UNLOCK|USE)\b|(?!\s*+LOAD)#{CONTROL}/i
-      # Its subquery or stored function can read a table, whose rows a later statement returns.
-      MYSQL_READING_SET = /\A\s*+SET\b.*?(?:\b(?:FROM|TABLE)\b|(?<!@)@[\w$.]*\s*:?=[^(]*\()/im
-      MARIADB_OPTIONS = /\A\s*+SET\s+STATEMENT\s.*?\sFOR\s/im
-
-      SET = /(?:RE)?SET\s+(?:LOCAL\s+|SESSION\s+)?/i
-      HARMLESS = /
-        #{SET}(?:\w+_timeout|application_name|characteristics|client_min_messages|constraints
-          |intervalstyle|standard_conforming_strings\s*(?:=|TO)\s*on|transaction|work_mem)\b
-      /ix
-      EFFECTS = {
-        search_path: /\A\s*SET\s+(?:SESSION\s+)?search_path\b/i,
-        described: /\A\s*#{SET}(?:search_path|time\s*zone)\b/i,
-        other: /
-          \A\s*+(?!#{HARMLESS})(?:ATTACH|DISCARD|LOAD|RESET|SET|CREATE\s+TEMP(?:ORARY)?
-            |PRAGMA\s+(?:case_sensitive_like|reverse_unordered_selects))\b
-          | \bset_config\s*\(
-        /ix,
-        transaction_end: /\A\s*+(?:ABORT|COMMIT|END|ROLLBACK)\b/i
-      }.freeze
+      LEADING = /\A(?:SET STATEMENT .*? FOR )?[ (]*/i
+      SEARCH_PATH = /\ASET (?:SESSION )?search_path\b/i
+      DESCRIBED = /\A(?:RE)?SET (?:LOCAL |SESSION )?(?:search_path|time ?zone)\b/i
 
       # @param script [String]
       # @param lexer [Lexer]
@@ -57,10 +34,10 @@ module Tidings
       # @return [Symbol] a `:read` is sent with its values, a `:control` statement not at all, and
       #   anything else is a `:write`
       def kind
-        return :read if PLAIN_READ.match?(sql) || reading_set?
-        return :control if (mysql? ? MYSQL_CONTROL : CONTROL).match?(code)
+        return :read if PLAIN_READ.match?(sql) || RULES[:read].match?(code) || reading_set?
+        return :control if RULES[:control].match?(code)
 
-        READ.match?(code) && !WRITE.match?(code) ? :read : :write
+        code.match?(/\AWITH\b/i) && !WRITE.match?(code) ? :read : :write
       end
 
       # @return [Boolean] true if the driver's row count is that of the changed rows
@@ -68,6 +45,12 @@ module Tidings
 
       # @return [Boolean]
       def commit? = code.match?(/\A\s*(?:COMMIT|END)\b/i)
+
+      # @return [Boolean] true if its change ends with the transaction
+      def local? = !mysql? && RULES[:local_setting].match?(code)
+
+      # @return [Boolean] true if it ends the whole transaction, not only a savepoint
+      def final? = effect == :transaction_end && !RULES[:savepoint_rollback].match?(code)
 
       # @return [String] the statement without its values and comments
       def outline = @lexer.outline(sql)
@@ -77,17 +60,32 @@ module Tidings
       #   `:transaction_end`
       def effect
         return if PLAIN_READ.match?(sql) && !sql.match?(/set_config/i)
+        return :transaction_end if RULES[:transaction_end].match?(code)
 
-        mysql? ? Mysql.effect(code) : EFFECTS.keys.find { |effect| EFFECTS[effect].match?(code) }
+        mysql? ? Mysql.effect(code) : standard_effect
       end
 
       private
 
+      def standard_effect
+        case code
+        when SEARCH_PATH then :search_path
+        when DESCRIBED then :described
+        when RULES[:harmless_setting] then nil
+        when RULES[:setting_change] then :other
+        when RULES[:set_config_call] then :other if sql.match?(/set_config/i)
+        end
+      end
+
       def mysql? = @lexer.dialect == :mysql
 
-      def reading_set? = mysql? && MYSQL_READING_SET.match?(code)
+      def reading_set? = mysql? && RULES[:mysql_reading_set].match?(code)
 
-      def code = @code ||= @lexer.code(sql).sub(MARIADB_OPTIONS, "")
+      # Some query builders quote the name of a function.
+      def code
+        @code ||= @lexer.code(sql.gsub('"set_config"', "set_config"))
+                        .split.join(" ").sub(LEADING, "")
+      end
     end
   end
 end

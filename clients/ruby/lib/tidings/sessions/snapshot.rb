@@ -4,7 +4,6 @@ module Tidings
   module Sessions
     # A session as a request has loaded it.
     class Snapshot
-      LOGIN_KEY = /\Awarden\.user\..+\.key\z|(?:user|account)(?:_id)?\z|_credentials\z/
       # The times of the last activity, as Sorcery and Devise store them.
       SORCERY_STAMP = "last_action_time"
       DEVISE_STAMP = "last_request_at"

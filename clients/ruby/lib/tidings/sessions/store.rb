@@ -55,8 +55,8 @@ module Tidings
         return true if request.env[Refetch::IS_RELOAD] || request.session.options[:renew]
 
         changed = snapshot.changed_keys(request.session)
-        return true if changed.any?(Snapshot::LOGIN_KEY)
-        return false unless Tidings.refetch?(request) && changed.include?("_csrf_token")
+        return true if changed.any?(RULES[:user_key])
+        return false unless Tidings.refetch?(request) && changed.any?(RULES[:csrf_key])
 
         request.env[SpareCookie::NEEDED_FOR] = cookie_name
         true

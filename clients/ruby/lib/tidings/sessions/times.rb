@@ -4,9 +4,6 @@ module Tidings
   module Sessions
     # Recognises the stamps by which an application keeps its own idle timeout.
     module Times
-      # A time under any other key can be a cooldown, which a header must not lift.
-      STAMP_KEY =
-        /activ|seen|idle|touch|access|visit|last_?request|expir|timeout|^(atime|exp|iat|nbf)$/i
       ISO_TIME = /\A\d{4}-\d\d-\d\d[T ]\d\d:\d\d/
       # A number that is further from the present is taken for a counter or an ID.
       DISTANCE_MAX_S = 400 * 24 * 3600
@@ -19,7 +16,7 @@ module Tidings
             return keys.all? { |key| same_or_later?(before[key], after[key], key) }
           end
 
-          before == after || (STAMP_KEY.match?(name) && seconds(before) <= seconds(after))
+          before == after || (RULES[:stamp_key].match?(name) && seconds(before) <= seconds(after))
         end
 
         private
