@@ -13,6 +13,7 @@ import pytest
 import tools
 from applications import PLAIN_PHP, ROOT, Application
 from harness import RECORD, TEAMS, running
+from waiting import wait_for
 
 TEAM = TEAMS[0]
 HEADER = "Tidings-Recording"
@@ -24,7 +25,13 @@ APPLICATION = Application("php", "own", "sqlite", COMMAND, PLAIN_PHP)
 @contextmanager
 def started(request, database):
     backend = request.getfixturevalue(f"{database}_backend")
-    causes = ["before Tidings\\Live::start", "statement class", "renew the session"]
+    causes = [
+        "before Tidings\\Live::start",
+        "statement class",
+        "renew the session",
+        "header callback",
+        "save_handler",
+    ]
     backend.app.expected_warnings += causes
     folder = request.getfixturevalue("tmp_path_factory").mktemp("php")
     with running(replace(APPLICATION, database=database), backend, folder) as site:
@@ -112,6 +119,58 @@ def test_a_page_is_recorded_however_it_ends(site, case, headers):
 @pytest.mark.parametrize("case", ["fatal error", "own callback"])
 def test_a_page_is_recorded_whose_headers_are_out_of_our_hands(site, case):
     assert "teams" in open_page(site, case)[1]["statements"][0]["sql"]
+
+
+@pytest.mark.parametrize("headers", [{}, RECORD, REFETCH], ids=["view", "record", "refetch"])
+@pytest.mark.parametrize("case", ["exit", "buffers"])
+def test_an_earlier_header_callback_still_runs(site, case, headers):
+    response, body = open_page(site, case, headers, callback=1)
+    assert {"x-own", HEADER.lower()} <= response.headers.keys()
+    assert "warnings" not in body
+
+
+def test_requests_that_are_not_recorded_keep_the_header_callback_too(site):
+    path = "/shop/page.php?case=empty&callback"
+    assert {"x-own", "tidings-skipped"} <= site.http.post(path, headers=RECORD).headers.keys()
+    assert "Tidings-Record" in site.http.options(path).headers["Access-Control-Allow-Headers"]
+
+
+def test_a_refetch_whose_headers_have_left_without_ours_is_reported(site):
+    _, body = open_page(site, "flush", REFETCH, callback=1)
+    assert "header callback" in body["warnings"][0]
+
+
+def test_a_refetch_keeps_a_conditional_filter_and_reports_another_session_path(site):
+    for headers in [{}, REFETCH]:
+        response, recording_id = site.record("/shop/wary.php", headers)
+        assert response.text.endswith("Ann")
+    assert "session.save_handler" in site.proxy.body(recording_id)["warnings"][0]
+    assert HEADER not in site.http.get("/shop/wary.php?plain", headers=REFETCH).headers
+
+
+@pytest.mark.parametrize(
+    ("query", "warning"), [("destructor&exit", "exit or an error"), ("worker", "a worker")]
+)
+def test_a_page_that_cannot_be_recorded_is_logged(site, query, warning):
+    log = site.folder / "application.log"
+    assert warning not in log.read_text()
+    response = site.http.get(f"/shop/page.php?case={query}").raise_for_status()
+    assert response.text.endswith(site.http.get(f"/teams/{TEAM}").json()["name"])
+    wait_for(lambda: warning in log.read_text())
+
+
+def test_a_write_before_the_start_is_unknown(site):
+    assert open_page(site, "early write")[1]["unknown_writes"]
+
+
+def test_the_factory_of_pdo_exists_only_where_php_has_it():
+    script = """
+        require 'clients/php/autoload.php';
+        $hasFactory = method_exists(Tidings\\PDO::class, 'connect');
+        echo json_encode($hasFactory === method_exists(PDO::class, 'connect')
+            && (!$hasFactory || Tidings\\PDO::connect('sqlite::memory:')->query('select 1')));
+    """
+    assert subprocess.check_output([tools.need("laravel"), "-r", script], cwd=ROOT) == b"true"
 
 
 def test_a_refusal_that_has_the_tag_follows_nothing(site):

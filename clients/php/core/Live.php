@@ -10,6 +10,7 @@ use Tidings\Database\Dialect;
 use Tidings\Http\Exchange;
 use Tidings\Http\Request;
 use Tidings\Recording\Recording;
+use Tidings\Recording\Store;
 
 /** What an application without Laravel can call. */
 final class Live
@@ -37,6 +38,13 @@ final class Live
         ?string $entryPath = null,
     ): void {
         if (self::$exchange !== null || PHP_SAPI === 'cli' || !isset($_SERVER['REQUEST_METHOD'])) {
+            return;
+        }
+        if (isset($_SERVER['FRANKENPHP_WORKER'])) {
+            Store::temporary()->warnOnce(
+                'pages are served, but are not live, because a worker would give later requests '
+                . "the first one's recording; run FrankenPHP in its classic mode",
+            );
             return;
         }
         $settings = Settings::fromEnvironment([

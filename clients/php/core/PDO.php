@@ -5,6 +5,7 @@ declare(strict_types=1);
 namespace Tidings;
 
 use ReturnTypeWillChange;
+use Tidings\Database\Factory;
 use Tidings\Database\Observer;
 
 /**
@@ -14,6 +15,8 @@ use Tidings\Database\Observer;
  */
 class PDO extends \PDO
 {
+    use Factory;
+
     private readonly Observer $tidings;
 
     public function __construct(

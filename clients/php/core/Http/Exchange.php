@@ -4,6 +4,7 @@ declare(strict_types=1);
 
 namespace Tidings\Http;
 
+use Closure;
 use Tidings\Recording\Recording;
 use Tidings\Recording\Store;
 use Tidings\Session\SpareCookie;
@@ -40,12 +41,12 @@ final class Exchange
             Recording::resolveWith(fn (): ?Visit => $this->visit);
             $this->visit->begin();
         } elseif ($request->asksForRecording()) {
-            Headers::beforeSending(static function () use ($excluding): void {
+            self::editHeaders($store, static function () use ($excluding): void {
                 header("Tidings-Skipped: $excluding");
                 Headers::append('Access-Control-Expose-Headers', 'Tidings-Skipped');
             });
         } elseif ($request->method === 'OPTIONS') {
-            Headers::beforeSending(self::allowHeaders(...));
+            self::editHeaders($store, self::allowHeaders(...));
         }
     }
 
@@ -81,6 +82,19 @@ final class Exchange
             }
         }
         exit($loader->source);
+    }
+
+    private static function editHeaders(Store $store, Closure $edit): void
+    {
+        if (Headers::beforeSending(new Script($store), $edit)) {
+            return;
+        }
+        ob_start(static function (string $output, int $phase) use ($edit): string {
+            if ($phase & PHP_OUTPUT_HANDLER_START && !headers_sent()) {
+                $edit();
+            }
+            return $output;
+        }, chunk_size: 1);
     }
 
     private static function allowHeaders(): void

@@ -9,10 +9,13 @@ use Closure;
 /** The headers that PHP has yet to send. */
 final class Headers
 {
-    /** Without a body, PHP runs `$edit` so late that it can use only classes that are loaded. */
-    public static function beforeSending(Closure $edit): void
+    /**
+     * Returns false, and does nothing, if that could replace the application's own callback.
+     * Without a body, PHP runs `$edit` so late that it can use only classes that are loaded.
+     */
+    public static function beforeSending(Script $script, Closure $edit): bool
     {
-        header_register_callback($edit);
+        return !$script->mayHaveHeaderCallback() && header_register_callback($edit);
     }
 
     /** @return list<string> */

@@ -25,9 +25,14 @@ final class Shutdown
     /** It also runs after `exit` and after a fatal error. */
     public static function last(Closure $work): void
     {
+        ExitWarning::arm();
+        $finish = static function () use ($work): void {
+            ExitWarning::disarm();
+            $work();
+        };
         $defer = static fn (Closure $next): self => self::$pending[] = new self($next);
         // A fatal error cancels the destructors of the objects that exist by then.
-        register_shutdown_function($defer, static fn (): self => $defer($work));
+        register_shutdown_function($defer, static fn (): self => $defer($finish));
     }
 
     /** Ends the response, as far as the web server allows that before the script ends. */

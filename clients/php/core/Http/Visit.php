@@ -32,8 +32,11 @@ final class Visit extends Recording
 
     private readonly Recorder $recorder;
     private readonly NativeSession $session;
+    private readonly Script $script;
     /** The start of the body, if it was buffered. */
     private string $head = '';
+    private bool $hasCallback = false;
+    private bool $isBuffering = false;
     private bool $hasSetHeaders = false;
     private bool $isFinishing = false;
     private bool $isPaused = false;
@@ -42,6 +45,7 @@ final class Visit extends Recording
     {
         parent::__construct($store, new Gaps(), $request->claimsRefetch());
         $this->recorder = new Recorder($store, $settings);
+        $this->script = new Script($store);
         $this->session = new NativeSession($this->isRefetch, $this->unrecorded(...));
     }
 
@@ -68,12 +72,15 @@ final class Visit extends Recording
             $this->gaps->warn("$file:$line prints before Tidings\Live::start(); call that earlier");
             return;
         }
-        Headers::beforeSending(fn () => $this->guarded($this->setHeaders(...)));
+        $setHeaders = fn () => $this->guarded($this->setHeaders(...));
+        $this->hasCallback = Headers::beforeSending($this->script, $setHeaders);
         if ($this->isRefetch || ($isRequested && $request->isHtmx())) {
             $this->guarded($this->session->attach(...));
         }
-        if ($this->isRefetch || ($isRequested && ($request->isHtmx() || $request->acceptsHtml()))) {
-            ob_start($this->noteOutput(...), self::BUFFER_BYTES);
+        $needsBody = $this->isRefetch || $request->isHtmx() || $request->acceptsHtml();
+        if ($isRequested && ($needsBody || !$this->hasCallback)) {
+            $this->isBuffering = !$this->script->hasOutputFilter()
+                && ob_start($this->noteOutput(...), self::BUFFER_BYTES);
         }
     }
 
@@ -90,6 +97,10 @@ final class Visit extends Recording
     {
         $this->hasTag = true;
         $this->start();
+        $this->guarded($this->learn(...));
+        if (!$this->hasCallback && !$this->isBuffering) {
+            $this->guarded($this->setHeaders(...));
+        }
     }
 
     /** Takes a hit in a page or fragment cache. True if the entry must be ignored. */
@@ -117,12 +128,38 @@ final class Visit extends Recording
         }
     }
 
+    private function learn(): void
+    {
+        if (!$this->request->asksForRecording()) {
+            $this->script->learn();
+        }
+    }
+
     private function noteOutput(string $output, int $phase): string
     {
-        if ($this->head === '' && !($phase & PHP_OUTPUT_HANDLER_CLEAN)) {
-            $this->head = $output;
+        $this->isBuffering = !($phase & PHP_OUTPUT_HANDLER_FINAL);
+        if ($phase & PHP_OUTPUT_HANDLER_CLEAN || $output === '') {
+            return $output;
+        }
+        $this->head = $this->head === '' ? $output : $this->head;
+        // The application can have replaced our callback.
+        if (!$this->hasCallback || $this->isFinishing) {
+            $this->guarded($this->setHeaders(...));
         }
         return $output;
+    }
+
+    /** Without our buffer, the application's outermost one has the body. */
+    private function flushBuffer(): bool
+    {
+        if (ob_get_level() === 1 && !$this->isBuffering && $this->request->asksForRecording()) {
+            $this->head = $this->head === '' ? ob_get_contents() : $this->head;
+            // Its filter can still render the tag, which then sets the headers.
+            if (!$this->hasCallback && !Html::isPlainDocument($this->head)) {
+                $this->setHeaders();
+            }
+        }
+        return ob_end_flush();
     }
 
     private function isLive(): bool
@@ -134,7 +171,7 @@ final class Visit extends Recording
 
     private function setHeaders(): void
     {
-        if ($this->hasSetHeaders) {
+        if ($this->hasSetHeaders || headers_sent()) {
             return;
         }
         $this->hasSetHeaders = true;
@@ -182,6 +219,29 @@ final class Visit extends Recording
         Headers::append('Vary', Exchange::REQUEST_HEADERS);
     }
 
+    private function warnOfDifferences(): void
+    {
+        if ($this->session->isUnwatched()) {
+            $this->gaps->warn(
+                'refetches renew the session, so an open page never signs out; pass your save '
+                . 'handler through Tidings\Live::sessionHandler()',
+            );
+        }
+        if (!$this->hasSetHeaders) {
+            $this->gaps->warn(
+                'a refetch sent its headers before the recorder could edit them, so it can renew '
+                . 'cookies; with your own header callback, do not flush if Live::isRefetch()',
+            );
+        }
+        if ($this->script->hasSkippedSessionPath()) {
+            $warning = 'a refetch used another session.save_path than first views, so it can be '
+                . 'signed out; read session.save_handler before Tidings\Live::start()';
+            $this->gaps->warn($warning);
+            // A refusal has no recording.
+            $this->store->warnOnce($warning);
+        }
+    }
+
     private function finish(): void
     {
         $this->isFinishing = true;
@@ -189,16 +249,11 @@ final class Visit extends Recording
             $this->hasSetHeaders = true;
             return;
         }
-        if ($this->isRefetch && $this->session->isUnwatched()) {
-            $this->gaps->warn(
-                'refetches renew the session, so an open page never signs out; pass your save '
-                . 'handler through Tidings\Live::sessionHandler()',
-            );
-        }
-        Shutdown::endBuffers(ob_end_flush(...));
-        // The application can have replaced the callback.
-        if (!headers_sent()) {
-            $this->setHeaders();
+        $this->learn();
+        Shutdown::endBuffers($this->flushBuffer(...));
+        $this->setHeaders();
+        if ($this->isRefetch) {
+            $this->warnOfDifferences();
         }
         $this->guarded($this->compareSession(...));
         // A save handler can run statements, and the user's next request should not wait for us.

@@ -12,6 +12,15 @@ $connect = static fn (): PDO => new Tidings\PDO(...require __DIR__ . '/../../dat
 if ($case === 'late start') {
     echo $connect()->query('select count(*) from notes')->fetchColumn();
 }
+if (isset($_GET['callback'])) {
+    require __DIR__ . '/../../callback.php';
+}
+if ($case === 'early write') {
+    $connect()->exec('delete from notes where id = 0');
+}
+if ($case === 'worker') {
+    $_SERVER['FRANKENPHP_WORKER'] = '1';
+}
 Live::start(routes: ['/shop/*']);
 
 $show = static function () use ($connect): void {
@@ -29,6 +38,10 @@ switch ($case) {
     case 'shutdown function':
         register_shutdown_function($show);
         break;
+    case 'flush':
+        flush();
+        $show();
+        break;
     case 'destructor':
         $view = new class ($show) {
             public function __construct(private readonly Closure $show)
@@ -38,6 +51,9 @@ switch ($case) {
             public function __destruct()
             {
                 ($this->show)();
+                if (isset($_GET['exit'])) {
+                    exit;
+                }
             }
         };
         // With a second reference, it outlives the global variables.
@@ -51,7 +67,7 @@ switch ($case) {
         $show();
         break;
     case 'own callback':
-        header_register_callback(static fn () => header('X-Own: 1'));
+        require __DIR__ . '/../../callback.php';
         $show();
         break;
     case 'empty':
