@@ -29,6 +29,7 @@ pub const ALL: &[Tool] = &[
     tool("rails", Debian(RAILS_PACKAGES)).probed("ruby", &["-e", RAILS_PROBE], "6.1"),
     tool("rubocop", Debian("rubocop")),
     tool("shellcheck", Conda("shellcheck")),
+    tool("varnish", Unpacked("varnish")).probed("varnishd", &[], ""),
 ];
 
 /// What only `--matrix` needs.
