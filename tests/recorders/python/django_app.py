@@ -37,6 +37,7 @@ else:
     OPTIONS = conninfo_to_dict(URL)
     DATABASE = {"ENGINE": "django.db.backends.postgresql", "NAME": OPTIONS["dbname"]}
 settings.configure(
+    USE_TZ=True,
     ALLOWED_HOSTS=["127.0.0.1"],
     AUTHENTICATION_BACKENDS=[f"{__name__}.AnyUser"],
     CSRF_HEADER_NAME="HTTP_X_CSRF_TOKEN",

@@ -78,9 +78,11 @@ class _SessionGuard:
         if hasattr(session, "_session_cache") or not self._key:
             self._note(getattr(session, "_session_cache", {}))
         session.load = partial(self._load, session.load)
-        session.aload = partial(self._load_async, session.aload)
         session.save = partial(self._save, session.save)
-        session.asave = partial(self._save_async, session.asave)
+        # These are new in Django 5.1.
+        if hasattr(session, "aload"):
+            session.aload = partial(self._load_async, session.aload)
+            session.asave = partial(self._save_async, session.asave)
 
     @property
     def needs_spare_cookie(self) -> bool:
