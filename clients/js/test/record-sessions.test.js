@@ -1,6 +1,7 @@
 /** What a refetch does to the sessions of express-session, cookie-session and Auth.js. */
 
 import assert from "node:assert/strict";
+import { AsyncResource } from "node:async_hooks";
 import { createCipheriv, hkdfSync, randomBytes } from "node:crypto";
 import { createServer } from "node:http";
 import { after, before, describe, test } from "node:test";
@@ -250,4 +251,35 @@ describe("Auth.js", () => {
       assert.equal(response.headers.getSetCookie().length, refresh);
     }
   });
+});
+
+test("a late refetch does not put back a sealed cookie that a write has replaced", async (t) => {
+  const seal = () => `sealed=${randomBytes(32).toString("hex")}`;
+  let duringRefetch;
+  const render = async (method) => {
+    if (method === "GET") await duringRefetch?.();
+    return { "Set-Cookie": seal() };
+  };
+  const handler = liveHandler(
+    async ({ method }) => new Response(null, { headers: await render(method) }),
+  );
+  const server = createServer(
+    liveHandler(async ({ method }, response) =>
+      response.writeHead(200, await render(method)).end(),
+    ),
+  );
+  t.after(() => server.close().closeAllConnections());
+  const url = await listen(server);
+  for (const send of [fetch, handler]) {
+    const Cookie = seal();
+    for (const [writer, count] of [
+      [seal(), 1],
+      [Cookie, 0],
+    ]) {
+      const write = new Request(url, { method: "POST", headers: { Cookie: writer } });
+      duringRefetch = AsyncResource.bind(() => send(write));
+      const refetch = await send(new Request(url, { headers: { ...REFETCH, Cookie } }));
+      assert.equal(refetch.headers.getSetCookie().length, count);
+    }
+  }
 });

@@ -20,6 +20,10 @@ const SECRETS = [
   "NEXTAUTH_SECRET",
 ];
 
+export function isAuthJsCookie(name: string): boolean {
+  return COOKIE.test(name);
+}
+
 /** The cookies of a session that is only renewed, or removed, perhaps after a newer sign-in. */
 export function needlessAuthJsCookies(
   received: Cookies,

@@ -4,6 +4,7 @@ import type { Recording } from "../recording.js";
 import { needlessAuthJsCookies } from "./auth-js.js";
 import { header, type RequestHead, type ResponseHeaders } from "./headers.js";
 import { renewedJwtCookies } from "./jwt.js";
+import { noteReplacements, outdatedCookies } from "./replaced-cookies.js";
 
 /** Values by name. That of a cookie which the response removes is empty. */
 export type Cookies = ReadonlyMap<string, string>;
@@ -23,6 +24,12 @@ export function cookiesOf(request: RequestHead): Cookies {
   return new Map(header(request, "cookie").split(";").map(toPair).reverse());
 }
 
+/** Takes the response to a request that can write. */
+export function noteWrittenCookies(request: RequestHead, headers: ResponseHeaders): void {
+  const sent = new Map(headers.getSetCookie().map(parseSetCookie));
+  if (sent.size > 0) noteReplacements(cookiesOf(request), sent);
+}
+
 /** Any other cookie stays, since it could hold a token that has just replaced the previous one. */
 export function removeRenewals(
   received: Cookies,
@@ -32,7 +39,7 @@ export function removeRenewals(
 ): void {
   const lines = headers.getSetCookie();
   const sent = new Map(lines.map(parseSetCookie));
-  const removed = [needlessAuthJsCookies, renewedJwtCookies].flatMap((rule) =>
+  const removed = [needlessAuthJsCookies, renewedJwtCookies, outdatedCookies].flatMap((rule) =>
     rule(received, sent, recording),
   );
   headers.delete("Set-Cookie");

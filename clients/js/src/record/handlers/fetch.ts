@@ -2,6 +2,7 @@
 
 import { currentScope, runInScope, shared } from "../context.js";
 import { warnOnce } from "../warnings.js";
+import { noteWrittenCookies } from "./cookies.js";
 import {
   allowRequestHeaders,
   asksForRecording,
@@ -75,6 +76,7 @@ function watchWrites(work: () => unknown, request: Request): unknown {
     if (!isResponse(response)) return response;
     const { body, status } = response;
     const headers = new Headers(response.headers);
+    noteWrittenCookies(request, headers);
     reportNoWrite(recording, request, { status, headers, isEnded: !body });
     const isSame = headers.get(WROTE_HEADER) === response.headers.get(WROTE_HEADER);
     return isSame ? response : copy(response, body, headers);

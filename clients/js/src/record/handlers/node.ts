@@ -2,7 +2,7 @@
 
 import { builtin, currentScope, runInScope, type Scope, shared } from "../context.js";
 import { warnOnce } from "../warnings.js";
-import type { SessionRule } from "./cookies.js";
+import { noteWrittenCookies, type SessionRule } from "./cookies.js";
 import { observeRouting, observeSession } from "./express.js";
 import {
   allowRequestHeaders,
@@ -129,7 +129,9 @@ function reportBeforeHeaders(
   });
   beforeHeaders(response, (status, headers) => {
     reportNoWrite(recording, request, { status, headers, isEnded });
-    if (recording.isWritesOnly) recording.isOver = true;
+    if (!recording.isWritesOnly) return;
+    recording.isOver = true;
+    noteWrittenCookies(request, headers);
   });
 }
 
