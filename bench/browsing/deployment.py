@@ -39,7 +39,9 @@ class Deployment:
 
 
 @contextmanager
-def deploy(database: str, binary: Path | None, projects: int) -> Iterator[Deployment]:
+def deploy(
+    database: str, binary: Path | None, projects: int, workers: int = WORKERS
+) -> Iterator[Deployment]:
     """`database` is "postgres", "mysql" or "mariadb". Without `binary`, no page is live."""
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=memory_directory())))
@@ -62,14 +64,14 @@ def deploy(database: str, binary: Path | None, projects: int) -> Iterator[Deploy
         if binary:
             stack.callback(app.stop)
             env |= start_tidings(app, binary)
-        yield Deployment(app, server.process.pid, stack.enter_context(gunicorn(folder, env)))
+        port = stack.enter_context(gunicorn(folder, env, workers))
+        yield Deployment(app, server.process.pid, port)
 
 
 def start_tidings(app: App, binary: Path) -> dict[str, str]:
     """Starts it with the default settings, and returns the application's variables."""
     os.environ["TIDINGS_BIN"] = str(binary.resolve())
-    config = f'[recordings]\n[database]\nurl = "{app.database}"\n'
-    (app.folder / "tidings.toml").write_text(config)
+    write_config(app, "")
     # Locks and overload cause warnings. An error or a repair still fails the run.
     app.expected_warnings.append(" WARN ")
     token = add_token(app, "--record")["Authorization"].removeprefix("Bearer ")
@@ -77,12 +79,28 @@ def start_tidings(app: App, binary: Path) -> dict[str, str]:
     return {"TIDINGS_URL": app.url, "TIDINGS_TOKEN": token}
 
 
+def write_config(app: App, settings: str) -> None:
+    config = f'[recordings]\n{settings}\n[database]\nurl = "{app.database}"\n'
+    (app.folder / "tidings.toml").write_text(config)
+
+
+def reload_if_supported(app: App, settings: str) -> bool:
+    """Applies the lines that follow `[recordings]`. False if the server lacks one of their keys."""
+    write_config(app, settings)
+    code, output = app.run("serve", "--print-config")
+    if code != 0 and "unknown key" in output:
+        return False
+    code, output = app.run("reload", "--admin", app.admin.removeprefix("http://"))
+    assert code == 0, output
+    return True
+
+
 @contextmanager
-def gunicorn(folder: Path, env: dict[str, str]) -> Iterator[int]:
+def gunicorn(folder: Path, env: dict[str, str], workers: int) -> Iterator[int]:
     """Yields its port, where requests wait until the workers have started."""
     with socket.create_server(("127.0.0.1", 0), backlog=BACKLOG) as listener:
         port = listener.getsockname()[1]
-        command = [sys.executable, "-B", "-m", "gunicorn", "--preload", f"--workers={WORKERS}"]
+        command = [sys.executable, "-B", "-m", "gunicorn", "--preload", f"--workers={workers}"]
         command += [f"--bind=fd://{listener.fileno()}", "--no-control-socket", "--log-level=error"]
         command += ["--timeout=0", "django.core.wsgi:get_wsgi_application()"]
         process = subprocess.Popen(command, cwd=folder, env=env, pass_fds=[listener.fileno()])

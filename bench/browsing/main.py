@@ -1,7 +1,8 @@
-"""The parts `browsing` and `mysql`. It needs Linux, and `tests/support` in `PYTHONPATH`.
+"""The parts `browsing`, `mysql` and `refetches`. They need Linux.
 
 `deployment` starts the servers and the Django application in `tracker`. `visitors` opens its pages,
-each a `page`, and writes to their rows. `costs`, `delays` and `databases` take the figures.
+each a `page`, and writes to their rows. `costs`, `delays`, `databases` and `refetches` take the
+figures. `PYTHONPATH` must include `tests/support`.
 """
 
 import asyncio
@@ -13,6 +14,7 @@ from pathlib import Path
 import costs
 import databases
 import delays
+import refetches
 from run import Run
 
 
@@ -22,7 +24,7 @@ async def browsing(run: Run) -> None:
     await costs.idle_pages(run)
 
 
-PARTS = {"browsing": browsing, "mysql": databases.measure}
+PARTS = {"browsing": browsing, "mysql": databases.measure, "refetches": refetches.measure}
 
 
 def main() -> None:

@@ -16,6 +16,12 @@ DOUBT_DELAY_MIN_S = 1
 DOUBT_DELAY_MAX_S = 60
 REFETCH_INTERVAL_S = 3
 REFETCH_BURST_S = 4 * REFETCH_INTERVAL_S
+RETRY_DELAY_MIN_S = 1
+RETRY_DELAY_MAX_S = 60
+
+
+class UnavailableError(Exception):
+    """The application has responded with 503, which it does only on purpose."""
 
 
 class Page:
@@ -33,9 +39,14 @@ class Page:
         self.signal_times: list[float] = []
         # True while its subscription is acknowledged, and has had no signal.
         self.is_resting = False
+        self.is_hidden = False
+        # False for an older script, which does not report what has become of a signal.
+        self.sends_reports = True
+        self.mode = "live"
         self._progress = asyncio.Event()
         self._paid_until = 0.0
         self._scope = ""
+        self._report_scope: str | None = None
         # An earlier subscription, which stays until the next is acknowledged.
         self._held_scope: str | None = None
 
@@ -56,14 +67,16 @@ class Page:
         finally:
             writer.close()
         status, *fields = head.split("\r\n")
+        self.requests += 1
+        if " 503 " in status:
+            raise UnavailableError(self.path)
         assert " 200 " in status, f"{self.path} responded with {status!r}"
         self.headers = dict(field.split(": ", 1) for field in fields)
         self.revision = max(map(int, re.findall(r"revision (\d+)", self.body)), default=0)
-        self.requests += 1
         self._progress.set()
 
     async def follow(self, server_url: str) -> None:
-        """Keeps the loaded page current, until it is cancelled."""
+        """Keeps the loaded page current, until it is cancelled or has declined a signal."""
         url = f"{server_url.replace('http', 'ws')}/v1/socket?only=recordings"
         async with connect(url, proxy=None, ping_interval=None, open_timeout=None) as socket:
             await socket.send(json.dumps({"t": "hello", "v": 1}))
@@ -74,7 +87,7 @@ class Page:
                 self._scope = f"recording:{recording}"
                 await send(socket, "subscribe", self._scope)
                 reason = await self._next_signal(socket)
-                if reason != "changed":
+                if reason != "changed" and self._may_refetch():
                     delay_s = min(DOUBT_DELAY_MIN_S * 2**doubts, DOUBT_DELAY_MAX_S)
                     with suppress(TimeoutError):
                         async with asyncio.timeout(delay_s * random.uniform(0.75, 1)):
@@ -82,13 +95,19 @@ class Page:
                                 reason = await self._next_signal(socket)
                 doubts = 0 if reason == "changed" else doubts + 1
                 self._held_scope = self._scope if reason == "unsure" else None
-                await self._refetch(recording)
+                if not await self._refetch(socket, recording):
+                    break
+            await self._report(socket, "declined", recording)
+            while True:
+                await self._next_signal(socket)
 
     async def _next_signal(self, socket: ClientConnection) -> str:
         """Returns its reason."""
         while True:
             frame = json.loads(await socket.recv())
             assert frame["t"] != "error", frame
+            if frame["t"] == "mode":
+                self.mode = frame["mode"]
             if frame.get("scope") != self._scope or frame.get("id") == "unsubscribe":
                 continue
             if frame["t"] == "ack":
@@ -100,12 +119,37 @@ class Page:
             elif frame["t"] == "changes":
                 self.is_resting = False
                 self.signal_times.append(monotonic())
+                self._progress.set()
                 return str(frame["changes"][-1]["reason"])
 
-    async def _refetch(self, recording: str) -> None:
+    def _may_refetch(self) -> bool:
+        return self.mode == "live" and not self.is_hidden
+
+    async def _refetch(self, socket: ClientConnection, recording: str) -> bool:
+        """Retries until it succeeds. Returns false if the page may not refetch."""
         await asyncio.sleep(self._paid_until - REFETCH_BURST_S - monotonic())
-        await self.load("Tidings-Refetch: 1", f"Tidings-Record: {recording}")
-        self._paid_until = max(self._paid_until, monotonic()) + REFETCH_INTERVAL_S
+        delay_s = RETRY_DELAY_MIN_S
+        while self._may_refetch():
+            with suppress(UnavailableError):
+                await self.load("Tidings-Refetch: 1", f"Tidings-Record: {recording}")
+                self._paid_until = max(self._paid_until, monotonic()) + REFETCH_INTERVAL_S
+                return True
+            await self._report(socket, "failed", recording)
+            with suppress(TimeoutError):
+                async with asyncio.timeout(delay_s * random.uniform(0.75, 1)):
+                    while True:
+                        await self._next_signal(socket)
+            delay_s = min(2 * delay_s, RETRY_DELAY_MAX_S)
+        return False
+
+    async def _report(self, socket: ClientConnection, outcome: str, recording: str) -> None:
+        """The last report stays subscribed, because it brings the mode."""
+        if not self.sends_reports or (outcome == "declined" and self._report_scope):
+            return
+        if self._report_scope:
+            await send(socket, "unsubscribe", self._report_scope)
+        self._report_scope = f"recording:{outcome}/{recording}"
+        await send(socket, "subscribe", self._report_scope)
 
 
 async def send(socket: ClientConnection, kind: str, scope: str) -> None:

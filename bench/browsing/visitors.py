@@ -122,10 +122,10 @@ def own_page(project: int) -> tuple[str, int]:
 
 @asynccontextmanager
 async def visit(
-    database: str, binary: Path | None, projects: int = PROJECTS
+    database: str, binary: Path | None, projects: int = PROJECTS, workers: int = WORKERS
 ) -> AsyncIterator[Visitors]:
     """Starts a deployment, and warms it up. A page that fails ends the run."""
-    with deploy(database, binary, projects) as deployment:
+    with deploy(database, binary, projects, workers) as deployment:
         async with asyncio.TaskGroup() as tasks:
             visitors = Visitors(deployment, tasks)
             await visitors.warm_up()

@@ -24,6 +24,14 @@ pub(crate) fn mysql(arguments: &Arguments) -> anyhow::Result<Section> {
     })
 }
 
+pub(crate) fn refetches(arguments: &Arguments) -> anyhow::Result<Section> {
+    Ok(Section {
+        title: "Views that write, a slow tenant, hidden tabs and the off switch",
+        file: "refetches",
+        figures: run("refetches", arguments)?,
+    })
+}
+
 fn run(part: &str, arguments: &Arguments) -> anyhow::Result<Vec<Figure>> {
     let target = path::absolute(crate::target_dir())?;
     let baseline = arguments.baseline.as_deref();

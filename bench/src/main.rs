@@ -58,7 +58,8 @@ struct Arguments {
     /// The server to measure.
     #[arg(long, default_value_os_t = target_dir().join("release/tidings"))]
     binary: PathBuf,
-    /// Another build of the server, for `browsing`, `compare`, `documents`, `orm` and `untidy`.
+    /// Another build of the server, for `browsing`, `compare`, `documents`, `orm`, `refetches`
+    /// and `untidy`.
     #[arg(long)]
     baseline: Option<PathBuf>,
     /// Write the results and a preview of the page here, and leave the repository unchanged.
@@ -168,6 +169,8 @@ enum Part {
     Client,
     /// Restoring 10,000 stored rows in a browser.
     Restore,
+    /// Views that write, a slow tenant, hidden tabs and the off switch, in a Django application.
+    Refetches,
     /// Up to 100,000 watches on a relay.
     Relay,
     /// A multi-tenant shop with the SQL of ORMs: 1,000 users, 100 commits per second.
@@ -237,8 +240,8 @@ impl Part {
 
     /// The members of `all`, most important first.
     const PAGE: &str = "endpoints-load endpoints-open endpoints-cost endpoints-stampede \
-        endpoints-memory browsing mysql tracker tracker-reads tracker-load tracker-restart \
-        tracker-label shop untidy tracker-skip \
+        endpoints-memory browsing refetches mysql tracker tracker-reads tracker-load \
+        tracker-restart tracker-label shop untidy tracker-skip \
         tracker-drizzle orm large-result tls documents topics tls-restart query-latency \
         events-append query-restart events-watch latency cluster-latency cluster-failover \
         cluster-append query-matcher comeback proxy throughput library restore client live-page \
@@ -402,6 +405,7 @@ async fn measure(part: Part, arguments: &Arguments) -> anyhow::Result<Section> {
         Part::QueryReplication => queries::replication::measure(binary, is_quick).await?,
         Part::QueryRestart => queries::restart::measure(binary, is_quick).await?,
         Part::QueryTransaction => queries::transaction::measure(binary, is_quick).await?,
+        Part::Refetches => browsing::refetches(arguments)?,
         Part::Restore => browser::restore(binary, is_quick)?,
         Part::Relay => scenario::relay::measure(binary, extent).await?,
         Part::Soak => on_one_thread(soak::measure(binary, is_quick))?,

@@ -4,6 +4,8 @@ from uuid import NAMESPACE_URL, UUID, uuid5
 
 ISSUES_PER_PROJECT = 20
 TENANTS = 100
+# Its dashboard takes a hundred times as long as the others.
+SLOW_PROJECT = 1
 
 
 def first_issue(project: int) -> int:

@@ -44,6 +44,16 @@ class Note(models.Model):
     title = models.CharField(max_length=200)
 
 
+class Ticket(models.Model):
+    title = models.CharField(max_length=200)
+    status = models.CharField(max_length=200)
+    views = models.IntegerField()
+
+
+class Draft(models.Model):
+    author = models.CharField(max_length=150)
+
+
 class Archive(models.Model):
     """No page reads it."""
 

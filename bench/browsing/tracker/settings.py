@@ -37,6 +37,8 @@ LOGGING = {
     "version": 1,
     "disable_existing_loggers": False,
     "handlers": {"stderr": {"class": "logging.StreamHandler"}},
+    # A dashboard responds with 503 on purpose.
+    "loggers": {"django.request": {"filters": [lambda record: record.status_code != 503]}},
     "root": {"handlers": ["stderr"], "level": "WARNING"},
 }
 MIDDLEWARE = [

@@ -1,5 +1,6 @@
 """The pages. Each of a signed-in user also reads its session, that user, and the notices."""
 
+from time import monotonic, sleep
 from typing import Any
 from uuid import uuid4
 
@@ -9,7 +10,8 @@ from django.shortcuts import get_object_or_404, render
 from django.urls import path
 from django.views.decorators.cache import cache_page
 
-from .models import Issue, Note, Notice, Project
+from .keys import SLOW_PROJECT
+from .models import Draft, Issue, Note, Notice, Project, Ticket
 
 
 def page(request: HttpRequest, template: str, **context: Any) -> HttpResponse:
@@ -58,6 +60,33 @@ def notes(request: HttpRequest, **key: Any) -> HttpResponse:
     return page(request, "notes.html", notes=Note.objects.filter(**key).order_by("id"))
 
 
+@login_required
+def ticket_detail(request: HttpRequest, ticket_id: int) -> HttpResponse:
+    """Counts a visit by saving the whole row, which undoes any edit since it was read."""
+    ticket = get_object_or_404(Ticket, pk=ticket_id)
+    ticket.views += 1
+    ticket.save()
+    return page(request, "notes.html", notes=[ticket])
+
+
+@login_required
+def editor(request: HttpRequest) -> HttpResponse:
+    Draft.objects.create(author=request.user.username)
+    return page(request, "base.html")
+
+
+def dashboard(request: HttpRequest, project_id: int) -> HttpResponse:
+    """Waits as for another service, so that the budget limits its refetches, and not the CPU."""
+    started_at = monotonic()
+    project = get_object_or_404(Project, pk=project_id)
+    if project.name == "unavailable":
+        return HttpResponse(status=503)
+    sleep(2 if project_id == SLOW_PROJECT else 0.02)
+    response = render(request, "notes.html", {"notes": [{"title": project.name}]})
+    response["Render-Span"] = f"{started_at} {monotonic()}"
+    return response
+
+
 def about(request: HttpRequest) -> HttpResponse:
     """Runs no statement."""
     return render(request, "base.html")
@@ -69,6 +98,9 @@ urlpatterns = [
     path("public/<int:project_id>/", public_list),
     path("issues/<int:issue_id>/", issue_detail),
     path("reports/<int:project_id>/", report),
+    path("tickets/<int:ticket_id>/", ticket_detail),
+    path("editor/", editor),
+    path("dashboards/<int:project_id>/", dashboard),
     path("notes/integer/<int:tenant>/", notes),
     path("notes/UUID/<uuid:tenant_uuid>/", notes),
     path("notes/text/<slug:tenant_slug>/", notes),
