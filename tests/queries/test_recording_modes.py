@@ -111,6 +111,18 @@ def test_the_off_switch_reaches_open_failing_and_unknown_pages_and_can_be_undone
     wait_for(lambda: failing.mode() == "live")
 
 
+@only("sqlite")
+def test_a_forgotten_recording_has_the_mode_of_its_route(app):
+    site = Site(app, route("/a", 'mode = "notify"') + route("/b*", 'mode = "notify"'))
+    ids = [site.recorder.post(name=name) for name in ["/a", "/board", "/c"]]
+    app.stop()
+    app.start()
+    record(site)
+    pages = [Page(app, recording_id) for recording_id in ids]
+    assert [page.reason() for page in pages] == ["expired"] * 3
+    assert [page.mode() for page in pages] == ["notify", "notify", "live"]
+
+
 def test_a_route_follows_further_tables(app):
     site = Site(app)
     earlier = view(site)

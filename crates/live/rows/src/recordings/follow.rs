@@ -82,11 +82,16 @@ pub(super) fn report(shared: &Shared, report: Report, target: &str) -> Arc<Subsc
     let known = lock(&recordings.following)
         .get(scope.as_str())
         .map(|known| known.page.clone());
-    let page = known.unwrap_or_else(|| Page::new(shared, None, None));
+    let id = target.split('/').next().and_then(RecordingId::parse);
+    let page = known.unwrap_or_else(|| {
+        let page = Page::new(shared, id.as_ref(), None);
+        page.note_forgotten(shared);
+        page
+    });
     match report {
         Report::Unchanged => page.note_unchanged(),
         Report::Ended(outcome) => {
-            if let Some(id) = target.split('/').next().and_then(RecordingId::parse) {
+            if let Some(id) = id {
                 recordings.track(|progress| progress.report(id.key(), outcome, Instant::now()));
             }
         }
@@ -120,6 +125,7 @@ async fn run(shared: Arc<Shared>, scope: Arc<str>, id: RecordingId, page: Arc<Pa
         Err(Stop::Failed(_)) => expiry(Trigger::Failure),
         Err(Stop::Abandoned) => {
             lock(&shared.recordings.following).remove(&scope);
+            page.note_forgotten(&shared);
             return end(&shared, &page, expiry(Trigger::Unknown));
         }
         Err(Stop::Forgotten) => return,

@@ -39,6 +39,8 @@ struct PageState {
     cost: Duration,
     /// Known once the statements have arrived.
     request: Option<Request>,
+    /// True once they are no longer expected.
+    is_forgotten: bool,
     mode: Mode,
     mode_changes: u64,
     /// The statements that are not followed.
@@ -111,6 +113,7 @@ impl Page {
             route: Route::Claimed(id.map_or(0, |id| id.route)),
             cost: id.map_or_else(usual_cost, RecordingId::cost),
             request: None,
+            is_forgotten: false,
             mode: Mode::Live,
             mode_changes: 0,
             warnings: Vec::new(),
@@ -153,6 +156,11 @@ impl Page {
         self.update_mode(shared);
     }
 
+    pub(super) fn note_forgotten(&self, shared: &Shared) {
+        lock(&self.state).is_forgotten = true;
+        self.update_mode(shared);
+    }
+
     pub(super) fn mode(&self) -> Mode {
         lock(&self.state).mode
     }
@@ -170,6 +178,11 @@ impl Page {
             if mode == Mode::Off || config.followed_tables(route) != request.followed_tables {
                 self.is_superseded.notify_one();
             }
+        } else if let Route::Claimed(digest) = state.route
+            && state.is_forgotten
+            && !config.routes.is_empty()
+        {
+            mode = config.mode_by_digest(digest, &shared.recordings.stats.route_names());
         }
         let previous = std::mem::replace(&mut state.mode, mode);
         if previous == mode {

@@ -12,7 +12,9 @@
 //! An entry of `recordings.routes` can make that stricter, but never allows a write.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
+use super::id::route_digest;
 use crate::config::{Mode, RecordingsConfig, RouteConfig};
 use crate::live::tables::{matches_route, split_route};
 
@@ -95,6 +97,17 @@ impl RecordingsConfig {
         } else {
             declared.max(Mode::Notify)
         }
+    }
+
+    /// The mode of a forgotten recording, such as that of a page which a proxy has kept. Its ID has
+    /// only the `digest` of its route, so the least strict of the `seen` routes with that applies.
+    pub(super) fn mode_by_digest(&self, digest: u8, seen: &[Arc<str>]) -> Mode {
+        let listed = self.routes.iter().map(|route| route.name.as_str());
+        let exact = listed.filter(|name| !name.ends_with('*'));
+        let names = seen.iter().map(Arc::as_ref).chain(exact);
+        let candidates = names.filter(|name| route_digest(name) == digest);
+        let modes = candidates.map(|name| self.mode(name, &[]));
+        modes.min().unwrap_or_else(|| self.common_mode())
     }
 
     /// The mode of a page whose route is unknown: the least strict one that any route has.

@@ -164,7 +164,9 @@ impl Totals {
         let digest = Digest::new().string(route).string(advice).finish();
         let mut logged = lock(&self.logged_writes);
         if logged.len() < LOGGED_STATEMENTS_MAX && logged.insert(digest) {
-            info!("{route}: {advice}");
+            // The log would escape line breaks, and the setting could not be pasted.
+            let line = Vec::from_iter(advice.lines().map(str::trim)).join(" ");
+            info!("{route}: {line}");
         }
     }
 

@@ -77,6 +77,10 @@ impl RecordingStats {
         routes.entry(name).or_insert_with_key(create).clone()
     }
 
+    pub(super) fn route_names(&self) -> Vec<Arc<str>> {
+        lock(&self.routes).keys().cloned().collect()
+    }
+
     /// Receives the events of every recorded result, under the matcher's lock.
     pub(super) fn observer(&self) -> Arc<dyn Observer> {
         self.totals.clone()

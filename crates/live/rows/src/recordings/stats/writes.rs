@@ -26,7 +26,7 @@ fn whole_rows(route: &str, saves: &[Write], config: &RecordingsConfig) -> Option
     let text = format!(
         "This route saves whole rows of {}. {} Do not list that in `allow_writes`: a refetch runs \
          while others edit the row, and can overwrite their edits. Have the view update only the \
-         columns that it changes, or set this in tidings.toml:",
+         columns that it changes, or add these three lines to tidings.toml:",
         code_list(&entries(saves)),
         effect(route, saves, config),
     );
@@ -65,7 +65,16 @@ fn unlisted(route: &str, writes: &[Write], config: &RecordingsConfig) -> Option<
 }
 
 fn entries(writes: &[Write]) -> Vec<String> {
-    Vec::from_iter(BTreeSet::from_iter(writes.iter().flat_map(Write::entries)))
+    let all = BTreeSet::from_iter(writes.iter().flat_map(Write::entries));
+    let has_table = |entry: &str| {
+        entry
+            .split_once('.')
+            .is_some_and(|(table, _)| all.contains(table))
+    };
+    all.iter()
+        .filter(|entry| !has_table(entry))
+        .cloned()
+        .collect()
 }
 
 fn effect(route: &str, writes: &[Write], config: &RecordingsConfig) -> &'static str {
