@@ -14,7 +14,14 @@ pub(crate) fn bench(rest: &[String]) -> anyhow::Result<()> {
     if rest.iter().any(needs_browser) {
         clients::build_js()?;
     }
-    let django_parts = ["all", "browsing", "endpoints", "endpoints-cost", "mysql"];
+    let django_parts = [
+        "all",
+        "browsing",
+        "endpoints",
+        "endpoints-cost",
+        "mysql",
+        "refetches",
+    ];
     let needs_django = |part: &String| django_parts.contains(&part.as_str());
     if rest.iter().any(needs_django) {
         clients::Venv::Pinned.install()?;

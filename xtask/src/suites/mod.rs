@@ -82,7 +82,7 @@ const CORE: &str =
     "base database sql matcher rows sqlite gate volley http sync fanout server:smoke::";
 
 /// These start first, so that short jobs fill the cores at the end.
-const LONG_JOBS: [&str; 7] = [
+const LONG_JOBS: [&str; 9] = [
     "queries",
     "server tests",
     "matcher",
@@ -90,6 +90,8 @@ const LONG_JOBS: [&str; 7] = [
     "documents",
     "events",
     "Rust documentation",
+    "browser scenarios",
+    "browser page-check.test",
 ];
 
 pub(crate) fn test(options: &Options) -> anyhow::Result<()> {
