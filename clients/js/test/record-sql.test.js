@@ -61,6 +61,23 @@ test("the application can record a statement of any database", async () => {
   );
 });
 
+test("a read after the response keeps the recording open for the write that follows", async (t) => {
+  t.mock.timers.enable({ apis: ["setTimeout"] });
+  const { statements } = await recorded(async (recording) => {
+    const closed = Promise.resolve();
+    const ended = recording.statements.waitForWrites(closed).then(() => (recording.isOver = true));
+    record("select a from t");
+    for (const _turn of [1, 2, 3]) {
+      await new Promise(setImmediate);
+      t.mock.timers.tick(100);
+    }
+    record("delete from t");
+    t.mock.timers.tick(1000);
+    await ended;
+  });
+  assert.equal(statements.at(-1).sql, "delete from t");
+});
+
 test("a bulk insert has the outline of one row", () => {
   const rows = Array.from({ length: 50_000 }, (_, id) => `(${id}, 'it''s')`);
   const sql = `insert into t values (0, '${"x".repeat(5_000_000)}'), ${rows}`;

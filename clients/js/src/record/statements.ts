@@ -92,6 +92,8 @@ export class Statements {
   hasUnknownWrites = false;
   /** False if a statement may have served other calls than its own, so that it belongs to all. */
   hasParts = true;
+  /** Counts the calls of drivers that do not write, such as a read or `BEGIN`. */
+  otherCalls = 0;
   /** By their JSON text. */
   readonly #entries = new Map<string, Entry>();
   /** The JSON texts of the outlines that have replaced their statements. */
@@ -221,18 +223,23 @@ export class Statements {
     return rest === "{}" ? `{${lists}}` : `{${lists},${rest.slice(1)}`;
   }
 
-  /** Waits for `ended`, and then until a turn of the event loop has left no write running. */
-  async waitForWrites(ended?: Promise<void>): Promise<void> {
+  /**
+   * Waits for `closed`, and then until a turn of the event loop has left no write running. Drivers
+   * report the end only of writes, so any other call around `closed` makes it wait its full time.
+   */
+  async waitForWrites(closed?: Promise<void>): Promise<void> {
+    const { otherCalls } = this;
     const wait = async () => {
-      await ended;
+      await closed;
       do {
         await Promise.all(this.#writesInFlight);
-        await new Promise((resolve) => setTimeout(resolve));
+        await new Promise((resolve) => setTimeout(resolve, 0));
       } while (this.#writesInFlight.size > 0 && !this.#hasWaited);
     };
     let timer = 0;
     const timeout = new Promise((resolve) => (timer = setTimeout(resolve, WRITE_WAIT_MS)));
     await Promise.race([wait(), timeout]);
+    if (closed && this.otherCalls > otherCalls) await timeout;
     clearTimeout(timer);
     this.#hasWaited = true;
   }

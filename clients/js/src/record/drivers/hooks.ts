@@ -94,6 +94,7 @@ export function record({ recording, part }: Scope, script: Script): EndWrite | u
   const { dialect } = script;
   const all = split(script.sql, dialect);
   const kinds = all.map((sql) => kindOf(sql, dialect));
+  if (!kinds.includes("write")) recording.statements.otherCalls += 1;
   const log = script.session && recording.statements.writeLog(script.session);
   if (kinds.every((kind) => kind === "control")) {
     for (const text of all) log?.note(fromKeyword(text, dialect));
