@@ -58,6 +58,7 @@ def test_each_recording_is_judged_by_the_writes_that_it_has_tried(app):
         SAVE_USER,
         LOG_VISIT,
         "delete from users where false",
+        "update users set",
         "with gone as (delete from users returning id) select * from gone",
         f"{COUNT_VISIT}; {RENAME}",
         "update users set name = 'unclosed",

@@ -4,6 +4,7 @@ import json
 import re
 import time
 from urllib.parse import quote
+from zlib import crc32
 
 import pytest
 from applications import APPLICATIONS, ROOT
@@ -153,8 +154,9 @@ def test_only_a_replaced_value_is_a_session_write(site: Site, headers: dict[str,
         body = site.proxy.body(recording_id)
         assert sorted(body.get("session_writes", [])) == vector["session_writes"], vector
         assert "hunter" not in json.dumps(body)
-        expected = "changed" if headers and vector["session_writes"] else None
-        assert response.headers.get("Tidings-Session") == expected, vector
+        rotated = vector.get("rotated") if headers else None
+        expected = rotated and f"{crc32(rotated.encode()):x}"
+        assert response.headers.get("Tidings-Rotated") == expected, vector
 
 
 def test_only_a_sign_in_replaces_a_dead_cookie(site: Site) -> None:

@@ -23,7 +23,7 @@ const ALLOWED = {
   "page-check": ["page-check.js"],
   store: [],
   adapters: ["store", "record/sql-text.js"],
-  record: ["adapters", "store", "queries/parts.js"],
+  record: ["adapters", "store", "queries/parts.js", "refetch/crc32.js"],
 };
 
 const partOf = (path) => (STORE.test(path) ? "store" : path.split("/")[0]);

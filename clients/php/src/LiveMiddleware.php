@@ -101,8 +101,8 @@ final class LiveMiddleware
 
     private static function annotate(Response $response, Visit $visit): void
     {
-        if ($visit->isRefetch && $visit->sessionWrites !== []) {
-            $response->headers->set('Tidings-Session', 'changed');
+        if ($visit->isRefetch && $visit->rotatedHeader() !== '') {
+            $response->headers->set('Tidings-Rotated', $visit->rotatedHeader());
         }
         if (!$response->isSuccessful()) {
             Script::removeTag($response);

@@ -7,6 +7,7 @@
  *     the response      <a href="/vote?key=bbbb…">  so "bbbb…" goes into both
  */
 
+import { crc32 } from "../refetch/crc32.js";
 import { selectAll, textOf } from "../refetch/dom.js";
 import { type Hazard, hazard } from "../refetch/status/hazard.js";
 import { acceptState } from "./reader/input.js";
@@ -61,14 +62,4 @@ function attributesIn(root: ParentNode): Attr[] {
   return selectAll(root, "*").flatMap((element) =>
     element.getAttributeNames().flatMap((name) => element.getAttributeNode(name) ?? []),
   );
-}
-
-function crc32(ascii: string): number {
-  let remainder = ~0;
-  for (const letter of ascii) {
-    remainder ^= letter.charCodeAt(0);
-    for (let bit = 0; bit < 8; bit++)
-      remainder = (remainder >>> 1) ^ (remainder & 1 ? 0xedb88320 : 0);
-  }
-  return ~remainder >>> 0;
 }

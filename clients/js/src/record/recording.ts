@@ -34,8 +34,8 @@ export class Recording {
   /** True once the request has started something whose writes would not be in `writes`. */
   mayHaveHiddenWrites = false;
   hasChangedSession: () => boolean = () => false;
-  /** Returns the keys of the session whose values the request has replaced. */
-  findSessionWrites: () => string[] = () => [];
+  /** Returns the keys of the session whose values the request has replaced, with their old strings. */
+  findSessionWrites: () => Record<string, string[]> = () => ({});
   /** True once the request has passed work to another thread or process. */
   hasDelegated = false;
   /** True if the application has called `follow`, and so has named what is invisible. */
@@ -93,7 +93,7 @@ export class Recording {
           "pass the tables that it reads to `follow`, or `[]` if there are none",
       );
     }
-    const sessionWrites = this.findSessionWrites();
+    const sessionWrites = Object.keys(this.findSessionWrites());
     return this.statements.encode({
       name,
       refetch: this.isRefetch || undefined,

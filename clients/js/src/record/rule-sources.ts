@@ -5,7 +5,7 @@ export const SOURCES = {
   "write_target": "^\\s*(?:insert|merge|replace)(?:\\s+(?:delayed|high_priority|ignore|low_priority|or\\s+\\w+))*\\s+into\\s+(?:[\\w$.]|`[^`']+`|\"[^\"']+\"|\\[[^\\]']+\\])+(?![^\\s(])|^\\s*update(?:\\s+(?:ignore|low_priority|only|or\\s+\\w+))*\\s+(?:[\\w$.]|`[^`']+`|\"[^\"']+\"|\\[[^\\]']+\\])+(?:\\s+(?:as\\s+)?\\w+)?\\s+set\\b|^\\s*delete(?:\\s+(?:ignore|low_priority|quick))*\\s+from\\s+(?:only\\s+)?(?:[\\w$.]|`[^`']+`|\"[^\"']+\"|\\[[^\\]']+\\])+(?!\\S|\\s*[,.])",
   "further_write": ";\\s*(?:delete|insert|merge|replace|update)\\s[^;]*?\\b(?:from|into|set)\\s|;\\s*(?:call|truncate)\\s",
   "activity_key": "^_session_init_timestamp_$|^_session_security$|^django_auto_logout_last_request$|^nowInMinutes$|^_?last_?(?:active|activity|seen)(?:_?at|_time)?$",
-  "token": "^[\\w+/.:=-]{12,}$",
+  "token": "^(?!\\d{4}-\\d\\d-\\d\\d)[\\w+/.:=-]{12,}$",
   "bookkeeping_key": "flash|^cookie$|^_(?:messages|session_expiry)$|^_(?:fresh|permanent)$|^session_id$|^_previous$|^_sf2_meta$|^__?ci_(?:last_regenerate|previous_url|vars)$",
   "stamp_key": "activ|seen|idle|touch|access|visit|last_?request|expir|timeout|^(?:atime|exp|iat|nbf)$",
   "user_key": "(?:user|account)(?:_?id|_?name)?$|^uid$|^warden\\.user\\..+\\.key$|_credentials$",

@@ -181,8 +181,8 @@ final class Visit extends Recording
             header_remove('Expires');
             $this->session->filterCookies($this->request->cookies);
             $this->guarded($this->compareSession(...));
-            if ($this->sessionWrites !== []) {
-                header('Tidings-Session: changed');
+            if ($this->rotatedHeader() !== '') {
+                header('Tidings-Rotated: ' . $this->rotatedHeader());
             }
         }
         // Without a buffer, the doctype is sent before the tag is rendered.
@@ -195,7 +195,7 @@ final class Visit extends Recording
 
     private function compareSession(): void
     {
-        $this->sessionWrites = $this->session->replacedKeys();
+        $this->sessionWrites = $this->session->replacedValues();
     }
 
     private function nameRecording(): void

@@ -6,13 +6,17 @@ namespace Tidings\Recording;
 
 use Closure;
 use Throwable;
+use Tidings\Rules;
 
 /** What one request has read and written. A subclass connects it to the request and response. */
 abstract class Recording
 {
+    // Proxies limit the size of headers.
+    private const ROTATED_MAX = 20;
+
     public bool $hasTag = false;
     public bool $hasWritten = false;
-    /** @var list<string> The keys of the session whose values the request has replaced. */
+    /** @var array<list<string>> The session keys that it has replaced, with their old strings. */
     public array $sessionWrites = [];
     public readonly Statements $statements;
     public readonly OwnLayer $ownLayer;
@@ -98,7 +102,7 @@ abstract class Recording
             'name' => $route,
             'duration_ms' => max(1, (int) round((microtime(true) - $startedAt) * 1000)),
             'refetch' => $this->isRefetch,
-            'session_writes' => $this->sessionWrites,
+            'session_writes' => array_map(strval(...), array_keys($this->sessionWrites)),
             ...$this->gaps->report($this->store, $route ?? 'a request'),
         ]));
     }
@@ -107,5 +111,14 @@ abstract class Recording
     private static function describe(Throwable $error): string
     {
         return $error::class . ' at ' . basename($error->getFile()) . ":{$error->getLine()}";
+    }
+
+    /** Returns the value of `Tidings-Rotated`, which can be empty. */
+    public function rotatedHeader(): string
+    {
+        $isToken = static fn (string $text): bool => Rules::matches('token', $text);
+        $tokens = array_filter(array_merge(...array_values($this->sessionWrites)), $isToken);
+        $checksums = array_map(crc32(...), array_slice($tokens, 0, self::ROTATED_MAX));
+        return implode(',', array_map(dechex(...), $checksums));
     }
 }

@@ -90,11 +90,11 @@ final class NativeSession
             ?? StoredData::present();
     }
 
-    /** @return list<string> The member `session_writes`. */
-    public function replacedKeys(): array
+    /** @return array<list<string>> The lost strings by replaced key. */
+    public function replacedValues(): array
     {
         $this->look();
-        return $this->loaded ? Times::replacedKeys($this->loaded, StoredData::present()) : [];
+        return $this->loaded ? Times::replacedValues($this->loaded, StoredData::present()) : [];
     }
 
     public function mayHaveChanged(): bool

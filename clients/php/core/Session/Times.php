@@ -46,14 +46,28 @@ final class Times
         return array_map(self::comparable(...), array_filter($data, $isSet));
     }
 
-    /** @return list<string> The member `session_writes`, given two results of `copies`. */
-    public static function replacedKeys(array $before, array $after): array
+    /** @return array<list<string>> The lost strings by replaced key, given two `copies`. */
+    public static function replacedValues(array $before, array $after): array
     {
         $isReplaced = static fn (string $key): bool => !Rules::matches('activity_key', $key)
             && !Rules::matches('bookkeeping_key', $key)
             && !self::isSameOrLater($before[$key], $after[$key], $key);
         $keys = array_map(strval(...), array_keys(array_intersect_key($before, $after)));
-        return array_values(array_filter($keys, $isReplaced));
+        $replaced = [];
+        foreach (array_filter($keys, $isReplaced) as $key) {
+            $lost = array_diff(self::stringsIn($before[$key]), self::stringsIn($after[$key]));
+            $replaced[$key] = array_values($lost);
+        }
+        return $replaced;
+    }
+
+    /** @return list<string> */
+    private static function stringsIn(mixed $value): array
+    {
+        if (is_array($value)) {
+            return array_merge(...array_map(self::stringsIn(...), array_values($value)));
+        }
+        return is_string($value) ? [$value] : [];
     }
 
     /** Returns NAN unless the value is the ISO text of a time, or a Unix time in s or ms. */

@@ -40,8 +40,7 @@ final class Watcher
         }
         $loaded = self::copies($request);
         $response = $next($request);
-        $replaced = Times::replacedKeys($loaded, self::copies($request));
-        array_push($visit->sessionWrites, ...array_diff($replaced, $visit->sessionWrites));
+        $visit->sessionWrites += Times::replacedValues($loaded, self::copies($request));
         return $response;
     }
 

@@ -1,8 +1,13 @@
 # frozen_string_literal: true
 
+require "zlib"
+
 module Tidings
   # Records reads, and serves the loader. It must precede middleware that runs statements.
   class Middleware
+    # Proxies limit the size of headers.
+    ROTATED_MAX = 20
+
     Headers = Rack.release.to_i >= 3 ? Rack::Headers : Rack::Utils::HeaderHash
     RESPONSE_HEADER = "Tidings-Recording"
     # It needs no `Vary`, since it is true for every client that a cache gives it to.
@@ -105,8 +110,14 @@ module Tidings
       request.env["rack-cache.force-pass"] = true if @has_rack_cache && visit.permitted?
     end
 
+    def report_rotated(headers, visit)
+      tokens = visit.session_writes.values.flatten.select(&:ascii_only?).grep(RULES[:token])
+      checksums = tokens.first(ROTATED_MAX).map { |token| Zlib.crc32(token).to_s(16) }
+      headers["Tidings-Rotated"] = checksums.join(",") if checksums.any?
+    end
+
     def mark_refetch(request, headers, visit)
-      headers["Tidings-Session"] = "changed" if visit.session_writes.any?
+      report_rotated(headers, visit)
       headers["Tidings-Recorder"] = "1"
       return unless Tidings.refetch?(request)
 

@@ -37,8 +37,8 @@ module Tidings
       @lock = Mutex.new
     end
 
-    # @return [Array<String>] the keys of the session whose values it has replaced
-    def session_writes = @session_writes ||= []
+    # @return [Hash{String => Array<String>}] the session keys it has replaced, with old strings
+    def session_writes = @session_writes ||= {}
 
     # @return [Boolean]
     def refetch? = @is_refetch
@@ -135,7 +135,7 @@ module Tidings
 
       note_gaps
       members = { name: @name, duration_ms: now_ms - @started_at_ms, refetch: refetch?,
-                  session_writes: session_writes.presence, **gaps.report(@name) }.compact
+                  session_writes: session_writes.keys.presence, **gaps.report(@name) }.compact
       Recording::Recorder.current.finish(id, @name) { statements.encode(members) }
     end
 

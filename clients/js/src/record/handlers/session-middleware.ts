@@ -7,6 +7,7 @@
  *     saved         { token: 2, flash: { info: ["Saved"] } }
  */
 
+import { crc32 } from "../../refetch/crc32.js";
 import { RULES } from "../rules.js";
 import { type CookieRule, cookiesOf, type SessionRule } from "./cookies.js";
 import { header } from "./headers.js";
@@ -15,6 +16,8 @@ import { isReload } from "./reload.js";
 import { asSpare } from "./spare-cookie.js";
 import { isSameOrLater } from "./times.js";
 
+/** Proxies limit the size of headers. */
+const ROTATED_MAX = 20;
 const SUPPRESSED_KEY = new RegExp(`^(?:cookie|flash)$|${RULES.activity_key.source}`, "i");
 
 type Data = Record<string, unknown>;
@@ -35,8 +38,8 @@ export function protectSessions(request: NodeRequest, response: NodeResponse): S
   return [protectStoredSession(request, response), protectCookieSession(request, response)];
 }
 
-/** The result returns the member `session_writes`. */
-export function watchSession(request: NodeRequest): () => string[] {
+/** The result returns each replaced key, with the strings that it has lost. */
+export function watchSession(request: NodeRequest): () => Record<string, string[]> {
   let loaded: Data | undefined;
   // Other session libraries skip a request that already has the property `session`.
   observe(request, "sessionStore", () => {
@@ -49,12 +52,35 @@ export function watchSession(request: NodeRequest): () => string[] {
     const name = request.sessionOptions && (request.sessionOptions.name ?? "session");
     const before = name ? decodeSession(cookiesOf(request).get(name)) : loaded;
     try {
-      return before ? replacedKeys(before, snapshot(request.session ?? {})) : [];
+      return before ? replacedValues(before, snapshot(request.session ?? {})) : {};
     } catch {
       // Such a session cannot be saved either: it has no JSON, or its cookie is invalid.
-      return [];
+      return {};
     }
   };
+}
+
+/** The value of `Tidings-Rotated`, which can be empty. */
+export function rotatedHeader(replaced: Record<string, string[]>): string {
+  const tokens = Object.values(replaced)
+    .flat()
+    .filter((text) => RULES.token.test(text));
+  return tokens
+    .slice(0, ROTATED_MAX)
+    .map((token) => crc32(token).toString(16))
+    .join(",");
+}
+
+function replacedValues(before: Data, after: Data): Record<string, string[]> {
+  const lostBy = (key: string) => {
+    const kept = new Set(stringsIn(after[key]));
+    return stringsIn(before[key]).filter((text) => !kept.has(text));
+  };
+  return Object.fromEntries(replacedKeys(before, after).map((key) => [key, lostBy(key)]));
+}
+
+function stringsIn(value: unknown): string[] {
+  return typeof value === "string" ? [value] : Object.values(value ?? {}).flatMap(stringsIn);
 }
 
 function replacedKeys(before: Data, after: Data): string[] {

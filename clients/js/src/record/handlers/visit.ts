@@ -20,6 +20,7 @@ import {
 } from "./headers.js";
 import { findWaitUntil } from "./hosts.js";
 import type { Paths } from "./routes.js";
+import { rotatedHeader } from "./session-middleware.js";
 
 const NAME_CHARS_MAX = 200;
 const DOCUMENT_START = /^\s*<(?:!doctype\s+)?html/i;
@@ -104,7 +105,8 @@ export class Visit {
     const { recording } = this.scope;
     if (recording.isRefetch) {
       headers.set("Tidings-Recorder", "1");
-      if (recording.findSessionWrites().length > 0) headers.set("Tidings-Session", "changed");
+      const rotated = rotatedHeader(recording.findSessionWrites());
+      if (rotated) headers.set("Tidings-Rotated", rotated);
       // This includes the login page to which a refetch is redirected.
       removeRenewals(this.#cookies, headers, cookieRules, recording);
     }

@@ -21,7 +21,7 @@ from ..recording.visit import (
     RECORDER_HEADER,
     REQUEST_HEADERS,
     RESPONSE_HEADER,
-    SESSION_HEADER,
+    ROTATED_HEADER,
     WROTE_HEADER,
     has_our_headers,
     wsgi_header,
@@ -137,8 +137,8 @@ def _annotate(request: Any, response: Any, visit: Visit | None) -> Any:
     visit.compare_session()
     if visit.is_refetch:
         refetch.complete(request, response)
-        if visit.session_writes:
-            response[SESSION_HEADER] = "changed"
+        if visit.rotated:
+            response[ROTATED_HEADER] = visit.rotated
     if not 200 <= response.status_code < 300:
         visit.is_over = True
         if visit.has_tag:

@@ -121,8 +121,8 @@ class Visit(recording.Visit):
             headers = [pair for pair in headers if not self._renews_cookie(*pair)]
             headers = [(name, self._as_spare(name, value)) for name, value in headers]
             headers += [("Cache-Control", "no-store"), (RECORDER_HEADER, "1")]
-            if self.session_writes:
-                headers.append((recording.SESSION_HEADER, "changed"))
+            if self.rotated:
+                headers.append((recording.ROTATED_HEADER, self.rotated))
         self.is_html = "html" in header(headers, "content-type")
         if not 200 <= status < 300:
             self.is_over = True

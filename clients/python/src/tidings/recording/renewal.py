@@ -20,12 +20,15 @@ from email.utils import mktime_tz, parsedate_tz
 from math import nan
 from time import time
 from typing import Any
+from zlib import crc32
 
 from .rules import RULES
 
 _ISO_TIME = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d")
 # A number that is further from the present is taken for a counter or an ID.
 _TIME_DISTANCE_MAX_S = 400 * 24 * 3600
+# Proxies limit the size of headers.
+_ROTATED_MAX = 20
 
 
 class InitialSession:
@@ -41,10 +44,10 @@ class InitialSession:
         self._values = dict(data)
         self._copy = {key: _comparable(value) for key, value in data.items()}
 
-    def replaced_keys(self, data: Mapping[str, Any]) -> list[str]:
-        """Returns the member `session_writes`, given the session's present data."""
-        return [
-            str(key)
+    def replaced_values(self, data: Mapping[str, Any]) -> dict[str, set[str]]:
+        """Returns each key whose value `data` has replaced, with the strings that it has lost."""
+        return {
+            str(key): _strings_in(self._copy[key]) - _strings_in(value)
             for key, value in data.items()
             if value is not None
             and self._values.get(key) is not None
@@ -52,7 +55,7 @@ class InitialSession:
                 RULES[name].search(str(key)) for name in ("activity_key", "bookkeeping_key")
             )
             and not _is_same_or_later(self._copy[key], _comparable(value), str(key))
-        ]
+        }
 
     def undo_renewal(self, data: MutableMapping[str, Any]) -> bool:
         """Resets the stamps in `data`. True if what remains must be saved."""
@@ -65,6 +68,18 @@ class InitialSession:
             if key in data and _is_renewed(str(key), initial, data[key]):
                 data[key] = initial
         return not _is_same_or_later(self._copy, _comparable(data))
+
+
+def rotated_header(replaced: dict[str, set[str]]) -> str:
+    """Returns the value of `Tidings-Rotated`, which can be empty."""
+    tokens = [text for texts in replaced.values() for text in texts if RULES["token"].search(text)]
+    return ",".join(f"{crc32(token.encode()):x}" for token in tokens[:_ROTATED_MAX])
+
+
+def _strings_in(value: object) -> set[str]:
+    if isinstance(value, Mapping):
+        return {text for item in value.values() for text in _strings_in(item)}
+    return {value} if isinstance(value, str) else set()
 
 
 def is_resent(set_cookie: str, request_cookies: str) -> bool:

@@ -13,13 +13,13 @@ from .content import TAG, Content, content_of
 from .context import current, working_for
 from .page_cache import personal_cookies
 from .recorder import PLACEHOLDER, Recorder, Started, warn_once
-from .renewal import InitialSession
+from .renewal import InitialSession, rotated_header
 from .sessions import forget_descriptions
 from .statements import Statements
 
 RESPONSE_HEADER = "Tidings-Recording"
 RECORDER_HEADER = "Tidings-Recorder"
-SESSION_HEADER = "Tidings-Session"
+ROTATED_HEADER = "Tidings-Rotated"
 WROTE_HEADER = "Tidings-Wrote"
 REQUEST_HEADERS = ("Tidings-Record", "Tidings-Refetch")
 NAME_CHARS_MAX = 200
@@ -54,7 +54,8 @@ class Visit:
         self.has_written = False
         self.initial_session: str | None = None
         self.session_writes: list[str] = []
-        self._find_session_writes: Callable[[], list[str]] | None = None
+        self.rotated = ""
+        self._find_session_writes: Callable[[], dict[str, set[str]]] | None = None
         self.is_over = False
         self._send_recording: Callable[[], None] | None = None
         self.statements = Statements()
@@ -115,12 +116,14 @@ class Visit:
         """Takes the data of the request's session. Only the first call counts."""
         if self._find_session_writes is None:
             initial = InitialSession(_data_of(loaded))
-            self._find_session_writes = lambda: initial.replaced_keys(_data_of(present()))
+            self._find_session_writes = lambda: initial.replaced_values(_data_of(present()))
 
     def compare_session(self) -> None:
         """Sets `session_writes`. Frameworks save the session just before the headers are sent."""
         if self._find_session_writes:
-            self.session_writes = self._find_session_writes()
+            replaced = self._find_session_writes()
+            self.session_writes = list(replaced)
+            self.rotated = rotated_header(replaced)
 
     def limit_age(self, max_age_s: int) -> None:
         self._max_age_s = min(max_age_s, self._max_age_s or max_age_s)

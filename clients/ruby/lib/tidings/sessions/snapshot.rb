@@ -43,12 +43,13 @@ module Tidings
       end
 
       # @param session [#to_hash]
-      # @return [Array<String>] the member `session_writes`
-      def replaced_keys(session)
+      # @return [Hash{String => Array<String>}] each replaced key, with its lost strings
+      def replaced_values(session)
         values = comparable(session.to_hash).compact
         keys = values.keys & @values.compact.keys
         keys.grep_v(RULES[:activity_key]).grep_v(RULES[:bookkeeping_key])
             .reject { |key| Times.same_or_later?(@values[key], values[key], key) }
+            .to_h { |key| [key, lost_strings(@values[key], values[key])] }
       end
 
       # Puts back the pending messages, beside any new ones.
@@ -72,6 +73,12 @@ module Tidings
       end
 
       private
+
+      def lost_strings(before, after)
+        return [before].grep(String) - [after] unless before.is_a?(Hash) && after.is_a?(Hash)
+
+        before.flat_map { |key, value| lost_strings(value, after[key]) }
+      end
 
       def public_id(id) = id.respond_to?(:public_id) ? id.public_id : id
 
