@@ -30,7 +30,8 @@ from sqlalchemy import create_engine
 from sqlalchemy.orm import Session
 from starlette.middleware.sessions import SessionMiddleware
 from texts import LATE_WRITE, REPORT, own_statements
-from tidings.asgi import LiveMiddleware, record, script_tag
+from tidings import asgi
+from tidings.asgi import LiveMiddleware, script_tag
 
 engine = create_engine(database_url(sys.argv[1]), **POOL)
 templates = Jinja2Templates(env=Environment(loader=DictLoader({"page": PAGE}), autoescape=True))
@@ -124,7 +125,7 @@ def late(team_id: int, session: Database, tasks: BackgroundTasks) -> object:
 @app.get("/own/{encoded}")
 def own(encoded: str) -> None:
     for sql in own_statements(encoded):
-        record(sql)
+        asgi.record(sql)
 
 
 @app.get("/literal/{team_id}")

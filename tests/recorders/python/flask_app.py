@@ -25,7 +25,8 @@ from models import (
     write_literals,
 )
 from texts import LATE_WRITE, REPORT, own_statements
-from tidings.wsgi import LiveMiddleware, record, script_tag
+from tidings import wsgi
+from tidings.wsgi import LiveMiddleware, script_tag
 
 app = Flask(__name__)
 app.secret_key = "scenarios"
@@ -113,7 +114,7 @@ def late(team_id: int) -> object:
 @app.get("/own/<encoded>")
 def own(encoded: str) -> object:
     for sql in own_statements(encoded):
-        record(sql)
+        wsgi.record(sql)
     return {}
 
 
