@@ -81,8 +81,9 @@ class ObservedRead implements Observation {
     this.#departures = connection.departures;
     this.#isInRefresh = refresh !== undefined;
     this.#read = { target, key, headers: `${[...request.headers]}` };
-    // Routers prefetch the data of the link under the pointer.
-    const link = refresh ? null : document.querySelector<HTMLAnchorElement>("a[href]:hover");
+    // Routers prefetch the data of the link under the pointer, also during a refresh.
+    const link =
+      refresh && previous ? null : document.querySelector<HTMLAnchorElement>("a[href]:hover");
     const isPrefetch =
       link?.href && url.startsWith(link.href) && !location.href.startsWith(link.href);
     if (isPrefetch) this.#read.route = link.pathname;
