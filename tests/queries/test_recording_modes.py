@@ -132,6 +132,8 @@ def test_a_route_follows_further_tables(app):
     page = view(site)
     app.sql(LOG_VISIT)
     assert not is_notified(page)
+    activity = app.http.get("/v1/console/activity", headers=site.console).json()
+    assert activity["unmatched_routes"] == ["/a"]
 
 
 @only("sqlite")
@@ -178,9 +180,10 @@ def test_each_outcome_is_counted_and_a_shared_response_is_named(app):
     viewers = [Page(app, shared_id) for _ in range(3)]
     pages = {word: view(site, name=f"/{word}") for word in ["failed", "declined", "cached"]}
     app.sql(rename(1))
+    reports = []
     for word, page in pages.items():
         page.last_reason()
-        send_report(site, word, page)
+        reports.append(send_report(site, word, page))
         wait_for(lambda word=word: outcomes(app, word) == 1)
     for viewer in viewers:
         viewer.last_reason()
@@ -190,6 +193,7 @@ def test_each_outcome_is_counted_and_a_shared_response_is_named(app):
 
     assert app.metric("recordings_refetch_lag_seconds_count") == 3
     assert [report(site, name)["is_failing"] for name in ["/failed", "/board"]] == [True, False]
+    assert report(site, "/failed")["open_pages"] > 0
     for name in ["/board", "/cached"]:
         fixes = [advice["fix"] for advice in report(site, name)["advice"]]
         assert route(name, 'mode = "notify"').strip() in fixes

@@ -130,6 +130,7 @@
  * @property {QueryActivity[]} queries
  * @property {{ title: string, lagging: Lagging }[] | null} lagging_statements Of recordings.
  * @property {number | null} refused_recorders In the last five minutes.
+ * @property {string[] | null} unmatched_routes
  * @property {Advice | null} ignore_advice For all routes.
  * @property {RouteActivity[] | null} routes Null if recordings are off.
  */

@@ -49,7 +49,7 @@ const PRECISIONS = {
 function showList() {
   open("Live pages");
   poll(async () => {
-    const { routes, ignore_advice, lagging_statements, refused_recorders } =
+    const { routes, ignore_advice, lagging_statements, refused_recorders, unmatched_routes } =
       await report("activity");
     const refused = refusedNotice(refused_recorders);
     if (!routes?.length) return update(view, refused, prose(routes ? EMPTY : OFF, "empty"));
@@ -60,10 +60,17 @@ function showList() {
       refused,
       advice,
       list,
+      unmatchedNote(unmatched_routes ?? []),
       prose(LEGEND, "soft"),
       laggingCard(lagging_statements ?? []),
     );
   });
+}
+
+/** @param {string[]} names */
+function unmatchedNote(names) {
+  const text = `Entries of \`recordings.routes\` that match no route above: \`${names.join("`, `")}\`.`;
+  return names.length > 0 && prose(text);
 }
 
 /** @param {Advice} advice */
@@ -106,12 +113,17 @@ function figures(route) {
   const reasons = Object.entries({ changed, unsure, expired }).map(
     ([reason, { recent }]) => `${count(recent)} ${reason}`,
   );
+  if (route.failed.recent > 0) reasons.push(`${count(route.failed.recent)} failed attempts`);
+  const isLive = route.mode === "live";
   const mean = duration(route.mean_duration_seconds ?? Number.NaN);
   return tiles([
-    ["Open pages", count(route.open_pages), "on this node"],
+    ["Open pages", count(route.open_pages), isLive ? "on this node" : `in mode ${route.mode}`],
     ["Requests, 5 min", count(requests.recent), `${mean} on average`],
-    ["Refetches, 5 min", count(recentRefetches(route)), reasons.join(", ")],
-    ["Failed, 5 min", count(route.failed.recent), "including retries"],
+    [
+      `${isLive ? "Refetches" : "Signals"}, 5 min`,
+      count(recentRefetches(route)),
+      reasons.join(", "),
+    ],
     [
       "Delayed, 5 min",
       count(delayed.recent),

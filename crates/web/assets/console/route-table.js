@@ -21,7 +21,7 @@ export const FAILING = {
   tone: "bad",
   title: "Refetches fail",
   text:
-    "Most of its refetches of the last five minutes have failed, which leaves pages out of date. " +
+    "Its recent refetches have failed, which leaves pages out of date. " +
     "Look for requests with the header `Tidings-Refetch` in the logs of the application and its proxy.",
 };
 
@@ -89,6 +89,11 @@ function ranked(routes) {
 
 /** @param {RouteActivity[]} routes */
 export function routeNotices(routes) {
+  if (routes.length > 0 && routes.every(({ mode }) => mode === "off")) {
+    return [
+      notice("warning", "Live pages are off", prose("`recordings.routes` turns every route off.")),
+    ];
+  }
   const notices = ranked(routes).flatMap((route) => {
     const [problem] = problemsOf(route);
     if (!problem) return [];

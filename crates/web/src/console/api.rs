@@ -66,6 +66,7 @@ fn activity(call: &Call) -> Value {
         "queries": rows.map(rows::Rows::activity).unwrap_or_default(),
         "refused_recorders": rows.map(rows::Rows::refused_recorders),
         "routes": rows.and_then(rows::Rows::route_activity),
+        "unmatched_routes": rows.and_then(rows::Rows::unmatched_routes),
     })
 }
 

@@ -96,7 +96,7 @@ pub(super) fn report(shared: &Shared, report: Report, target: &str) -> Arc<Subsc
             }
         }
     }
-    page.observe()
+    page.observe(matches!(report, Report::Ended(_)))
 }
 
 /// True if this node follows the recording `id`, and has found no reason to refetch.

@@ -259,14 +259,22 @@ impl Page {
         subscriber
     }
 
-    /// Returns a subscriber that is never signalled.
-    pub(super) fn observe(self: &Arc<Self>) -> Arc<Subscriber> {
+    /// Returns a subscriber that is never signalled. One that `is_waiting` to refetch counts as an
+    /// open page, once its own subscription has ended.
+    pub(super) fn observe(self: &Arc<Self>, is_waiting: bool) -> Arc<Subscriber> {
+        let mut state = lock(&self.state);
+        let signal = state.signal.as_ref();
+        let has_ended = signal.is_some_and(|signal| signal.reason != Reason::Unsure);
+        let stats = state.stats().filter(|_| is_waiting && has_ended);
         let observer = Arc::new(Subscriber {
             page: self.clone(),
             is_ready: None,
-            state: Mutex::default(),
+            state: Mutex::new(SubscriberState {
+                open_page: stats.map(RouteStats::open_page),
+                ..SubscriberState::default()
+            }),
         });
-        let subscribers = &mut lock(&self.state).subscribers;
+        let subscribers = &mut state.subscribers;
         subscribers.retain(|other| other.strong_count() > 0);
         subscribers.push(Arc::downgrade(&observer));
         observer

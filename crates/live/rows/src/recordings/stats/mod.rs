@@ -30,6 +30,7 @@ use self::metrics::Totals;
 use self::route::RouteReport;
 pub(super) use self::route::{OpenPage, PageStats, RouteStats};
 use super::pacing::{Event, Route};
+use crate::live::tables::matches_route;
 use crate::service::Rows;
 
 /// The most routes that have statistics of their own.
@@ -165,6 +166,15 @@ impl Rows {
         let now = Instant::now();
         let summaries = routes.iter().map(|route| route.summary(&config, now));
         Some(Vec::from_iter(summaries))
+    }
+
+    /// The names in `recordings.routes` that match no route which this node has seen.
+    pub fn unmatched_routes(&self) -> Option<Vec<String>> {
+        let config = self.0.recordings_config().ok()?;
+        let seen = self.0.recordings.stats.route_names();
+        let is_unmatched = |name: &String| !seen.iter().any(|route| matches_route(name, route));
+        let names = config.routes.iter().map(|route| route.name.clone());
+        Some(names.filter(is_unmatched).collect())
     }
 
     /// One `ignore` setting for the needless refetches of all routes, if there are any.

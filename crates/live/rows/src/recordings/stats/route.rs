@@ -44,6 +44,9 @@ const FINDING_RETENTION: Duration = Duration::from_mins(15);
 /// A shorter wait can be a busy moment of the machine, rather than the budget.
 const DELAY_MIN: Duration = Duration::from_millis(250);
 
+/// One page fails this often in a row within a few seconds.
+const FAILING_MIN: u32 = 3;
+
 /// A route that does not rest is logged once its own writes have caused this many refetches.
 const LOGGED_OWN_WRITES: u64 = 10;
 
@@ -72,6 +75,7 @@ struct State {
     writes: BTreeMap<Write, Instant>,
     refetched: Counter,
     failed: Counter,
+    failures_in_a_row: u32,
     cached: Counter,
     repeated_renders: Counter,
     changed: Counter,
@@ -120,7 +124,7 @@ pub(super) struct RouteSummary {
     /// What the owner has still to decide about its writes.
     write_advice: Vec<Advice>,
     failed: Count,
-    /// True if most of its recent refetches have failed.
+    /// True if most of its recent refetches have failed, or the last few.
     pub(super) is_failing: bool,
     pub(super) cached: Count,
     pub(super) repeated_renders: Count,
@@ -252,8 +256,14 @@ impl RouteStats {
 
     pub(super) fn record_outcome(&self, outcome: Outcome) {
         self.update(|state, minute| match outcome {
-            Outcome::Refetched => state.refetched.add(1, minute),
-            Outcome::Failed => state.failed.add(1, minute),
+            Outcome::Refetched => {
+                state.refetched.add(1, minute);
+                state.failures_in_a_row = 0;
+            }
+            Outcome::Failed => {
+                state.failed.add(1, minute);
+                state.failures_in_a_row = state.failures_in_a_row.saturating_add(1);
+            }
             Outcome::Cached => state.cached.add(1, minute),
             Outcome::Declined | Outcome::Unanswered => {}
         });
@@ -394,7 +404,8 @@ impl RouteStats {
             mode: config.mode(&self.name, &[]),
             write_advice: writes::advice(&self.name, &writes, config),
             failed,
-            is_failing: failed.recent > state.refetched.get(minute).recent,
+            is_failing: failed.recent > state.refetched.get(minute).recent
+                || failed.recent > 0 && state.failures_in_a_row >= FAILING_MIN,
             cached: state.cached.get(minute),
             repeated_renders: state.repeated_renders.get(minute),
             requests,

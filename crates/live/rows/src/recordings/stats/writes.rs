@@ -55,8 +55,9 @@ fn unlisted(route: &str, writes: &[Write], config: &RecordingsConfig) -> Option<
         }
     }
     text += effect(route, writes, config);
-    text += " Under `[recordings]` in tidings.toml, list only what may happen without a reader, \
-             such as filling a cache, and never a save of whole rows:";
+    text += " Before you put this line under `[recordings]` in tidings.toml, remove what needs a \
+             reader. Caches and last-seen times are usually safe. Never allow marking things as \
+             read, creating records, or saving whole rows; give such a route `mode = \"notify\"`:";
     let present = config.allow_writes.as_deref().unwrap_or_default();
     Some(Advice {
         fix: Some(list_line("allow_writes", present, &entries)?),
