@@ -214,7 +214,7 @@ describe("a page with the loader", { skip }, () => {
     });
     await write();
     await reloaded();
-    assert.equal(loads()[1].headers.cookie, "tidings-reload=1");
+    assert.equal(loads()[1].headers.cookie, "tidings-reload-url=%2F; tidings-reload=1");
     const state = () => [scrollY, document.querySelector("aside").scrollTop, document.cookie];
     assert.deepEqual(await page.evaluate(state), [700, 300, ""]);
     await page.evaluate(() => {
@@ -454,7 +454,7 @@ describe("a page with the loader", { skip }, () => {
     for (const text of ["Edit", "Cancel", "Title"]) await page.click(`text=${text}`);
     await write();
     await elapse(() => loads().length === 2);
-    assert.equal(loads()[1].headers.cookie, "tidings-reload=1");
+    assert.equal(loads()[1].headers.cookie, "tidings-reload-url=%2F; tidings-reload=1");
   });
 
   test("the notice asks before it discards typed text", async (t) => {

@@ -132,4 +132,13 @@ export const EXCEPTIONS = [
     test,
     reason: "Unfolded text of any length stays, with the notice, unless a click in it has written.",
   })),
+  ...[
+    "a reload counts as a refetch, keeps the scroll positions, and is not repeated soon",
+    "a dialog that was cancelled without typing is no state",
+  ].map((test) => ({
+    commit: "fe0917a",
+    file: "page-safety",
+    test,
+    reason: "It compares the whole Cookie header, which now also has tidings-reload-url.",
+  })),
 ];
