@@ -10,7 +10,7 @@
 //! ```
 //!
 //! A refetch that takes seconds is paid for over many turns, so that other routes can pass. A
-//! route also waits while more of its refetches are running than the budget has seconds.
+//! route also waits while more of its slow refetches are running than the budget has seconds.
 //!
 //! `queue` orders the refetches of a route, `costs` prices them, and `crowds` holds the viewers of
 //! a cached page until one has renewed it. `progress` follows each signal, and corrects its price.

@@ -24,6 +24,9 @@ const RETENTION: Duration = Duration::from_secs(120);
 /// A page waits at least this long between two attempts. Faster reports are not counted.
 const RETRY_MIN: Duration = Duration::from_millis(750);
 
+/// Quicker refetches do not count as running. A burst of them would block its route until it ends.
+const SLOW_PRICE_MIN: Duration = Duration::from_millis(500);
+
 /// A refetch counts as running for at most this time plus twice its price.
 const RUNNING_GRACE: Duration = Duration::from_secs(2);
 
@@ -147,8 +150,10 @@ impl Progress {
         };
         self.events.extend(sent.charge(sent.price));
         sent.since = now;
-        let running = self.running.entry(sent.route.clone()).or_default();
-        running.insert(key, now + RUNNING_GRACE + 2 * sent.price);
+        if sent.price >= SLOW_PRICE_MIN {
+            let running = self.running.entry(sent.route.clone()).or_default();
+            running.insert(key, now + RUNNING_GRACE + 2 * sent.price);
+        }
         self.replaced.insert(key, (replaced, now));
         signals.used_at = now;
         signals.running.push_back((key, sent));
