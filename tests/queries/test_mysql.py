@@ -1,5 +1,6 @@
 """Recorded pages on MySQL and MariaDB miss nothing, whatever the binary log leaves out."""
 
+import tomllib
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from itertools import count
@@ -474,5 +475,6 @@ def test_a_script_runs_in_one_transaction(app):
 def test_a_first_configuration_records_pages(app):
     app.sql(MARKER)
     assert app.run("init", "--database", app.database)[0] == 0
-    assert (app.folder / "tidings.toml").read_text().endswith("\n[recordings]\n")
+    written = tomllib.loads((app.folder / "tidings.toml").read_text())
+    assert written.popitem() == ("recordings", {"allow_writes": []})
     assert app.run("check")[0] == 0
