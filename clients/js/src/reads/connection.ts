@@ -64,6 +64,8 @@ export class Connection {
     this.refetcher = new Refetcher(options.url, {
       refetch: (reason) => this.#refetch(reason),
       subscriptions: () => this.#subscriptions(),
+      unrecordedCounts: () =>
+        [...this.reads].map((read) => (read.signal && read.fault && read.unrecordedCount) || 0),
       isNeeded: () => [...this.reads].some((read) => read.signal),
       isBusy: (waitedMs) => options.isBusy?.() || !isQuiet(waitedMs) || this.#isStarting(waitedMs),
       waitsForDrafts: () => options.drafts === "wait" || Boolean(options.isBusy?.()),

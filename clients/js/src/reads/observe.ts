@@ -15,7 +15,6 @@ import { headersFor } from "../refetch/headers.js";
 import { FOLLOW_UP_MS, noteActivity } from "../refetch/quiet.js";
 import { findDraft } from "../refetch/reader/input.js";
 import { currentRoute } from "../refetch/reader/use.js";
-import { UNRECORDED_MAX } from "../refetch/refetcher.js";
 import {
   hasHeader,
   isData,
@@ -164,7 +163,6 @@ class ObservedRead implements Observation {
     const newFault = isUnmarked || this.#isInRefresh || previous ? "new" : "old";
     if (hasFailed) read.fault = previous?.fault ?? newFault;
     if (isUnrecorded) read.unrecordedCount = (previous?.unrecordedCount ?? 0) + 1;
-    if (read.fault && read.unrecordedCount === UNRECORDED_MAX) read.fault = "old";
     if (!id && !previous?.request) read.request = undefined;
     const isOutage = hasFailed && verdictOf(reply) !== "refused";
     read.body = isOutage && previous ? previous.body : id && isData(reply) ? body : "";

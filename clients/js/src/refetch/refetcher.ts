@@ -23,7 +23,7 @@ import { type Cause, type Hazard, hazard } from "./status/hazard.js";
 import { offerTexts, report, watchConnection } from "./status/status.js";
 import { commonMode, type Report, type Subscription } from "./subscription.js";
 import { takeTurn } from "./turns.js";
-import { type Reply, retryAfterMs } from "./verdict.js";
+import { type Reply, retryAfterMs, verdictOf } from "./verdict.js";
 import { onWrite } from "./write-guard.js";
 
 /** A refetch that has not ended after this time has failed. */
@@ -31,7 +31,7 @@ export const REFETCH_TIMEOUT_MS = 60_000;
 /** How often a long wait checks whether it is over. */
 const POLL_MS = 200;
 /** After this many successes without a recording, in about 15 s, the recorder has been removed. */
-export const UNRECORDED_MAX = 5;
+const UNRECORDED_MAX = 5;
 
 let wroteAt = -Infinity;
 onWrite((isOtherTab) => {
@@ -49,6 +49,8 @@ export interface FrontEnd {
   isNeeded?(): boolean;
   /** Those of the requests that a refetch would repeat, if `follow` does not get them. */
   subscriptions?(): Subscription[];
+  /** Likewise, how often in a row each has succeeded without a recording. */
+  unrecordedCounts?(): number[];
   /** True if the application has started the refetch by itself. */
   delegate?(reason: Reason): boolean;
 }
@@ -135,7 +137,8 @@ export class Refetcher {
   /** Ends the refetch in flight, and repeats it after a delay, which the `replies` can extend. */
   fail(...replies: Reply[]): void {
     if (this.#end) this.#reportOutcome("failed");
-    if (replies.some(({ status, id }) => status === 200 && !id)) this.#unrecordedCount++;
+    const isUnrecorded = (reply: Reply) => verdictOf(reply) === "unrecorded";
+    if (replies.length && replies.every(isUnrecorded)) this.#unrecordedCount++;
     this.finish("failed", Math.max(0, ...replies.map(retryAfterMs)));
   }
 
@@ -193,6 +196,11 @@ export class Refetcher {
     return this.#frontEnd.subscriptions?.() ?? this.#follower.current;
   }
 
+  #hasLostRecorder(): boolean {
+    const counts = this.#frontEnd.unrecordedCounts?.() ?? [this.#unrecordedCount];
+    return counts.some((count) => count >= UNRECORDED_MAX);
+  }
+
   #reportOutcome(outcome: Report): void {
     for (const subscription of this.#subscriptions()) subscription.report(outcome);
   }
@@ -219,7 +227,7 @@ export class Refetcher {
         "is not refetched, by recordings.allow_writes or recordings.routes",
       );
     }
-    if (isDue && this.#unrecordedCount >= UNRECORDED_MAX) {
+    if (isDue && this.#hasLostRecorder()) {
       return obstacle("unrecorded", "is no longer recorded, so it has stopped refetching");
     }
     if (!this.#cachedCount) return undefined;
@@ -284,8 +292,7 @@ export class Refetcher {
     const { dueAt } = this.#scheduler;
     if (dueAt === undefined && !this.draft) this.#hazard = undefined;
     if (dueAt === undefined || this.#isStopped) return undefined;
-    const isHalted =
-      document.hidden || this.mode !== "live" || this.#unrecordedCount >= UNRECORDED_MAX;
+    const isHalted = document.hidden || this.mode !== "live" || this.#hasLostRecorder();
     const { draft } = this;
     if (isHalted || draft) this.#reportOutcome("declined");
     if (isHalted) return undefined;

@@ -126,6 +126,19 @@ export const READS = [
     },
   })),
   {
+    name: "a read that has lost its recording ends stale, and is no longer polled",
+    frontEnd: withWidget,
+    settings: { widget: "" },
+    async run({ app, tab }) {
+      app.fail({ ...json({ title: "Old title" }), status: 200 });
+      await tab.elapse(60_000, 3000);
+      await tab.keeps(STALE);
+      const requests = app.count("/record");
+      await tab.elapse(150_000, 30_000);
+      assert.equal(requests(), 0);
+    },
+  },
+  {
     name: "the prefetched data of a link does not count",
     frontEnd: withWidget,
     settings: { widget: '<a href="/count" onmouseover="fetch(href)">Count</a>' },
