@@ -44,9 +44,8 @@ pub(super) struct Following {
 pub(super) fn subscribe(shared: &Arc<Shared>, scope: &Arc<str>) -> Result<Arc<Subscriber>, Fault> {
     let recordings = &shared.recordings;
     let (id_text, part) = parse(scope)?;
-    let id = RecordingId::parse(id_text);
-    let page = Page::new(shared, id.as_ref(), part);
-    let Some(id) = id else {
+    let Some(id) = RecordingId::parse(id_text) else {
+        let page = Page::new(shared, None, part);
         end(shared, &page, expiry(Trigger::Unknown));
         return Ok(page.subscribe(recordings));
     };
@@ -69,6 +68,7 @@ pub(super) fn subscribe(shared: &Arc<Shared>, scope: &Arc<str>) -> Result<Arc<Su
         let detail = format!("at most {PARTS_MAX} parts of one recording; split the batch");
         return Err(Fault::detailed(Code::SubscriptionLimit, detail));
     }
+    let page = Page::new(shared, Some(&id), part);
     let subscriber = page.subscribe(recordings);
     let task = tokio::spawn(run(shared.clone(), scope.clone(), id, page.clone())).abort_handle();
     following.insert(scope.clone(), Following { page, task });
