@@ -130,7 +130,8 @@ export const READS = [
     frontEnd: withWidget,
     settings: { widget: "" },
     async run({ app, tab }) {
-      app.fail({ ...json({ title: "Old title" }), status: 200 });
+      const { body, headers } = json({ title: "Old title" });
+      app.fail({ body, headers: { ...headers, "tidings-recording": "" } });
       await tab.elapse(60_000, 3000);
       await tab.keeps(STALE);
       const requests = app.count("/record");
