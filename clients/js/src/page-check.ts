@@ -8,7 +8,9 @@ import { spawn } from "node:child_process";
 import { signIn } from "./page-check/login.js";
 import type { Options } from "./page-check/options.js";
 import type { Browser, Context } from "./page-check/playwright.js";
+import { RefetchWrites } from "./page-check/refetch-writes.js";
 import type { Report, WriteReport } from "./page-check/report.js";
+import { runSteadily } from "./page-check/steady/run.js";
 import { Trial } from "./page-check/trial.js";
 
 export type { Action } from "./page-check/reader.js";
@@ -28,6 +30,10 @@ async function runCommand(command: string): Promise<void> {
   if (status !== 0) throw new Error(`the write ended with ${status ?? "a signal"}: ${command}`);
 }
 
+function runnerOf(write: Options["writes"][number]): () => unknown {
+  return typeof write === "string" ? () => runCommand(write) : write;
+}
+
 /** Takes a Playwright browser or context, and leaves it open. Rejects if the check cannot run. */
 export async function checkPage(browser: Browser | Context, options: Options): Promise<Report> {
   const { url, storageState } = options;
@@ -37,15 +43,22 @@ export async function checkPage(browser: Browser | Context, options: Options): P
   const context = "newContext" in browser ? await browser.newContext(settings) : browser;
   try {
     await signIn(context, options);
+    const stats = new RefetchWrites();
+    if (options.durationMs) {
+      const steady = await runSteadily(context, options, options.writes.map(runnerOf), stats);
+      const { isPassed } = steady;
+      return { url, isPassed, writes: [], steady, refetchWrites: await stats.finish() };
+    }
     const writes: WriteReport[] = [];
     for (const write of options.writes) {
       const number = writes.length + 1;
       const isCommand = typeof write === "string";
       const trial = new Trial(context, options, number);
-      const result = await trial.run(isCommand ? () => runCommand(write) : write);
+      const result = await trial.run(runnerOf(write), stats);
       writes.push({ write: isCommand ? write : write.name || `write ${number}`, ...result });
     }
-    return { url, isPassed: writes.every((result) => result.isPassed), writes };
+    const isPassed = writes.every((result) => result.isPassed);
+    return { url, isPassed, writes, refetchWrites: await stats.finish() };
   } finally {
     if (context !== browser) await context.close();
   }

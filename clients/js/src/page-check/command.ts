@@ -31,7 +31,12 @@ Compares a live page after each write with a fresh load. Options with * can be r
   --json                Print the whole report as JSON
   --chromium PATH       By default, the one on PATH
 
-Exit status: 0 if every write passed, 1 if one failed, 2 if the check could not run.`;
+  --duration-ms MS      Instead, repeat the writes for this long while a reader works in the page
+  --interval-ms MS      The time between those writes (5000)
+  --seed NUMBER         Decides the reader's actions (1)
+  --allow-saves         Let the forms that the reader has edited reach the application
+
+Exit status: 0 if the check passed, 1 if it failed, 2 if it could not run.`;
 
 const TEXT = { type: "string" } as const;
 const LIST = { type: "string", multiple: true } as const;
@@ -49,13 +54,20 @@ const FLAGS = {
   "rest-ms": TEXT,
   "wait-ms": TEXT,
   "try-morph": SWITCH,
+  "duration-ms": TEXT,
+  "interval-ms": TEXT,
+  seed: TEXT,
+  "allow-saves": SWITCH,
   screenshots: TEXT,
   json: SWITCH,
   chromium: TEXT,
   help: SWITCH,
 };
+const SINGLE_FLAGS = ["action", "clicks", "try-morph"];
+const STEADY_FLAGS = ["interval-ms", "seed", "allow-saves"];
 
 type Flags = ReturnType<typeof parseArgs<typeof FLAGS>>["values"];
+type CountFlag = "clicks" | "seed" | Extract<keyof Flags, `${string}-ms`>;
 
 function parseAction(text: string): Action {
   try {
@@ -67,7 +79,7 @@ function parseAction(text: string): Action {
   throw new Error(`--action ${text} is not one of the forms in --help`);
 }
 
-function parseCount(flags: Flags, name: "clicks" | "rest-ms" | "wait-ms"): number | undefined {
+function parseCount(flags: Flags, name: CountFlag): number | undefined {
   const text = flags[name];
   if (text === undefined) return undefined;
   if (!/^\d+$/.test(text)) throw new Error(`--${name} must be a whole number, not "${text}"`);
@@ -86,6 +98,11 @@ function parseOptions([url, ...others]: string[], flags: Flags): Options {
     throw new Error("give one URL and at least one --write; see --help");
   }
   if (!/^https?:\/\//.test(url)) throw new Error(`${url} must start with http:// or https://`);
+  const isSteady = Boolean(parseCount(flags, "duration-ms"));
+  const misplaced = (isSteady ? SINGLE_FLAGS : STEADY_FLAGS).find((name) => name in flags);
+  if (misplaced) {
+    throw new Error(`--${misplaced} has no effect ${isSteady ? "with" : "without"} --duration-ms`);
+  }
   return {
     url,
     writes: flags.write,
@@ -97,6 +114,10 @@ function parseOptions([url, ...others]: string[], flags: Flags): Options {
     clicks: parseCount(flags, "clicks"),
     restMs: parseCount(flags, "rest-ms"),
     waitMs: parseCount(flags, "wait-ms"),
+    durationMs: parseCount(flags, "duration-ms"),
+    intervalMs: parseCount(flags, "interval-ms"),
+    seed: parseCount(flags, "seed"),
+    allowSaves: flags["allow-saves"],
     tryMorph: flags["try-morph"],
     screenshots: flags.screenshots,
   };

@@ -11,8 +11,16 @@ export interface Login {
 
 export interface Options {
   url: string;
-  /** Shell commands or functions. Each runs once, with newly opened tabs. */
+  /** Shell commands or functions. Without `durationMs`, each runs once, with newly opened tabs. */
   writes: (string | (() => unknown))[];
+  /** Repeats the writes in turn for this long, while a seeded reader works in the page. */
+  durationMs?: number | undefined;
+  /** The time between those writes. The default is 5 s. */
+  intervalMs?: number | undefined;
+  /** Decides that reader's actions. The default is 1. */
+  seed?: number | undefined;
+  /** Lets the forms that this reader has edited reach the application. */
+  allowSaves?: boolean | undefined;
   login?: Login | undefined;
   /** Each is `NAME=VALUE`. */
   cookies?: string[] | undefined;

@@ -12,7 +12,16 @@ export interface Context {
 }
 
 export interface Page {
-  keyboard: { type(text: string): Promise<void>; press(key: string): Promise<void> };
+  keyboard: {
+    type(text: string, options?: { delay: number }): Promise<void>;
+    press(key: string): Promise<void>;
+  };
+  mouse: {
+    move(x: number, y: number, options?: { steps: number }): Promise<void>;
+    down(): Promise<void>;
+    up(): Promise<void>;
+  };
+  context(): { newCDPSession(page: unknown): Promise<DevTools> };
   addInitScript(source: string): Promise<unknown>;
   goto(url: string): Promise<unknown>;
   evaluate(expression: string): Promise<unknown>;
@@ -24,6 +33,10 @@ export interface Page {
   route?(pattern: string, handle: (route: Route) => Promise<void>): Promise<unknown>;
   unroute?(pattern: string): Promise<void>;
   close(): Promise<void>;
+}
+
+export interface DevTools {
+  send(method: "Input.dispatchTouchEvent", parameters?: object): Promise<unknown>;
 }
 
 export interface Route {

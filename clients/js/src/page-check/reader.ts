@@ -12,7 +12,7 @@ export type Action =
   | { press: string };
 
 /** The values of a page's fields, by names that include their records. */
-type Values = Record<string, string>;
+export type Values = Record<string, string>;
 
 export interface Input {
   actions: Action[];
@@ -90,7 +90,11 @@ export async function enterInput(tab: Tab, given?: Action[]): Promise<Input | un
 }
 
 /** A tick may go with its record. Any other value must stay, even if the write renamed its row. */
-export function lostInput({ entered }: Input, before: Values, after: Values): Difference[] {
+export function lostInput(
+  { entered }: Pick<Input, "entered">,
+  before: Values,
+  after: Values,
+): Difference[] {
   const renamed = Object.keys(after).filter((name) => !(name in before));
   const lines = Object.entries(entered).flatMap(([name, value]) => {
     if (after[name] === value) return [];

@@ -1,9 +1,11 @@
 /** The result of a check, and its form for a terminal. */
 
 import type { Difference } from "./differences.js";
+import type { Gesture } from "./probe/aim.js";
 import type { Action } from "./reader.js";
+import type { RouteWrites } from "./refetch-writes.js";
 
-export type Outcome = "in place" | "reloaded" | "notice" | "unchanged";
+export type Outcome = "in place" | "reloaded" | "notice" | "stale" | "unchanged";
 
 export interface TabReport {
   outcome: Outcome;
@@ -29,10 +31,47 @@ export interface WriteReport {
   isReloadNeedless: boolean | undefined;
 }
 
+export interface ActionsReport {
+  counts: Partial<Record<Gesture, number>>;
+  /** Actions that activated nothing, as when the page's script dropped them. */
+  dropped: number;
+  /** Clicks and taps that landed beside every control. */
+  missed: number;
+  /** Actions that reached another record than the one aimed at. */
+  wrong: string[];
+  lostInput: string[];
+}
+
+export interface SteadyTabReport {
+  /** The writes after which the tab refetched, reloaded or was stale. */
+  updates: number;
+  /** Those that needed no reload, and did not leave it stale. */
+  inPlace: number;
+  reloads: number;
+  noticeMs: number;
+  /** The longest time from the signal of a change until the page showed it. */
+  ageMaxMs: number;
+  /** Why updates were not made in place. */
+  causes: string[];
+}
+
+export interface SteadyReport {
+  isPassed: boolean;
+  elapsedMs: number;
+  writeCount: number;
+  actions: ActionsReport;
+  idle: SteadyTabReport;
+  reader: SteadyTabReport;
+}
+
 export interface Report {
   url: string;
   isPassed: boolean;
   writes: WriteReport[];
+  /** Set with `durationMs`. `writes` is then empty. */
+  steady?: SteadyReport;
+  /** Missing if the server does not show its statistics. They do not fail the check. */
+  refetchWrites?: RouteWrites[] | undefined;
 }
 
 const LINES_MAX = 5;
@@ -57,7 +96,48 @@ function formatTab(name: string, tab: TabReport | undefined): string[] {
   ];
 }
 
-export function formatReport({ url, writes }: Report): string {
+const seconds = (durationMs: number) => `${(durationMs / 1000).toFixed(1)} s`;
+const percent = (part: number, whole: number) => `${Math.round((100 * part) / (whole || 1))} %`;
+
+function formatSteadyTab(name: string, tab: SteadyTabReport, elapsedMs: number): string[] {
+  const { inPlace, updates } = tab;
+  return [
+    `  ${name}: ${inPlace} of ${updates} updates in place (${percent(inPlace, updates)})`,
+    `    reloads: ${tab.reloads}, greatest age: ${seconds(tab.ageMaxMs)}`,
+    `    under a notice: ${seconds(tab.noticeMs)} (${percent(tab.noticeMs, elapsedMs)})`,
+    ...list("cause:", tab.causes),
+  ];
+}
+
+function formatSteady(url: string, steady: SteadyReport): string[] {
+  const { isPassed, elapsedMs, writeCount, idle, reader } = steady;
+  const { counts, wrong, dropped, missed, lostInput } = steady.actions;
+  const actions = Object.entries(counts).map(([gesture, count]) => `${gesture} ${count}`);
+  return [
+    `${isPassed ? "pass" : "FAIL"} ${url}: ${writeCount} writes in ${seconds(elapsedMs)}`,
+    ...formatSteadyTab("idle tab", idle, elapsedMs),
+    ...(idle.updates === 0 ? [NO_EFFECT] : []),
+    ...formatSteadyTab("reader's tab", reader, elapsedMs),
+    `  actions: ${actions.sort().join(", ") || "none"}`,
+    `    wrong records: ${wrong.length}, lost input: ${lostInput.length}`,
+    `    dropped: ${dropped}, beside every control: ${missed}`,
+    ...list("wrong record,", wrong),
+    ...list("lost input:", lostInput),
+  ];
+}
+
+function formatRefetchWrites(routes: RouteWrites[] | undefined): string[] {
+  if (!routes)
+    return ["note: the writes of refetches are unknown; run Tidings in development mode"];
+  return routes.map(
+    ({ route, refetches, targets }) =>
+      `note: ${route} wrote ${targets.join(", ")} in ${refetches} of its refetches`,
+  );
+}
+
+export function formatReport({ url, writes, steady, refetchWrites }: Report): string {
+  const notes = formatRefetchWrites(refetchWrites);
+  if (steady) return [...formatSteady(url, steady), ...notes].join("\n");
   const lines = writes.flatMap((result) => [
     `${result.isPassed ? "pass" : "FAIL"} ${result.write}`,
     ...formatTab("idle tab", result.idle),
@@ -71,5 +151,5 @@ export function formatReport({ url, writes }: Report): string {
   const idleCount = passed.filter((result) => result.idle.outcome === "unchanged").length;
   const caveat = idleCount > 0 ? `, but ${idleCount} changed nothing` : "";
   const summary = `${url}: ${passed.length} of ${writes.length} writes passed${caveat}`;
-  return [...lines, summary].join("\n");
+  return [...lines, ...notes, summary].join("\n");
 }

@@ -1,8 +1,9 @@
 /** A tab that shows the page under test, with the probe in it. */
 
+import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 
-import type { Page } from "./playwright.js";
+import type { DevTools, Page } from "./playwright.js";
 import { callSource, type Probe, probeSource } from "./probe/index.js";
 
 export type Status = Awaited<ReturnType<Probe["status"]>>;
@@ -25,22 +26,59 @@ function withDeadline<Result>(call: Promise<Result>): Promise<Result> {
 export class Tab {
   readonly page: Page;
   #isFrozen = false;
+  #devTools: DevTools | undefined;
 
   constructor(page: Page) {
     this.page = page;
   }
 
-  async load(url: string, ignored: string[]): Promise<void> {
-    await this.page.addInitScript(probeSource(["[data-tidings-notice]", ...ignored].join()));
+  async load(url: string, ignored: string[], { watchesActions = false } = {}): Promise<void> {
+    const selector = ["[data-tidings-notice]", ...ignored].join();
+    await this.page.addInitScript(probeSource(selector, watchesActions));
     await this.page.goto(url);
-    const { isLive } = await this.until((status) => status.isLive, LOAD_TIMEOUT_MS);
-    if (!isLive) {
+    await this.untilLive();
+    await this.settle();
+  }
+
+  /** Loads the page as a link would, which does not count as a reload. */
+  async reopen(url: string): Promise<void> {
+    await this.page.unroute?.("**/*");
+    await this.page.goto("about:blank");
+    await this.page.goto(url);
+    await this.settleAction();
+  }
+
+  async untilLive(): Promise<Status> {
+    const status = await this.until(({ isLive }) => isLive, LOAD_TIMEOUT_MS);
+    if (!status.isLive) {
       const shown = await this.page.evaluate("location.href");
       throw new Error(
         `${shown} is not live; check the login, the page's tag, and that Tidings runs`,
       );
     }
-    await this.settle();
+    return status;
+  }
+
+  /** Playwright's own tap needs a touch device, for which many pages have another layout. */
+  async tap(x: number, y: number): Promise<void> {
+    this.#devTools ??= await this.page.context().newCDPSession(this.page);
+    const method = "Input.dispatchTouchEvent";
+    await this.#devTools.send(method, { type: "touchStart", touchPoints: [{ x, y }] });
+    await this.#devTools.send(method, { type: "touchEnd", touchPoints: [] });
+  }
+
+  async screenshot(folder: string | undefined, name: string): Promise<void> {
+    // A screenshot of the full page would resize the window, and so repair a script's layout.
+    if (folder) await this.page.screenshot({ path: join(folder, `${name}.png`), caret: "initial" });
+  }
+
+  status(): Promise<Status> {
+    return this.until(() => true, 0);
+  }
+
+  /** The values of the fields, after any reload that is under way. */
+  values(): Promise<Record<string, string>> {
+    return this.call("values").catch(() => this.untilLive().then(() => this.call("values")));
   }
 
   /** Playwright uses no cache for a page that has a route. */
@@ -79,6 +117,17 @@ export class Tab {
       if (isBusy) loadedAt = performance.now();
       return isStill || performance.now() - loadedAt > ANIMATION_TIMEOUT_MS;
     }, LOAD_TIMEOUT_MS);
+  }
+
+  /** Waits for an action's timers and animations. Under steady writes, a page may never settle. */
+  async settleAction(): Promise<void> {
+    await this.until((status) => !status.isAnimating, ANIMATION_TIMEOUT_MS);
+  }
+
+  /** Waits for the response to a form, which need not be a live page. */
+  async settleSave(): Promise<void> {
+    await this.settleAction();
+    await this.until((status) => !status.isLoading, LOAD_TIMEOUT_MS);
   }
 
   /**

@@ -1,6 +1,5 @@
 /** Checks one write: opens the tabs, runs the write, and compares each tab with fresh loads. */
 
-import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 
 import { rankTargets, recordClicks } from "./clicks.js";
@@ -8,14 +7,18 @@ import { compare, type Difference, type Facts, fault, madeSince, subtract } from
 import type { Options } from "./options.js";
 import type { Context } from "./playwright.js";
 import { enterInput, type Input, lostInput, mixedForms, replay } from "./reader.js";
+import type { RefetchWrites } from "./refetch-writes.js";
 import type { Outcome, TabReport, WriteReport } from "./report.js";
 import { comesToRest, requestCount } from "./rest.js";
 import { Tab } from "./tab.js";
+import { CLOCK_STEP_MS, tokenMask } from "./tokens.js";
 
 /** A page does not reload within 3 s of input, so only after that is a notice final. */
 const INPUT_PAUSE_MS = 3500;
-/** The least time between two fresh loads, so that a clock on the page differs between them. */
-const CLOCK_STEP_MS = 1000;
+/** An update waits for 1 s after the pointer has moved. */
+const POINTER_PAUSE_MS = 1100;
+/** An untouched page waits up to 30 s for its reload, without a notice. */
+const RELOAD_WAIT_MS = 35_000;
 
 type Role = "idle" | "reader" | "morphed";
 type Snapshot = Awaited<ReturnType<typeof snapshot>>;
@@ -28,6 +31,8 @@ interface Subject {
   input?: Input | undefined;
 }
 
+const delayUntil = (time: number) => delay(Math.max(0, time - performance.now()));
+
 async function snapshot(tab: Tab) {
   return {
     status: await tab.settle(),
@@ -38,7 +43,7 @@ async function snapshot(tab: Tab) {
 }
 
 function outcomeOf(before: Snapshot, after: Snapshot): Outcome {
-  if (after.status.isStale) return "notice";
+  if (after.status.isStale) return after.status.hasNotice ? "notice" : "stale";
   if (after.status.loads > before.status.loads) return "reloaded";
   const hasUpdated = after.status.updates > before.status.updates;
   const hasRefetched = after.status.refetches > before.status.refetches;
@@ -58,15 +63,20 @@ export class Trial {
     this.#number = number;
   }
 
-  async run(write: () => unknown): Promise<Omit<WriteReport, "write">> {
+  async run(
+    write: () => unknown,
+    refetchWrites: RefetchWrites,
+  ): Promise<Omit<WriteReport, "write">> {
     try {
       const first = await this.#openSubject("reader");
+      await refetchWrites.start(first.tab);
       const reader = first.input && first;
       const morphed = this.#options.tryMorph ? await this.#openSubject("morphed") : undefined;
       const idle: Subject = reader ? await this.#openSubject("idle") : { ...first, role: "idle" };
       const subjects = [idle, reader, morphed].filter((subject) => subject !== undefined);
       const unrest = this.#number === 1 ? await this.#watchRest(idle.tab, "before") : [];
       for (const subject of subjects) subject.before.status = await subject.tab.settle();
+      if (first.input) await delayUntil(first.input.finishedAt + POINTER_PAUSE_MS);
       await write();
       await Promise.all(subjects.map((subject) => this.#awaitUpdate(subject)));
       unrest.push(...(await this.#watchRest(idle.tab, "after")));
@@ -118,14 +128,16 @@ export class Trial {
     const start = requestCount(before.status);
     await tab.until((status) => status.isStale || requestCount(status) > start, waitMs);
     const { loads } = await tab.settle();
+    if (role !== "idle") return;
+    await tab.until((status) => !status.isStale || status.hasNotice, RELOAD_WAIT_MS);
     // A page that has just reloaded is stale until it may reload again.
-    if (loads > 1 && role === "idle") await tab.until((status) => !status.isStale, waitMs);
+    if (loads > 1) await tab.until((status) => !status.isStale, waitMs);
   }
 
   async #judge(subject: Subject, faults: Difference[] = []): Promise<TabReport> {
     const { role, tab, before, input } = subject;
     if (input && (await tab.settle()).isStale) {
-      await delay(Math.max(0, input.finishedAt + INPUT_PAUSE_MS - performance.now()));
+      await delayUntil(input.finishedAt + INPUT_PAUSE_MS);
     }
     const after = await snapshot(tab);
     const outcome = outcomeOf(before, after);
@@ -135,13 +147,13 @@ export class Trial {
 
     const differences = [...faults, ...found.filter(({ kind }) => kind !== "page")];
     if (input) differences.push(...lostInput(input, before.values, after.values));
-    if (!input && outcome === "notice") {
+    if (!input && after.status.isStale) {
       differences.push(...fault("notice", ["the page is stale, although nobody has touched it"]));
     }
     const linesOf = (wanted: string) => found.find(({ kind }) => kind === wanted)?.missing ?? [];
     return {
       outcome,
-      cause: outcome === "reloaded" || outcome === "notice" ? after.status.cause : undefined,
+      cause: outcome === "reloaded" || after.status.isStale ? after.status.cause : undefined,
       isPassed: differences.length === 0,
       differences,
       outside: subtract(linesOf("page"), linesOf("text")),
@@ -169,24 +181,23 @@ export class Trial {
     const actual = { ...after.facts, click: await recordClicks(tab, names) };
     const first = await observe(fresh);
     const differencesGiven = (second: Facts): Difference[] => {
-      const found = compare(actual, first, second);
-      if (!isWaiting) return found;
-      const mixed = mixedForms(before.facts, actual, first, found);
-      return [...madeSince(before.facts, actual, found), ...mixed];
+      if (!isWaiting) return compare(actual, first, second);
+      // Tokens are renewed even in an outdated form, which has no counterpart in a fresh load.
+      const mask = tokenMask(first.form, second.form);
+      const masked = (facts: Facts): Facts => ({ ...facts, form: facts.form?.map(mask) ?? [] });
+      const earlier = masked(before.facts);
+      const shown = masked(actual);
+      const found = compare(shown, masked(first), masked(second));
+      const mixed = mixedForms(earlier, shown, masked(first), found);
+      return [...madeSince(earlier, shown, found), ...mixed];
     };
     if (differencesGiven(first).length === 0) return [];
-    await delay(Math.max(0, loadedAt + CLOCK_STEP_MS - performance.now()));
+    await delayUntil(loadedAt + CLOCK_STEP_MS);
     // After a 304, the second load would have the random words of the first.
     return differencesGiven(await observe(await this.#open(input, false)));
   }
 
   async #screenshot(tab: Tab, name: string): Promise<void> {
-    const folder = this.#options.screenshots;
-    // A screenshot of the full page would resize the window, and so repair a script's layout.
-    if (folder)
-      await tab.page.screenshot({
-        path: join(folder, `${this.#number}-${name}.png`),
-        caret: "initial",
-      });
+    await tab.screenshot(this.#options.screenshots, `${this.#number}-${name}`);
   }
 }

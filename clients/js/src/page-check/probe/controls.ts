@@ -12,27 +12,33 @@ export interface Target {
   isSelectAll: boolean;
 }
 
-export function createControls(elements: Elements) {
-  const { all, byName, heldBy, isTick, isVisible, linesOf, regions, squeeze } = elements;
+export type Controls = ReturnType<typeof createControls>;
+
+/** `compared` lacks the kept elements, which take input but can differ from a fresh load. */
+export function createControls(elements: Elements, compared: Elements) {
+  const { all, byName, heldBy, isTick, isVisible, regions, squeeze } = elements;
   const editor = "[contenteditable]:not([contenteditable=false])";
   const fields = () => byName(all(`input, select, textarea, ${editor}`, [document.body]));
   const isSelectAll = (element: Element) =>
     isTick(element) && element.matches("thead *, :not([name], tr *, li *)");
 
-  function clickables(): Map<string, HTMLElement> {
+  function isClickable(element: Element): boolean {
     const selector = `a[href], button, summary, [type=checkbox], [type=submit], [type=button],
       [role=button], [role=combobox], [onclick]`;
-    const hasPointer = (element: Element | null) =>
-      element && getComputedStyle(element).cursor === "pointer";
-    const isClickable = (element: Element) =>
-      element.matches(selector) || (hasPointer(element) && !hasPointer(element.parentElement));
-    return byName(all("*").filter((element) => isClickable(element) && isVisible(element)));
+    const hasPointer = (other: Element | null) =>
+      other !== null && getComputedStyle(other).cursor === "pointer";
+    return element.matches(selector) || (hasPointer(element) && !hasPointer(element.parentElement));
   }
+
+  const clickables = () =>
+    byName(compared.all("*").filter((element) => isClickable(element) && isVisible(element)));
+  const attributesOf = (element: Element) =>
+    element.getAttributeNames().filter((name) => name !== "data-tidings-changed");
 
   function targets(): Target[] {
     return [...clickables()].map(([name, element]) => ({
       name,
-      kind: [element.localName, element.classList, ...element.getAttributeNames()].join(),
+      kind: [element.localName, element.classList, ...attributesOf(element)].join(),
       content: name + squeeze((element.closest("tr, li, article") ?? element).textContent),
       isSelectAll: isSelectAll(element),
     }));
@@ -106,7 +112,7 @@ export function createControls(elements: Elements) {
   /** What a click can change. */
   function appearance(): string[] {
     const held = Object.entries(values()).map(([name, value]) => `${name} = ${value}`);
-    return [...linesOf(document.body), ...held];
+    return [...compared.linesOf(document.body), ...held];
   }
 
   function forceMorph(): void {
@@ -117,5 +123,16 @@ export function createControls(elements: Elements) {
     }
   }
 
-  return { appearance, click, forceMorph, locate, planInput, targets, values };
+  return {
+    appearance,
+    click,
+    fields,
+    forceMorph,
+    isClickable,
+    locate,
+    planInput,
+    reveal,
+    targets,
+    values,
+  };
 }

@@ -28,25 +28,32 @@ export function createElements(ignored: string) {
     return visibility === "visible" && clip === "auto" && element.checkVisibility();
   }
 
-  function linesOf(root: HTMLElement): string[] {
-    let text = shownBy(root);
-    for (const part of root.querySelectorAll<HTMLElement>(ignored)) {
-      text = text.replace(shownBy(part), "");
+  /** Finds each child's text in turn, since an ignored text can also occur before its element. */
+  function textOf(element: HTMLElement): string {
+    if (element.matches(ignored)) return "";
+    let rest = shownBy(element);
+    if (!element.querySelector(ignored)) return rest;
+    let text = "";
+    for (const child of element.childNodes) {
+      const isShown = child instanceof HTMLElement && getComputedStyle(child).display !== "none";
+      if (!isShown && !(child instanceof Text)) continue;
+      const part = isShown ? shownBy(child).trim() : squeeze(child.textContent);
+      const start = rest.indexOf(part);
+      if (start < 0) continue;
+      text += rest.slice(0, start) + (isShown ? textOf(child).trim() : part);
+      rest = rest.slice(start + part.length);
     }
-    return text.split("\n").map(squeeze).filter(Boolean);
+    return text + rest;
   }
 
+  const linesOf = (root: HTMLElement) => textOf(root).split("\n").map(squeeze).filter(Boolean);
+  const rowOf = (element: Element) => element.closest("tr, li, article, [data-id]");
+
   /** Avoids `id`, which is often random or a position. */
-  function recordOf(element: Element): string | undefined {
-    const row = element.closest("tr, li, article, [data-id]");
-    if (!row) return undefined;
-    return (
-      row.getAttribute("data-id") ??
-      row.querySelector("a[href]:not([href^='#'])")?.getAttribute("href")?.split("?")[0] ??
-      row.querySelector("[type=checkbox][value]")?.getAttribute("value") ??
-      excerpt(row)
-    );
-  }
+  const keyOf = (row: Element) =>
+    row.getAttribute("data-id") ??
+    row.querySelector("a[href]:not([href^='#'])")?.getAttribute("href")?.split("?")[0] ??
+    row.querySelector("[type=checkbox][value]")?.getAttribute("value");
 
   const isTick = (element: Element): element is HTMLInputElement =>
     element.matches("input[type=checkbox], input[type=radio]");
@@ -61,7 +68,8 @@ export function createElements(ignored: string) {
       element.getAttribute("action") ||
       element.getAttribute("type");
     const value = isTick(element) && element.getAttribute("value");
-    const record = recordOf(element);
+    const row = rowOf(element);
+    const record = row && (keyOf(row) ?? excerpt(row));
     const parts = [label && `"${label}"`, value && `(${value})`, record && `of ${record}`];
     return [element.localName, ...parts].filter(Boolean).join(" ");
   }
@@ -87,5 +95,18 @@ export function createElements(ignored: string) {
     return squeeze(field.isContentEditable ? shownBy(field) : (field as Field).value);
   }
 
-  return { all, byName, excerpt, heldBy, isTick, isVisible, linesOf, nameOf, regions, squeeze };
+  return {
+    all,
+    byName,
+    excerpt,
+    heldBy,
+    isTick,
+    isVisible,
+    keyOf,
+    linesOf,
+    nameOf,
+    regions,
+    rowOf,
+    squeeze,
+  };
 }

@@ -4,6 +4,7 @@ import type { Elements, Field } from "./elements.js";
 
 export function createFacts(
   elements: Elements,
+  withKept: Elements,
   listenersOf: (target: EventTarget) => string[],
   errors: string[],
 ) {
@@ -35,7 +36,7 @@ export function createFacts(
         : [field.value].filter((value) => /[\s<]/.test(value));
       const shown = [...parent.querySelectorAll<HTMLElement>(":scope > *")]
         .filter(isVisible)
-        .map((sibling) => letters(linesOf(sibling).join()));
+        .map((sibling) => letters(withKept.linesOf(sibling).join()));
       return held
         .filter((text) => !shown.join().includes(letters(text)))
         .map((text) => `${nameOf(field)} holds "${squeeze(text)}", which is not shown`);

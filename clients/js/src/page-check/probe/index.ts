@@ -4,7 +4,9 @@
  */
 
 import { watchActivity } from "./activity.js";
+import { createAim } from "./aim.js";
 import { createControls } from "./controls.js";
+import { measureDelays } from "./delays.js";
 import { createElements } from "./elements.js";
 import { createFacts } from "./facts.js";
 import { installGuard } from "./guard.js";
@@ -12,10 +14,12 @@ import { watchListeners } from "./listeners.js";
 import { watchUpdates } from "./updates.js";
 
 const PARTS = {
+  createAim,
   createControls,
   createElements,
   createFacts,
   installGuard,
+  measureDelays,
   watchActivity,
   watchListeners,
   watchUpdates,
@@ -25,15 +29,20 @@ const GLOBAL = 'globalThis[Symbol.for("tidings.check")]';
 export type Probe = ReturnType<typeof assemble>;
 
 function assemble(parts: typeof PARTS, ignored: string) {
-  const updates = parts.watchUpdates();
+  const updates = parts.watchUpdates(parts.measureDelays);
   const activity = parts.watchActivity();
   // The guard wraps last, so a request that it blocks does not count as in flight.
   const guard = parts.installGuard();
   const elements = parts.createElements(ignored);
+  const kept = `:is([data-keep], [data-turbo-permanent], [hx-preserve]):not(
+    [data-live], :has([data-live]))`;
+  const compared = parts.createElements(`${ignored}, ${kept}`);
+  const controls = parts.createControls(elements, compared);
   return {
     ...guard,
-    ...parts.createControls(elements),
-    facts: parts.createFacts(elements, parts.watchListeners(), updates.errors),
+    ...controls,
+    ...parts.createAim(elements, controls),
+    facts: parts.createFacts(compared, elements, parts.watchListeners(), updates.errors),
     status: async () => ({ ...(await activity()), ...updates.status() }),
   };
 }
@@ -50,10 +59,11 @@ function untraced(run: () => unknown): unknown {
   }
 }
 
-export function probeSource(ignored: string): string {
+export function probeSource(ignored: string, watchesActions = false): string {
   const parts = Object.entries(PARTS).map(([name, part]) => `${name}: ${part}`);
   return `if (window === top && location.protocol.startsWith("http"))
-    ${GLOBAL} = (${assemble})({${parts}}, ${JSON.stringify(ignored)});`;
+    ${GLOBAL} = (${assemble})({${parts}}, ${JSON.stringify(ignored)});
+    if (${watchesActions}) ${GLOBAL}?.watchActions(${untraced});`;
 }
 
 export function callSource(method: keyof Probe, values: unknown[]): string {

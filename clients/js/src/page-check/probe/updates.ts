@@ -1,8 +1,11 @@
 /** Observes the page's script from outside: its socket, its refetches and its public events. */
 
+import type { Delays, measureDelays } from "./delays.js";
+
 /** What a tab has seen, across reloads. */
-interface History {
+interface History extends Delays {
   loads: number;
+  reloads: number;
   refetches: number;
   /** A key for each load and refetch, which is the same if the request is repeated. */
   requests: string[];
@@ -11,10 +14,15 @@ interface History {
   errors: string[];
 }
 
-export function watchUpdates() {
+export function watchUpdates(measure: typeof measureDelays) {
+  // The loader traces later versions of this method.
+  const { querySelector } = Element.prototype;
   const key = "tidings-check";
   const empty: History = {
     loads: 0,
+    reloads: 0,
+    noticeMs: 0,
+    ageMaxMs: 0,
     refetches: 0,
     requests: [],
     updates: 0,
@@ -22,12 +30,21 @@ export function watchUpdates() {
     errors: [],
   };
   const seen: History = JSON.parse(sessionStorage.getItem(key) ?? "null") ?? empty;
-  let isSubscribed = false;
+  const delays = measure(seen, Date.now);
+  let socketUrl = "";
+  let stateEvent: Event | undefined;
   let isSignalled = false;
   let isPostponed = false;
   let reload: Event | undefined;
   const unrecorded = new Set<string>();
   seen.loads++;
+  const [navigation] = performance.getEntriesByType("navigation") as PerformanceNavigationTiming[];
+  if (navigation?.type === "reload") {
+    seen.reloads++;
+    addEventListener("DOMContentLoaded", delays.shown);
+  } else {
+    seen.behindSince = undefined;
+  }
   // A reload counts as a refetch of the page.
   noteRequest(location.href, new Headers({ Accept: "text/html" }));
 
@@ -42,7 +59,13 @@ export function watchUpdates() {
     else seen.requests.push(request);
   }
 
-  addEventListener("pagehide", () => sessionStorage.setItem(key, JSON.stringify(seen)));
+  // If the next document has another process, it can start before `pagehide`.
+  for (const type of ["beforeunload", "pagehide"]) {
+    addEventListener(type, () => {
+      observeState();
+      sessionStorage.setItem(key, JSON.stringify(seen));
+    });
+  }
   addEventListener("error", (event) => seen.errors.push(event.message));
   addEventListener("unhandledrejection", (event) => seen.errors.push(String(event.reason)));
 
@@ -52,7 +75,13 @@ export function watchUpdates() {
   function noteCause({ detail }: CustomEvent): void {
     if (detail?.cause) seen.cause = [detail.cause, detail.message].filter(Boolean).join(": ");
   }
-  on("state", noteCause);
+  const stateObserver = new MutationObserver(observeState);
+  on("state", (event) => {
+    noteCause(event);
+    stateEvent = event;
+    stateObserver.observe(document.documentElement, { childList: true });
+    queueMicrotask(observeState);
+  });
   on("reload", (event) => {
     noteCause(event);
     reload = event;
@@ -61,10 +90,12 @@ export function watchUpdates() {
     // Unless the page takes over, the request can still wait for its turn.
     queueMicrotask(() => {
       isSignalled &&= !event.defaultPrevented;
+      if (event.defaultPrevented) delays.refetched();
     });
   });
   on("updated", ({ detail }) => {
     seen.updates++;
+    delays.shown();
     isPostponed = Boolean(detail?.isPostponed);
   });
 
@@ -73,6 +104,7 @@ export function watchUpdates() {
     const headers = new Headers(options?.headers ?? (input as Request).headers);
     if (headers.has("Tidings-Refetch")) {
       seen.refetches++;
+      delays.refetched();
       noteRequest(input instanceof Request ? input.url : String(input), headers);
       isSignalled = false;
     }
@@ -84,19 +116,32 @@ export function watchUpdates() {
       super(url, protocols);
       this.addEventListener("message", ({ data }) => {
         if (!String(data).includes('"recording:')) return;
-        isSubscribed = true;
+        socketUrl = this.url;
+        if (data.includes('"changed"')) delays.signalled();
         isSignalled ||= data.includes('"refetch"');
       });
     }
   };
 
-  function status() {
-    const state = document.documentElement.getAttribute("data-tidings");
+  function observeState() {
+    const root = document.documentElement;
+    const state = root.getAttribute("data-tidings");
     const isStale = state === "stale";
+    const isShown = querySelector.call(root, "[data-tidings-notice]") !== null;
+    // A page that cancels the event shows a notice of its own.
+    const hasNotice = isStale && (isShown || stateEvent?.defaultPrevented === true);
+    delays.observe({ isStale, hasNotice });
+    return { state, isStale, hasNotice };
+  }
+
+  function status() {
+    const { state, isStale, hasNotice } = observeState();
     const isReloading = reload?.defaultPrevented === false;
     return {
       ...seen,
-      isLive: isSubscribed || state === "live",
+      socketUrl,
+      hasNotice,
+      isLive: socketUrl !== "" || state === "live",
       isUpdateDue: isReloading || (isSignalled && !isStale),
       isStale,
       isPostponed,
