@@ -1,13 +1,11 @@
 //! A read-only database that generates `todos`, and exposes the sink of its stream.
 
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
 use async_trait::async_trait;
 use database::{
     Capture, Catalog, Column, Comparison, Database, Description, Dialect, Error, Health,
-    ReadTransaction, Receipt, Row, Sink, Snapshot, Statement, Table, Type, Value, Visibility,
-    Write, Written,
+    ReadTransaction, Row, Sink, Snapshot, Statement, Table, Type, Value, Visibility,
 };
 
 /// The position of the stream's start and of every read.
@@ -93,30 +91,6 @@ impl Database for Synthetic {
 
     async fn begin_read<'a>(&'a self) -> Result<Box<dyn ReadTransaction + 'a>, Error> {
         Ok(Box::new(self))
-    }
-
-    async fn write(&self, _: Write) -> Result<Written, Error> {
-        unsupported()
-    }
-
-    async fn receipt(&self, _: &str) -> Result<Option<Receipt>, Error> {
-        unsupported()
-    }
-
-    async fn try_lock(&self, _: &str, _: u64, _: Duration) -> Result<bool, Error> {
-        unsupported()
-    }
-
-    async fn unlock(&self, _: &str, _: u64) -> Result<(), Error> {
-        unsupported()
-    }
-
-    async fn outbox(&self) -> Result<Vec<String>, Error> {
-        Ok(Vec::new())
-    }
-
-    async fn clear_outbox(&self, _: Vec<String>) -> Result<(), Error> {
-        Ok(())
     }
 
     async fn execute(&self, _: &str) -> Result<u64, database::ScriptError> {

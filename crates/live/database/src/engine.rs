@@ -186,24 +186,12 @@ pub trait Database: Debug + Send + Sync {
         Ok(self.read(Vec::new()).await?.visibility)
     }
 
-    /// Runs a write in one transaction. Of concurrent writes with one key, only one is applied.
-    async fn write(&self, write: Write) -> Result<Written, Error>;
-
-    /// Looks up the receipt of an earlier write.
-    async fn receipt(&self, key: &str) -> Result<Option<Receipt>, Error>;
-
-    /// Takes the lock `name` for `owner`, among all servers of a cluster, until it is unlocked or
-    /// `duration` has passed. Returns false if it is taken. A single server always gets it.
-    async fn try_lock(&self, name: &str, owner: u64, duration: Duration) -> Result<bool, Error>;
-
-    /// Releases a lock, if `owner` still has it.
-    async fn unlock(&self, name: &str, owner: u64) -> Result<(), Error>;
-
-    /// The payloads of some entries of the outbox, oldest first.
-    async fn outbox(&self) -> Result<Vec<String>, Error>;
-
-    /// Removes entries from the outbox.
-    async fn clear_outbox(&self, ids: Vec<String>) -> Result<(), Error>;
+    /// Fails if this database cannot run mutations.
+    fn mutations(&self) -> Result<&dyn Mutations, Error> {
+        Err(Error::Sql(
+            "mutations need Postgres or SQLite; write from the application".into(),
+        ))
+    }
 
     /// Runs an operator's SQL script, in one transaction unless it has its own, and returns the
     /// number of rows that it changed.
@@ -240,6 +228,29 @@ pub trait Database: Debug + Send + Sync {
     fn generation_of(&self, _names: &BTreeSet<String>) -> Option<String> {
         self.generation()
     }
+}
+
+/// What a [`Database`] must provide for mutations: writes, their receipts and their outbox.
+#[async_trait]
+pub trait Mutations: Send + Sync {
+    /// Runs a write in one transaction. Of concurrent writes with one key, only one is applied.
+    async fn write(&self, write: Write) -> Result<Written, Error>;
+
+    /// Looks up the receipt of an earlier write.
+    async fn receipt(&self, key: &str) -> Result<Option<Receipt>, Error>;
+
+    /// Takes the lock `name` for `owner`, among all servers of a cluster, until it is unlocked or
+    /// `duration` has passed. Returns false if it is taken. A single server always gets it.
+    async fn try_lock(&self, name: &str, owner: u64, duration: Duration) -> Result<bool, Error>;
+
+    /// Releases a lock, if `owner` still has it.
+    async fn unlock(&self, name: &str, owner: u64) -> Result<(), Error>;
+
+    /// The payloads of some entries of the outbox, oldest first.
+    async fn outbox(&self) -> Result<Vec<String>, Error>;
+
+    /// Removes entries from the outbox.
+    async fn clear_outbox(&self, ids: Vec<String>) -> Result<(), Error>;
 }
 
 fn no_row_security() -> Error {

@@ -18,8 +18,9 @@ mod value;
 pub use catalog::{Catalog, Column, Comparison, Table, TableId, quote};
 pub use dialect::Dialect;
 pub use engine::{
-    CaptureMode, Database, Description, Health, OUTBOX_RETENTION, Options, RECEIPT_RETENTION,
-    ReadAhead, ReadTransaction, Receipt, Render, Replayed, Snapshot, Statement, Write, Written,
+    CaptureMode, Database, Description, Health, Mutations, OUTBOX_RETENTION, Options,
+    RECEIPT_RETENTION, ReadAhead, ReadTransaction, Receipt, Render, Replayed, Snapshot, Statement,
+    Write, Written,
 };
 pub use error::{Error, ScriptError, ScriptPlace};
 pub use reads::{Call, Code, CodeKind, Reads, RoleReads, SettingUse, Volatility};

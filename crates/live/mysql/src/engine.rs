@@ -3,12 +3,12 @@
 use std::fmt::{self, Debug};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use async_trait::async_trait;
 use database::{
     Capture, CaptureMode, Catalog, Database, Description, Error, Health, Options, ReadTransaction,
-    Receipt, ScriptError, Sink, Snapshot, Statement, Table, Write, Written,
+    ScriptError, Sink, Snapshot, Statement, Table,
 };
 use mutex::lock;
 
@@ -79,10 +79,6 @@ impl Mysql {
     async fn schema(&self) -> Result<Schema, Error> {
         Schema::load(&mut *self.control.lease().await?).await
     }
-}
-
-fn no_writes() -> Error {
-    Error::Sql("mutations need Postgres or SQLite; on MySQL, write from the application".into())
 }
 
 #[async_trait]
@@ -167,30 +163,6 @@ impl Database for Mysql {
     async fn read(&self, statements: Vec<Statement>) -> Result<Snapshot, Error> {
         let bytes_max = self.connector.options.result_bytes;
         self.read_up_to(statements, bytes_max).await
-    }
-
-    async fn write(&self, _: Write) -> Result<Written, Error> {
-        Err(no_writes())
-    }
-
-    async fn receipt(&self, _key: &str) -> Result<Option<Receipt>, Error> {
-        Err(no_writes())
-    }
-
-    async fn try_lock(&self, _name: &str, _owner: u64, _: Duration) -> Result<bool, Error> {
-        Ok(true)
-    }
-
-    async fn unlock(&self, _name: &str, _owner: u64) -> Result<(), Error> {
-        Ok(())
-    }
-
-    async fn outbox(&self) -> Result<Vec<String>, Error> {
-        Ok(Vec::new())
-    }
-
-    async fn clear_outbox(&self, _ids: Vec<String>) -> Result<(), Error> {
-        Ok(())
     }
 
     async fn execute(&self, script: &str) -> Result<u64, ScriptError> {

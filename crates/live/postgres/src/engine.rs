@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use database::{
-    Capture, CaptureMode, Catalog, Database, Description, Error, Health, Options, ReadAhead,
-    ReadTransaction, Reads, Receipt, Replayed, RoleReads, ScriptError, Session, Sink, Snapshot,
-    Statement, Table, Visibility, Write, Written,
+    Capture, CaptureMode, Catalog, Database, Description, Error, Health, Mutations, Options,
+    ReadAhead, ReadTransaction, Reads, Receipt, Replayed, RoleReads, ScriptError, Session, Sink,
+    Snapshot, Statement, Table, Visibility, Write, Written,
 };
 use mutex::lock;
 use tokio::sync::watch;
@@ -519,41 +519,8 @@ impl Database for Postgres {
         Ok(sample.visibility)
     }
 
-    async fn write(&self, write: Write) -> Result<Written, Error> {
-        write::write(&self.writes, &write).await
-    }
-
-    async fn receipt(&self, key: &str) -> Result<Option<Receipt>, Error> {
-        receipts::find(&self.writes, key).await
-    }
-
-    async fn try_lock(&self, name: &str, owner: u64, duration: Duration) -> Result<bool, Error> {
-        if self.member.is_none() {
-            return Ok(true);
-        }
-        let attempt = || receipts::try_lock(&self.writes, name, owner, duration);
-        match attempt().await {
-            Err(failure) if receipts::is_missing(&failure) => {
-                setup::install_receipts(&self.writes).await?;
-                Ok(attempt().await?)
-            }
-            is_locked => Ok(is_locked?),
-        }
-    }
-
-    async fn unlock(&self, name: &str, owner: u64) -> Result<(), Error> {
-        match self.member {
-            Some(_) => receipts::unlock(&self.writes, name, owner).await,
-            None => Ok(()),
-        }
-    }
-
-    async fn outbox(&self) -> Result<Vec<String>, Error> {
-        receipts::outbox(&self.writes).await
-    }
-
-    async fn clear_outbox(&self, ids: Vec<String>) -> Result<(), Error> {
-        receipts::clear_outbox(&self.writes, &ids).await
+    fn mutations(&self) -> Result<&dyn Mutations, Error> {
+        Ok(self)
     }
 
     async fn execute(&self, script: &str) -> Result<u64, ScriptError> {
@@ -589,5 +556,45 @@ impl Database for Postgres {
         let member = self.member.as_ref()?;
         let baseline = lock(&self.delivery).as_ref()?.baseline.borrow().clone();
         Some(member.generation_of(&baseline, names))
+    }
+}
+
+#[async_trait]
+impl Mutations for Postgres {
+    async fn write(&self, write: Write) -> Result<Written, Error> {
+        write::write(&self.writes, &write).await
+    }
+
+    async fn receipt(&self, key: &str) -> Result<Option<Receipt>, Error> {
+        receipts::find(&self.writes, key).await
+    }
+
+    async fn try_lock(&self, name: &str, owner: u64, duration: Duration) -> Result<bool, Error> {
+        if self.member.is_none() {
+            return Ok(true);
+        }
+        let attempt = || receipts::try_lock(&self.writes, name, owner, duration);
+        match attempt().await {
+            Err(failure) if receipts::is_missing(&failure) => {
+                setup::install_receipts(&self.writes).await?;
+                Ok(attempt().await?)
+            }
+            is_locked => Ok(is_locked?),
+        }
+    }
+
+    async fn unlock(&self, name: &str, owner: u64) -> Result<(), Error> {
+        match self.member {
+            Some(_) => receipts::unlock(&self.writes, name, owner).await,
+            None => Ok(()),
+        }
+    }
+
+    async fn outbox(&self) -> Result<Vec<String>, Error> {
+        receipts::outbox(&self.writes).await
+    }
+
+    async fn clear_outbox(&self, ids: Vec<String>) -> Result<(), Error> {
+        receipts::clear_outbox(&self.writes, &ids).await
     }
 }

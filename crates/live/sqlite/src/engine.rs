@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use database::{
-    Capture, CaptureMode, Catalog, Database, Description, Error, Health, Options, ReadTransaction,
-    Reads, Receipt, ScriptError, Session, Sink, Snapshot, Statement, Table, Visibility, Write,
-    Written,
+    Capture, CaptureMode, Catalog, Database, Description, Error, Health, Mutations, Options,
+    ReadTransaction, Reads, Receipt, ScriptError, Session, Sink, Snapshot, Statement, Table,
+    Visibility, Write, Written,
 };
 use mutex::lock;
 use rusqlite::Connection;
@@ -252,46 +252,8 @@ impl Database for Sqlite {
         Ok(Box::new(transaction))
     }
 
-    async fn write(&self, write: Write) -> Result<Written, Error> {
-        let bytes_max = self.options.result_bytes;
-        let poller = self.polling.current();
-        let apply = move |db: &mut Handle| {
-            let written = write::apply(db, &write, bytes_max, poller.is_some())?;
-            // The head must pass the write's transaction ID, even if the file is unchanged.
-            if let Some(poller) = poller {
-                lock(&poller).advance();
-            }
-            Ok(written)
-        };
-        let written = self.writer.run(apply).await?;
-        if let Ok(stream) = self.streams.current() {
-            stream.wake();
-        }
-        Ok(written)
-    }
-
-    async fn receipt(&self, key: &str) -> Result<Option<Receipt>, Error> {
-        let key = key.to_owned();
-        self.readers.run(move |db| write::receipt(db, &key)).await
-    }
-
-    /// A cluster cannot use SQLite, so no other server competes for the lock.
-    async fn try_lock(&self, _: &str, _: u64, _: Duration) -> Result<bool, Error> {
-        Ok(true)
-    }
-
-    async fn unlock(&self, _: &str, _: u64) -> Result<(), Error> {
-        Ok(())
-    }
-
-    async fn outbox(&self) -> Result<Vec<String>, Error> {
-        self.readers.run(|db| write::outbox(db)).await
-    }
-
-    async fn clear_outbox(&self, ids: Vec<String>) -> Result<(), Error> {
-        self.writer
-            .run(move |db| write::clear_outbox(db, &ids))
-            .await
+    fn mutations(&self) -> Result<&dyn Mutations, Error> {
+        Ok(self)
     }
 
     async fn execute(&self, script: &str) -> Result<u64, ScriptError> {
@@ -357,5 +319,50 @@ impl Database for Sqlite {
             polling_cause: is_late.then(|| WAL_IS_LATE.to_owned()),
             ..Health::default()
         }
+    }
+}
+
+#[async_trait]
+impl Mutations for Sqlite {
+    async fn write(&self, write: Write) -> Result<Written, Error> {
+        let bytes_max = self.options.result_bytes;
+        let poller = self.polling.current();
+        let apply = move |db: &mut Handle| {
+            let written = write::apply(db, &write, bytes_max, poller.is_some())?;
+            // The head must pass the write's transaction ID, even if the file is unchanged.
+            if let Some(poller) = poller {
+                lock(&poller).advance();
+            }
+            Ok(written)
+        };
+        let written = self.writer.run(apply).await?;
+        if let Ok(stream) = self.streams.current() {
+            stream.wake();
+        }
+        Ok(written)
+    }
+
+    async fn receipt(&self, key: &str) -> Result<Option<Receipt>, Error> {
+        let key = key.to_owned();
+        self.readers.run(move |db| write::receipt(db, &key)).await
+    }
+
+    /// A cluster cannot use SQLite, so no other server competes for the lock.
+    async fn try_lock(&self, _: &str, _: u64, _: Duration) -> Result<bool, Error> {
+        Ok(true)
+    }
+
+    async fn unlock(&self, _: &str, _: u64) -> Result<(), Error> {
+        Ok(())
+    }
+
+    async fn outbox(&self) -> Result<Vec<String>, Error> {
+        self.readers.run(|db| write::outbox(db)).await
+    }
+
+    async fn clear_outbox(&self, ids: Vec<String>) -> Result<(), Error> {
+        self.writer
+            .run(move |db| write::clear_outbox(db, &ids))
+            .await
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use database::{Database, Error, Options, Written};
+use database::{Database, Error, Mutations, Options, Written};
 use postgres::Postgres;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use database::Value::{Float, Int};
-use database::{Database, Error, Options, Write};
+use database::{Database, Error, Mutations, Options, Write};
 use postgres::Postgres;
 use testkit::process::wait_for;
 

@@ -1,6 +1,6 @@
 //! Mutations, receipts and scripts.
 
-use database::{Database, Error, Receipt, Write, Written};
+use database::{Database, Error, Mutations, Receipt, Write, Written};
 
 use crate::fixture::*;
 

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use auth::Claims;
 use channels::{ChannelSource, Payload};
-use database::{Error, Render, Row, Statement, Write, Written};
+use database::{Error, Mutations, Render, Row, Statement, Write, Written};
 use matcher::{key_parts, write_row};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -235,11 +235,16 @@ impl Call<'_> {
             outbox: self.outbox.clone(),
             render: Box::new(render),
         };
-        let written = self.shared.database.write(write).await;
+        let written = self.mutations()?.write(write).await;
         if matches!(written, Ok(Written::Applied(_))) {
             self.shared.full.clear();
         }
         written.map_err(|error| self.failed(&error))
+    }
+
+    fn mutations(&self) -> Result<&dyn Mutations, Fault> {
+        let mutations = self.shared.database.mutations();
+        mutations.map_err(|error| self.failed(&error))
     }
 
     /// Runs an action, unless one with the same key is running on any server.
@@ -250,7 +255,8 @@ impl Call<'_> {
         let Some((key, _)) = &self.key else {
             return self.call_action(action).await;
         };
-        let (database, name) = (&self.shared.database, format!("action {key}"));
+        let database = self.mutations()?;
+        let name = format!("action {key}");
         let busy = || Fault::new(Code::IdempotencyKeyInProgress).retry_after(RETRY_SOON);
         let _running = self
             .shared
@@ -297,7 +303,7 @@ impl Call<'_> {
                 outbox: self.outbox.clone(),
                 render: Box::new(|_, _| String::new()),
             };
-            database.write(write).await.map_err(failed)?;
+            self.mutations()?.write(write).await.map_err(failed)?;
         }
         let result = action.await?;
         let reported = result
@@ -318,7 +324,7 @@ impl Call<'_> {
                 render,
             };
             // The action has succeeded, and an error would make the caller repeat it.
-            if let Err(error) = database.write(write).await {
+            if let Err(error) = self.mutations()?.write(write).await {
                 tracing::warn!(name = self.name, %error, "cannot store an idempotency key");
             }
         }

@@ -111,7 +111,10 @@ impl Outbox {
             .filter(|(_, progress)| **progress == Progress::Finished)
             .map(|(id, _)| id.clone())
             .collect();
-        if !finished.is_empty() && database.clear_outbox(finished.clone()).await.is_ok() {
+        if !finished.is_empty()
+            && let Ok(mutations) = database.mutations()
+            && mutations.clear_outbox(finished.clone()).await.is_ok()
+        {
             let mut entries = lock(&self.entries);
             finished.iter().for_each(|id| _ = entries.remove(id));
         }
@@ -124,7 +127,10 @@ impl Outbox {
         channels: &ChannelSource,
     ) -> Result<(), Error> {
         self.needs_scan.store(false, Ordering::Relaxed);
-        let payloads = database.outbox().await;
+        let Ok(mutations) = database.mutations() else {
+            return Ok(());
+        };
+        let payloads = mutations.outbox().await;
         for payload in payloads.inspect_err(|_| self.needs_scan.store(true, Ordering::Relaxed))? {
             let Ok(entry @ Entry { format: FORMAT, .. }) = serde_json::from_str(&payload) else {
                 continue;

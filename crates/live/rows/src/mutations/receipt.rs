@@ -60,7 +60,7 @@ impl Fingerprint {
     ) -> Result<Option<String>, Error> {
         let within_tenant = |key: &str| format!("{key} {}", json!(request.claims.tenant_claim()));
         if let Some(former) = request.former_key.as_deref().map(within_tenant)
-            && let Some(receipt) = database.receipt(&former).await?
+            && let Some(receipt) = database.mutations()?.receipt(&former).await?
             && self.matches(&receipt)
             && stored_inputs(&receipt.response).is_none()
         {

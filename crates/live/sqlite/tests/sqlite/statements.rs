@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use database::{Comparison, Database, Error, Options, Receipt, Type, Write, Written};
+use database::{Comparison, Database, Error, Mutations, Options, Receipt, Type, Write, Written};
 use sqlite::Sqlite;
 
 use crate::support::{App, Stream, read, statement};

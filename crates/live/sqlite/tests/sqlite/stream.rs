@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use database::{Database, Error, Options};
+use database::{Database, Error, Mutations, Options};
 
 use crate::support::{App, Stream};
 

@@ -5,8 +5,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use database::{
     Capture, Catalog, Column, Comparison, Database, Description, Dialect, Error, Health,
-    ReadTransaction, Receipt, Row, ScriptError, Session, Sink, Snapshot, Statement, Table, Type,
-    Value, Write, Written,
+    ReadTransaction, Row, ScriptError, Session, Sink, Snapshot, Statement, Table, Type, Value,
 };
 use serde_json::Value as Json;
 
@@ -159,14 +158,6 @@ impl Database for Schema {
         unreachable!()
     }
     async fn read(&self, _: Vec<Statement>) -> Result<Snapshot, Error> { unreachable!() }
-    async fn write(&self, _: Write) -> Result<Written, Error> { unreachable!() }
-    async fn receipt(&self, _: &str) -> Result<Option<Receipt>, Error> { unreachable!() }
-    async fn try_lock(&self, _: &str, _: u64, _: std::time::Duration) -> Result<bool, Error> {
-        unreachable!()
-    }
-    async fn unlock(&self, _: &str, _: u64) -> Result<(), Error> { unreachable!() }
-    async fn outbox(&self) -> Result<Vec<String>, Error> { unreachable!() }
-    async fn clear_outbox(&self, _: Vec<String>) -> Result<(), Error> { unreachable!() }
     async fn execute(&self, _: &str) -> Result<u64, ScriptError> { unreachable!() }
     async fn uninstall(&self) -> Result<Vec<String>, Error> { unreachable!() }
     fn health(&self) -> Health { unreachable!() }
