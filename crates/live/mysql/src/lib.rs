@@ -24,4 +24,5 @@ mod source;
 mod value;
 mod visibility;
 
+pub use binlog::fuzz::fuzz_binlog;
 pub use engine::Mysql;

@@ -1,8 +1,8 @@
 //! Collects each transaction for the log of a cluster, whose nodes decode it for their own tables.
 //!
-//! It leaves out the rows of other databases. Where the rows of a table exceed the limit, it keeps
-//! only the table's number from each kind of event. A decoder cannot split that into rows, so it
-//! invalidates the table and whatever the write can cascade to.
+//! It leaves out the rows of other databases, and the strings of statements. Where the rows of a
+//! table exceed the limit, it keeps only the table's number from each kind of event. A decoder
+//! cannot split that into rows, so it invalidates the table and whatever the write can cascade to.
 
 use std::borrow::Cow;
 use std::collections::{BTreeSet, HashMap};
@@ -11,6 +11,7 @@ use database::Error;
 use serde::{Deserialize, Serialize};
 
 use super::framer::{Ending, Event, Framer, Part};
+use super::literals::without_literals;
 use super::reader::Reader;
 
 /// The length of the number with which a table map and a row event begin.
@@ -107,10 +108,12 @@ impl Assembler {
                     TableRows::Kept | TableRows::Summarized(_) => self.summarize(number, type_code),
                 }
             }
-            Part::Statement { database, sql } if fits => self.keep(Part::Statement {
-                database: database.into_owned().into(),
-                sql: sql.into_owned().into(),
-            }),
+            Part::Statement { database, sql } if fits && let Some(sql) = without_literals(&sql) => {
+                self.keep(Part::Statement {
+                    database: database.into_owned().into(),
+                    sql: sql.into(),
+                })
+            }
             Part::Statement { .. } | Part::AnyStatement => self.mark(Part::AnyStatement),
             Part::Doubt => self.mark(Part::Doubt),
             Part::AnyWrite => self.mark(Part::AnyWrite),

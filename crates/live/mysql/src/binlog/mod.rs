@@ -3,7 +3,8 @@
 //! `stream` receives events, unless `compression` finds them too large. `framer` groups them into
 //! transactions, and `decoder` turns those into commits. It asks `coverage` which tables matter,
 //! `statement` what a logged SQL text does, and `rows` and `column` for the values. In a cluster,
-//! `assembler` stands between the framer of one node and the decoders of all.
+//! `assembler` stands between the framer of one node and the decoders of all, and removes
+//! `literals`.
 
 mod assembler;
 mod column;
@@ -11,6 +12,8 @@ mod compression;
 mod coverage;
 mod decoder;
 mod framer;
+pub(crate) mod fuzz;
+mod literals;
 mod reader;
 mod rows;
 mod statement;

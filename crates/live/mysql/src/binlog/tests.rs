@@ -1,61 +1,19 @@
 //! Decodes chosen sequences of events. The tests with real servers cover each type of column.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use database::{Change, Commit, Error, Row, TableId, Value};
 
-use super::coverage::CoveredTable;
 use super::framer::Part;
+use super::fuzz::{PROJECTS, TASKS, coverage, fuzz_binlog};
 use super::{Assembler, Coverage, Decoded, Decoder, Ending, Event, Transaction, decode, position};
 use crate::cluster::Record;
-use crate::schema::cascade::{Action, ForeignKey, KeyColumn};
-use crate::schema::{Casing, Encoding};
 
-const PROJECTS: TableId = 0;
-const TASKS: TableId = 1;
 const EVENT_LEN: u32 = 100;
 const BOTH_COLUMNS: u8 = 0b11;
 
 type Raw = (u8, Vec<u8>);
-
-/// Each table is `(id int primary key, name varchar(9))`. `tasks.id` refers to `projects.id`.
-fn coverage(captured: &[TableId]) -> Arc<Coverage> {
-    let table = |id| CoveredTable {
-        id: captured.contains(&id).then_some(id),
-        key: vec![0],
-        encodings: vec![Encoding::Signed, Encoding::Utf8],
-        ..CoveredTable::default()
-    };
-    let projects = CoveredTable {
-        name: "projects".into(),
-        on_delete: [TASKS].into(),
-        on_update: [(0, [TASKS].into())].into(),
-        ..table(PROJECTS)
-    };
-    let tables = [("projects", projects), ("tasks", table(TASKS))];
-    let tables = BTreeMap::from(tables.map(|(name, table)| (name.to_owned(), Arc::new(table))));
-    let column = KeyColumn {
-        child: 0,
-        parent: 0,
-        is_comparable: true,
-    };
-    let key = ForeignKey {
-        child: "tasks".into(),
-        parent: Some("projects".into()),
-        columns: vec![column],
-        on_delete: Action::Cascade,
-        on_update: Action::Cascade,
-    };
-    Arc::new(Coverage {
-        foreign_keys: vec![key],
-        database: "app".into(),
-        casing: Casing::Sensitive,
-        names: tables.keys().cloned().collect(),
-        tables,
-        captured: captured.iter().copied().collect(),
-    })
-}
 
 struct Log {
     decoder: Decoder,
@@ -401,6 +359,51 @@ fn a_record_has_no_rows_of_other_databases_and_no_passwords() {
     assert!(!String::from_utf8_lossy(&record).contains("hunter2"));
     let commit = follow(&assemble(&events[..2], usize::MAX)).unwrap();
     assert_eq!((commit.changes.len(), commit.invalidated.len()), (0, 0));
+}
+
+#[test]
+fn a_record_has_no_string_or_comment_of_any_statement() {
+    for (sql, is_harmless) in [
+        ("CREATE OR REPLACE USER a IDENTIFIED BY 'c0ffee'", true),
+        ("create server s options (password 'a''c0ffee')", true),
+        ("create table `it's` (a blob default 0xc0ffee)", true),
+        ("create table a /* it's c0ffee */ comment 'c0ffee'", true),
+        ("create table a -- it's\n comment 'c0ffee' # c0ffee", true),
+        ("/*!50000 create user a identified by 'c0ffee' */", true),
+        ("alter table a comment 'c0ffee', rename tasks", false),
+        ("alter table a comment \"c0ffee\"", false),
+        (r"alter table a comment 'a\'c0ffee\'b'", false),
+        ("alter table a /*M! ' */ comment 'c0ffee' /*M! ' */", false),
+        ("create function f() as $$ c0ffee $$", false),
+    ] {
+        let record = assemble(&[query(sql)], usize::MAX);
+        assert!(
+            !String::from_utf8_lossy(&record).contains("c0ffee"),
+            "{sql}"
+        );
+        assert_eq!(follow(&record).is_ok(), is_harmless, "{sql}");
+    }
+}
+
+#[test]
+fn no_damaged_byte_causes_a_panic() {
+    let transaction = include_bytes!("../../../../../fuzz/seeds/binlog/transaction");
+    let statement = include_bytes!("../../../../../fuzz/seeds/binlog/statement");
+    for seed in [&transaction[..], statement] {
+        for position in 0..seed.len() {
+            fuzz_binlog(&seed[..position]);
+            for byte in *b"\0\x01\x11\x12\x7f\xf6\xfc\xfe\xff'`$\\" {
+                let mut damaged = seed.to_vec();
+                damaged[position] = byte;
+                fuzz_binlog(&damaged);
+            }
+        }
+    }
+    for type_code in 0..=u8::MAX {
+        for metadata in [0, 1, 6, 7, 9, 247, 255] {
+            fuzz_binlog(&[&[type_code, metadata][..], &[0xff; 140]].concat());
+        }
+    }
 }
 
 #[test]
