@@ -141,8 +141,10 @@ impl Connector {
         let lacks_file = self.address.tls_mode != TlsMode::Disabled
             && io_kind(&error) == Some(ErrorKind::NotFound);
         let is_tls_failure = lacks_file || is_tls_failure(&error);
+        let fix = login_fix(&error);
         let error = classify(error);
         match error {
+            _ if let Some(fix) = fix => Error::Setup(format!("{}; {fix}", self.explain(&error))),
             _ if is_tls_failure => Error::Setup(format!(
                 "{}; check the server's TLS, and `ssl-mode` and `ssl-ca` in `database.url`",
                 self.explain(&error)
@@ -157,6 +159,24 @@ impl Connector {
     fn explain(&self, error: &Error) -> Error {
         let location = &self.address.location;
         Error::Unavailable(format!("cannot connect to MySQL at {location}: {error}"))
+    }
+}
+
+fn login_fix(error: &mysql_async::Error) -> Option<&'static str> {
+    match error {
+        mysql_async::Error::Driver(
+            DriverError::UnknownAuthPlugin { .. }
+            | DriverError::CleartextPluginDisabled
+            | DriverError::MysqlOldPasswordDisabled,
+        ) => Some(
+            "identify the user with `caching_sha2_password`, `mysql_native_password`, `ed25519` \
+             or `parsec`",
+        ),
+        _ if error.to_string().contains("not valid for name") => Some(
+            "give the server a certificate for the host of `database.url`, or set \
+             `ssl-mode=REQUIRED` there to encrypt without verifying",
+        ),
+        _ => None,
     }
 }
 
@@ -330,9 +350,13 @@ impl Connection {
             place: Some(ScriptPlace::Statement(finished)),
         })?;
         self.conn.query_drop("commit").await.map_err(classify)?;
-        // The server logs a connection that ends without `COM_QUIT`.
-        drop(self.conn.disconnect().await);
+        self.close().await;
         Ok(changed)
+    }
+
+    /// The server logs a warning for a connection that is only dropped.
+    pub(super) async fn close(self) {
+        drop(timeout(OWN_TIMEOUT, self.conn.disconnect()).await);
     }
 
     pub(crate) async fn into_binlog(

@@ -36,6 +36,9 @@ fn of_server(ServerError { code, message, .. }: ServerError) -> Error {
         1044 | 1045 | 1049 | 1130 | 1698 | 1820 | 1862 | 3118 | 4151 | 3159 => {
             Error::Setup(message)
         }
+        1203 | 1226 if message.contains("max_user_connections") => Error::Unavailable(format!(
+            "{message}; raise that limit to twice `database.connections` plus 8"
+        )),
         // Too many connections or statements, a shutdown, a killed statement or connection, an
         // unreadable log, and a table that was rebuilt after the snapshot.
         1040 | 1203 | 1226 | 1461 | 1047 | 1053 | 1317 | 1927 | 4031 | 1236 | 1412 | 1615 => {

@@ -62,7 +62,12 @@ impl Pool {
 
     /// Closes the idle connections.
     pub(crate) fn clear(&self) {
-        lock(&self.idle).clear();
+        let idle = std::mem::take(&mut *lock(&self.idle));
+        if let Ok(runtime) = Handle::try_current() {
+            for (connection, _) in idle {
+                runtime.spawn(connection.close());
+            }
+        }
     }
 
     async fn take_idle(&self) -> Option<Connection> {
@@ -118,5 +123,6 @@ async fn kill_query(connector: &Connector, busy: Connection) -> Result<(), Error
     if other.server == busy.server {
         other.execute(&format!("kill query {}", busy.id())).await?;
     }
+    other.close().await;
     Ok(())
 }
