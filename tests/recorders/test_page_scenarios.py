@@ -20,8 +20,10 @@ WITH_PAGES = [application for application in APPLICATIONS if application.has_pag
 @pytest.fixture(scope="module", params=WITH_PAGES, ids=str)
 def shared_site(request, tmp_path_factory):
     backend = request.getfixturevalue(f"{request.param.database}_backend")
-    with running(request.param, backend, tmp_path_factory.mktemp("application")) as site:
+    folder = tmp_path_factory.mktemp("application")
+    with running(request.param, backend, folder) as site:
         site.http.headers["Accept"] = "text/html"
+        site.folder = folder
         yield site
 
 
@@ -56,6 +58,26 @@ def test_the_loader_is_synchronous_and_only_its_current_url_is_kept(site):
         earlier = site.http.get(re.sub(r"\w+$", version, attributes["src"]))
         assert earlier.text == loader.text
         assert "no-cache" in earlier.headers["Cache-Control"]
+
+
+def test_a_policy_that_blocks_the_page_is_logged_once(site):
+    def view(policy, header="Content-Security-Policy"):
+        site.record(f"/page/{TEAM}?header={header}&value={quote(policy)}", headers={})
+
+    def advice():
+        logs = "".join(path.read_text() for path in site.folder.glob("*.log"))
+        return re.findall(r"Content-Security-Policy blocks live updates; (.*\S)", logs)
+
+    socket = site.proxy.url.replace("http", "ws")
+    view("connect-src 'none'", "Content-Security-Policy-Report-Only")
+    view(f"default-src 'self' {site.proxy.url} {socket}")
+    for nonce in ["first", "second"]:
+        view(f"connect-src 'self'; style-src 'nonce-{nonce}'")
+    view("script-src 'none'")
+    assert advice() == [
+        f"add `{socket}` to connect-src",
+        f"add `'self' {site.proxy.url}` to script-src",
+    ]
 
 
 def test_responses_to_refetches_are_marked_as_the_tag_promises(site):

@@ -68,6 +68,12 @@ def vector_results():
     return json.loads(subprocess.check_output([tools.need("laravel"), script]))
 
 
+def test_the_shared_csp_vectors():
+    groups = json.loads((ROOT / "clients/csp-vectors.json").read_text())["groups"]
+    expected = {name: [case["fixes"] for case in cases] for name, cases in groups.items()}
+    assert vector_results()["policies"] == expected
+
+
 def test_the_shared_sql_vectors():
     def normalize(vector):
         outline = "".join(vector["outline"].lower().split()) if vector["kind"] == "write" else None

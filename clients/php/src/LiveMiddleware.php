@@ -9,6 +9,7 @@ use Illuminate\Foundation\Http\Events\RequestHandled;
 use Illuminate\Http\Request;
 use Illuminate\Support\Facades\Event;
 use Symfony\Component\HttpFoundation\Response;
+use Tidings\Http\Csp;
 use Tidings\Laravel\Recording\Visit;
 use Tidings\Laravel\Session\RefetchSession;
 use Tidings\Laravel\Session\SpareCookie;
@@ -70,7 +71,11 @@ final class LiveMiddleware
     {
         $visit = Visit::current();
         if ($visit?->request === $request) {
-            $visit->noteEndOfResponse($response instanceof Response && $response->isSuccessful());
+            $isSuccessful = $response instanceof Response && $response->isSuccessful();
+            if ($isSuccessful && $visit->hasTag && $response->headers->has(Csp::HEADER)) {
+                self::checkPolicy($response, $visit);
+            }
+            $visit->noteEndOfResponse($isSuccessful);
         }
     }
 
@@ -82,6 +87,13 @@ final class LiveMiddleware
         if ($isRefetch && $event->response instanceof Response) {
             $event->response->headers->set('Tidings-Recorder', '1');
         }
+    }
+
+    private static function checkPolicy(Response $response, Visit $visit): void
+    {
+        $host = $visit->request->header('X-Forwarded-Host') ?? $visit->request->header('Host');
+        $csp = new Csp(Settings::current()->browserUrl(), $host ?? '');
+        $csp->check($response->headers->all(Csp::HEADER), $visit->tagNonce, app(Store::class));
     }
 
     private static function handleRefetch(Request $request, Closure $next): mixed

@@ -78,6 +78,7 @@ final class Tidings
         $visit->hasTag = true;
         $visit->start();
         $nonce ??= app()->resolved(Vite::class) ? app(Vite::class)->cspNonce() : null;
+        $visit->tagNonce = $nonce;
         $request = $visit->request;
         return new HtmlString(
             Script::tag($visit->id(), $request->getBaseUrl(), $nonce, User::digest($request)),

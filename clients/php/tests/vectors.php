@@ -2,12 +2,13 @@
 
 declare(strict_types=1);
 
-// Prints how the recorder treats each statement, script and variable of the shared vectors.
+// Prints how the recorder treats each statement, script, variable and policy of the shared vectors.
 
 use Tidings\Database\Dialect;
 use Tidings\Database\Lexer;
 use Tidings\Database\Session;
 use Tidings\Database\Sql;
+use Tidings\Http\Csp;
 use Tidings\Recording\Store;
 use Tidings\Settings;
 
@@ -68,6 +69,15 @@ foreach ($read('settings-vectors.json')->variables as $name => $cases) {
             'warnings' => array_values($settings->warnings),
         ];
         putenv($name);
+    }
+}
+
+$policies = $read('csp-vectors.json');
+foreach ($policies->groups as $name => $cases) {
+    foreach ($cases as $vector) {
+        $case = (array) $vector + (array) $policies->defaults;
+        $csp = new Csp($case['server'], $case['host']);
+        $results['policies'][$name][] = $csp->fixes($case['policy'], $case['nonce']);
     }
 }
 echo json_encode($results);

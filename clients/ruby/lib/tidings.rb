@@ -77,6 +77,7 @@ end
 require_relative "tidings/body"
 require_relative "tidings/caches"
 require_relative "tidings/context"
+require_relative "tidings/csp"
 require_relative "tidings/database/description"
 require_relative "tidings/database/lexer"
 require_relative "tidings/database/manual"

@@ -185,7 +185,10 @@ class TeamsController < ActionController::Base
 
   def fragment = render(plain: read_team[:name], content_type: "text/vnd.turbo-stream.html")
 
-  def page = render("/page", layout: "page")
+  def page
+    headers[params[:header]] = params[:value] if params[:header]
+    render("/page", layout: "page")
+  end
 
   private
 

@@ -8,6 +8,7 @@ require "set"
 require_relative "../lib/tidings/rules"
 require_relative "../lib/tidings/body"
 require_relative "../lib/tidings/context"
+require_relative "../lib/tidings/csp"
 require_relative "../lib/tidings/database/lexer"
 require_relative "../lib/tidings/database/manual"
 require_relative "../lib/tidings/database/mysql"
@@ -67,6 +68,14 @@ class RulesTest < Minitest::Test
       session = Tidings::Database::Session.new(adapter)
       vector["statements"].each { |sql| session.note(Text.split(sql, Lexer::POSTGRES), false) }
       assert_equal vector["changed"], session.description_of(nil).key?(:changed), vector
+    end
+  end
+
+  def test_the_shared_policies
+    vectors = JSON.parse(File.read("#{__dir__}/../../csp-vectors.json"))
+    vectors["groups"].values.flatten.each do |vector|
+      arguments = vectors["defaults"].merge(vector).values_at("policy", "nonce", "server", "host")
+      assert_equal vector["fixes"], Tidings::Csp.fixes(*arguments), vector.inspect
     end
   end
 

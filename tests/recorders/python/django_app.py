@@ -238,7 +238,10 @@ def tenant(request, team_id):
 
 @route
 def page(request, team_id):
-    return render("{{ name }}", **read_team(team_id))
+    response = render("{{ name }}", **read_team(team_id))
+    if "header" in request.GET:
+        response[request.GET["header"]] = request.GET["value"]
+    return response
 
 
 @route

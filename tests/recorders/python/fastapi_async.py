@@ -163,7 +163,10 @@ async def tenant(team_id: int, session: Database):
 
 @app.get("/page/{team_id}")
 async def page(team_id: int, session: Database, request: Request):
-    return templates.TemplateResponse(request, "page", await read_team(session, team_id))
+    response = templates.TemplateResponse(request, "page", await read_team(session, team_id))
+    if "header" in request.query_params:
+        response.headers[request.query_params["header"]] = request.query_params["value"]
+    return response
 
 
 @app.get("/fragment/{team_id}")

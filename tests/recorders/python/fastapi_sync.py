@@ -158,7 +158,10 @@ def tenant(team_id: int, session: Database):
 
 @app.get("/page/{team_id}")
 def page(team_id: int, session: Database, request: Request):
-    return templates.TemplateResponse(request, "page", read_team(session, team_id))
+    response = templates.TemplateResponse(request, "page", read_team(session, team_id))
+    if "header" in request.query_params:
+        response.headers[request.query_params["header"]] = request.query_params["value"]
+    return response
 
 
 @app.get("/fragment/{team_id}")

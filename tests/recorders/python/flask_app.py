@@ -165,7 +165,8 @@ def tenant(team_id):
 
 @app.get("/page/<int:team_id>")
 def page(team_id):
-    return render_template_string(PAGE, **read_team(team_id))
+    headers = {request.args["header"]: request.args["value"]} if "header" in request.args else {}
+    return render_template_string(PAGE, **read_team(team_id)), headers
 
 
 @app.get("/fragment/<int:team_id>")

@@ -68,6 +68,7 @@ const RULES: &[Rule] = &[
         "python packaging:test_installing.py",
     ),
     ("clients/python/", "python"),
+    ("clients/csp-vectors.json", "js python recorders"),
     ("clients/recorder-rules.json", "js python recorders"),
     ("clients/ruby/", "recorders:rails"),
     ("clients/session-vectors.json", "recorders"),

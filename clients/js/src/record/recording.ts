@@ -21,6 +21,8 @@ export class Recording {
   isOver: boolean;
   /** True if the ID is rendered into a page, whose response then needs no header. */
   isInPage = false;
+  /** Set once `scriptTag` has rendered the tag, and empty if that has no nonce. */
+  tagNonce: string | undefined;
   /** True if the response already has a status that cannot be live. */
   hasFailed: () => boolean = () => false;
   /** True if a response has the ID, but is an error page or a document without the script. */

@@ -222,7 +222,8 @@ const FRAMEWORKS = {
       const { name } = await readTeam(db, Number(params.id));
       response.send(`<!doctype html><html><body>${name}</body></html>`);
     });
-    app.all("/page/:id", async ({ params }, response) => {
+    app.all("/page/:id", async ({ params, query }, response) => {
+      if (query.header) response.set(query.header, query.value);
       const team = await readTeam(db, Number(params.id));
       response.status(team ? 200 : 404).render("page", { name: team?.name });
     });

@@ -56,11 +56,12 @@ final class Exchange
             return '';
         }
         $this->visit->noteTag();
+        $this->visit->tagNonce = $nonce ?? Headers::nonce();
         $path = $this->entryPath ?? $this->request->entryPath();
         return Html::tag(
             $this->visit->id(),
             "$path?" . Request::LOADER_PARAMETER . "={$this->loader()->version}",
-            $nonce ?? Headers::nonce(),
+            $this->visit->tagNonce,
             $user === null ? null : Html::userDigest($user, (string) $this->settings->token),
         );
     }

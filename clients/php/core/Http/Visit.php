@@ -41,8 +41,11 @@ final class Visit extends Recording
     private bool $isFinishing = false;
     private bool $isPaused = false;
 
-    public function __construct(private readonly Request $request, Settings $settings, Store $store)
-    {
+    public function __construct(
+        private readonly Request $request,
+        private readonly Settings $settings,
+        Store $store,
+    ) {
         parent::__construct($store, new Gaps(), $request->claimsRefetch());
         $this->recorder = new Recorder($store, $settings);
         $this->script = new Script($store);
@@ -242,6 +245,15 @@ final class Visit extends Recording
         }
     }
 
+    private function checkPolicy(): void
+    {
+        if ($this->hasTag && Headers::isSuccessful() && ($policies = Headers::all(Csp::HEADER))) {
+            $host = $this->request->header('X-Forwarded-Host') ?? $this->request->header('Host');
+            $csp = new Csp($this->settings->browserUrl(), $host ?? '');
+            $csp->check($policies, $this->tagNonce, $this->store);
+        }
+    }
+
     private function finish(): void
     {
         $this->isFinishing = true;
@@ -252,6 +264,7 @@ final class Visit extends Recording
         $this->learn();
         Shutdown::endBuffers($this->flushBuffer(...));
         $this->setHeaders();
+        $this->checkPolicy();
         if ($this->isRefetch) {
             $this->warnOfDifferences();
         }

@@ -15,6 +15,7 @@ abstract class Recording
     private const ROTATED_MAX = 20;
 
     public bool $hasTag = false;
+    public ?string $tagNonce = null;
     public bool $hasWritten = false;
     /** @var array<list<string>> The session keys that it has replaced, with their old strings. */
     public array $sessionWrites = [];

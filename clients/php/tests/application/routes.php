@@ -132,7 +132,8 @@ Route::get('tenant/{id}', static fn (int $id): array
     }));
 
 Route::get('page/{id}', static fn (int $id): mixed
-    => response()->view('page', $readTeam($id), (int) request('status', 200)));
+    => response()->view('page', $readTeam($id), (int) request('status', 200))
+        ->withHeaders(request('header') ? [request('header') => request('value')] : []));
 
 Route::get('fragment/{id}', static fn (int $id): mixed
     => response($readTeam($id)['name'], 200, ['Content-Type' => 'text/vnd.turbo-stream.html']));

@@ -105,6 +105,9 @@ return [
             return $readTeam($id);
         }),
     'page' => static function (string $id) use ($readTeam): void {
+        if (isset($_GET['header'])) {
+            header("$_GET[header]: $_GET[value]");
+        }
         $name = $readTeam($id)['name'];
         require __DIR__ . '/page.phtml';
     },

@@ -131,8 +131,11 @@ module Tidings
       headers[RESPONSE_HEADER] = visit.cached_id || visit.start
       append(headers, "Access-Control-Expose-Headers", RESPONSE_HEADER)
       append(headers, "Vary", REQUEST_HEADERS)
+      return unless visit.page?
+
+      Csp.check(request, headers["Content-Security-Policy"], visit.tag_nonce)
       # After `fresh_when`, a 304 would revive this page when its recording is over.
-      %w[ETag Last-Modified].each { |name| headers.delete(name) } if visit.page?
+      %w[ETag Last-Modified].each { |name| headers.delete(name) }
     end
 
     def append(headers, name, value)

@@ -28,7 +28,7 @@ module Tidings
         visit = Context.visit
         return NO_TAG.html_safe unless visit && controller.try(:response)&.successful?
 
-        own_id = visit.note_tag
+        own_id = visit.note_tag(controller.request.content_security_policy_nonce)
         source = ERB::Util.h("#{visit.root_path.chomp("/")}#{LOADER_PATH}?v=#{digest}")
         <<~HTML.delete("\n").html_safe
           <meta name="tidings-recording" content="#{id || own_id}">
@@ -62,6 +62,11 @@ module Tidings
         [200, headers, [loader]]
       end
 
+      # @return [String] where browsers reach Tidings
+      def server_url
+        @server_url ||= Settings[:public_url] || Settings[:url].first || Settings::DEFAULT_URL
+      end
+
       private
 
       # Rails sends `Vary: Accept`, so the script needs that header to find the page in the cache.
@@ -75,7 +80,6 @@ module Tidings
 
       def loader
         @loader ||= begin
-          server_url = Settings[:public_url] || Settings[:url].first || Settings::DEFAULT_URL
           url = JSON.generate("#{server_url}/v1/recordings/script.js")
           File.read(LOADER_FILE, encoding: "UTF-8").sub('"SCRIPT_URL"') { url }.freeze
         end

@@ -19,6 +19,8 @@ module Tidings
     attr_reader :root_path
     # @return [String, nil] the recording of the cached page that is served
     attr_reader :cached_id
+    # @return [String, nil]
+    attr_reader :tag_nonce
     # @return [Boolean, nil] true once a statement has written
     attr_accessor :has_written
 
@@ -103,8 +105,10 @@ module Tidings
       start
     end
 
+    # @param nonce [String, nil]
     # @return [String] the ID for the page's tag
-    def note_tag
+    def note_tag(nonce)
+      @tag_nonce = nonce
       @is_page = true
       start
     end

@@ -3,6 +3,7 @@
 import { builtin, currentScope, runInScope, type Scope, shared } from "../context.js";
 import { warnOnce } from "../warnings.js";
 import { noteWrittenCookies, type SessionRule } from "./cookies.js";
+import { checkPolicy } from "./csp.js";
 import { observeRouting, observeSession } from "./express.js";
 import {
   allowRequestHeaders,
@@ -185,6 +186,8 @@ async function record(
     request[NEXT_META]?.match?.definition?.pathname ?? findRoute() ?? guessPattern(path, new Map());
   finishWith(response, visit, (closed) => {
     scopesByKey().delete(key);
+    const { isInPage, tagNonce } = scope.recording;
+    if (isInPage && isSuccess(response.statusCode)) checkPolicy(request, response, tagNonce);
     // A response that is made within the process may never close.
     const willClose = request.socket?.server && !visit.isBlocking;
     return visit.finish(findName, willClose ? closed : undefined);

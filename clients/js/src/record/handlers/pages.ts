@@ -32,6 +32,7 @@ export function scriptTag({ nonce }: { nonce?: string | undefined } = {}): strin
   const recording = currentRecording();
   if (!recording || recording.hasFailed()) return "";
   recording.isInPage = true;
+  recording.tagNonce = nonce ?? "";
   const user = recording.findUser();
   const attributes = [
     recording.isOutermost ? " data-tidings-recorder" : "",

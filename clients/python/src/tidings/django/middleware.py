@@ -156,6 +156,8 @@ def _annotate(request: Any, response: Any, visit: Visit | None) -> Any:
             response[WROTE_HEADER] = "1"
         _append(response, "Access-Control-Expose-Headers", RESPONSE_HEADER)
         patch_vary_headers(response, REQUEST_HEADERS)
+    if visit.has_tag:
+        visit.check_final_policy(response)
     visit.await_close(response)
     if _is_still_rendering(response, visit):
         visit.is_html = "html" in response.get("Content-Type", "")

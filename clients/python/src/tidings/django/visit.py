@@ -14,10 +14,11 @@ from asgiref.sync import iscoroutinefunction
 from django.conf import settings
 
 from ..recording import visit as recording
+from ..recording.configuration import public_url
 from ..recording.content import Content
 from ..recording.context import current, working_for
 from ..recording.recorder import PLACEHOLDER, Recorder
-from .configuration import MIDDLEWARE
+from .configuration import MIDDLEWARE, setting
 from .routes import find_route
 from .user import loaded_user_digest
 
@@ -133,6 +134,19 @@ class Visit(recording.Visit):
             self._prepare_sending(self._route())
         if not self._awaits_close:
             self.close()
+
+    def check_final_policy(self, response: Any) -> None:
+        """Waits for outer middleware: Django closes the request once the response is sent."""
+        close = self.request.close
+
+        def close_and_check() -> None:
+            # The reference cycle would keep the body in memory.
+            vars(self.request).pop("close", None)
+            close()
+            if policies := response.get("Content-Security-Policy"):
+                self.check_policy(policies, public_url(setting))
+
+        self.request.close = close_and_check
 
     def await_close(self, response: Any) -> None:
         """Includes the writes of `request_finished`, which the response's `close` sends."""

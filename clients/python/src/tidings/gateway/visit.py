@@ -6,6 +6,7 @@ from typing import Any
 from weakref import WeakSet
 
 from ..recording import visit as recording
+from ..recording.configuration import public_url
 from ..recording.content import TAG_BYTES, Content, decompress
 from ..recording.context import current
 from ..recording.paths import SKIPPED_HEADER
@@ -129,6 +130,8 @@ class Visit(recording.Visit):
             if status == _NOT_MODIFIED and (self.has_tag or self.route_content is None):
                 self._learn()
         elif self.is_live:
+            if self.has_tag and (policies := header(headers, "content-security-policy")):
+                self.check_policy(policies, public_url())
             headers = [
                 *_without(headers, RESPONSE_HEADER.lower()),
                 (RESPONSE_HEADER, self.response_id),

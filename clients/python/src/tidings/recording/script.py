@@ -16,7 +16,8 @@ LOADER_PATH = "/_tidings/loader"
 
 
 def render_tag(visit: Visit, loader_path: str, server_url: str, nonce: str, user: str) -> str:
-    """Returns the HTML that `content.TAG` matches."""
+    """Returns the HTML that `content.TAG` matches, and notes its nonce."""
+    visit.tag_nonce = nonce
     source = f"{escape(loader_path)}?v={_loader(server_url)[1]}"
     attributes = " data-tidings-recorder" if visit.is_outermost else ""
     attributes += f' data-tidings-user="{user}"' if user else ""

@@ -11,6 +11,7 @@ from ..transport import Json
 from . import hooks
 from .content import TAG, Content, content_of
 from .context import current, working_for
+from .csp import find_fixes
 from .page_cache import personal_cookies
 from .recorder import PLACEHOLDER, Recorder, Started, warn_once
 from .renewal import InitialSession, rotated_header
@@ -48,6 +49,8 @@ class Visit:
         """The request's headers that can make its response personal."""
         self.has_tag = False
         """True if this request has rendered the tag."""
+        self.tag_nonce = ""
+        self._host = header("x-forwarded-host") or header("host")
         self.is_html = False
         self.body_content: Content | None = None
         self.is_from_page_cache = False
@@ -124,6 +127,11 @@ class Visit:
             replaced = self._find_session_writes()
             self.session_writes = list(replaced)
             self.rotated = rotated_header(replaced)
+
+    def check_policy(self, policies: str, server_url: str) -> None:
+        """Takes the Content-Security-Policy of a successful response that has the tag."""
+        if advice := "; ".join(find_fixes(policies, self.tag_nonce, server_url, self._host)):
+            warn_once(f"a page's Content-Security-Policy blocks live updates; {advice}")
 
     def limit_age(self, max_age_s: int) -> None:
         self._max_age_s = min(max_age_s, self._max_age_s or max_age_s)
