@@ -127,7 +127,7 @@ export class Tab {
   /** Waits for the response to a form, which need not be a live page. */
   async settleSave(): Promise<void> {
     await this.settleAction();
-    await this.until((status) => !status.isLoading, LOAD_TIMEOUT_MS);
+    await this.until((status) => !status.isLoading && !status.isUnloading, LOAD_TIMEOUT_MS);
   }
 
   /**

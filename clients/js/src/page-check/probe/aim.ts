@@ -48,7 +48,8 @@ export function createAim(elements: Elements, controls: Controls) {
     const request = control.matches(link) ? control.getAttribute("href") : requestOf(control);
     const object = [request, value].filter(Boolean).join(" ");
     const record = row && (keyOf(row) ?? (!object && (row.id || excerpt(row))));
-    const name = !row && (control.getAttribute("name") ?? (!object && excerpt(control)));
+    const label = !object && !control.matches(`${text}, select`) && excerpt(control);
+    const name = !row && (control.getAttribute("name") ?? label);
     return [control.localName, name, object, record && `of ${record}`].filter(Boolean).join(" ");
   }
 
@@ -100,8 +101,8 @@ export function createAim(elements: Elements, controls: Controls) {
     if (event.type === "input") {
       reached.field = [...controls.fields()].find(([, field]) => field === target)?.[0];
       editedForm = formOf(target);
-      return;
     }
+    if (event.type !== "click") return;
     const isSave = gesture === "save" && candidates(gesture)[0]?.contains(target);
     // The page would otherwise wait for a navigation that the guard has blocked.
     const isLeaving = target.closest(`${link}, ${submit}, [data-tidings-notice]`);
@@ -115,7 +116,7 @@ export function createAim(elements: Elements, controls: Controls) {
       addEventListener(type, (event) => event.isTrusted && !gesture && cancel(event), true);
     }
     // The page's script drops an activation at the window, so that it does not get here.
-    for (const type of ["click", "input"]) {
+    for (const type of ["click", "beforeinput", "input"]) {
       const listener = (event: Event) => event.isTrusted && untraced(() => observe(event));
       document.addEventListener(type, listener, true);
     }

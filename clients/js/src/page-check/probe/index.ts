@@ -38,12 +38,13 @@ function assemble(parts: typeof PARTS, ignored: string) {
     [data-live], :has([data-live]))`;
   const compared = parts.createElements(`${ignored}, ${kept}`);
   const controls = parts.createControls(elements, compared);
+  const aim = parts.createAim(elements, controls);
   return {
     ...guard,
     ...controls,
-    ...parts.createAim(elements, controls),
+    ...aim,
     facts: parts.createFacts(compared, elements, parts.watchListeners(), updates.errors),
-    status: async () => ({ ...(await activity()), ...updates.status() }),
+    status: async () => ({ ...(await activity()), ...updates.status(), reached: aim.reached() }),
   };
 }
 

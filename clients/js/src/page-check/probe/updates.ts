@@ -34,6 +34,7 @@ export function watchUpdates(measure: typeof measureDelays) {
   let socketUrl = "";
   let stateEvent: Event | undefined;
   let isSignalled = false;
+  let isUnloading = false;
   let isPostponed = false;
   let reload: Event | undefined;
   const unrecorded = new Set<string>();
@@ -62,6 +63,7 @@ export function watchUpdates(measure: typeof measureDelays) {
   // If the next document has another process, it can start before `pagehide`.
   for (const type of ["beforeunload", "pagehide"]) {
     addEventListener(type, () => {
+      isUnloading = true;
       observeState();
       sessionStorage.setItem(key, JSON.stringify(seen));
     });
@@ -145,6 +147,7 @@ export function watchUpdates(measure: typeof measureDelays) {
       isUpdateDue: isReloading || (isSignalled && !isStale),
       isStale,
       isPostponed,
+      isUnloading,
     };
   }
   return { status, errors: seen.errors };

@@ -24,6 +24,8 @@ const HESITATION_MAX_MS = 1800;
 const PRESS_MAX_MS = 200;
 /** A finger has no position before it lands, and a reader notices a change that is older. */
 const REACTION_MS = 500;
+/** The browser sends the click of a tap after it has acknowledged the touch. */
+const TAP_TIMEOUT_MS = 3000;
 
 export interface ReaderOptions {
   url: string;
@@ -117,6 +119,7 @@ export class SeededReader {
       await tab.settleSave();
       return this.#reopen();
     }
+    if (gesture === "tap") await tab.until(({ reached }) => Boolean(reached), TAP_TIMEOUT_MS);
     await tab.settleAction();
     if (!isLate) await this.#judge(gesture, aimed, hasReloaded);
     await this.#end(gesture);
