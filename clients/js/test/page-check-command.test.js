@@ -63,6 +63,13 @@ describe("with Chromium", { skip, concurrency: true }, () => {
     assert.equal(status, 1);
   });
 
+  test("with a duration, it prints the figures of steady writes", async (context) => {
+    const flags = ["--cookie=user=ada", "--duration-ms=1", "--interval-ms=1", "--seed=2"];
+    const { status, stdout, stderr } = await run([...(await serve(context)), ...flags]);
+    assert.equal(status, 0, stderr);
+    assert.match(stdout, /^pass .*updates in place.*under a notice.*wrong records: 0/s);
+  });
+
   test("a write that fails exits with 2", async (context) => {
     const [url] = await serve(context);
     const { status, stderr } = await run([url, "--cookie=user=ada", "--write=exit 3"]);
@@ -73,7 +80,7 @@ describe("with Chromium", { skip, concurrency: true }, () => {
 
 test("a wrong option is named", async (context) => {
   const flags = await serve(context);
-  for (const wrong of ["--clicks=many", '--action={"type":"input"}', "--user=ada"]) {
+  for (const wrong of ["--clicks=many", '--action={"type":"input"}', "--user=ada", "--seed=2"]) {
     const { status, stderr } = await run([...flags, wrong]);
     assert.ok(stderr.includes(wrong.split("=")[0]), stderr);
     assert.equal(status, 2);

@@ -100,6 +100,15 @@ describe("in a browser", { skip, concurrency: 4 }, () => {
     return assertFinds(context, page, "visit", {}, /nobody has touched it/);
   });
 
+  test("an untouched tab may wait for its reload without a notice", async (context) => {
+    const script = onUpdate(`const root = document.documentElement;
+      root.getAttribute = (name) => name === "data-tidings" ? "stale" : null;
+      setTimeout(() => location.reload(), 1500);`);
+    const site = await new GallerySite({ body: () => "", script }).serve(context);
+    const report = await site.check(browser, "visit", { actions: [] });
+    assert.ok(report.isPassed, formatReport(report));
+  });
+
   test("a page that keeps refetching fails", (context) => {
     const refetch = 'fetch("/", { headers: { "Tidings-Refetch": "1" } })';
     const page = { body: () => "", script: `setInterval(() => ${refetch}, 1000);` };
@@ -192,6 +201,15 @@ describe("in a browser", { skip, concurrency: 4 }, () => {
     const report = await site.check(browser, "visit", { actions: [] });
     assert.ok(report.isPassed, formatReport(report));
     assert.deepEqual(report.writes[0].idle.outside, ["Outside: 1"]);
+  });
+
+  test("a kept message, and a renewed token in an outdated form, pass", async (context) => {
+    const body = ({ visits }) => `<p id="flash" data-keep>${visits ? "" : "<button>1</button>"}</p>
+      <form><input name="note"><ul><li>Version ${visits}
+      <input type="hidden" name="csrf_token" value="${randomUUID()}"></ul></form>`;
+    const site = await new GallerySite({ body }).serve(context);
+    const report = await site.check(browser, "visit", { clicks: 0 });
+    assert.ok(report.isPassed, formatReport(report));
   });
 
   test("a token passes in a page that the browser revalidates", async (context) => {
