@@ -102,6 +102,12 @@ final class Live
         Recording::active()?->gaps->follow((array) $tables, $maxAgeS);
     }
 
+    /** Names the request's route in place of its path, such as `/articles/:slug`. */
+    public static function nameRoute(string $name): void
+    {
+        self::$exchange?->request->nameRoute($name);
+    }
+
     /** True if no person asked for this request, so that it should not count as a visit. */
     public static function isRefetch(): bool
     {

@@ -19,7 +19,7 @@ final class Exchange
     public ?Visit $visit = null;
 
     public function __construct(
-        private readonly Request $request,
+        public readonly Request $request,
         private readonly Settings $settings,
         private readonly ?string $entryPath,
     ) {

@@ -21,6 +21,7 @@ final class Request
     public readonly array $cookies;
     /** @var array<string, string> A rewrite can drop the query from `$_GET`. */
     private readonly array $query;
+    private string $routeName = '';
 
     public function __construct(private readonly array $server, array $cookies)
     {
@@ -59,9 +60,17 @@ final class Request
         return preg_replace('~/index\.php$~', '/', $path);
     }
 
-    /** Turns `/boards/7?action=show&sort=name` into `/boards/:id?action=show`. */
+    public function nameRoute(string $name): void
+    {
+        $this->routeName = trim(preg_replace('~[\x00-\x20\x7F]+~', ' ', $name));
+    }
+
+    /** By default, turns `/boards/7?action=show&sort=name` into `/boards/:id?action=show`. */
     public function route(): string
     {
+        if ($this->routeName !== '') {
+            return substr($this->routeName, 0, self::ROUTE_BYTES_MAX);
+        }
         $isName = static fn (string $value): bool => preg_match('~^[a-z_./-]+$~iD', $value) === 1;
         $routing = array_intersect_key($this->query, array_flip(self::ROUTING_PARAMETERS));
         $query = urldecode(http_build_query(array_filter($routing, $isName), '', '&'));
