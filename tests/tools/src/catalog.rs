@@ -30,6 +30,7 @@ pub const ALL: &[Tool] = &[
     tool("rubocop", Debian("rubocop")),
     tool("shellcheck", Conda("shellcheck")),
     tool("varnish", Unpacked("varnish")).probed("varnishd", &[], ""),
+    tool("wordpress", Unpacked("wordpress")).probed("wp-setup", &[], ""),
 ];
 
 /// What only `--matrix` needs.

@@ -1,0 +1,128 @@
+"""WordPress, set up as the guide for PHP says."""
+
+import re
+import shutil
+import subprocess
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from urllib.parse import urlsplit
+
+import pytest
+import tools
+from applications import ROOT, Application
+from harness import Backend, Site, replacing, running
+from mysql_server import Mysql
+
+CONFIG = r"""<?php
+require '%s/clients/php/autoload.php';
+Tidings\Live::start();
+
+const DB_USER = '%s', DB_PASSWORD = '', DB_HOST = '127.0.0.1:%d', DB_NAME = '%s';
+const DB_CHARSET = 'utf8mb4', WP_DEFAULT_THEME = 'plain', DISABLE_WP_CRON = true;
+define('WP_HOME', 'http://127.0.0.1:' . (getenv('PORT') ?: 80));
+define('WP_SITEURL', WP_HOME);
+$table_prefix = 'wp_';
+require ABSPATH . 'wp-settings.php';
+"""
+PLUGIN = """<?php
+add_filter('pre_http_request', fn () => new WP_Error('offline', 'No requests are sent'));
+add_filter('pre_wp_mail', '__return_true');
+foreach (['core', 'plugins', 'themes'] as $kind) {
+    remove_action('admin_init', "_maybe_update_$kind");
+}
+add_filter('tidings_is_live', fn ($isLive) => $isLive && !isset($_GET['builder']));
+add_action('wp_head', fn () => array_map($GLOBALS['wpdb']->query(...), $_GET['sql'] ?? []));
+"""
+THEME = "<!doctype html><head><?php wp_head() ?></head><?php the_title() ?>"
+INSTALL = """
+const WP_INSTALLING = true;
+require 'wp-load.php';
+require 'wp-admin/includes/upgrade.php';
+wp_install('Site', 'ann', 'ann@example.com', false, '', 'password');
+"""
+SERVE = "exec php -q -d opcache.enable_cli=1 -S 127.0.0.1:$PORT"
+
+
+def install(root: Path, database: str) -> None:
+    source = tools.need("wordpress").parents[1] / "share/wordpress"
+    unused = shutil.ignore_patterns("*.js", "wp-config.php", "wp-content")
+    shutil.copytree(source, root, symlinks=True, ignore=unused)
+    url = urlsplit(database)
+    files = {
+        "wp-config.php": CONFIG % (ROOT, url.username, url.port, url.path[1:]),
+        "wp-content/db.php": (ROOT / "clients/php/wordpress/db.php").read_text(),
+        "wp-content/mu-plugins/test.php": PLUGIN,
+        "wp-content/themes/plain/index.php": THEME,
+        "wp-content/themes/plain/style.css": "/* Theme Name: Plain */",
+    }
+    for name, text in files.items():
+        (root / name).parent.mkdir(parents=True, exist_ok=True)
+        (root / name).write_text(text)
+    subprocess.run([tools.need("laravel"), "-r", INSTALL], cwd=root, check=True)
+
+
+@pytest.fixture(scope="module")
+def site(
+    tmp_path_factory: pytest.TempPathFactory, mysql_servers: Callable[[str], Mysql]
+) -> Iterator[Site]:
+    folder = tmp_path_factory.mktemp("wordpress")
+    root = folder / "site"
+    backend = Backend(tmp_path_factory.mktemp("tidings"), mysql_servers("mariadb"))
+    try:
+        install(root, backend.app.database)
+        application = Application("php", "wordpress", "mariadb", ["sh", "-c", SERVE], str(root))
+        with running(application, backend, folder) as site:
+            login = site.http.post("/wp-login.php", data={"log": "ann", "pwd": "password"})
+            assert login.is_redirect
+            yield site
+    finally:
+        backend.stop()
+
+
+def test_a_post_refetches_when_its_title_changes(site: Site) -> None:
+    # The first recording of a table that is not yet captured is `unsure`.
+    reason = "unsure"
+    while reason == "unsure":
+        site.backend.settle()
+        _, recording_id = site.record("/?p=1", headers={})
+        page = site.backend.subscribe(recording_id)
+        title = site.backend.change("wp_posts", "post_title", 1)
+        reason = page.reason()
+    assert reason == "changed"
+    response, _ = site.record("/?p=1", replacing(recording_id))
+    assert title in response.text
+
+
+def test_pages_and_lists_are_live_under_the_name_of_their_kind(site: Site) -> None:
+    for path, route in {
+        "/": "/",
+        "/?p=1": "/single/post",
+        "/?s=hello": "/search",
+        "/?cat=1": "/archive",
+        "/wp-admin/edit.php?s=hello&action=-1": "/wp-admin/edit-post",
+    }.items():
+        response, recording_id = site.record(path, headers={})
+        assert site.proxy.body(recording_id)["name"] == route
+        [loader] = re.findall(r'<script src="([^"]+)"[^>]* data-tidings-user', response.text)
+        assert "/v1/recordings/script.js" in site.http.get(loader).text
+
+
+def test_editors_previews_actions_and_filtered_pages_are_not_live(site: Site) -> None:
+    for path in [
+        "/wp-admin/post-new.php",
+        "/wp-admin/post.php?post=1&action=edit",
+        "/wp-admin/users.php?action=other",
+        "/?page_id=3&preview=true",
+        "/?builder=1",
+    ]:
+        response = site.http.get(path)
+        assert response.status_code == 200, path
+        assert "</head>" in response.text and "tidings-recording" not in response.text, path
+
+
+def test_a_write_has_its_count_unless_it_can_be_rolled_back(site: Site) -> None:
+    steps = ["delete from visits", "", "begin", "delete from drafts", "rollback"]
+    _, recording_id = site.record("/?" + "&".join(f"sql[]={sql}" for sql in steps), headers={})
+    statements = site.proxy.body(recording_id)["statements"]
+    counts = [statement.get("rows") for statement in statements if statement["sql"] in steps]
+    assert counts == [1, None]
