@@ -205,7 +205,7 @@ describe("in a browser", { skip, concurrency: 4 }, () => {
 
   test("a kept message, and a renewed token in an outdated form, pass", async (context) => {
     const body = ({ visits }) => `<p id="flash" data-keep>${visits ? "" : "<button>1</button>"}</p>
-      <form><input name="note"><ul><li>Version ${visits}
+      <form><input name="note" value="${visits}"><ul><li>Version ${visits}
       <input type="hidden" name="csrf_token" value="${randomUUID()}"></ul></form>`;
     const site = await new GallerySite({ body }).serve(context);
     const report = await site.check(browser, "visit", { clicks: 0 });
