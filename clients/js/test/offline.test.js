@@ -417,8 +417,11 @@ describe("in Chromium", { skip }, () => {
   async function setUpCookie(t) {
     const [ada, bob, device] = await Promise.all([site.user("a"), site.user("z"), site.device(t)]);
     const tab = await device.open();
-    const signIn = (user) =>
-      device.context.addCookies([{ name: "session", value: user.token, url: site.url }]);
+    // Set from outside the page, a cookie can change between two statements, which no check covers.
+    const setCookie = (cookie) =>
+      tab.evaluate((text) => Reflect.set(document, "cookie", text), cookie);
+    const signIn = (user) => setCookie(`session=${user.token}; path=/`);
+    const expire = () => setCookie("session=; path=/; max-age=0");
     await signIn(ada);
     await tab.evaluate(() => {
       isBlocked = (delayMs) => delayMs > 250 && delayMs <= 4_000;
@@ -428,15 +431,15 @@ describe("in Chromium", { skip }, () => {
       start({ userOf, fetch: () => senders.push(userOf()) && intercept() });
     });
     await shows(tab, "ready a0");
-    return { ada, bob, device, tab, signIn };
+    return { ada, bob, tab, signIn, expire };
   }
 
   test("a write is never sent with another user's cookie", async (t) => {
-    const { ada, bob, device, tab, signIn } = await setUpCookie(t);
+    const { ada, bob, tab, signIn, expire } = await setUpCookie(t);
     await mutate(tab, ["append", { tag: "x" }]);
     // The 401 causes one new connection, and that one more attempt.
     await expect(tab, () => [senders.length > 1, view()], [true, "ready a0"]);
-    await device.context.clearCookies();
+    await expire();
     await tab.evaluate(() => store.queue().get().retry());
     await expect(tab, async () => [queued(), await storedRows()], [[], []]);
     assert.equal(await tab.evaluate(() => store.countPendingWrites()), 1, "expiry keeps the write");
