@@ -17,7 +17,11 @@ function installHelpers(seed) {
     document.body.innerHTML = page(html);
     globalThis.view = new script.PageView(host, { root: script.parse(page(html)), isExact: true });
   };
-  globalThis.show = (html) => view.showPage(script.parse(page(html)));
+  globalThis.show = (html) => {
+    const isChanged = view.showPage(script.parse(page(html)));
+    script.removeMarks();
+    return isChanged;
+  };
   globalThis.$ = (selector) => document.querySelector(selector);
   let state = seed;
   globalThis.below = (limit) => {
@@ -156,7 +160,7 @@ describe("the update of a live page", { skip }, () => {
         await page.route("**", (route) => route.fulfill({ contentType: "text/html", body: "" }));
         await page.goto("http://127.0.0.1/");
         const modules = ["page-view", "response", "morph/digest", "reader/input", "reader/state"];
-        const bundle = await bundlePage(...modules);
+        const bundle = await bundlePage(...modules, "updated");
         await page.addScriptTag({ content: `${bundle}; script.watchInput()` });
         if (library) await page.addScriptTag({ content: librarySource(library) });
         await run(installHelpers, SEED);

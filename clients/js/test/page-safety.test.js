@@ -6,7 +6,7 @@ import { after, before, describe, test } from "node:test";
 import { afterReload, nextReloadAt } from "../dist/refetch/status/reload-pace.js";
 import { launch, skip } from "./support/browser.js";
 import { until } from "./support/clock.js";
-import { openPage } from "./support/page-site.js";
+import { mainMarkup, openPage } from "./support/page-site.js";
 
 const NOTICE = "[data-tidings-notice]";
 const live = (html, mode = "") => `<input id=draft><main data-live="${mode}">${html}</main>`;
@@ -110,13 +110,13 @@ const SAFE = {
 test("reloads become rarer while they repeat, and end if no write is known", () => {
   const secondsOfReloads = (isConfirmed) => {
     const seconds = [];
-    for (let now = 0, pace; now < 1e6; now = nextReloadAt(pace, now + 1000, isConfirmed)) {
+    for (let now = 0, pace; now < 150_000; now = nextReloadAt(pace, now + 1000, isConfirmed)) {
       pace = afterReload(pace, now, isConfirmed);
       seconds.push(now / 1000);
     }
     return seconds;
   };
-  assert.deepEqual(secondsOfReloads(true), [0, 10, 30, 70, 150, 310, 610, 910]);
+  assert.deepEqual(secondsOfReloads(true), [0, 10, 30, 60, 90, 120]);
   assert.deepEqual(secondsOfReloads(false), [0, 10]);
   const rested = afterReload({ at: 0, intervalMs: 40_000, unconfirmed: 2 }, 80_000, false);
   assert.deepEqual(rested, { at: 80_000, intervalMs: 10_000, unconfirmed: 1 });
@@ -178,19 +178,19 @@ describe("a page with the loader", { skip }, () => {
 
     test(`${name}: a page in use is left alone`, async (t) => {
       const { page, write, is, causeOf } = await open(t, pageOf);
-      const before = await page.innerHTML("main");
+      const before = await mainMarkup(page);
       await page.fill("#draft", "mine");
       await write();
       await is("stale");
       assert.equal(await causeOf("tidings:state"), cause);
-      assert.equal(await page.innerHTML("main"), before);
+      assert.equal(await mainMarkup(page), before);
     });
   }
 
   for (const [name, pageOf] of Object.entries(SAFE)) {
     test(`${name} is updated in place`, async (t) => {
       const { page, write, is, settled } = await open(t, pageOf);
-      const markup = async () => (await page.innerHTML("main")).replace(/(4e5|fgh)\d/g, "");
+      const markup = async () => (await mainMarkup(page)).replace(/(4e5|fgh)\d/g, "");
       await page.fill("#draft", "mine");
       await write();
       await settled();

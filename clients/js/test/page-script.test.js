@@ -5,7 +5,7 @@ import { after, before, describe, test } from "node:test";
 
 import { BROWSER, launch, skip } from "./support/browser.js";
 import { until } from "./support/clock.js";
-import { openPage } from "./support/page-site.js";
+import { mainMarkup, openPage } from "./support/page-site.js";
 
 const live = (html) => `<main data-live>${html}</main>`;
 
@@ -86,7 +86,7 @@ describe("the page's script", { skip }, () => {
       headers: { Vary: "Accept" },
     }));
     await change();
-    assert.equal(await page.innerHTML("main"), "<p>2</p><input>");
+    assert.equal(await mainMarkup(page), "<p>2</p><input>");
   });
 
   test("a loader's early copy keeps the work of scripts on a page that is not cached", async (t) => {
@@ -105,7 +105,7 @@ describe("the page's script", { skip }, () => {
     await site.tidings.signal("same");
     await page.getByText("2").waitFor();
     await change();
-    assert.equal(await page.innerHTML("main"), "<p>3</p><input>");
+    assert.equal(await mainMarkup(page), "<p>3</p><input>");
   });
 
   test("a region that appears is shown", async (t) => {

@@ -6,7 +6,7 @@ import { after, before, describe, test } from "node:test";
 
 import { launch, skip } from "./support/browser.js";
 import { until } from "./support/clock.js";
-import { librarySource, openPage } from "./support/page-site.js";
+import { librarySource, mainMarkup, openPage } from "./support/page-site.js";
 
 const live = (html) => `<input id=draft><main data-live>${html}</main>`;
 const script = (code) => `<script>${code}</script>`;
@@ -129,9 +129,9 @@ describe("the setup of an update", { skip }, () => {
         const pageOf = (version) => live(contentOf(version)) + script(code);
         const { page, update } = await open(t, pageOf, { hasLoader });
         assert.equal(await update(), "live");
-        const updated = await page.innerHTML("main");
+        const updated = await mainMarkup(page);
         await page.reload();
-        assert.equal(updated, await page.innerHTML("main"));
+        assert.equal(updated, await mainMarkup(page));
       });
     }
   }
@@ -158,7 +158,7 @@ describe("the setup of an update", { skip }, () => {
     const { page, update } = await open(t, withIdiomorph(callbacks));
     await update();
     const expected = '<p id="a" title="1">2</p><b id="b">1</b><hr id="row1">';
-    assert.equal(await page.innerHTML("main"), expected);
+    assert.equal(await mainMarkup(page), expected);
   });
 
   for (const [name, [source, row, selector]] of Object.entries(LIBRARIES)) {

@@ -5,9 +5,17 @@ import { fileURLToPath } from "node:url";
 const reexport = (path) =>
   `export * from ${JSON.stringify(fileURLToPath(new URL(path, import.meta.url)))};`;
 
-const SCRIPT = reexport("../../../clients/js/src/page/main.ts");
+/** The released tests compare whole markup, in which an update now sets a mark for a moment. */
+const WITHOUT_MARKS = `{
+  const { setAttribute } = Element.prototype;
+  Element.prototype.setAttribute = function (name, value) {
+    if (name !== "data-tidings-changed") setAttribute.call(this, name, value);
+  };
+}`;
+
+const SCRIPT = WITHOUT_MARKS + reexport("../../../clients/js/src/page/main.ts");
 const LOADER = reexport("../../../clients/js/src/page/loader.ts");
-const INTERNALS = reexport("./internals.mjs");
+const INTERNALS = WITHOUT_MARKS + reexport("./internals.mjs");
 
 const FILES_SINCE_0_3 = [
   "page-script",

@@ -114,10 +114,11 @@ const RULES: &[Rule] = &[
 
 const PAGE_SCRIPT: &str = "js browser:page-morph.test.js browser:page-script.test.js \
     browser:page-safety.test.js browser:page-live.test.js browser:page-check.test.js \
-    browser:page-setup.test.js browser:scenarios.test.js adapters:test_helpdesk_adapter.py";
+    browser:page-setup.test.js browser:scenarios.test.js adapters:test_helpdesk_adapter.py \
+    browser:page-busy.test.js browser:page-conflicts.test.js";
 
 const PAGE_CHECK: &str = "browser:page-check.test.js browser:page-check-damage.test.js \
-    browser:page-check-command.test.js";
+    browser:page-check-command.test.js browser:page-check-steady.test.js";
 
 const PYTHON_RECORDERS: &str = "python adapters recorders";
 

@@ -14,7 +14,8 @@ use crate::{install, skipped};
 const PAGE_SUITES: &str = "browser:page-morph.test.js browser:page-script.test.js \
     browser:page-safety.test.js browser:page-live.test.js browser:page-data.test.js \
     browser:page-check.test.js browser:page-setup.test.js browser:scenarios.test.js \
-    browser:drafts.test.js";
+    browser:drafts.test.js browser:page-busy.test.js browser:page-conflicts.test.js \
+    browser:pointer.test.js";
 const FRONT_END_SUITES: &str = "browser:front-ends.test.js";
 const POSTGRES_SUITES: &str = "postgres queries:postgres oracles:postgres";
 const DJANGO_SUITES: &str = "adapters recorders:django";

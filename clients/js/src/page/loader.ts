@@ -6,7 +6,9 @@
  */
 
 import { TRACE } from "../refetch/dom.js";
+import { HANDOVER_KEY, load as loadStored } from "../refetch/status/storage.js";
 import { watchOwnRequests } from "./data/requests.js";
+import { enter, takeStoredInput } from "./forms/stored.js";
 import { watchResponses } from "./fragments/responses.js";
 import { markShadowHosts } from "./safety/shadow-hosts.js";
 import {
@@ -27,6 +29,7 @@ const DELAY_MAX_MS = 10_000;
 const QUERIES_MAX = 5000;
 /** Bounds the memory of a page that polls while Tidings is down. */
 const REQUESTS_MAX = 50;
+const DEVELOPMENT_HOST = /^127\.0\.0\.1$|localhost$|\.test$/;
 const QUERY_METHODS: QueryMethod[] = [
   "querySelector",
   "querySelectorAll",
@@ -50,6 +53,9 @@ if (!(STARTED in globalThis)) {
     requests: [],
   };
   Object.assign(globalThis, { [STARTED]: true, [TRACE]: trace });
+  if (DEVELOPMENT_HOST.test(location.hostname)) trace.stacks = new Map();
+  // This precedes the wrappers, so that its own queries are not traced.
+  copyAfterParsing(trace);
   watchResponses(trace.responses);
   watchOwnRequests(
     () => trace.isOn && (trace.requests?.length ?? REQUESTS_MAX) < REQUESTS_MAX,
@@ -60,7 +66,6 @@ if (!(STARTED in globalThis)) {
   traceReads(trace);
   traceListeners(trace);
   markShadowHosts();
-  copyAfterParsing(trace);
   loadScript(trace);
 }
 
@@ -73,6 +78,14 @@ function watchInput(trace: Trace): void {
   for (const type of ["pointerdown", "keydown", "beforeinput"]) {
     addEventListener(type, onInput, true);
   }
+  // Our reload can have moved the rows under the pointer. The script checks that once it arrives.
+  const ignoreEarlyClick = (event: Event) => {
+    if (!event.isTrusted || !loadStored<{ pointed?: object }>(HANDOVER_KEY)?.pointed) return;
+    sessionStorage.removeItem(HANDOVER_KEY);
+    event.preventDefault();
+    event.stopPropagation();
+  };
+  addEventListener("click", ignoreEarlyClick, true);
 }
 
 function traceQueries(trace: Trace): void {
@@ -85,7 +98,10 @@ function traceQueries(trace: Trace): void {
       Reflect.set(prototype, method, function (this: Node, query: string) {
         const result = original.call(this, query);
         if (trace.isOn) {
-          if (!queries.has(query) && queries.size < QUERIES_MAX) queries.set(query, new WeakMap());
+          if (!queries.has(query) && queries.size < QUERIES_MAX) {
+            queries.set(query, new WeakMap());
+            trace.stacks?.set(query, new Error(query).stack);
+          }
           queries.get(query)?.set(this, trace.round);
         }
         return result;
@@ -130,7 +146,14 @@ function traceListeners(trace: Trace): void {
 /** `first-response.ts` takes the work of scripts out of this copy again. */
 function copyAfterParsing(trace: Trace): void {
   const batches: Batch[] = [];
+  const find = document.querySelector.bind(document);
   const note = (records: MutationRecord[]) => {
+    // This runs before each script, and so before a widget reads its field.
+    for (const { selector, values } of trace.input?.controls ?? []) {
+      const control = find(selector);
+      const mayBeEditedAgain = trace.isTouched && control?.matches(":focus");
+      if (control && !mayBeEditedAgain) enter(control, values);
+    }
     const first = records[0]?.addedNodes[0] as Element;
     // A custom element runs its code as soon as the parser has added it.
     const component = first && "connectedCallback" in first ? first : null;
@@ -139,6 +162,8 @@ function copyAfterParsing(trace: Trace): void {
   const observer = new MutationObserver(note);
   if (!document.body) {
     trace.batches = batches;
+    trace.restoresInput = true;
+    trace.input = takeStoredInput();
     observer.observe(document, {
       subtree: true,
       childList: true,

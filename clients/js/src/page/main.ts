@@ -5,6 +5,7 @@
 
 import { untraced } from "../refetch/dom.js";
 import { finishReload } from "../refetch/status/reload.js";
+import { finishRestore } from "./forms/restore.js";
 import { reportTurboWrites } from "./libraries.js";
 import { LivePage } from "./page.js";
 import { watchSubmittedForms } from "./reader/flash.js";
@@ -19,6 +20,7 @@ if (!(STARTED in globalThis)) {
   const { src } = document.currentScript as HTMLScriptElement;
   const start = () => {
     finishReload();
+    finishRestore();
     new LivePage(new URL("../..", src).href).start();
   };
   reportTurboWrites();

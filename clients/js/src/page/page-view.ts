@@ -1,17 +1,23 @@
 /** Finds the live regions in the responses of a whole page, and compares what is outside them. */
 
 import { selectAll, textOf } from "../refetch/dom.js";
-import { type Hazard, hazard } from "../refetch/status/hazard.js";
 import type { FirstResponse } from "./first-response.js";
 import type { Swap } from "./fragments/swap.js";
+import { type Hazard, hazard } from "./hazard.js";
 import { adopt, hasTextOf } from "./morph/adopt.js";
+import { createDigest, stableCode } from "./morph/digest.js";
 import { linkedCopy, linkSimilar, liveOf, shownFor, unlink } from "./morph/links.js";
 import { alignRandomIds } from "./morph/random-ids.js";
 import { noteFlashedForms } from "./reader/flash.js";
 import { bodyOf, userOf } from "./response.js";
 import { findNewAsset, findNewScript } from "./safety/document.js";
+import { judgeScripts } from "./safety/noise.js";
 import { modeOf } from "./safety/review.js";
+import { removeMarks } from "./updated.js";
 import { type Host, isSetupChecked, type Region, View } from "./view.js";
+
+/** Writes can come faster than a second render. After this many, the scripts count as data. */
+const DOUBTS_MAX = 3;
 
 export class PageView extends View {
   /** The `<html>` that the server rendered for what is shown. */
@@ -20,6 +26,10 @@ export class PageView extends View {
   isRedirected = false;
   /** The fragments that it had when the reader left it. */
   swaps: Swap[] = [];
+  /** The latest response, if only its scripts differ. It waits for `judgeScripts`. */
+  doubtful: Element | undefined;
+  /** The doubtful responses in a row without a verdict. */
+  #doubts = 0;
   #isExact: boolean;
   #isUpdated = false;
   #title: string | undefined;
@@ -33,6 +43,7 @@ export class PageView extends View {
 
   /** Call when a library has rebuilt the page, as for the Back button. */
   relink(): void {
+    removeMarks();
     linkSimilar(bodyOf(this.base), document.body);
     // A script can have wrapped a region.
     const lives = regionsOf(document.documentElement);
@@ -58,7 +69,36 @@ export class PageView extends View {
     const isOurChoice = modes.some((mode) => !mode || mode === "reload");
     const hazard = isOurChoice ? this.#findHazard(next, regions) : undefined;
     const hasNewTitle = modes.some((mode) => mode !== "notify") && this.#showTitle(next);
-    return this.show({ regions, hazard, hasNewTitle });
+    const mayDoubt = this.#doubts < DOUBTS_MAX && !modes.some(Boolean);
+    const script =
+      mayDoubt && (hazard?.cause ?? "script") === "script" && this.#findOnlyScript(next, regions);
+    this.doubtful = script ? next : undefined;
+    if (!script) return this.show({ regions, hazard, hasNewTitle });
+    this.#doubts++;
+    const [earlier] = this.hazards.filter(({ isManual }) => isManual);
+    const pending: Hazard = earlier ?? { ...script, isManual: true, notice: "none" };
+    return this.show({ regions: [], hazard: pending, hasNewTitle });
+  }
+
+  /** Takes a second render of the doubtful response, or nothing if that has failed. */
+  judgeScripts(next: Element, later: Element | undefined): void {
+    if (later) alignRandomIds(this.base, later);
+    const verdict = later ? judgeScripts(this.base, next, later) : "data";
+    this.#doubts = verdict === "data" ? DOUBTS_MAX : 0;
+    this.doubtful = undefined;
+    if (verdict === "data") return void this.showPage(next);
+    const script = verdict === "unclear" ? findNewScript(this.base, next, []) : undefined;
+    this.show({ regions: [], hazard: script && { ...script, isManual: true, notice: "unsure" } });
+  }
+
+  /** Finds a changed script, if nothing else differs. One in a `data-live` element is content. */
+  #findOnlyScript(next: Element, regions: Region[]): Hazard | undefined {
+    const script = this.#isExact && isSetupChecked() && findNewScript(this.base, next, []);
+    if (!script) return undefined;
+    const codeOf = (own: Element) => (own.closest("[data-live]") ? stableCode(own) : "");
+    const digest = createDigest({ codeOf });
+    const isEqual = regions.every((region) => digest(region.base) === digest(region.next));
+    return isEqual ? script : undefined;
   }
 
   /**

@@ -5,11 +5,11 @@
 
 import { childrenOf, dispatch, onEvents } from "../refetch/dom.js";
 import { headersFor } from "../refetch/headers.js";
+import { sleep } from "../refetch/quiet.js";
 import { endListeners } from "../refetch/reader/input.js";
-import { pauseMs } from "../refetch/reader/use.js";
+import { isPageUsed, pauseMs } from "../refetch/reader/use.js";
 import { Refetcher } from "../refetch/refetcher.js";
 import type { Reason } from "../refetch/scheduler.js";
-import { type Hazard, hazard } from "../refetch/status/hazard.js";
 import { mayShowRefusal } from "../refetch/status/reload.js";
 import { Reloader } from "../refetch/status/reloader.js";
 import { report } from "../refetch/status/status.js";
@@ -18,13 +18,15 @@ import { DataSources } from "./data/sources.js";
 import { Fragments } from "./fragments/fragments.js";
 import { RESPONSE_EVENTS, watchRequests, watchResponses } from "./fragments/responses.js";
 import { swapOf } from "./fragments/swap.js";
+import { type Hazard, hazard } from "./hazard.js";
 import { isSubmitting, isTurboVisiting, isWholePageLeftToFramework } from "./libraries.js";
 import { notePolling } from "./morph/adopt.js";
 import { baseOf } from "./morph/links.js";
 import { PageView, regionsOf } from "./page-view.js";
 import { Reader } from "./reader/state.js";
-import { fetchAgain, parse, recordingOf, setRecording } from "./response.js";
+import { fetchAgain, htmlOf, parse, recordingOf, setRecording, userOf } from "./response.js";
 import { replaceRotated } from "./rotation.js";
+import { SECOND_RENDER_MS } from "./safety/noise.js";
 import { renewTokens } from "./session.js";
 import { currentTrace, traceSetup } from "./trace.js";
 import type { Host, View } from "./view.js";
@@ -64,7 +66,7 @@ export class LivePage implements Host {
   #isConfirmed = true;
   /** True if the next response could not be shown. Its request alone can mark a message as read. */
   #isBlocked = false;
-  /** Set if the page has stayed after a refusal, for the sake of a draft. */
+  /** Set if the page has stayed after a refusal or a redirect, because the reader is using it. */
   #refusal: Hazard | undefined;
   /** Set if a refetch has rotated a token that only a reload can replace. */
   #oldToken: Hazard | undefined;
@@ -88,6 +90,7 @@ export class LivePage implements Host {
     // A sign-out must still remove the content.
     onWrite(() => {
       this.#isBlocked = false;
+      if (this.#refusal?.notice === "moved") this.#refetcher.signal("unsure");
     });
     this.step();
   }
@@ -154,6 +157,7 @@ export class LivePage implements Host {
   #watchReader(): void {
     const catchUp = () => {
       for (const view of this.#views()) view.catchUp();
+      this.#isBlocked &&= this.#view?.isBlocked ?? false;
       this.step();
     };
     let timer = 0;
@@ -315,7 +319,12 @@ export class LivePage implements Host {
     const request = new AbortController();
     this.#request = request;
     const [replaces] = refetcher.signalled;
-    const { response, text, isHtml, failure } = await fetchAgain(this.#url, request, replaces);
+    const { response, text, isHtml, failure, destination } = await fetchAgain(
+      this.#url,
+      request,
+      replaces,
+    );
+    const userThere = destination?.ok && userOf(parse(await htmlOf(destination)));
     this.#advance();
     if (request.signal.aborted || isTurboVisiting() || !this.#view)
       return refetcher.finish("cancelled");
@@ -328,6 +337,11 @@ export class LivePage implements Host {
       return this.#open("");
     }
     if (failure) return refetcher.fail(failure);
+    if (userThere && userThere === userOf(this.#view.base) && isPageUsed()) {
+      const finding = `now redirects to ${destination?.url}`;
+      this.#refusal = { ...hazard("refused", document.body, finding), notice: "moved" };
+      return refetcher.finish("changed");
+    }
     if (!next || this.#view.isSignedOut(next)) {
       if (next) this.#showRefusal(hazard("user", document.body, "is now for another user"));
       else if (!ok) this.#showRefusal(hazard("refused", document.body, "is no longer served"));
@@ -338,6 +352,7 @@ export class LivePage implements Host {
     const mayRebase =
       !this.#isConfirmed && !this.#view.hazards.length && !this.#fragments.all.length;
     this.#isConfirmed = true;
+    this.#refusal = undefined;
     this.noteRefetch(reason);
     const rotated = response.headers.get("Tidings-Rotated");
     if (rotated) this.#oldToken = replaceRotated(rotated, this.#view.base, next) ?? this.#oldToken;
@@ -348,10 +363,28 @@ export class LivePage implements Host {
     this.#isBlocked = this.#view.isBlocked;
     this.#setRecording(id ?? "");
     refetcher.follow(id ? [id] : [], isChanged);
+    if (this.#view.doubtful) void this.#renderAgain(this.#view, next, !rotated);
     if (!id) {
       console.warn(`Tidings: the response from ${this.#url} has no recording; polling for one`);
       refetcher.signal("expired");
     }
+  }
+
+  /** Finds out whether the scripts of `next` differ in every response, if `mayRepeat`. */
+  async #renderAgain(view: PageView, next: Element, mayRepeat: boolean): Promise<void> {
+    const refetcher = this.#refetcher;
+    const isCurrent = () =>
+      view === this.#view && view.doubtful === next && !refetcher.signalled.length;
+    await sleep(SECOND_RENDER_MS);
+    if (!isCurrent()) return;
+    const later =
+      mayRepeat && refetcher.isConfirmedLive
+        ? await fetchAgain(this.#url, new AbortController(), undefined).catch(() => undefined)
+        : undefined;
+    if (!isCurrent()) return;
+    if (later?.isHtml) this.noteRefetch("unsure");
+    view.judgeScripts(next, later?.isHtml ? parse(later.text) : undefined);
+    this.step();
   }
 
   /** Removes the content, and lets the browser show what the URL has now, unless text is unsaved. */

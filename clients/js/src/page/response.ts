@@ -17,6 +17,8 @@ export interface Fetched {
   isHtml: boolean;
   /** Set if the request should be repeated later. */
   failure: Reply | undefined;
+  /** Where a redirect leads, if that is on this origin. */
+  destination: Response | undefined;
 }
 
 export async function fetchAgain(
@@ -33,8 +35,15 @@ export async function fetchAgain(
   const { response, text } = await fetchWhole(url, { ...options, redirect: "manual" });
   const reply = replyOf(response);
   const isHtml = response.ok && /html/i.test(response.headers.get("Content-Type") ?? "");
-  const isTemporary = verdictOf(reply) === "retried" || (await isFromProxy(response, options));
-  return { response, text, isHtml, failure: isTemporary ? reply : undefined };
+  // A redirect's headers are hidden, so its destination decides. Another origin is a sign-in.
+  const isRedirect = response.type === "opaqueredirect";
+  const destination =
+    isRedirect && hasRecorderHeaders()
+      ? await fetch(response.url, { ...options, mode: "same-origin" }).catch(() => undefined)
+      : undefined;
+  const isTemporary =
+    verdictOf(reply) === "retried" || isFromProxy(isRedirect ? destination : response);
+  return { response, text, isHtml, destination, failure: isTemporary ? reply : undefined };
 }
 
 /**
@@ -65,13 +74,9 @@ export function hasRecorderHeaders(): boolean {
 }
 
 /** True if the response is known not to be the application's, as during a deploy. */
-async function isFromProxy(response: Response, options: RequestInit): Promise<boolean> {
-  if (!hasRecorderHeaders()) return false;
-  const isUnmarked = ({ headers }: Response) =>
-    !headers.has("Tidings-Recorder") && !headers.has("Tidings-Recording");
-  if (response.type !== "opaqueredirect") return isUnmarked(response);
-  // A redirect's headers are hidden, so its destination decides. Another origin is a sign-in.
-  return fetch(response.url, { ...options, mode: "same-origin" }).then(isUnmarked, () => false);
+function isFromProxy(response: Response | undefined): boolean {
+  if (!response || !hasRecorderHeaders()) return false;
+  return !response.headers.has("Tidings-Recorder") && !response.headers.has("Tidings-Recording");
 }
 
 /** Reads the HTML of a response. The nonces that it declares become those of this document. */

@@ -9,7 +9,7 @@
 
 import { crc32 } from "../refetch/crc32.js";
 import { selectAll, textOf } from "../refetch/dom.js";
-import { type Hazard, hazard } from "../refetch/status/hazard.js";
+import { type Hazard, hazard } from "./hazard.js";
 import { acceptState } from "./reader/input.js";
 
 /** Hexadecimal or URL-safe Base64, and plain Base64. Recorders report no shorter value. */

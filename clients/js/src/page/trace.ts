@@ -7,6 +7,7 @@
 
 import { TRACE } from "../refetch/dom.js";
 import type { SentRequest } from "./data/requests.js";
+import type { StoredInput } from "./forms/stored.js";
 
 /** Holds a copy of `<html>` from the end of parsing. Loaders without a trace provide it too. */
 export const COPY = Symbol.for("tidings.copy");
@@ -45,6 +46,12 @@ export interface Trace {
   batches?: Batch[];
   /** The nodes from which the copy was made, in tree order. */
   nodes?: Node[];
+  /** The stack of the first query with each argument. Set only in development. */
+  stacks?: Map<string, string | undefined>;
+  /** True if the loader runs early enough to enter the reader's fields again after a reload. */
+  restoresInput?: boolean;
+  /** What it has entered. */
+  input?: StoredInput | undefined;
 }
 
 export function currentTrace(): Trace | undefined {

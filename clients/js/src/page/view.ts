@@ -9,10 +9,13 @@
  * What is left is a *hazard*, for which `page.ts` reloads the page or shows the notice.
  */
 
-import { childrenOf, dispatch, isContent } from "../refetch/dom.js";
+import { childrenOf, isContent } from "../refetch/dom.js";
+import { guardUpdate } from "../refetch/pointer/guard.js";
+import { findDraft } from "../refetch/reader/input.js";
 import { disregard } from "../refetch/reader/use.js";
 import type { Reason } from "../refetch/scheduler.js";
-import type { Cause, Hazard } from "../refetch/status/hazard.js";
+import { Editing } from "./forms/editing.js";
+import type { Cause, Hazard } from "./hazard.js";
 import {
   announceElements,
   idiomorphCallbacks,
@@ -20,19 +23,25 @@ import {
   turboAllowsMorph,
 } from "./libraries.js";
 import { apply, hasEffect } from "./morph/apply.js";
-import { diff, flatten } from "./morph/diff.js";
+import { type Change, diff, flatten } from "./morph/diff.js";
 import { createDigest } from "./morph/digest.js";
 import { baseOf } from "./morph/links.js";
 import { adoptMoves } from "./morph/moves.js";
+import { findUnchanged } from "./morph/unchanged.js";
 import { Edits } from "./reader/edits.js";
+import { keepScroll } from "./reader/scroll.js";
 import type { Reader } from "./reader/state.js";
+import { recipeFor } from "./safety/recipe.js";
 import { Review } from "./safety/review.js";
 import { Setup } from "./safety/setup.js";
 import { verifySetup, watchBoxes } from "./safety/verify.js";
 import { beginRound, currentTrace } from "./trace.js";
+import { announce, hasOwnDifference, mark, type Updated } from "./updated.js";
 
 /** The reader can end these, for example by undoing an edit or clearing a filter. */
 const TEMPORARY_CAUSES: Cause[] = ["edited", "in-use", "list", "modified"];
+/** A listener to `tidings:updated` ends these. */
+const SETUP_CAUSES: Cause[] = ["setup", "modified"];
 
 export interface Region {
   base: Element;
@@ -72,6 +81,8 @@ export class View {
   #waiting: Rendering | undefined;
   #held: Hazard[] = [];
   #isBlocked = false;
+  /** True if the reader was editing a form when `#held` was judged. */
+  #wasEditing = false;
   /** What an update has left wrong. Only a reload repairs it. */
   #damage: Hazard | undefined;
 
@@ -83,50 +94,61 @@ export class View {
     return this.#damage ? [this.#damage, ...this.#held] : this.#held;
   }
 
-  /** True if only a reload can show anything of a further response. */
+  /** True if only a reload can show anything of a further response, even a conflict. */
   get isBlocked(): boolean {
-    return this.#isBlocked;
+    return this.#isBlocked && !this.#wasEditing;
   }
 
   /** Returns true if the content differs from that of the previous response. */
   show(rendering: Rendering): boolean {
     const previous = this.#waiting;
-    const isApplied = this.#update(rendering);
+    const updated = this.#update(rendering);
     const digest = createDigest();
     const contentOf = (own?: Rendering) => own?.regions.map(({ next }) => digest(next)).join();
     const isChanged =
-      isApplied ||
+      updated !== undefined ||
       Boolean(rendering.hasNewTitle) ||
       contentOf(previous) !== contentOf(this.#waiting);
-    if (isChanged) this.#announce();
+    if (isChanged) this.#announce(updated);
     return isChanged;
   }
 
-  /** Applies the held changes that have become safe. Returns false if there are none. */
+  /**
+   * Applies the held changes that have become safe, and compares the forms that are now edited.
+   * Returns true if it has changed the page.
+   */
   catchUp(): boolean {
     const canEnd = ({ cause }: Hazard) => TEMPORARY_CAUSES.includes(cause);
-    const isApplied =
-      this.#waiting !== undefined && this.#held.some(canEnd) && this.#update(this.#waiting);
-    if (isApplied) this.#announce();
-    return isApplied;
+    const mayDiffer = () => this.#held.some(canEnd) || this.#wasEditing || findDraft();
+    const updated = this.#waiting && mayDiffer() && this.#update(this.#waiting);
+    if (updated) this.#announce(updated);
+    return Boolean(updated);
   }
 
-  #announce(): void {
-    const detail = { isPostponed: this.#waiting !== undefined };
-    disregard(() => dispatch(document, "tidings:updated", detail));
+  #announce(updated: Updated | undefined): void {
+    announce(this.#waiting !== undefined, updated);
   }
 
-  /** Returns true if it has changed the page. */
-  #update(rendering: Rendering): boolean {
-    const trace = currentTrace();
-    if (trace?.isTouched) for (const { base, next } of rendering.regions) adoptMoves(base, next);
+  /** The reader can have typed more since the notice appeared, so this compares again. */
+  #merge(form: Element): void {
+    if (!this.#waiting) return;
+    const changed = this.#compare(this.#waiting).editing.merge(form);
+    const rest = this.#update(this.#waiting) ?? { added: [], changed: [] };
+    mark(changed);
+    this.#announce({ added: rest.added, changed: [...changed, ...rest.changed] });
+    this.#host.step();
+  }
+
+  #compare(rendering: Rendering): { changes: Change[]; edits: Edits; editing: Editing } {
+    if (currentTrace()?.isTouched)
+      for (const { base, next } of rendering.regions) adoptMoves(base, next);
     const edits = new Edits(
       rendering.regions.map((region) => region.next),
       this.#host.reader,
     );
     const callbacks = idiomorphCallbacks();
     const options = {
-      digest: createDigest(),
+      digest: createDigest({ byNode: findUnchanged(rendering.regions) }),
       isKept: (live: Element, next: Element) =>
         isLeftToFramework(live) ||
         !turboAllowsMorph(live, next) ||
@@ -135,41 +157,69 @@ export class View {
         edits.isSame(live, next, isCertain) && !wouldEmptyComponent(live, next),
     };
     const changes = rendering.regions.flatMap(({ base, next }) => diff(base, next, options) ?? []);
+    const bases = rendering.regions.map((region) => region.base);
+    return { changes, edits, editing: new Editing(bases, changes, edits, this.#host.reader) };
+  }
+
+  /** Returns undefined unless it has changed the page. */
+  #update(rendering: Rendering): Updated | undefined {
+    const trace = currentTrace();
+    const { changes, edits, editing } = this.#compare(rendering);
     const review = new Review(edits, trace && isSetupChecked() ? new Setup(trace) : undefined);
     for (const change of changes) review.add(change, rendering.hazard);
     // The page's scripts may do the setup by themselves. Try that only if a reload can follow.
     const mayTry = review.needs.length > 0 && !review.held.size && this.#host.canReload();
     if (!mayTry) review.holdWhatNeedsSetup();
-    this.#held = [...review.held.values(), ...(rendering.hazard ? [rendering.hazard] : [])];
+    const hazards = [...review.held.values(), ...(rendering.hazard ? [rendering.hazard] : [])];
+    const needsSetup = mayTry || hazards.some(({ cause }) => SETUP_CAUSES.includes(cause));
+    const recipe = needsSetup && trace && isSetupChecked() ? recipeFor(changes, trace) : undefined;
+    const explained = hazards.map((hazard) => ({ ...hazard, recipe }));
+    this.#held = editing.judge(explained, (form) => this.#merge(form));
+    this.#wasEditing = editing.forms.length > 0;
     this.#waiting = review.held.size ? rendering : undefined;
     const needsReload = (hazard?: Hazard) => hazard && !TEMPORARY_CAUSES.includes(hazard.cause);
     const blocked = changes.filter((change) => needsReload(review.held.get(change)));
-    this.#isBlocked = blocked.length === rendering.regions.length;
+    this.#isBlocked = blocked.length > 0 && blocked.length === rendering.regions.length;
 
     const held = new Set(review.held.keys());
     const applied = changes.filter((change) => hasEffect(change, held));
-    if (!applied.length) return false;
+    if (!applied.length) return undefined;
     const regions = applied.map((change) => change.live as Element);
     const findResizedBox = watchBoxes(applied.flatMap(flatten));
-    beginRound();
-    disregard(() => {
-      const added: Element[] = [];
-      const updated: Element[] = [];
-      const onChange = (element: Element, isNew: boolean) =>
-        (isNew ? added : updated).push(element);
-      for (const change of applied) apply(change, { held, onChange, callbacks });
-      edits.finish(updated);
-      announceElements(regions, added, updated);
-    });
+    const updated = applyAll(applied, held, edits);
     if (isSetupChecked()) this.#damage ??= findResizedBox();
     if (review.needs.length) {
       verifySetup(review.needs, regions, mayTry).then((unmet) => {
-        this.#damage ??= unmet;
+        this.#damage ??= unmet && { ...unmet, recipe };
         this.#host.step();
       });
     }
-    return true;
+    return updated;
   }
+}
+
+function applyAll(regions: Change[], held: Set<Change>, edits: Edits): Updated {
+  const parts = regions.flatMap(flatten);
+  const livesOf = (changes: Change[]) => changes.flatMap(({ live }) => live ?? []);
+  const different = new Set(livesOf(parts.filter(hasOwnDifference)));
+  const rearranged = new Set(livesOf(parts.filter((part) => part.isRearranged)));
+  const added: Element[] = [];
+  const visited: Element[] = [];
+  const onChange = (element: Element, isNew: boolean) => (isNew ? added : visited).push(element);
+  const endGuard = guardUpdate();
+  const restoreScroll = keepScroll(livesOf(parts));
+  beginRound();
+  disregard(() => {
+    for (const change of regions)
+      apply(change, { held, onChange, callbacks: idiomorphCallbacks() });
+    edits.finish(visited);
+    announceElements(livesOf(regions), added, visited);
+  });
+  mark([...added, ...visited.filter((element) => different.has(element))]);
+  // The page's own setup follows in this task, and can change heights too.
+  queueMicrotask(restoreScroll);
+  endGuard();
+  return { added, changed: visited.filter((own) => different.has(own) || rearranged.has(own)) };
 }
 
 /**

@@ -13,13 +13,15 @@
 
 import { Follower } from "./follower.js";
 import { UNAVAILABLE } from "./headers.js";
-import { QUIET_MAX_MS, RENDER_MS, sleep, TICK_MS } from "./quiet.js";
+import { guardRefresh, isAiming, watchPointer } from "./pointer/guard.js";
+import { FOLLOW_UP_MS, QUIET_MAX_MS, RENDER_MS, sleep, TICK_MS } from "./quiet.js";
 import type { Draft } from "./reader/draft.js";
 import { findDraftOrDialog, isActing, watchForLoss } from "./reader/input.js";
 import { forgetIdleActions } from "./reader/use.js";
 import { type Outcome, type Reason, Scheduler } from "./scheduler.js";
 import { type Mode, sharedSocket } from "./socket.js";
 import { type Cause, type Hazard, hazard } from "./status/hazard.js";
+import { showIgnored } from "./status/notice.js";
 import { offerTexts, report, watchConnection } from "./status/status.js";
 import { commonMode, type Report, type Subscription } from "./subscription.js";
 import { takeTurn } from "./turns.js";
@@ -113,6 +115,7 @@ export class Refetcher {
   follow(ids: string[], isChanged = true): void {
     document.addEventListener("visibilitychange", this.step);
     watchConnection(this.#url);
+    watchPointer(showIgnored);
     this.#isStopped = false;
     this.#unrecordedCount = this.#end && !ids.length ? this.#unrecordedCount + 1 : 0;
     this.#noteCached(ids);
@@ -308,6 +311,10 @@ export class Refetcher {
     this.#busySince ??= now;
     const waitedMs = now - this.#busySince;
     const waitsForDrafts = this.#frontEnd.waitsForDrafts?.();
+    if (waitsForDrafts !== false && waitedMs < QUIET_MAX_MS && isAiming()) {
+      this.#reportOutcome("declined");
+      return POLL_MS;
+    }
     if (!this.#frontEnd.isBusy?.(waitedMs) && !(waitsForDrafts && isActing())) return 0;
     if (waitedMs < QUIET_MAX_MS) return TICK_MS;
     this.#reportOutcome("declined");
@@ -325,10 +332,14 @@ export class Refetcher {
   #begin(endTurn?: () => void): Reason {
     const takeLostTexts = this.#frontEnd.waitsForDrafts && watchForLoss();
     if (takeLostTexts) forgetIdleActions();
+    // The page's script guards its own updates, whose moment it knows.
+    const isMorphed = !this.#frontEnd.waitsForDrafts && endTurn !== undefined;
+    const endGuard = isMorphed ? undefined : guardRefresh();
     this.#busySince = undefined;
     this.#timer = setTimeout(() => this.fail(), REFETCH_TIMEOUT_MS);
     this.#end = () => {
       endTurn?.();
+      if (endGuard) setTimeout(endGuard, FOLLOW_UP_MS);
       if (takeLostTexts) setTimeout(() => offerTexts(takeLostTexts()), RENDER_MS);
     };
     return this.#scheduler.start();

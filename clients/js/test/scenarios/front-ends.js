@@ -16,7 +16,7 @@ const MAIN = '<script src="/main.js" defer></script>';
 const page = (file) => bundled(`scenarios/pages/${file}`);
 
 /** The same page as `pages/view.jsx`. */
-function view({ title, notes, comments, isLocked }) {
+function view({ title, notes, comments, isLocked, rows = [] }) {
   const forms = `
     <form id="edit" method="post" action="/save">
       <input name="title" aria-label="Title" value="${title}">
@@ -27,6 +27,7 @@ function view({ title, notes, comments, isLocked }) {
       <textarea name="comment" aria-label="Comment"></textarea><button>Send</button>
     </form>`;
   return `<h1>${title}</h1>
+    <ol>${rows.map((row) => `<li><button>Delete</button>${row}</li>`).join("")}</ol>
     <ul id="comments">${comments.map((comment) => `<li>${comment}</li>`).join("")}</ul>
     <button id="like">Like</button>${isLocked ? "" : forms}`;
 }

@@ -258,3 +258,44 @@ scenario(
     appliesTo: ({ morphs, onlyReloads }) => morphs || onlyReloads,
   },
 );
+
+// The pointer
+
+scenario(
+  "a click on a row that has moved under the pointer is ignored",
+  async ({ app, tab, page }) => {
+    app.change({ title: "Two rows", rows: ["Tea", "Jam"] });
+    await tab.shows({ ...LIVE, heading: "Two rows" });
+    await page.getByRole("button", { name: "Delete" }).first().hover();
+    await tab.elapse(3000, 3000);
+    app.change({ title: "New title", rows: ["Milk", "Tea", "Jam"] });
+    await tab.shows({ ...LIVE, ...NEW });
+    await tab.elapse(2000);
+    await tab.pauseClock();
+    await page.evaluate(() => {
+      globalThis.clicked = [];
+      document.onclick = ({ target }) => clicked.push(target.nextSibling.data);
+    });
+    for (const expected of [[], ["Milk"]]) {
+      await page.mouse.down();
+      await page.mouse.up();
+      assert.deepEqual(await page.evaluate(() => clicked), expected);
+    }
+    await tab.shows({ hasNotice: true });
+  },
+);
+
+scenario(
+  "a refetch waits for a pressed button, but not for ever",
+  async ({ app, tab, page, frontEnd }) => {
+    await page.getByRole("heading").hover();
+    await tab.pauseClock();
+    await page.mouse.down();
+    const requests = app.count(frontEnd.dataPath);
+    app.change();
+    await until(() => app.tidings.hasReport("declined"));
+    assert.equal(requests(), 0);
+    await tab.shows(NEW);
+  },
+  { appliesTo: (frontEnd) => frontEnd.morphs },
+);

@@ -37,6 +37,11 @@ export function librarySource(name) {
   return readFileSync(new URL(`../../node_modules/${LIBRARIES[name]}`, import.meta.url), "utf8");
 }
 
+/** The markup in `<main>`, without the marks that an update sets for a moment. */
+export async function mainMarkup(page) {
+  return (await page.innerHTML("main")).replaceAll(' data-tidings-changed=""', "");
+}
+
 async function listen(handler) {
   const server = createServer(handler).listen(0, "127.0.0.1");
   await once(server, "listening");

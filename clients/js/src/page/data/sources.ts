@@ -8,11 +8,12 @@
  *     so          the page has a hazard, until it is reloaded or its script requests that path again
  */
 
-import { dispatch } from "../../refetch/dom.js";
-import { disregard, pauseMs } from "../../refetch/reader/use.js";
+import { guardUpdate } from "../../refetch/pointer/guard.js";
+import { pauseMs } from "../../refetch/reader/use.js";
 import { observeRequests } from "../../refetch/requests.js";
-import { type Hazard, hazard } from "../../refetch/status/hazard.js";
+import { type Hazard, hazard } from "../hazard.js";
 import { beginRound, currentTrace, SETUP_MS } from "../trace.js";
+import { announce } from "../updated.js";
 import type { Host } from "../view.js";
 import type { SentRequest } from "./requests.js";
 import { findRegionShowing } from "./shown.js";
@@ -114,7 +115,8 @@ export class DataSources {
 
   #announce(): void {
     beginRound();
-    disregard(() => dispatch(document, "tidings:updated", { isPostponed: false }));
+    setTimeout(guardUpdate(), SETUP_MS);
+    announce(false);
   }
 
   #remove(isGone: (entry: Entry) => boolean): void {

@@ -3,7 +3,7 @@
 import { childrenOf, isContent } from "../../refetch/dom.js";
 import { Refetcher } from "../../refetch/refetcher.js";
 import type { Reason } from "../../refetch/scheduler.js";
-import { hazard } from "../../refetch/status/hazard.js";
+import { hazard } from "../hazard.js";
 import { diff } from "../morph/diff.js";
 import { createDigest } from "../morph/digest.js";
 import { createSlot, fillers, isDisplaced, liveOf, unlink } from "../morph/links.js";

@@ -11,19 +11,28 @@ const NAMED_TIME = /((?:application|queue|render|request|server)_?time\W{1,4})[\
 /** Some applications end the name of each form with random digits, against autofill. */
 const RANDOM_SUFFIX = /-[\da-f]{8,}$/;
 
+/** Marks what an update has just changed. */
+export const CHANGED = "data-tidings-changed";
+/** htmx puts the last on each of its elements. */
+const IGNORED_ATTRIBUTES = [CHANGED, "nonce", "data-htmx-powered"];
+
 export type Digest = (node: Node) => number;
 
 /**
  * Returns a function that gives equal numbers to equal subtrees. It remembers each node as it first
- * saw it.
+ * saw it. `codeOf` gives the content of a script, and `byNode` has the numbers known already.
  */
-export function createDigest(): Digest {
-  const byNode = new Map<Node, number>();
+export function createDigest({
+  codeOf = stableCode,
+  byNode = new Map<Node, number>(),
+} = {}): Digest {
   const byText = new Map<string, number>();
   const digest: Digest = (node) => {
     const known = byNode.get(node);
     if (known !== undefined) return known;
-    const text = isElement(node) ? describe(node, digest) : `${node.nodeType}${node.nodeValue}`;
+    const text = isElement(node)
+      ? describe(node, digest, codeOf)
+      : `${node.nodeType}${node.nodeValue}`;
     const number = byText.get(text) ?? byText.size;
     byText.set(text, number);
     byNode.set(node, number);
@@ -33,11 +42,11 @@ export function createDigest(): Digest {
 }
 
 /** Parsed markup has no NUL, so that can separate the parts. */
-function describe(element: Element, digest: Digest): string {
+function describe(element: Element, digest: Digest, codeOf: typeof stableCode): string {
   const tag = element.localName;
   let text = tag;
   for (const name of attributeNames(element)) text += `\0${name}=${stableValue(element, name)}`;
-  if (tag === "script") return `${text}\0${stableCode(element)}`;
+  if (tag === "script") return `${text}\0${codeOf(element)}`;
   const parent = element instanceof HTMLTemplateElement ? element.content : element;
   for (let child = parent.firstChild; child && tag !== "noscript"; child = child.nextSibling) {
     text += child.nodeType === Node.TEXT_NODE ? `\0 ${child.nodeValue}` : `\0${digest(child)}`;
@@ -45,11 +54,10 @@ function describe(element: Element, digest: Digest): string {
   return text;
 }
 
-/** Omits the nonce, and the mark that htmx puts on each of its elements. */
 export function attributeNames(element: Element): string[] {
   if (!element.hasAttributes()) return [];
   const names = element.getAttributeNames();
-  return names.filter((name) => name !== "nonce" && name !== "data-htmx-powered").sort();
+  return names.filter((name) => !IGNORED_ATTRIBUTES.includes(name)).sort();
 }
 
 /** Returns an attribute's value without the parts that differ in every response. */

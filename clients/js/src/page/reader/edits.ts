@@ -1,15 +1,13 @@
 /**
  * Protects what has been entered during one update.
  *
- * An edited unit is not updated at all: a new hidden `lock_version` under the old text would
- * overwrite a colleague's edit. It is updated again once the edits are undone or saved, or the
- * server renders the same values.
- *
- * A list with bulk actions is a form too. So a form whose edits are only choices is updated for as
- * long as that leaves its fields alone, apart from the checkboxes of rows that come and go.
+ * An edited unit is updated only if that leaves its fields alone, apart from the checkboxes of rows
+ * that come and go: a new hidden `lock_version` under the old text would overwrite a colleague's
+ * edit. Otherwise it waits until the edits are merged, undone or saved, or the server renders the
+ * same values.
  */
 
-import { KEPT, selectAll, selectWithin, textOf } from "../../refetch/dom.js";
+import { FIELDS, KEPT, selectAll, selectWithin, textOf } from "../../refetch/dom.js";
 import {
   CHOICES,
   CONTROLS,
@@ -27,12 +25,17 @@ import { keyOf, shapeOf } from "../morph/pairing.js";
 import { acceptState, changedElements, draftIn, isChanged, isSaved } from "./input.js";
 import type { Reader } from "./state.js";
 
+/** As in a list with "accept" and "reject" in each row. */
+const ROW_RADIOS = "tr [type=radio]:not([checked])";
+
 export class Edits {
   #changed = new Set(changedElements());
   /** The unsaved controls of each edited unit. */
   #units = new Map<Element, Element[]>();
   /** The edited units and changed ticks of each row. */
   #rows = new Map<Node, Element[]>();
+  /** The controls whose value a script has set. */
+  #presets = new Set<Element>();
   #chosen: HTMLInputElement[] = [];
   /** Controls that show a saved value, and their defaults. */
   #saved = new Map<Element, string>();
@@ -47,8 +50,10 @@ export class Edits {
     const ticks = this.#changed.size ? nexts.flatMap((next) => selectAll(next, ROW_TICKS)) : [];
     this.#offered = new Set(ticks.map(keyOf));
     for (const control of this.#changed) {
-      // A component gives its own field a value, but no default.
-      if (!baseOf(control) && reader.isPreset(control)) continue;
+      if (reader.isPreset(control)) {
+        this.#presets.add(control);
+        continue;
+      }
       const unit = unitOf(control);
       if (isSaved(control)) this.#saved.set(control, defaultOf(control));
       else append(this.#units, unit, control);
@@ -64,6 +69,28 @@ export class Edits {
     }
   }
 
+  /** The unsaved controls and widgets of `unit`, unless the response has those values too. */
+  editedIn(unit: Element): Element[] {
+    return this.#rendered.has(unit) ? [] : (this.#units.get(unit) ?? []);
+  }
+
+  /** The forms in which the reader is editing a record, rather than filtering or selecting rows. */
+  get forms(): Element[] {
+    const isEdit = (control: Element) =>
+      !control.matches(`:is(li, tr) ${ROW_TICKS}, ${ROW_RADIOS}`);
+    return [...this.#units.keys()].filter(
+      (unit) =>
+        unit.matches("form:not([method=get i])") &&
+        draftIn(unit) &&
+        this.editedIn(unit).some(isEdit),
+    );
+  }
+
+  /** True if the server has a new value for a control whose value a script has set. */
+  overrulesScript(live: Element, base: Element, next: Element): boolean {
+    return this.#presets.has(live) && ![defaultOf(base), stateOf(live)].includes(defaultOf(next));
+  }
+
   /** True if `live` is an edited unit or one of its controls, and the update could harm an edit. */
   isHeld(live: Element, base: Element, next: Element): boolean {
     if (!live.matches(`form, ${CONTROLS}`) && !this.#changed.has(live)) return false;
@@ -75,7 +102,7 @@ export class Edits {
       const isRendered = (edited: Element) =>
         edited.matches(CONTROLS) && rendered.has(entryOf(edited));
       if (changed.every(isRendered)) this.#rendered.add(unit);
-      const isSafe = this.#rendered.has(unit) || sparesChoices(changed, unitOf(base), unitOf(next));
+      const isSafe = this.#rendered.has(unit) || sparesFields(changed, unitOf(base), unitOf(next));
       this.#held.set(unit, !isSafe);
     }
     return this.#held.get(unit) === true;
@@ -123,12 +150,15 @@ export class Edits {
   }
 }
 
-/** True if a form's edits are only choices or kept controls, and its other fields stay the same. */
-function sparesChoices(changed: Element[], base: Element, next: Element): boolean {
-  const isChoice = (control: Element) => control.matches(CHOICES) || control.closest(KEPT);
-  if (!next.matches("form") || !changed.every(isChoice)) return false;
+/** True if a form's edits are in native or kept controls, and its fields stay the same. */
+function sparesFields(changed: Element[], base: Element, next: Element): boolean {
+  // An editor can take its text from any element of the form.
+  const isNative = (control: Element) =>
+    control.matches(CHOICES) || baseOf(control)?.matches(FIELDS) || control.closest(KEPT);
+  if (!next.matches("form") || !changed.every(isNative)) return false;
   const isField = (control: Element) =>
-    !control.matches(`${ROW_TICKS}, [type=submit], [type=button]`) && !control.closest(KEPT);
+    !control.matches(`${ROW_TICKS}, ${ROW_RADIOS}, [type=submit], [type=button]`) &&
+    !control.closest(KEPT);
   const digest = createDigest();
   const fieldsOf = (form: Element) =>
     [form.cloneNode(), ...controlsOf(form).filter(isField)].map(digest).join();

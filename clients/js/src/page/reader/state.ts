@@ -31,12 +31,12 @@ export class Reader {
   }
 
   get hasUnsavedValues(): boolean {
-    return this.#unsaved().some((control) => !control.closest(OFF));
+    return this.unsaved().some((control) => !control.closest(OFF));
   }
 
   /** The forms and controls with text that is not saved. */
   get drafts(): Element[] {
-    return this.#unsaved()
+    return this.unsaved()
       .filter((control) => !control.matches(CHOICES))
       .map(unitOf);
   }
@@ -55,7 +55,8 @@ export class Reader {
     return !isEntered(control) && this.#presets.get(control) === stateOf(control);
   }
 
-  #unsaved(): Element[] {
+  /** The controls, widgets and forms whose state a reload would lose. */
+  unsaved(): Element[] {
     // A script fills in a dialog's form when it opens.
     const isCancelled = (control: Element) =>
       !isEntered(control) && isClosed(dialogAmong(ancestorsOf(control)));

@@ -12,7 +12,7 @@ import {
   selectWithin,
 } from "../../refetch/dom.js";
 import { CONTROLS, ROW_TICKS } from "../../refetch/reader/controls.js";
-import { type Hazard, hazard } from "../../refetch/status/hazard.js";
+import { type Hazard, hazard } from "../hazard.js";
 import { needsReset, rowsAmong } from "../morph/apply.js";
 import { type Change, flatten, insertedBy, isEditedText, isResized } from "../morph/diff.js";
 import { changedAttributes } from "../morph/digest.js";
@@ -184,7 +184,7 @@ export function hasModifiedChildren(base: Element, live: Element): boolean {
   return bases.length !== lives.length || !bases.every(isIntact);
 }
 
-function hasForeignNeighbour(live: Element): boolean {
+export function hasForeignNeighbour(live: Element): boolean {
   const neighbours = [live.previousElementSibling, live.nextElementSibling];
   return neighbours.some((neighbour) => neighbour && !baseOf(neighbour));
 }

@@ -1,13 +1,14 @@
 /** Finds the differences between two responses that only a page load can bring into effect. */
 
 import { KEPT, selectAll } from "../../refetch/dom.js";
-import { type Hazard, hazard } from "../../refetch/status/hazard.js";
+import { type Hazard, hazard } from "../hazard.js";
 import { stableCode } from "../morph/digest.js";
 
 const CLOCK_SKEW_S = 30;
 const ASSETS = "script[src], link[rel~=stylesheet]";
 /** Data for search engines and for the browser's prefetching, which no script reads. */
 const UNREAD = '[type="application/ld+json"], [type=speculationrules]';
+const WITHOUT_DATA = "meta[name=tidings-scripts i][content=ignore i]";
 
 export function findNewAsset(bases: Element[], nexts: Element[]): Hazard | undefined {
   const urlOf = (asset: Element) => asset.getAttribute("src") ?? asset.getAttribute("href") ?? "";
@@ -44,7 +45,8 @@ export function findNewScript(
 }
 
 export function isInlineScript(script: Element): boolean {
-  return !script.matches(`[src], ${UNREAD}`) && !script.closest(KEPT);
+  if (script.matches(`[src], ${UNREAD}`) || script.closest(KEPT)) return false;
+  return !selectAll(document.head, WITHOUT_DATA).length;
 }
 
 export function scriptHazard(script: Element): Hazard {

@@ -6,7 +6,7 @@
  */
 
 import { ancestorsOf, isElement, selectWithin } from "../../refetch/dom.js";
-import { type Hazard, hazard } from "../../refetch/status/hazard.js";
+import { type Hazard, hazard } from "../hazard.js";
 import { frameworkOf } from "../libraries.js";
 import { outdatedNodes } from "../morph/apply.js";
 import { type Change, insertedBy } from "../morph/diff.js";
@@ -95,6 +95,9 @@ export class Review {
   #findUse(change: Change, live: Element): Hazard | undefined {
     if (this.#edits.isHeld(live, change.base, change.next)) {
       return hazard("edited", live, "has changed, and is edited");
+    }
+    if (this.#edits.overrulesScript(live, change.base, change.next)) {
+      return hazard("modified", live, "has a new value, which a script has also set");
     }
     const leaving = outdatedNodes(change, live).filter(isElement);
     const edited = leaving.find((element) => this.#edits.isNeeded(element));

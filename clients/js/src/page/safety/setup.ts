@@ -10,7 +10,7 @@
  */
 
 import { ancestorsOf, FIELDS, isElement, selectAll, selectWithin } from "../../refetch/dom.js";
-import { type Cause, type Hazard, hazard } from "../../refetch/status/hazard.js";
+import { type Cause, type Hazard, hazard } from "../hazard.js";
 import { hasGlobalHtmx, isObservedByLibrary, isProcessedByHtmx } from "../libraries.js";
 import { type Change, insertedBy, isEditedText } from "../morph/diff.js";
 import { attributeNames, changedAttributes } from "../morph/digest.js";
@@ -33,9 +33,12 @@ export interface Need {
   isMet: () => boolean;
   /** True if a library is expected to meet it. The update is then made, and verified afterwards. */
   isLeftToLibrary?: boolean;
+  /** The selector of new elements, and the argument with which a script has looked for them. */
+  source?: [selector: string, argument: string];
 }
 
 interface Query {
+  argument: string;
   selector: string;
   roots: WeakMap<Node, number>;
   /** True if the script got only the first match. */
@@ -55,6 +58,7 @@ export class Setup {
     this.#round = trace.round;
     this.#queries = Object.entries(trace.queries).flatMap(([method, queries]) =>
       Array.from(queries, ([argument, roots]) => ({
+        argument,
         selector: selectorFor(method as QueryMethod, String(argument)),
         roots,
         isBroad: method === "getElementsByTagName",
@@ -109,7 +113,7 @@ export class Setup {
   }
 
   #afterQuery(
-    { selector, roots, isSingle, isBroad }: Query,
+    { argument, selector, roots, isSingle, isBroad }: Query,
     root: ParentNode,
     change: Change,
     added: Element[],
@@ -157,7 +161,7 @@ export class Setup {
       const enhanced = sample.filter((other) => this.#isEnhanced(other));
       return isListed(element) || 2 * enhanced.length >= sample.length;
     });
-    return lacking && need(lacking, "is new");
+    return lacking && { ...need(lacking, "is new"), source: [selector, argument] };
   }
 
   /** A listener can have kept the old value, and jQuery's `data` always does. */
@@ -185,7 +189,7 @@ export class Setup {
    */
   #likeOthers(added: Element[], live: Element): Need[] {
     const isPageWalked = this.#trace.queries.getElementsByTagName?.get("*")?.has(document);
-    return distinctLooks(added).flatMap((element) => {
+    return distinctLooks(added).flatMap((element): Need | [] => {
       if (setsItselfUp(element, added)) return this.#besideLibrary(element, live) ?? [];
       const names = element
         .getAttributeNames()
@@ -202,6 +206,7 @@ export class Setup {
       const earlier = new Set(alike());
       return {
         hazard: hazard("setup", element, "is new, and a script has set up the others like it"),
+        source: [lookOf(element), ""],
         isMet: () => alike().every((other) => earlier.has(other) || this.#isEnhanced(other)),
       };
     });

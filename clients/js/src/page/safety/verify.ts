@@ -1,7 +1,7 @@
 /** Checks after an update what cannot be known before it. A failure leads to a reload. */
 
 import { isElement, selectAll } from "../../refetch/dom.js";
-import { type Hazard, hazard } from "../../refetch/status/hazard.js";
+import { type Hazard, hazard } from "../hazard.js";
 import { requestSetup } from "../libraries.js";
 import type { Change } from "../morph/diff.js";
 import { baseOf } from "../morph/links.js";

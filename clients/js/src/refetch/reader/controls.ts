@@ -118,7 +118,7 @@ export function isDirty(field: Element): boolean {
   return state !== stateOf(copy);
 }
 
-function defaultOptions(select: HTMLSelectElement): (HTMLOptionElement | undefined)[] {
+export function defaultOptions(select: HTMLSelectElement): (HTMLOptionElement | undefined)[] {
   const options = [...select.options];
   const marked = options.filter((option) => option.defaultSelected);
   if (select.multiple) return marked;

@@ -85,9 +85,19 @@ export function watchInput(): void {
     ? ", :user-valid, :user-invalid"
     : "";
   for (const field of selectAll(document, `:is(input, select, textarea):is(:focus${used})`)) {
-    const form = isDirty(field) && formOf(ancestorsOf(field).filter(isElement));
-    if (form) draftOf(form).noteEdit(field, defaultOf(field));
+    if (isDirty(field)) noteUnobservedEdit(field);
   }
+}
+
+/** Takes the value of a field for the reader's, who has entered it before a reload. */
+export function noteRestored(field: Element): void {
+  entered.add(field);
+  noteUnobservedEdit(field);
+}
+
+function noteUnobservedEdit(field: Element): void {
+  const form = formOf(ancestorsOf(field).filter(isElement));
+  if (form) draftOf(form).noteEdit(field, defaultOf(field));
 }
 
 /** Includes those in closed dialogs. */

@@ -1,76 +1,168 @@
-/** The notice that offers the reader a reload, and any text that a refresh has removed. */
+/** The notice: it offers a reload, names a conflict, or has the text that a refresh has removed. */
 
-import { isElement, selectAll } from "../dom.js";
+import { childrenOf, isContent, isElement, selectAll } from "../dom.js";
 import { findDraft } from "../reader/input.js";
+import type { Conflict } from "./hazard.js";
+import { noticeTemplate, type TextName, translate, translationOf } from "./messages.js";
 import { reload } from "./reload.js";
 
-const MESSAGES = {
-  changed: "This page has changed.",
-  unsure: "This page may have changed.",
-  gone: "This page is gone, or your sign-in has changed.",
-};
-export type NoticeKind = keyof typeof MESSAGES;
+/** By precedence. */
+export const NOTICE_KINDS = ["gone", "moved", "conflict", "changed", "unsure"] as const;
 
-const DISMISS = "data-tidings-dismiss";
-/** One set of colours that stands out on light and dark pages. A CSP allows styles set by script. */
-const BOX_STYLE = `all: initial; position: fixed; z-index: 2147483647; inset: auto 0 16px;
-  margin: auto; width: fit-content; max-width: calc(100vw - 24px); box-sizing: border-box;
-  pointer-events: auto; display: flex;
-  align-items: center; gap: 4px; padding: 0 4px 0 16px; border-radius: 8px;
-  border: 1px solid #6b7280; background: #1f2937; color: #fff; box-shadow: 0 4px 16px #0005;
-  font: 14px/1.3 system-ui, sans-serif`;
-const BUTTON_STYLE = `all: revert; min-width: 44px; height: 44px; padding: 0 10px; border: 0;
-  background: none; cursor: pointer; font: inherit; flex: none`;
-const TEXT_STYLE = "all: revert; min-width: 0; margin: 8px; font: inherit";
-
-/** Replaces the notice, or removes it if it has no content. Dismissing it empties `texts`. */
-export function showNotice(kind: NoticeKind | undefined, texts: string[]): void {
-  for (const other of selectAll(document, "[data-tidings-notice]")) other.remove();
-  if (!kind && !texts.length) return;
-  const notice = document.createElement("div");
-  notice.setAttribute("role", "status");
-  notice.setAttribute("data-tidings-notice", "");
-  const [template] = selectAll<HTMLTemplateElement>(document, "template#tidings-notice");
-  const question = template?.dataset.confirm ?? "Reload, and discard what you have typed?";
-  const mayDiscard = () => !(findDraft() || texts.length) || confirm(question);
-  // A click must neither take the focus from the reader's field, nor close their dialog.
-  notice.onmousedown = ({ target }) => target instanceof HTMLTextAreaElement;
-  notice.onpointerdown = (event) => event.stopPropagation();
-  notice.onclick = ({ target }) => {
-    if (!isElement(target)) return;
-    if (target.closest(`[${DISMISS}]`)) {
-      texts.length = 0;
-      notice.remove();
-    } else if (target.closest("button") && mayDiscard()) {
-      reload();
-    }
-  };
-  if (template) notice.style.font = getComputedStyle(document.body).font;
-  // Outside the body, no update, library or rule such as `:last-child` takes it for content.
-  document.documentElement.append(notice);
-  // Screen readers announce what enters a status region, but not what it starts with.
-  const custom = texts.length ? undefined : template?.content.cloneNode(true);
-  setTimeout(() => notice.append(custom ?? defaultContent(kind, texts.join("\n\n"))));
+export interface Notice {
+  kind?: (typeof NOTICE_KINDS)[number] | undefined;
+  conflict?: Conflict | undefined;
+  /** Typed texts that a refresh has removed. Dismissing the notice empties this. */
+  texts: string[];
 }
 
-function defaultContent(kind: NoticeKind | undefined, lostText: string): Element {
-  const create = (tag: string, text: string, style: string) => {
-    const element = document.createElement(tag);
-    element.append(text);
-    element.style.cssText = style;
-    return element;
+const NOTICE = "data-tidings-notice";
+const DISMISS = "data-tidings-dismiss";
+const MERGE = "data-tidings-merge";
+/** Long enough to read two sentences. */
+const IGNORED_MS = 4000;
+const AT_TOP = "16px 0 auto";
+/** One set of colours that stands out on light and dark pages. A CSP allows styles set by script. */
+const BOX_STYLE = `all: initial; position: fixed; z-index: 2147483647; inset: auto 0 16px;
+  margin: auto; width: fit-content; max-width: min(100vw - 24px, 520px); box-sizing: border-box;
+  display: flex; flex-wrap: wrap; align-items: center; justify-content: end; padding: 0 4px;
+  border-radius: 8px; border: 1px solid #6b7280; background: #1f2937; color: #fff;
+  color-scheme: dark; box-shadow: 0 4px 16px #0005; font: 14px/1.3 system-ui, sans-serif`;
+const BUTTON_STYLE = `min-width: 44px; min-height: 44px; padding: 0 10px; border: 0; font: inherit;
+  background: none; cursor: pointer; color: #93c5fd; font-weight: 600`;
+export const DETAILS_STYLE = `flex: 100%; margin: 0 12px; max-height: 30vh; overflow: auto; font: inherit;
+  white-space: pre-wrap; overflow-wrap: anywhere`;
+
+let listeners: AbortController | undefined;
+
+/** Replaces the notice, or removes it if it has no content. */
+export function showNotice(content: Notice): void {
+  const { kind, conflict, texts } = content;
+  listeners?.abort();
+  const notice = replaceRegion("", conflict ? "alert" : "status");
+  if (!kind && !texts.length) {
+    notice.remove();
+    return;
+  }
+  handleInput(notice, content);
+  const template = noticeTemplate()?.content;
+  // A page with its own notice need not be in English.
+  const needsDetails = texts.length > 0 || (conflict && translationOf("conflict"));
+  const isCustom = template && childrenOf(template).some(isContent) && !needsDetails;
+  if (isCustom) notice.style.font = getComputedStyle(document.body).font;
+  // Screen readers announce what enters a live region, but not what it starts with.
+  setTimeout(() => {
+    if (isCustom) notice.append(template.cloneNode(true));
+    else uncoverFocus(notice.appendChild(defaultContent(content)));
+  });
+}
+
+/** Says that a click or a key has been ignored. */
+export function showIgnored(): void {
+  const region = replaceRegion("ignored", "alert");
+  const box = createBox("ignored");
+  Object.assign(box.style, { inset: AT_TOP, pointerEvents: "none" });
+  setTimeout(() => region.append(box));
+  setTimeout(() => region.remove(), IGNORED_MS);
+}
+
+function replaceRegion(name: string, role: string): HTMLElement {
+  for (const other of selectAll(document, `[${NOTICE}="${name}"]`)) other.remove();
+  const region = document.createElement("div");
+  region.setAttribute("role", role);
+  region.setAttribute(NOTICE, name);
+  // Outside the body, no update, library or rule such as `:last-child` takes it for content.
+  // But a modal dialog makes all else inert.
+  const root = document.documentElement;
+  const modal = selectAll(document, "dialog:is(:modal)").at(-1);
+  modal?.addEventListener("close", () => region.parentNode && root.append(region), { once: true });
+  return (modal ?? root).appendChild(region);
+}
+
+function handleInput(notice: HTMLElement, content: Notice): void {
+  let previousFocus: HTMLElement | null = null;
+  const returnFocus = () => notice.contains(document.activeElement) && previousFocus?.focus();
+  const close = () => {
+    returnFocus();
+    content.texts.length = 0;
+    notice.remove();
   };
-  const message = kind && !lostText ? MESSAGES[kind] : "An update has removed what you typed:";
-  const box = create("div", message, BOX_STYLE);
-  const dismiss = create("button", "×", `${BUTTON_STYLE}; color: #d1d5db; font-size: 20px`);
-  dismiss.setAttribute(DISMISS, "");
-  dismiss.setAttribute("aria-label", "Dismiss");
-  box.lang = "en";
-  box.dir = "ltr";
-  const field = create("textarea", lostText, TEXT_STYLE);
-  if (lostText) box.append(Object.assign(field, { readOnly: true, ariaLabel: "Your text" }));
-  if (kind)
-    box.append(create("button", "Reload", `${BUTTON_STYLE}; color: #93c5fd; font-weight: 600`));
-  box.append(dismiss);
+  // A click must neither take the focus from the reader's field, nor close their dialog.
+  notice.onmousedown = ({ target }) => isElement(target) && !!target.closest("textarea, dl");
+  notice.onpointerdown = (event) => event.stopPropagation();
+  notice.addEventListener("focusin", (event) => {
+    const from = event.relatedTarget as HTMLElement | null;
+    if (!notice.contains(from)) previousFocus = from;
+    // A dialog's focus trap would take it back.
+    event.stopPropagation();
+  });
+  notice.onkeydown = (event) => {
+    event.stopPropagation();
+    if (event.key === "Escape") close();
+    return event.key !== "Escape";
+  };
+  notice.onclick = ({ target }) => {
+    if (!isElement(target)) return;
+    if (target.closest(`[${MERGE}]`)) {
+      returnFocus();
+      content.conflict?.merge?.();
+    } else if (target.closest(`[${DISMISS}]`)) {
+      close();
+    } else if (target.closest("button")) {
+      const losesInput = findDraft() !== undefined || content.texts.length > 0;
+      if (!losesInput || confirm(translate("confirm"))) reload();
+    }
+  };
+  // It is last in the order of Tab. F6 is the usual key between the regions of a window.
+  const focusOnF6 = (event: KeyboardEvent) => {
+    if (event.key !== "F6" || !notice.isConnected) return;
+    selectAll<HTMLElement>(notice, "textarea, button")[0]?.focus();
+    event.preventDefault();
+  };
+  listeners = new AbortController();
+  addEventListener("keydown", focusOnF6, { signal: listeners.signal });
+}
+
+function defaultContent({ kind, conflict, texts }: Notice): HTMLElement {
+  const box = createBox(kind && !texts.length ? kind : "lost");
+  const addButton = (text: string, attribute?: string) => {
+    const button = box.appendChild(create("button", BUTTON_STYLE, text));
+    button.setAttribute("type", "button");
+    if (attribute) button.setAttribute(attribute, "");
+    return button;
+  };
+  if (texts.length) {
+    const field = create("textarea", DETAILS_STYLE, texts.join("\n\n"));
+    box.append(Object.assign(field, { readOnly: true, ariaLabel: translate("lost") }));
+  } else if (conflict) {
+    box.append(conflict.render());
+    if (conflict.merge) addButton(translate("merge"), MERGE);
+  }
+  if (kind) addButton(translate(kind === "moved" ? "continue" : "reload"));
+  const dismiss = addButton("×", DISMISS);
+  dismiss.setAttribute("aria-label", translate("dismiss"));
+  dismiss.style.fontSize = "20px";
   return box;
+}
+
+function createBox(message: TextName): HTMLElement {
+  const box = create("div", BOX_STYLE);
+  box.append(create("div", "flex: 1 1 120px; margin: 12px", translate(message)));
+  box.dir = "auto";
+  if (!translationOf(message)) box.lang = "en";
+  return box;
+}
+
+export function create(tag: string, style: string, text = ""): HTMLElement {
+  const element = document.createElement(tag);
+  element.append(text);
+  element.style.cssText = `all: revert; ${style}`;
+  return element;
+}
+
+/** Moves the box to the top if it hides the field in which the reader is typing. */
+function uncoverFocus(box: HTMLElement): void {
+  const field = document.activeElement?.getBoundingClientRect();
+  const { top, height } = box.getBoundingClientRect();
+  if (field && field.bottom > top && field.top > height) box.style.inset = AT_TOP;
 }

@@ -8,7 +8,8 @@
  */
 
 const INTERVAL_MIN_MS = 10_000;
-const INTERVAL_MAX_MS = 300_000;
+/** Bounds the age of a page that nobody uses. */
+export const INTERVAL_MAX_MS = 30_000;
 /** A page that differs in every response would otherwise reload after each `unsure`, for ever. */
 const UNCONFIRMED_MAX = 2;
 

@@ -2,12 +2,13 @@
 
 import { ancestorsOf, isElement, selectAll } from "../dom.js";
 import { UNAVAILABLE } from "../headers.js";
+import { guardAfterReload, pointedTarget } from "../pointer/guard.js";
+import type { Target } from "../pointer/targets.js";
 import { onWrite } from "../write-guard.js";
 import type { Pace } from "./reload-pace.js";
-import { load, store } from "./storage.js";
+import { HANDOVER_KEY, load, store } from "./storage.js";
 
 const PACE_KEY = "tidings:reloads";
-const HANDOVER_KEY = "tidings:reloaded";
 const REFUSAL_KEY = "tidings:reload";
 /** A page that a refusal has loaded is not loaded again within this time. */
 const REFUSAL_INTERVAL_MS = 30_000;
@@ -19,6 +20,7 @@ interface Handover {
   message: string;
   /** The recording with which the document was loaded. */
   recording?: string;
+  pointed?: Target;
   /** Browsers restore at most the position of the window. */
   scrolled: [selector: string, left: number, top: number][];
 }
@@ -75,7 +77,9 @@ export function reload(message = ""): void {
   const scrolled = selectAll(document, "*")
     .filter((element) => element.scrollTop || element.scrollLeft)
     .map((element) => [pathTo(element), element.scrollLeft, element.scrollTop]);
-  store(HANDOVER_KEY, { url: location.href, message, scrolled, recording: firstRecording });
+  const url = location.href;
+  const pointed = message ? pointedTarget() : undefined;
+  store(HANDOVER_KEY, { url, message, scrolled, pointed, recording: firstRecording });
   history.scrollRestoration = "auto";
   // This makes a `GET` of a history entry that began as a `POST`.
   history.replaceState(history.state, "", location.href);
@@ -94,6 +98,7 @@ export function finishReload(): void {
   const isKnown = Boolean(firstRecording) && firstRecording !== UNAVAILABLE;
   wasCached = isKnown && handover.message !== "" && handover.recording === firstRecording;
   if (handover.message) console.info(`Tidings: reloaded the page: ${handover.message}`);
+  if (handover.pointed) guardAfterReload(handover.pointed);
   for (const [selector, left, top] of handover.scrolled) {
     selectAll(document, selector)[0]?.scrollTo({ left, top, behavior: "instant" });
   }

@@ -4,10 +4,10 @@ import { dispatch } from "../dom.js";
 import { isPageUsed, pauseMs, watchUse } from "../reader/use.js";
 import type { Reason } from "../scheduler.js";
 import { isAnyTabWriting } from "../write-guard.js";
-import { type Hazard, hazard } from "./hazard.js";
+import { explain, type Hazard, hazard } from "./hazard.js";
 import { isReloadCached, reloadAsRefetch, storedPace } from "./reload.js";
-import { afterReload, nextReloadAt } from "./reload-pace.js";
-import { isOfferingText, report } from "./status.js";
+import { afterReload, INTERVAL_MAX_MS, nextReloadAt } from "./reload-pace.js";
+import { isOfferingText, mostUrgent, report } from "./status.js";
 
 /** How long a navigation is waited for. No event tells that it was cancelled, or a download. */
 const LEAVING_MS = 10_000;
@@ -54,13 +54,18 @@ export class Reloader {
   consider(hazards: Hazard[]): void {
     if (this.isLeaving) return;
     clearTimeout(this.#timer);
-    let [first] = hazards;
-    if (first && isReloadCached())
+    let first = mostUrgent(hazards);
+    if (first && !first.conflict && isReloadCached())
       first = hazard("cache", document.body, "was reloaded from a cache");
-    report(this, first && "stale", first);
     this.#neededAt = first && (this.#neededAt ?? Date.now());
-    if (!first || hazards.some(({ cause }) => cause === "notify")) return;
+    const isManual =
+      hazards.some(({ cause }) => cause === "notify") || hazards.every((own) => own.isManual);
+    if (!first || isManual) {
+      report(this, first && "stale", first);
+      return;
+    }
     const delayMs = this.delayMs();
+    report(this, "stale", this.#reloadsSoon(delayMs) ? { ...first, notice: "none" } : first);
     if (delayMs > 0) this.#timer = setTimeout(this.#page.recheck, Math.min(delayMs, RECHECK_MS));
     else if (performance.now() - this.#fetchedAt < FRESH_MS) this.#reload(first);
     else this.#page.refetch();
@@ -77,15 +82,23 @@ export class Reloader {
     return this.#page.isBusy?.() || isAnyTabWriting() ? RECHECK_MS : 0;
   }
 
+  /** True if it only takes time, so that the reader needs no notice. */
+  #reloadsSoon(delayMs: number): boolean {
+    const totalMs = Date.now() - (this.#neededAt ?? 0) + delayMs;
+    if (totalMs > INTERVAL_MAX_MS + RECHECK_MS) return false;
+    return !isPageUsed() && !isOfferingText() && !this.#page.isBusy?.();
+  }
+
   #reload(cause: Hazard): void {
     this.#hasTried = true;
+    report(this, "stale", cause);
     if (!dispatch(document, "tidings:reload", cause)) return;
     const pace = afterReload(storedPace(), Date.now(), this.#isConfirmed);
     const onInterrupt = (isByReader: boolean) => {
       this.#hasTried &&= isByReader;
       this.#stay();
     };
-    if (reloadAsRefetch(pace, cause.message, onInterrupt)) this.#leave();
+    if (reloadAsRefetch(pace, explain(cause), onInterrupt)) this.#leave();
   }
 
   #leave(): void {

@@ -5,23 +5,22 @@
 
 import { dispatch } from "../dom.js";
 import { sharedSocket } from "../socket.js";
-import type { Hazard } from "./hazard.js";
-import { type NoticeKind, showNotice } from "./notice.js";
+import { explain, type Hazard } from "./hazard.js";
+import { NOTICE_KINDS, type Notice, showNotice } from "./notice.js";
 
 /** By precedence. While the page is `opening`, it has no state; while `leaving`, it keeps its last. */
 const STATES = ["leaving", "stale", "opening", "offline", "live"] as const;
 type State = (typeof STATES)[number];
 
 /** The page's script and the application's bundles share it, so no member may change its meaning. */
-interface Status {
+interface Status extends Notice {
   reports: Map<object, { state: State; hazard: Hazard | undefined }>;
   /** Whether each socket is connected. Undefined until it has either succeeded or failed. */
   sockets: Map<object, boolean | undefined>;
-  /** Typed texts that a refresh has removed. */
-  texts: string[];
   state?: State | undefined;
   message?: string | undefined;
-  notice?: NoticeKind | undefined;
+  /** Describes the conflict that was last announced. */
+  conflictKey?: string | undefined;
   /** False if the page has cancelled the last event. */
   isNoticeWanted?: boolean;
 }
@@ -55,7 +54,7 @@ export function watchConnection(url: string): void {
 export function offerTexts(texts: string[]): void {
   const added = texts.filter((text) => !status.texts.includes(text));
   status.texts.push(...added);
-  if (added.length) showNotice(status.notice, status.texts);
+  if (added.length) showNotice(status);
 }
 
 export function isOfferingText(): boolean {
@@ -67,21 +66,27 @@ function publish(): void {
   const state = worstState();
   if (state === "leaving") return;
   const hazards = [...status.reports.values()].flatMap((report) => report.hazard ?? []);
-  const hazard = hazards.find(({ notice }) => !notice) ?? hazards[0];
+  const hazard = mostUrgent(hazards);
+  const conflict = hazard?.conflict;
+  const conflictKey = conflict && JSON.stringify([conflict.fields, !conflict.merge]);
+  const hasOtherConflict = conflictKey !== status.conflictKey;
+  status.conflictKey = conflictKey;
   if (hazard && hazard.message !== status.message) {
-    console.info(`Tidings: the page is out of date: ${hazard.message}`, hazard.element);
+    console.info(`Tidings: the page is out of date: ${explain(hazard)}`, hazard.element);
   }
   status.message = hazard?.message;
-  if (state !== status.state) {
+  if (state !== status.state || hasOtherConflict) {
     status.state = state;
     if (state) document.documentElement.dataset.tidings = state;
     else delete document.documentElement.dataset.tidings;
     status.isNoticeWanted = !!state && dispatch(document, "tidings:state", { state, ...hazard });
   }
-  const wanted = status.isNoticeWanted ? hazards.map(noticeFor) : [];
-  const notice = (["gone", "changed", "unsure"] as const).find((kind) => wanted.includes(kind));
-  if (notice !== status.notice) showNotice(notice, status.texts);
-  status.notice = notice;
+  const shown = status.isNoticeWanted ? hazard : undefined;
+  const kind = NOTICE_KINDS.find((candidate) => shown && candidate === noticeFor(shown));
+  const isNew = kind !== status.kind || hasOtherConflict;
+  status.kind = kind;
+  status.conflict = shown?.conflict;
+  if (isNew) showNotice(status);
 }
 
 function worstState(): State | undefined {
@@ -93,6 +98,12 @@ function worstState(): State | undefined {
   return sockets.includes(true) ? "live" : undefined;
 }
 
-function noticeFor({ cause, element, notice = "changed" }: Hazard): string {
-  return element === document.body && ["user", "refused"].includes(cause) ? "gone" : notice;
+function noticeFor({ cause, element, notice }: Hazard): string {
+  const isGone = element === document.body && ["user", "refused"].includes(cause);
+  return notice ?? (isGone ? "gone" : "changed");
+}
+
+export function mostUrgent(hazards: Hazard[]): Hazard | undefined {
+  const withNotice = (kind: string) => hazards.filter((hazard) => noticeFor(hazard) === kind);
+  return NOTICE_KINDS.flatMap(withNotice)[0] ?? hazards[0];
 }

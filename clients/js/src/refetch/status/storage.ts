@@ -1,5 +1,8 @@
 /** Keeps values for the later documents of this tab. */
 
+/** What a reload carries across. The loader reads it too. */
+export const HANDOVER_KEY = "tidings:reloaded";
+
 export function load<T>(key: string): T | undefined {
   try {
     return JSON.parse(sessionStorage.getItem(key) ?? "null") ?? undefined;

@@ -10,6 +10,15 @@ export function View({ record, settings = globalThis.settings }) {
   return (
     <main>
       <h1>{record.title}</h1>
+      <ol>
+        {record.rows?.map((row, index) => (
+          // biome-ignore lint/suspicious/noArrayIndexKey: the element must pass to another record.
+          <li key={index}>
+            <button type="button">Delete</button>
+            {row}
+          </li>
+        ))}
+      </ol>
       <ul id="comments">
         {record.comments.map((comment) => (
           <li key={comment}>{comment}</li>

@@ -1,0 +1,39 @@
+/** Writes the listener with which a page could be updated in place, for the browser's console. */
+
+import { type Change, flatten } from "../morph/diff.js";
+import type { Trace } from "../trace.js";
+import { Setup } from "./setup.js";
+
+const LINES_MAX = 8;
+/** The file and the line of a frame, in any browser's format. */
+const FRAME = /([^/?\s]*)(?:\?\S*)?:(\d+):\d+\)?$/gm;
+
+/** Call before the changes are applied. The loader keeps stacks only in development. */
+export function recipeFor(changes: Change[], trace: Trace): string | undefined {
+  if (!trace.stacks) return undefined;
+  const setup = new Setup(trace);
+  const needs = changes
+    .flatMap(flatten)
+    .flatMap((change) => (change.live ? setup.needsOf(change, change.live) : []));
+  const sources = new Map(needs.flatMap((need) => (need.source ? [need.source] : [])));
+  const lines = [...sources].slice(0, LINES_MAX).map(([selector, query]) => {
+    const scripts = scriptsIn(trace.stacks?.get(query) ?? "") || "your scripts";
+    const matches = `root.querySelectorAll(${JSON.stringify(selector)})`;
+    return `    ${matches}.forEach((element) => { /* as in ${scripts} */ });`;
+  });
+  return [
+    "This listener turns the checks of scripts' work off. Complete or delete each inner line:",
+    'document.addEventListener("tidings:updated", ({ detail }) => {',
+    "  for (const root of detail.added) { // such as a new row, which can need setup itself",
+    ...lines,
+    "  }",
+    "});",
+  ].join("\n");
+}
+
+/** Names each file once, with its innermost line. The first frame is the loader's. */
+function scriptsIn(stack: string): string {
+  const [, ...frames] = stack.matchAll(FRAME);
+  const lines = new Map(frames.reverse().map(([, file, line]) => [file || "this page", line]));
+  return Array.from(lines, ([file, line]) => `${file}:${line}`).join(", ");
+}

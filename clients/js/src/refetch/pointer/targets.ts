@@ -1,0 +1,116 @@
+/**
+ * Describes what a click on a control would act on, so that it can be compared after an update.
+ *
+ *     <tr> Tea  <a href=/7/delete>Delete</a>    "Delete /7/delete": its URL names the record
+ *     <tr> Tea  <button>Delete</button>         "Delete", and the row's text "Tea Delete"
+ *     <div> Tea <div><button>Delete</button>    the same: it takes two parents to tell it from
+ *     <div> Jam <div><button>Delete</button>    the other buttons with that label
+ *
+ * The element alone proves nothing, because a list that is keyed by position reuses it for another
+ * record. This errs towards a difference, which costs the reader one click.
+ */
+
+import { ancestorsOf, FIELDS, selectAll, textOf } from "../dom.js";
+import { SUBMIT } from "../reader/controls.js";
+
+const CONTROLS = `${FIELDS}, a, button, label, summary, [onclick], [tabindex="0"], [role=button],
+  [role=checkbox], [role=switch], [role=option], [role^=menuitem]`;
+const ROWS = "tr, li, article, [role=row]";
+/** A script can make a whole row clickable. */
+export const TARGETS = `${CONTROLS}, ${ROWS}`;
+/** Omits the fields of a list's rows, and tokens, which differ in every response. */
+const PARAMETERS = `[type=hidden]:not(form :is(${ROWS}) *, [name*=csrf i], [name*=token i])`;
+
+/** What the reader has seen at one place. Without its element, it can be stored as JSON. */
+export interface Target {
+  element?: Element | undefined;
+  box: Pick<DOMRect, "left" | "top" | "right" | "bottom">;
+  label: string;
+  /** How many parents up its record is shown, and the text there. */
+  depth: number;
+  context: string;
+}
+
+/** The control or clickable row that a click on `element` would activate. */
+export function activatedBy(element: Element | undefined): Element | undefined {
+  const control = element?.closest(CONTROLS);
+  if (control || !element) return control ?? undefined;
+  const isClickable = getComputedStyle(element).cursor === "pointer";
+  return isClickable ? (element.closest(ROWS) ?? element) : undefined;
+}
+
+/** Returns a function that describes the elements of the page as it is now. */
+export function createDescriber(): (element: Element) => Target {
+  const label = memoize(labelOf);
+  const context = memoize(contextOf);
+  const withTag = memoize((tag: string) => selectAll(document.body, CSS.escape(tag)));
+  return (element) => {
+    const scopes = ancestorsOf(element);
+    const isAlike = (other: Element) => other !== element && label(other) === label(element);
+    let others = withTag(element.localName).filter(isAlike);
+    const hasAddress =
+      element.matches("[href]:not([href^='#']), [value]") || requestOf(element) !== "";
+    const row = hasAddress && !others.length ? element : element.closest(ROWS);
+    let depth = 0;
+    while (others.length) {
+      const scope = scopes[++depth] as Element;
+      const parents = others.flatMap((other) => other.parentElement ?? []);
+      others = parents.filter((other) => other !== scope && context(other) === context(scope));
+      if (scope === document.body) break;
+    }
+    depth = Math.max(depth, scopes.indexOf(row ?? element));
+    const box = element.getBoundingClientRect();
+    return { element, box, depth, label: label(element), context: context(scopes[depth]) };
+  };
+}
+
+/** True if activating `element` now does what activating `target` would have done. */
+export function isSameTarget(target: Target, element: Element): boolean {
+  if (target.element?.isConnected && target.element !== element) return false;
+  const scope = ancestorsOf(element)[target.depth];
+  return labelOf(element) === target.label && contextOf(scope) === target.context;
+}
+
+/** True if its record is now at another place, rather than only changed. */
+export function hasMoved({ element, depth, context }: Target, pressed: Element): boolean {
+  const others = selectAll(document.body, CSS.escape(pressed.localName));
+  const showsRecord = (other: Element) =>
+    !ancestorsOf(pressed)[depth]?.contains(other) &&
+    contextOf(ancestorsOf(other)[depth]) === context;
+  return element !== pressed || others.some(showsRecord);
+}
+
+export function covers({ box }: Target, { x, y }: MouseEvent): boolean {
+  // A click's coordinates are rounded down.
+  return x > box.left - 1 && x <= box.right && y > box.top - 1 && y <= box.bottom;
+}
+
+function labelOf(element: Element): string {
+  const attributes = ["href", "value", "formaction"].map((name) => element.getAttribute(name));
+  // The number in `form-0-DELETE` is only a position.
+  const name = element.getAttribute("name")?.replace(/\d+/g, "");
+  return [element.localName, name, ...attributes, textOf(element), requestOf(element)].join();
+}
+
+/** The URL and the hidden values that a submit button sends. */
+function requestOf(element: Element): string {
+  const { form } = element as HTMLButtonElement;
+  if (!form || !element.matches(SUBMIT)) return "";
+  const values = selectAll(form, PARAMETERS).map((field) => field.getAttribute("value"));
+  return [form.getAttribute("action"), ...values].join();
+}
+
+/** The tiles of a gallery have no text. */
+function contextOf(scope: Node | undefined): string {
+  if (!scope) return "";
+  const images = selectAll(scope as Element, "img").map((image) => image.getAttribute("src"));
+  return textOf(scope) + images;
+}
+
+function memoize<K, V>(compute: (key: K) => V): (key: K) => V {
+  const results = new Map<K, V>();
+  return (key) => {
+    if (!results.has(key)) results.set(key, compute(key));
+    return results.get(key) as V;
+  };
+}
