@@ -210,3 +210,17 @@ test("the demo keeps the rows of an earlier release's database", { skip: noBinar
     ],
   );
 });
+
+test("a visitor of the demo causes a conflict, and resolves it", { skip }, async (t) => {
+  const { page, errors } = await openDemo(t, "/demo");
+  const [ann, bob] = ["ann", "bob"].map((user) => page.frameLocator(`.${user} iframe`));
+  await ann.getByRole("link", { name: /Write the release notes/ }).click();
+  await shows(ann, "html[data-tidings=live] #edit", "Save");
+  await ann.getByLabel("Title").fill("Write less");
+  await bob.getByRole("button", { name: /Write the release notes/ }).click();
+  await shows(ann, "[role=alert] dl", "AssigneeBob");
+  await ann.getByRole("button", { name: "Update, and keep my edits" }).click();
+  await ann.getByLabel("Title").press("Enter");
+  await shows(bob, "li:first-child", /Write less\s+Bob/);
+  assert.deepEqual(errors, []);
+});

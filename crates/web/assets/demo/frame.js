@@ -9,8 +9,6 @@ import { update } from "../console/dom.js";
 /** @import { Cause } from "../console/api.js" */
 /** @import { Refetches } from "./refetches.js" */
 
-const HIGHLIGHT_MS = 1500;
-
 /** @param {Cause} cause */
 function keyOf({ cause, table, columns }) {
   return [cause, table, ...columns].join(" ");
@@ -21,6 +19,7 @@ function keyOf({ cause, table, columns }) {
  * @param {HTMLButtonElement | null} button
  */
 function actionOf(button) {
+  if (button?.form?.id === "edit") return "edited a task";
   if (button?.name === "assignee") return "reassigned a task";
   if (button?.name !== "status") return "added a task";
   return button.value === "done" ? "finished a task" : "reopened a task";
@@ -59,7 +58,7 @@ export class Frame {
     const page = this.#frame.contentDocument;
     if (!page?.getElementById("content")) return;
     this.#causes = this.#readCauses();
-    const queries = this.#highlightChanges(page, this.#isSubmitting);
+    const queries = this.#findChanges(page, this.#isSubmitting);
     if (this.#isSubmitting) this.#refetches.showLoad(this, queries);
     this.#isSubmitting = false;
     page.addEventListener("submit", ({ submitter }) => {
@@ -74,7 +73,7 @@ export class Frame {
     });
     page.addEventListener("tidings:updated", () => {
       if (this.#isSubmitting) return;
-      this.#refetches.showUpdate(this, this.#highlightChanges(page, true));
+      this.#refetches.showUpdate(this, this.#findChanges(page, true));
     });
     page.addEventListener("tidings:state", () => this.#showState(page));
     this.#showState(page);
@@ -97,17 +96,16 @@ export class Frame {
    * @param {Document} page
    * @param {boolean} isUpdate False for a first view.
    */
-  #highlightChanges(page, isUpdate) {
+  #findChanges(page, isUpdate) {
     const previous = this.#parts;
     /** @type {Set<string>} */
     const changed = new Set();
     this.#parts = new Map();
     for (const part of page.querySelectorAll("[data-query]")) {
       const query = part.getAttribute("data-query") ?? "";
-      this.#parts.set(part.id, { query, html: part.innerHTML });
-      if (!isUpdate || previous.get(part.id)?.html === part.innerHTML) continue;
-      part.animate([{ backgroundColor: "var(--flash)", offset: 0 }], HIGHLIGHT_MS);
-      changed.add(query);
+      const html = part.innerHTML.replaceAll(' data-tidings-changed=""', "");
+      this.#parts.set(part.id, { query, html });
+      if (isUpdate && previous.get(part.id)?.html !== html) changed.add(query);
     }
     const ids = [...this.#parts.keys()];
     const hasSameRows = ids.join() === [...previous.keys()].join();

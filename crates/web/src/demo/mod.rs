@@ -55,6 +55,7 @@ pub(crate) const ROUTES: &[Route] = &[
     Route {
         template: "/demo/tasks/{user}",
         id: "demoTasks",
+        open_query: true,
         handler: |call| {
             Box::pin(async move { tasks::show(&call, demo(&call)?).await.map(allow_frames) })
         },

@@ -36,7 +36,7 @@ impl Connection {
         rows.collect()
     }
 
-    pub(super) fn execute(&self, sql: &str, params: &[&str]) -> rusqlite::Result<()> {
+    pub(super) fn execute(&self, sql: &str, params: &[String]) -> rusqlite::Result<()> {
         self.sqlite.execute(sql, params_from_iter(params)).map(drop)
     }
 }

@@ -31,6 +31,7 @@ const ADD: &str = "
     insert into tasks (id, title, assignee, rank)
     select lower(hex(randomblob(8))), ?, ?, coalesce(min(rank), 1) - 1 from tasks";
 const ASSIGN: &str = "update tasks set assignee = ? where id = ?";
+const SAVE: &str = "update tasks set title = ?, assignee = nullif(?, '') where id = ?";
 const SET_STATUS: &str = "update tasks set status = ? where id = ?";
 
 /// As in the table's check.
@@ -84,7 +85,9 @@ impl Task {
 struct Page<'a> {
     recording: &'a str,
     user: User,
-    tasks: Vec<Task>,
+    tasks: &'a [Task],
+    /// The task whose form is open.
+    edited: Option<&'a Task>,
     open: u32,
     done: u32,
     total: u32,
@@ -103,15 +106,18 @@ pub(super) async fn show(call: &Call, demo: &Demo) -> Result<Answer, Fault> {
     let user = user(call)?;
     // With a name for each user, the console counts the causes of their refetches apart.
     let name = format!("/demo/tasks/{}", user.id);
+    let edited_id = call.query.one("edit")?.map(str::to_owned);
     let handler = move |db: &mut Connection, recording: &str| {
         let tasks = db.select(LIST, &[], Task::read)?;
         let open = db.select(MINE, &[user.id], |row| row.get(0))?[0];
         let progress = db.select(PROGRESS, &[], |row| Ok((row.get(0)?, row.get(1)?)))?;
         let (total, done): (u32, Option<u32>) = progress[0];
+        let is_edited = |task: &&Task| Some(&task.id) == edited_id.as_ref();
         Ok(super::render(&Page {
             recording,
             user,
-            tasks,
+            tasks: &tasks,
+            edited: tasks.iter().find(is_edited),
             open,
             done: done.unwrap_or(0),
             total,
@@ -126,14 +132,14 @@ pub(super) async fn submit(call: &mut Call, database: PathBuf) -> Result<Answer,
     let body = upload::receive(call, FORM_BYTES_MAX).await?;
     let form = Query::parse(&String::from_utf8_lossy(&body.bytes))?;
     let (sql, params) = statement(&form, user)?;
-    let params = params.map(str::to_owned);
-    let write = move |db: &mut Connection| db.execute(sql, &[&params[0], &params[1]]);
+    let params: Vec<String> = params.into_iter().map(str::to_owned).collect();
+    let write = move |db: &mut Connection| db.execute(sql, &params);
     recorder::connect(database, write).await?;
     let location = HeaderMap::from_iter([(LOCATION, HeaderValue::from_static(user.id))]);
     Ok(answer::bare(StatusCode::SEE_OTHER, location).into())
 }
 
-fn statement(form: &Query, user: User) -> Result<(&'static str, [&str; 2]), Fault> {
+fn statement(form: &Query, user: User) -> Result<(&'static str, Vec<&str>), Fault> {
     let is_title = |title: &&str| (1..=TITLE_CHARS_MAX).contains(&title.chars().count());
     let title = form.one("title")?.map(str::trim).filter(is_title);
     match (
@@ -141,9 +147,16 @@ fn statement(form: &Query, user: User) -> Result<(&'static str, [&str; 2]), Faul
         form.one("status")?,
         form.one("assignee")?,
     ) {
-        (Some(task), Some(status @ ("todo" | "done")), None) => Ok((SET_STATUS, [status, task])),
-        (Some(task), None, Some(assignee)) => Ok((ASSIGN, [assignee, task])),
-        (None, None, None) if let Some(title) = title => Ok((ADD, [title, user.id])),
+        (Some(task), Some(status @ ("todo" | "done")), None) => {
+            Ok((SET_STATUS, vec![status, task]))
+        }
+        (Some(task), None, Some(assignee)) if let Some(title) = title => {
+            Ok((SAVE, vec![title, assignee, task]))
+        }
+        (Some(task), None, Some(assignee)) if form.one("title")?.is_none() => {
+            Ok((ASSIGN, vec![assignee, task]))
+        }
+        (None, None, None) if let Some(title) = title => Ok((ADD, vec![title, user.id])),
         _ => Err(Fault::detailed(
             Code::BadBody,
             "send a `title` of 1 to 200 characters, or a `task` with a `status` or an `assignee`",
