@@ -28,10 +28,15 @@ final class Inspector
                     'lc_time', 'pg_trgm.similarity_threshold', 'pg_trgm.word_similarity_threshold',
                     'pg_trgm.strict_word_similarity_threshold', 'timezone']) as name))
         SQL;
-    private const MYSQL = <<<'SQL'
-        select database(), concat(@@hostname, ':', @@port), @@read_only, @@sql_mode, @@time_zone,
-            @@collation_connection
-        SQL;
+    private const MYSQL = "select database(), concat(@@hostname, ':', @@port), @@read_only";
+    private const MYSQL_SETTINGS = [
+        'sql_mode',
+        'time_zone',
+        'collation_connection',
+        'default_week_format',
+        'div_precision_increment',
+        'lc_time_names',
+    ];
     private const SQLITE_LOCAL_TIME = <<<'SQL'
         select datetime('2026-01-01', 'localtime') || ' ' || datetime('2026-07-01', 'localtime')
         SQL;
@@ -57,16 +62,13 @@ final class Inspector
 
     private static function inspectMysql(PDO $pdo): array
     {
-        [[$database, $id, $readOnly, $sqlMode, $zone, $collation]] = self::rows($pdo, self::MYSQL);
+        [$row] = self::rows($pdo, implode(', @@', [self::MYSQL, ...self::MYSQL_SETTINGS]));
+        [$database, $id, $readOnly] = array_splice($row, 0, 3);
         return [
             'id' => $id,
             'search_path' => (string) $database === '' ? [] : [$database],
             'replica' => !in_array((string) $readOnly, ['0', 'OFF'], true),
-            'settings' => [
-                'sql_mode' => (string) $sqlMode,
-                'time_zone' => $zone,
-                'collation_connection' => $collation,
-            ],
+            'settings' => array_combine(self::MYSQL_SETTINGS, array_map(strval(...), $row)),
         ];
     }
 

@@ -9,7 +9,7 @@ import { encodeValue, record, UncertainValue } from "./hooks.js";
 /** It reads no table, and so takes no snapshot. */
 export const INSPECTION =
   "select database(), concat(@@hostname, ':', @@port), @@read_only, @@sql_mode, @@time_zone, " +
-  "@@collation_connection";
+  "@@collation_connection, @@default_week_format, @@div_precision_increment, @@lc_time_names";
 /** Both drivers take these options, which override the application's parsers. */
 export const INSPECTION_QUERY = {
   sql: INSPECTION,
@@ -141,7 +141,7 @@ export class MysqlSession {
 
 /** Takes the row of `INSPECTION`. */
 export function describe(row: unknown[]): Description {
-  const [database, id, readOnly, sqlMode, timeZone, collation] = row;
+  const [database, id, readOnly, sqlMode, timeZone, collation, weekFormat, digits, locale] = row;
   return {
     id: String(id),
     search_path: database ? [String(database)] : [],
@@ -150,6 +150,9 @@ export function describe(row: unknown[]): Description {
       sql_mode: String(sqlMode),
       time_zone: String(timeZone),
       collation_connection: String(collation),
+      default_week_format: String(weekFormat),
+      div_precision_increment: String(digits),
+      lc_time_names: String(locale),
     },
   };
 }

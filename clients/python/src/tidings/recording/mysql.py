@@ -9,11 +9,16 @@ from ..transport import Json
 from .rules import RULES
 from .statements import Converted
 
-_DESCRIPTION = (
-    "select database(), concat(@@hostname, ':', @@port), @@read_only, @@sql_mode, @@time_zone, "
-    "@@collation_connection"
+_SETTINGS = (
+    "sql_mode",
+    "time_zone",
+    "collation_connection",
+    "default_week_format",
+    "div_precision_increment",
+    "lc_time_names",
 )
-_SETTINGS = ("sql_mode", "time_zone", "collation_connection")
+_IDENTITY = "select database(), concat(@@hostname, ':', @@port), @@read_only"
+_DESCRIPTION = ", @@".join([_IDENTITY, *_SETTINGS])
 _ABOUT_PREVIOUS = re.compile(r"(?i)\b(?:found_rows|row_count)\s*\(|@@[\w.]*(?:error|warning)_count")
 _UPSERT = re.compile(r"(?i)^\s*replace\b|\bon\s+duplicate\s+key\b")
 # SERVER_STATUS_IN_TRANS in the protocol.
@@ -33,7 +38,7 @@ def describe(connection: Any) -> Json:
         "id": server,
         "search_path": [database] if database else [],
         "replica": read_only not in (0, "OFF"),
-        "settings": dict(zip(_SETTINGS, settings, strict=True)),
+        "settings": dict(zip(_SETTINGS, map(str, settings), strict=True)),
     }
 
 

@@ -4,8 +4,10 @@ module Tidings
   module Database
     # What is particular to MySQL and MariaDB, through mysql2 or trilogy.
     module Mysql
+      SETTINGS = %i[sql_mode time_zone collation_connection default_week_format
+                    div_precision_increment lc_time_names].freeze
       DESCRIPTION = "select database(), concat(@@hostname, ':', @@port), @@read_only, " \
-                    "@@sql_mode, @@time_zone, @@collation_connection"
+                    "@@#{SETTINGS.join(", @@")}".freeze
       # An inspection must not separate these from the statement before them.
       ABOUT_PREVIOUS = /\b(?:FOUND_ROWS|ROW_COUNT)\s*\(|@@[\w.]*(?:error|warning)_count/i
       UPSERT = /\A\s*REPLACE\b|\bON\s+DUPLICATE\s+KEY\b/i
@@ -16,10 +18,9 @@ module Tidings
         # @param driver [Mysql2::Client, Trilogy]
         # @return [Hash] an item of a recording's `connections`
         def describe(driver)
-          database, id, read_only, sql_mode, time_zone, collation_connection =
-            driver.query(DESCRIPTION).to_a.first
+          database, id, read_only, *values = driver.query(DESCRIPTION).to_a.first
           { id:, search_path: [*database], replica: !%w[0 OFF].include?(read_only.to_s),
-            settings: { sql_mode:, time_zone:, collation_connection: } }
+            settings: SETTINGS.zip(values.map(&:to_s)).to_h }
         end
 
         # @param code [String] a statement without its strings and comments
