@@ -17,11 +17,6 @@ const COLUMNS: &str = "select table_name, constraint_name, column_name,
 const ACTIONS: &str = "select table_name, constraint_name, delete_rule, update_rule
     from information_schema.referential_constraints where constraint_schema = database()";
 
-/// The server hides the foreign keys of the columns that our user may not select.
-const PARTLY_GRANTED: &str = "select distinct table_name from information_schema.column_privileges
-    where table_schema = database() and privilege_type = 'SELECT'
-        and replace(grantee, '''', '') = current_user()";
-
 pub(super) async fn load(
     connection: &mut Connection,
     schema: &Schema,
@@ -62,7 +57,28 @@ pub(super) async fn load(
             key.on_update = Action::parse(&on_update);
         }
     }
-    let partly_granted = connection.query::<1>(PARTLY_GRANTED).await?;
-    let hidden = partly_granted.iter().map(|[child]| key_of(child, None));
+    let partly_granted = partly_granted(connection, schema).await?;
+    let hidden = partly_granted.iter().map(|child| key_of(child, None));
     Ok(keys.into_values().chain(hidden).collect())
+}
+
+/// The tables on which our user has SELECT by column. The server hides the foreign keys of their
+/// other columns. `information_schema` lacks the privileges that come from roles.
+async fn partly_granted(
+    connection: &mut Connection,
+    schema: &Schema,
+) -> Result<Vec<String>, Error> {
+    let grants = match connection.query::<1>("show grants").await {
+        // With `skip_grant_tables`, nothing is hidden.
+        Err(Error::Sql(_)) => Vec::new(),
+        grants => grants?,
+    };
+    let normalize = |text: &str| schema.casing.normalize(&text.replace('`', ""));
+    let by_column = grants.iter().filter(|[grant]| grant.contains("SELECT ("));
+    let by_column = Vec::from_iter(by_column.map(|[grant]| normalize(grant)));
+    let is_named = |table: &&String| {
+        let target = normalize(&format!(" ON {}.{table} TO ", schema.database));
+        by_column.iter().any(|grant| grant.contains(&target))
+    };
+    Ok(schema.layouts.keys().filter(is_named).cloned().collect())
 }
