@@ -102,7 +102,9 @@ pub(super) fn of(
                 continue;
             }
         };
-        let has_values = recorded.params.is_some() || form.numbers.is_empty();
+        // A recorder replaces a byte that is not UTF-8, and then omits `params`.
+        let is_intact = || !recorded.sql.contains(char::REPLACEMENT_CHARACTER);
+        let has_values = recorded.params.is_some() || form.numbers.is_empty() && is_intact();
         let params = std::mem::take(&mut form.params);
         let moving = lock(&cache.moving_bounds).find(&outline, &params, started_at, duration);
         let reads_clock = has_clock_word(&params, catalog.dialect);
