@@ -35,7 +35,8 @@ const CURRENT_AGE_S: RangeInclusive<f64> = -2.0..=10.0;
 /// A number counts as a Unix time if it is within a year of the present.
 const UNIX_TIME_DISTANCE_MAX_S: f64 = 366.0 * 86_400.0;
 
-/// Words in the name of a column whose times lie ahead.
+/// Words in the name of a column whose times lie ahead. Another list would change the rows of
+/// existing queries.
 const DEADLINE_WORDS: &str = "begins closes deadline departs departure due end ends exp expiration \
     expire expires expiry next scheduled start starts to until";
 
