@@ -4,6 +4,8 @@ In each round, a browser refetches the pages that are signalled, before or while
 Then each page must equal the database, or have a signal on its way. The pages of a round share one
 recording, as the calls of a batch do, because HTTP would take most of the time.
 
+A second test generates the statements, with their types, values, sessions and drivers.
+
 For a long run, set TIDINGS_TEST_PAGE_COMPARISONS=100000 and TIDINGS_TEST_SEED, and pass `-s`.
 """
 
@@ -14,11 +16,13 @@ from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
 from dataclasses import dataclass
+from pathlib import Path
 
+import mysql_samples as samples
 import pymysql
 import pytest
 from live import STREAM_STOPPED, App
-from mysql_server import Mysql
+from mysql_server import FLAVORS, Mysql
 from read_counts import assert_no_repairs
 from recorder import Recorder, Socket
 from waiting import PATIENCE_S, wait_for
@@ -26,6 +30,9 @@ from waiting import PATIENCE_S, wait_for
 SEED = int(os.environ.get("TIDINGS_TEST_SEED", "1"))
 COMPARISONS = int(os.environ.get("TIDINGS_TEST_PAGE_COMPARISONS", "1000"))
 COMPARISONS_PER_RESTART = min(COMPARISONS // 2, 10_000)
+TEXTS_PER_GENERATION = 15
+WRITES_PER_GENERATION = 8
+LOCAL_TIME = "default-time-zone=+02:00"
 WRITERS = 3
 WRITES_PER_ROUND = 2
 SCHEMA = """
@@ -108,7 +115,9 @@ WRITES = {
 @dataclass
 class Tab:
     sql: str
-    param: int | str
+    params: list[samples.Value]
+    session: str = samples.DEFAULT_SESSION
+    is_prepared: bool = False
     scope: str | None = None
     rows: tuple = ()
     has_had_rows: bool = False
@@ -119,15 +128,21 @@ class Browser:
         self.app = app
         self.recorder = Recorder.start(app, "[recordings]\nrefetch_budget = 1000")
         self.socket = Socket(app)
-        self.tabs = [Tab(sql, param) for sql, params in QUERIES.items() for param in params]
+        self.tabs = []
+        self.connections = []
         self.counts = Counter()
-        self.fetch(self.tabs)
+
+    def open(self, tabs: list[Tab]) -> None:
+        """Replaces its tabs."""
+        self.request("unsubscribe", [tab.scope for tab in self.tabs])
+        self.tabs = tabs
+        self.fetch(tabs)
 
     def query(self, tabs):
         """Returns the rows of each."""
         script = ";".join(tab.sql.replace("?", "%s") for tab in tabs)
         with self.app.db.cursor() as cursor:
-            cursor.execute(script, [tab.param for tab in tabs])
+            cursor.execute(script, [param for tab in tabs for param in tab.params])
             results = [cursor.fetchall()]
             while cursor.nextset():
                 results.append(cursor.fetchall())
@@ -137,10 +152,12 @@ class Browser:
         recording_id = self.recorder.post()
         results = self.query(tabs)
         statements = [
-            self.recorder.statement(tab.sql, tab.param, part=str(part))
+            self.recorder.statement(
+                tab.sql, *tab.params, part=str(part), connection=samples.SESSIONS.index(tab.session)
+            )
             for part, tab in enumerate(tabs)
         ]
-        self.recorder.put(recording_id, *statements, duration_ms=0)
+        self.recorder.put(recording_id, *statements, duration_ms=0, connections=self.connections)
         previous = [tab.scope for tab in tabs if tab.scope]
         for part, (tab, rows) in enumerate(zip(tabs, results, strict=True)):
             tab.scope, tab.rows = f"recording:{recording_id}/{part}", rows
@@ -177,6 +194,31 @@ class Browser:
             if tab.rows != rows:
                 self.await_signal(tab, rows)
         self.socket.received.clear()
+
+
+class PdoBrowser(Browser):
+    def __init__(self, app: App, pdo: samples.Pdo) -> None:
+        super().__init__(app)
+        self.pdo = pdo
+        self.connections = [pdo.describe(session) for session in samples.SESSIONS]
+
+    def query(self, tabs: list[Tab]) -> list:
+        return self.pdo.run([(tab.session, tab.is_prepared, tab.sql, tab.params) for tab in tabs])
+
+    def open_generated(self, rng: random.Random) -> None:
+        """Each text is prepared, sent as text, and recorded with literals, in any session."""
+        tabs = []
+        for _ in range(TEXTS_PER_GENERATION):
+            sql, [prepared, emulated, literals] = samples.statement(rng, 3)
+            text = self.app.db.cursor().mogrify(sql.replace("?", "%s"), literals)
+            sessions = rng.choices(samples.SESSIONS, k=3)
+            tabs += [
+                Tab(sql, prepared, sessions[0], is_prepared=True),
+                Tab(sql, emulated, sessions[1]),
+                Tab(text, [], sessions[2]),
+            ]
+        results = zip(tabs, self.query(tabs), strict=True)
+        self.open([tab for tab, rows in results if rows is not None])
 
 
 def write(connection, rng):
@@ -219,7 +261,7 @@ def restart(app, rng, settings):
     """Crashes the database, and writes before Tidings can have reconnected."""
     interruptions = app.metric("database_interruptions_total")
     app.mysql.kill()
-    app.mysql.start(*settings)
+    app.mysql.start(LOCAL_TIME, *settings)
     app.db = app.connect()
     with closing(app.connect()) as connection:
         write(connection, rng)
@@ -227,17 +269,23 @@ def restart(app, rng, settings):
     wait_for(lambda: app.metric("database_connected"))
 
 
-@pytest.mark.parametrize("flavor", ["mysql", "mariadb"])
-def test_no_page_is_left_stale(flavor, tmp_path, request):
-    server = Mysql(flavor)
-    server.start()
+@pytest.fixture(params=FLAVORS)
+def app(tmp_path: Path, request: pytest.FixtureRequest) -> App:
+    server = Mysql(request.param)
+    server.start(LOCAL_TIME)
     request.addfinalizer(server.stop)
     app = App(tmp_path, mysql=server)
     request.addfinalizer(app.stop)
-    app.expected_warnings += [STREAM_STOPPED, "could not run the query"]
     app.env["TIDINGS_DATABASE_POLL_INTERVAL"] = "1h"
+    return app
+
+
+def test_no_page_is_left_stale(app):
+    flavor = app.mysql.flavor
+    app.expected_warnings += [STREAM_STOPPED, "could not run the query"]
     app.sql(SCHEMA)
     browser = Browser(app)
+    browser.open([Tab(sql, [param]) for sql, params in QUERIES.items() for param in params])
     rngs = [random.Random(f"{SEED}/{number}") for number in range(WRITERS)]
     # MySQL has GTIDs after every other restart.
     settings = []
@@ -254,4 +302,23 @@ def test_no_page_is_left_stale(flavor, tmp_path, request):
     assert counts["changed"] > counts["compared"] * 0.05
     assert sum(tab.has_had_rows for tab in browser.tabs) > len(browser.tabs) * 0.75
     assert "polled" not in app.log()
+    assert_no_repairs(app)
+
+
+def test_no_type_session_or_driver_hides_a_change(app: App) -> None:
+    app.env["TIDINGS_LIMITS_QUERIES_STATEMENTS"] = "100000"
+    app.sql(samples.SCHEMA)
+    rng = random.Random(SEED)
+    with closing(samples.Pdo(app)) as pdo:
+        browser = PdoBrowser(app, pdo)
+        counts = browser.counts
+        while counts["compared"] < COMPARISONS:
+            browser.open_generated(rng)
+            for _ in range(WRITES_PER_GENERATION):
+                row = [rng.randint(1, 3), *samples.row(rng)]
+                app.db.cursor().execute("replace samples values %s", [row])
+                browser.compare()
+                browser.refetch_signalled()
+    print(f"{app.mysql.flavor}: {dict(counts)} with the seed {SEED}")
+    assert counts["changed"] > counts["compared"] * 0.1
     assert_no_repairs(app)

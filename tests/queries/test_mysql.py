@@ -4,6 +4,7 @@ import tomllib
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from itertools import count
+from pathlib import Path
 
 import pytest
 from live import STREAM_STOPPED, App, only
@@ -219,6 +220,93 @@ def test_a_change_to_a_column_that_is_not_captured_counts(site):
         site.check(statement, loud=named("update prices{n} set price = price + 1"))
 
 
+def test_a_column_that_is_not_captured_is_compared_between_reads(site: MysqlSite) -> None:
+    columns = ", ".join(f"c{number} {name}" for number, name in enumerate(UNCAPTURED_TYPES))
+    values = ", ".join(UNCAPTURED_TYPES.values())
+    named = site.create(
+        f"create table users{{n}} (id int primary key, email varchar(9), {columns});"
+        f"insert users{{n}} values (1, 'a', {values}), (2, 'b', {values})"
+    )
+    statement = site.statement(named("select * from users{n} where email = ? limit 1"), "a")
+    update = named(
+        "set binlog_row_image = minimal; update users{n} set c0 = 2 where id = %d;"
+        "set binlog_row_image = full"
+    )
+    site.check(statement, quiet=[update % 2], loud=update % 1)
+
+
+def test_the_value_of_one_page_does_not_convert_that_of_another(site: MysqlSite) -> None:
+    named = site.create()
+    sql = named("select id from tasks{n} where json_extract(data, ?) = ?")
+    statements = [site.statement(sql, "$.n", 7), site.statement(sql, "$.k", "a")]
+    loud = named("update tasks{n} set data = json_object('k', 'a')")
+    assert site.check(*statements, loud=loud) == []
+
+
+def test_a_text_that_has_lost_a_byte_is_followed_by_tables(site: MysqlSite) -> None:
+    named = site.create("create table files{n} (id varbinary(9) primary key)")
+    statement = {"sql": named("select id from files{n} where id = '\ufffd'")}
+    [finding] = site.check(statement, loud=named("insert files{n} values (x'ff')"))
+    assert finding.startswith("tables: ")
+
+
+@only("mariadb")
+def test_a_replica_needs_neither_read_only_nor_a_name_of_its_own(app: App) -> None:
+    app.expected_warnings += [NOT_FOLLOWED]
+    site = MysqlSite(app)
+    statement = site.statement("select id from marker")
+
+    def is_replica(**connection: object) -> bool:
+        site.open(statement, connections=[{"search_path": [app.database_name], **connection}])
+        return any("it read a replica" in finding for finding in site.findings())
+
+    assert not is_replica()
+    assert is_replica(id="other:3306")
+    assert is_replica(replica=True)
+    site.reload("[recordings]\nassume_replicas = true")
+    site.route = "/proxied"
+    site.recorder.view("select id from marker", name=site.route)
+    assert "it read a replica" in site.findings()[0]
+
+
+@only(*FLAVORS)
+def test_a_foreign_key_that_a_role_hides_is_polled(app: App) -> None:
+    name = log_in(app)
+    user = f"{name}@'127.0.0.1'"
+    app.sql(f"""{TABLES.format(n="", padding="")} create role of_{name};
+        grant select (id, title) on tasks to of_{name}; grant of_{name} to {user};
+        set default role of_{name} /*!80000 to */ /*M! for */ {user};
+        revoke select, show view on {app.database_name}.* from {user};
+        {MARKER}; grant select on marker to {user}; drop table marker""")
+    site = MysqlSite(app, poll_interval="100ms")
+    site.open(site.statement("select id from tasks"))
+    assert "a foreign key can cascade to `tasks`" in site.findings()[0]
+
+
+@only(*FLAVORS)
+def test_a_login_succeeds_or_names_its_fix(app: App) -> None:
+    user = f"{log_in(app)}@'127.0.0.1'"
+    if app.mysql.flavor == "mariadb":
+        app.sql("install soname 'auth_ed25519'")
+        app.sql(f"alter user {user} identified via ed25519 using password('{PASSWORD}')")
+        expected = "0 rows changed"
+    else:
+        app.sql(f"alter user {user} identified with sha256_password by '{PASSWORD}'")
+        expected = "identify the user with `caching_sha2_password`"
+    assert expected in app.run("sql", "do 1", "--database", app.database)[1]
+
+
+@only("mariadb")
+def test_an_audit_aborts_no_connection(app: App) -> None:
+    name = log_in(app, "usage")
+    app.expected_warnings += [POLLED]
+    MysqlSite(app, poll_interval="100ms")
+    newest = f"select max(id) as id from information_schema.processlist where user = '{name}'"
+    seen = set()
+    wait_for(lambda: seen.add(app.select(newest)[0]["id"]) or len(seen) > 3)
+    assert f"user: '{name}'" not in Path(app.mysql.folder, "log").read_text()
+
+
 def test_a_prepared_transaction_counts_at_its_commit(site):
     named = site.create()
     page = site.open(site.statement(named(TASKS)))
@@ -383,6 +471,11 @@ def test_a_write_is_noticed_across_a_purged_and_a_disabled_log(tmp_path, request
     app.sql(named("delete from tasks{n}"))
     assert page.reason()
     assert "add `log_bin` to the server's configuration" in app.doctor()[1]
+
+    server.kill()
+    server.start(f"binlog-do-db={app.database_name}")
+    app.db = app.connect()
+    assert "a TRUNCATE or DDL is missed" in app.doctor()[1]
 
 
 def test_a_page_that_reads_a_replica_is_repeated_until_current(mysql_servers, tmp_path, request):

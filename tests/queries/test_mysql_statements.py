@@ -263,6 +263,8 @@ def test_a_function_with_an_effect_is_never_run(site):
     assert_finding(locking, "touch", "get_lock")
     assert_finding(site.show(f"{TASKS} where sleep(1000)"), "touch", "sleep")
     assert_finding(site.show("select task_count()"), "unfollowed", "task_count")
+    length = site.show("select left(title, get_lock(database(), 0)) from tasks")
+    assert_finding(length, "touch", "get_lock")
     assert site.app.select("select is_free_lock(database()) as free") == [{"free": 1}]
     for harmless in ["show full fields from tasks", "set names utf8mb4", "select 1 from dual"]:
         assert site.show(harmless) == []
@@ -280,14 +282,13 @@ def test_a_connection_differs_only_where_it_can_matter(site):
     for sql, settings, precision in [
         ('select "title" from "tasks"', "set sql_mode = 'ANSI_QUOTES'", "tables"),
         (f"{TASKS} where title || 'x' = 'ax'", "set sql_mode = 'PIPES_AS_CONCAT'", "tables"),
-        (f"{team} and seen > '2020-01-01 01:00'", "set time_zone = '+02:00'", "touch"),
-        (
-            f"{team} and cast(title as char) = 'a'",
-            "set collation_connection = utf8mb4_bin",
-            "touch",
-        ),
     ]:
         assert_finding(site.show(sql, settings=settings), precision, "")
+    for sql, settings in [
+        (f"{team} and seen > '2020-01-01 01:00'", "set time_zone = '+02:00'"),
+        (f"{team} and cast(title as char) = 'a'", "set collation_connection = utf8mb4_bin"),
+    ]:
+        assert site.show(sql, settings=settings) == []
     qualified = site.show("select title from DB.tasks", settings="use mysql")
     assert_finding(qualified, "tables", "another current database")
     site.check(["update tasks set title = 'a' where id = 1"])

@@ -23,7 +23,10 @@ pub enum Dialect {
     /// - Its connections use `utf8mb4`, the time zone `+00:00`, and no `sql_mode` that changes the
     ///   syntax, such as `ANSI_QUOTES`. Without `ONLY_FULL_GROUP_BY`, fewer statements are refused.
     /// - In [`Catalog::session`](crate::Catalog::session), `search_path` is the current database.
-    ///   `settings` has `sql_mode`, `time_zone`, `collation_connection` and `system_time_zone`.
+    ///   `settings` has the server's `sql_mode`, `read_only` and `system_time_zone`, and the
+    ///   defaults of [`MYSQL_SETTINGS`](crate::MYSQL_SETTINGS).
+    /// - A statement runs with the settings of its session. One that the session lacks can have any
+    ///   value, except that the time zone is then UTC, and the character set `utf8mb4`.
     /// - [`Catalog::database_id`](crate::Catalog::database_id) is `@@hostname:@@port`.
     /// - [`Table::schema`] is the table's database, and [`Table::view`] its `VIEW_DEFINITION`.
     /// - [`Column::type_name`](crate::Column::type_name) is the `DATA_TYPE`, such as `timestamp`.

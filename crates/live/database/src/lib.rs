@@ -25,6 +25,6 @@ pub use engine::{
 pub use error::{Error, ScriptError, ScriptPlace};
 pub use reads::{Call, Code, CodeKind, Reads, RoleReads, SettingUse, Volatility};
 pub use resume::{ResumeId, ResumeStore, Saved};
-pub use session::{LOCAL_TIME_SETTING, SHARED_SETTINGS, Session};
+pub use session::{LOCAL_TIME_SETTING, MYSQL_SETTINGS, SHARED_SETTINGS, Session};
 pub use stream::{Capture, Change, Commit, Polled, Sink, Visibility};
 pub use value::{Row, Type, Value};

@@ -15,6 +15,15 @@ pub const SHARED_SETTINGS: [(&str, &str); 8] = [
     ("pg_trgm.word_similarity_threshold", "0.6"),
 ];
 
+/// The MySQL settings that a read adopts.
+pub const MYSQL_SETTINGS: [&str; 5] = [
+    "collation_connection",
+    "default_week_format",
+    "div_precision_increment",
+    "lc_time_names",
+    "time_zone",
+];
+
 /// On SQLite, a setting that stands for the time zone of the process: the local times of
 /// 2026-01-01 and 2026-07-01 at 00:00 UTC, with a space between them.
 pub const LOCAL_TIME_SETTING: &str = "localtime";
@@ -27,7 +36,7 @@ pub struct Session {
     pub role: Option<String>,
     /// The schemas in which names are resolved.
     pub search_path: Vec<String>,
-    /// Some of [`SHARED_SETTINGS`]. All callers of a plan have the same.
+    /// Some of [`SHARED_SETTINGS`] or [`MYSQL_SETTINGS`]. All callers of a plan have the same.
     pub settings: BTreeMap<String, String>,
     /// What identifies one caller to policies and functions, such as `request.jwt.claims`.
     pub caller_settings: BTreeMap<String, String>,

@@ -171,7 +171,7 @@ impl Query {
             .is_ok_and(|window| window.table == table)
             || reaches.any(|reach| {
                 let is_used = |column| reach.columns.contains(column);
-                reach.id == table && (reach.uses_unlisted_columns || columns.iter().any(is_used))
+                reach.id == table && (reach.counts_every_update() || columns.iter().any(is_used))
             })
     }
 

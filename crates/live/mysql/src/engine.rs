@@ -8,7 +8,7 @@ use std::time::Instant;
 use async_trait::async_trait;
 use database::{
     Capture, CaptureMode, Catalog, Database, Description, Error, Health, Options, ReadTransaction,
-    ScriptError, Sink, Snapshot, Statement, Table,
+    ScriptError, Session, Sink, Snapshot, Statement, Table,
 };
 use mutex::lock;
 
@@ -96,7 +96,13 @@ impl Database for Mysql {
     }
 
     async fn describe(&self, sql: &str) -> Result<Description, Error> {
-        self.reads.lease().await?.describe(sql).await
+        self.describe_in(&Session::default(), sql).await
+    }
+
+    async fn describe_in(&self, session: &Session, sql: &str) -> Result<Description, Error> {
+        let mut connection = self.reads.lease().await?;
+        connection.adopt(Some(session)).await?;
+        connection.describe(sql).await
     }
 
     /// Nothing prevents polling. The [warnings](Self::warnings) say what prevents a stream.
@@ -116,7 +122,7 @@ impl Database for Mysql {
             obstacle => obstacles.extend(obstacle?),
         }
         if obstacles.is_empty() {
-            return setup::inefficiencies(&mut connection).await;
+            return setup::drawbacks(&mut connection).await;
         }
         let explain = |obstacle| format!("results are polled, because {obstacle}");
         Ok(obstacles.iter().map(explain).collect())

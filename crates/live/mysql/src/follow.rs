@@ -217,7 +217,8 @@ impl Mysql {
         let (capture, coverage) = delivery.covered();
         delivery.wait_until_visible(&mut connection).await?;
         let schema = Schema::load(&mut connection).await?;
-        match is_mode_right && Coverage::new(&capture, &schema)? == *coverage {
+        let has_same_defaults = schema.catalog.session == capture.catalog.session;
+        match is_mode_right && has_same_defaults && Coverage::new(&capture, &schema)? == *coverage {
             true => Ok(()),
             false => Err(Error::SchemaChanged),
         }

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use database::{Error, ReadTransaction, Row, Statement, Visibility};
+use database::{Error, ReadTransaction, Row, Session, Statement, Visibility};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::client::{Lease, Pool};
@@ -59,12 +59,24 @@ impl ReadTransaction for Transaction<'_> {
         statements: Vec<Statement>,
         bytes_max: usize,
     ) -> Result<Vec<Vec<Row>>, Error> {
+        let statements = statements.into_iter().map(|statement| (None, statement));
+        self.run_as(statements.collect(), bytes_max).await
+    }
+
+    async fn run_as(
+        &mut self,
+        statements: Vec<(Option<Arc<Session>>, Statement)>,
+        bytes_max: usize,
+    ) -> Result<Vec<Vec<Row>>, Error> {
         let mut connection = self.connection.take().ok_or_else(ended)?;
-        let texts = statements.iter().map(|statement| statement.sql.clone());
+        let texts = statements
+            .iter()
+            .map(|(_, statement)| statement.sql.clone());
         self.texts.extend(texts);
         let read_all = async {
             let mut results = Vec::new();
-            for statement in &statements {
+            for (session, statement) in &statements {
+                connection.adopt(session.as_deref()).await?;
                 results.push(connection.read(statement, bytes_max).await?);
             }
             Ok(results)

@@ -98,8 +98,8 @@ pub(crate) async fn setting_obstacles(connection: &mut Connection) -> Result<Vec
     Ok(obstacles)
 }
 
-/// The settings with which a stream is correct, but costs more.
-pub(crate) async fn inefficiencies(connection: &mut Connection) -> Result<Vec<String>, Error> {
+/// The settings that allow a stream, but have a drawback.
+pub(crate) async fn drawbacks(connection: &mut Connection) -> Result<Vec<String>, Error> {
     let variables = Variables::load(connection).await?;
     let flavor = connection.server.flavor;
     let mut warnings = Vec::new();
@@ -108,6 +108,14 @@ pub(crate) async fn inefficiencies(connection: &mut Connection) -> Result<Vec<St
             "`binlog_row_image` is {image}, so each write has its table's results read again; {}",
             set(flavor, "binlog_row_image", "FULL")
         ));
+    }
+    if LogEnd::read(connection).await?.is_filtered() {
+        warnings.push(
+            "the binary log leaves out some databases, so a TRUNCATE or DDL is missed if one of \
+             them is its session's current database; remove `binlog_do_db` and \
+             `binlog_ignore_db` from the server's configuration, and restart it"
+                .to_owned(),
+        );
     }
     Ok(warnings)
 }

@@ -87,6 +87,16 @@ pub(crate) fn to_param(value: &Value) -> mysql_async::Value {
     }
 }
 
+/// Stands for the type with which [`to_param`] sends `value`.
+pub(crate) const fn type_letter(value: &Value) -> char {
+    match value {
+        Value::Null | Value::Unchanged => 'n',
+        Value::Int(_) => 'i',
+        Value::Float(_) => 'd',
+        Value::Text(_) | Value::Blob(_) => 's',
+    }
+}
+
 /// The name and the kind of a result's column. A string can stand for several kinds.
 pub(crate) fn describe(column: &Column) -> (String, Type) {
     let kind = match column.column_type() {

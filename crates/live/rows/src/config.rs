@@ -68,6 +68,8 @@ pub struct RecordingsConfig {
     pub max_age: Duration,
     /// The seconds of the application's time that refetches may take per second. It is positive.
     pub refetch_budget: f64,
+    /// True if any statement may have run on a replica, whatever its connection reports.
+    pub assumes_replicas: bool,
 }
 
 impl Default for RecordingsConfig {
@@ -79,6 +81,7 @@ impl Default for RecordingsConfig {
             routes: Vec::new(),
             max_age: Duration::from_hours(1),
             refetch_budget: 1.0,
+            assumes_replicas: false,
         }
     }
 }

@@ -374,7 +374,7 @@ impl Planner<'_> {
     /// A substitute for the database's account, which cannot see behind operators and casts.
     fn reads_by_name(&self, prepared: &Prepared) -> Reads {
         let calls = match self.catalog.dialect {
-            Dialect::Mysql => self.mysql_calls(prepared),
+            Dialect::Mysql => self.mysql_calls(&prepared.text, &prepared.tree),
             Dialect::Postgres | Dialect::Sqlite => self.postgres_calls(&prepared.tree),
         };
         Reads {
@@ -383,13 +383,23 @@ impl Planner<'_> {
         }
     }
 
-    fn mysql_calls(&self, prepared: &Prepared) -> Vec<Call> {
-        let occurrences = prepared.tree.occurrences.iter();
+    /// True if preparing it can run a function that has an effect. MySQL evaluates the second
+    /// argument of `left(title, get_lock('a', 0))` to find the length of the result.
+    pub(crate) fn is_unsafe_to_prepare(&self, text: &Text, tree: &Tree) -> bool {
+        let may_have_effect = |call: &Call| !matches!(call.volatility, Volatility::Clock);
+        match self.catalog.dialect {
+            Dialect::Mysql => self.mysql_calls(text, tree).iter().any(may_have_effect),
+            Dialect::Postgres | Dialect::Sqlite => false,
+        }
+    }
+
+    fn mysql_calls(&self, text: &Text, tree: &Tree) -> Vec<Call> {
+        let occurrences = tree.occurrences.iter();
         let tables =
             occurrences.filter_map(|occurrence| Some(&self.catalog.tables[occurrence.table?]));
         let views = tables.filter_map(|table| parse::view_text(table, Dialect::Mysql).ok());
         let views = Vec::from_iter(views);
-        let texts = views.iter().chain([&prepared.text]);
+        let texts = views.iter().chain([text]);
         texts.flat_map(mysql::calls).collect()
     }
 

@@ -273,6 +273,10 @@ impl<'a> Planner<'a> {
         let (tree, template, description) = loop {
             let tree = bind(&text, self.catalog, &required)?;
             let template = self.inputs.template(&text);
+            if self.is_unsafe_to_prepare(&text, &tree) {
+                let description = describe_by_binder(&tree);
+                break (tree, template, description);
+            }
             let session = &self.inputs.shared_session;
             let message = match self.database.describe_in(session, &template.sql).await {
                 Ok(description) => break (tree, template, description),
@@ -412,6 +416,15 @@ impl<'a> Planner<'a> {
         } else {
             message
         }
+    }
+}
+
+/// The names of the result's columns, without their types.
+pub(crate) fn describe_by_binder(tree: &Tree) -> Description {
+    let column = |field: &Field| (field.name.clone(), Type::Any);
+    Description {
+        columns: tree.root.fields.iter().map(column).collect(),
+        ..Description::default()
     }
 }
 

@@ -62,6 +62,7 @@ impl Settings {
         if config.allow_writes.is_some() || !config.routes.is_empty() {
             text += &json!([config.allow_writes, config.routes]).to_string();
         }
+        text.extend(config.assumes_replicas.then_some("assume_replicas"));
         ContentHash::of(text.as_bytes()).hex()
     }
 

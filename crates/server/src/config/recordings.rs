@@ -53,6 +53,12 @@ pub(super) const KEYS: &[Key] = &[
         "Seconds of the application's time that refetches may take per second, in the whole \
          cluster. Above it, signals wait, and routes take turns.",
     ),
+    key(
+        SECTION,
+        "assume_replicas",
+        Kind::Flag(|settings| &mut settings.recordings.assumes_replicas),
+        "Treat every page as if it had read a replica. Set it if a proxy sends reads to replicas.",
+    ),
 ];
 
 const TABLES: Key = key(

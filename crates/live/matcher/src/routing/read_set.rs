@@ -299,7 +299,7 @@ impl ReadSet {
                 .anchored_at(index)
                 .is_some_and(|plan| plan.is_display_only);
         (!self.is_traced[index] || lists_only_shown)
-            && !reach.uses_unlisted_columns
+            && !reach.counts_every_update()
             && !reach.is_ignored
             && !reach.table.key.is_empty()
             && reach.paths.iter().any(is_wide)
@@ -401,7 +401,7 @@ impl ReadSet {
             let term = tuple_term(reach.id, &reach.table.key, key);
             let mut known = self.store.find(term, role).peekable();
             let is_same = |(_, old)| *new_digest == Some(old);
-            if !reach.uses_unlisted_columns && known.peek().is_some() && known.all(is_same) {
+            if !reach.counts_every_update() && known.peek().is_some() && known.all(is_same) {
                 return;
             }
             old.extend(self.store.find(term, role).map(|(partition, _)| Entry {
@@ -542,7 +542,7 @@ fn has_same_values(
     let is_known = |column: &usize| old[*column] != Value::Unchanged;
     let digest = |row: &[Value]| digest_values(reach.columns.iter().map(|column| &row[*column]));
     (change.old_row.is_some() || dialect.tells_inserts_from_updates())
-        && !reach.uses_unlisted_columns
+        && !reach.counts_every_update()
         && reach.columns.iter().all(is_known)
         && digest(old) == digest(new)
 }

@@ -57,6 +57,11 @@ impl LogEnd {
         Ok(end)
     }
 
+    /// True if the server keeps the writes to some databases out of the log.
+    pub(crate) const fn is_filtered(&self) -> bool {
+        !self.included.is_empty() || !self.excluded.is_empty()
+    }
+
     /// False if the server's filters keep the writes to `database` out of the log.
     pub(crate) fn includes(&self, database: &str) -> bool {
         let is_in = |list: &str| list.split(',').any(|name| name == database);

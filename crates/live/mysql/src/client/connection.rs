@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use database::{
-    Description, Error, Options, Row, ScriptError, ScriptPlace, Statement, Type, Value,
+    Description, Error, Options, Row, ScriptError, ScriptPlace, Session, Statement, Type, Value,
 };
 use futures_util::StreamExt;
 use mysql_async::prelude::Queryable;
@@ -16,6 +16,7 @@ use tokio::time::timeout;
 use super::address::{Address, TlsMode};
 use super::error::{classify, unexpected_response};
 use super::placeholders::expand;
+use super::settings::Settings;
 use crate::value;
 
 /// The time for connecting, and for each of our own statements.
@@ -58,6 +59,7 @@ pub(crate) struct Connection {
     conn: Conn,
     pub(crate) server: Server,
     read_timeout: Duration,
+    settings: Settings,
     pub(super) state: State,
     pub(super) is_in_transaction: bool,
 }
@@ -114,6 +116,7 @@ impl Connector {
             conn,
             server: server.ok_or_else(unexpected_response)?,
             read_timeout: self.options.timeout,
+            settings: Settings::new(),
             state: State::Idle,
             is_in_transaction: false,
         })
@@ -276,6 +279,17 @@ impl Connection {
         Ok(())
     }
 
+    /// Takes the settings of `session` for the following statements.
+    pub(crate) async fn adopt(&mut self, session: Option<&Session>) -> Result<(), Error> {
+        let wanted = self.settings.for_session(session)?;
+        if wanted != self.settings {
+            self.execute(&format!("set {}", wanted.assignments()))
+                .await?;
+            self.settings = wanted;
+        }
+        Ok(())
+    }
+
     /// Prepares `sql` anew, since a cached statement has the columns of an earlier schema.
     pub(crate) async fn describe(&mut self, sql: &str) -> Result<Description, Error> {
         let (sql, indexes) = expand(sql);
@@ -305,6 +319,10 @@ impl Connection {
         let param = |index: usize| statement.params.get(index).map(value::to_param);
         let params: Option<Vec<_>> = indexes.into_iter().map(param).collect();
         let params = params.ok_or_else(|| Error::Sql("a parameter has no value".into()))?;
+        // Prepared statements are cached by their text. Each keeps the settings with which it was
+        // parsed, and MySQL converts later values to the types of earlier ones.
+        let types = String::from_iter(statement.params.iter().map(value::type_letter));
+        let sql = format!("{sql} /* {types} {} */", self.settings.assignments());
         self.start_call()?;
         let read = async {
             let mut result = self.conn.exec_iter(sql, params).await?;

@@ -5,6 +5,7 @@ mod connection;
 mod error;
 mod placeholders;
 mod pool;
+mod settings;
 
 pub(crate) use address::Address;
 pub(crate) use connection::{Connection, Connector, Flavor, Server};

@@ -14,8 +14,19 @@ use self::column::Declaration;
 pub(crate) use self::column::Encoding;
 use crate::client::Connection;
 
-const SESSION: &str = "select database(), @@lower_case_table_names, @@sql_mode, @@time_zone,
-    @@collation_connection, @@system_time_zone";
+const DATABASE: &str = "select database(), @@lower_case_table_names";
+
+/// A driver chooses its own collation, so the server's says nothing about the application's.
+const SETTINGS: [&str; 8] = [
+    "collation_connection",
+    "global.default_week_format",
+    "global.div_precision_increment",
+    "global.lc_time_names",
+    "global.read_only",
+    "global.sql_mode",
+    "global.system_time_zone",
+    "global.time_zone",
+];
 
 const TABLES: &str = "select table_name, table_type, engine
     from information_schema.tables where table_schema = database()";
@@ -82,7 +93,7 @@ impl Casing {
 impl Schema {
     /// The parts come from several statements, so concurrent DDL can leave them inconsistent.
     pub(crate) async fn load(connection: &mut Connection) -> Result<Self, Error> {
-        let [database, lower_case, values @ ..] = connection.query_one::<6>(SESSION).await?;
+        let [database, lower_case] = connection.query_one(DATABASE).await?;
         let casing = match &*lower_case {
             "0" => Casing::Sensitive,
             _ => Casing::Insensitive,
@@ -113,15 +124,12 @@ impl Schema {
             catalog.volatile_functions.insert(name.clone());
             catalog.definitions.insert(name, altered_at);
         }
-        let names = [
-            "sql_mode",
-            "time_zone",
-            "collation_connection",
-            "system_time_zone",
-        ];
+        let sql = format!("select @@{}", SETTINGS.join(", @@"));
+        let values: [String; SETTINGS.len()] = connection.query_one(&sql).await?;
+        let names = SETTINGS.map(|name| name.trim_start_matches("global.").to_owned());
         catalog.session = Session {
             search_path: vec![schema.database.clone()],
-            settings: names.map(str::to_owned).into_iter().zip(values).collect(),
+            settings: names.into_iter().zip(values).collect(),
             ..Session::default()
         };
         catalog.database_id.clone_from(&connection.server.id);

@@ -13,7 +13,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use database::{Catalog, Dialect, LOCAL_TIME_SETTING, SHARED_SETTINGS, Session};
+use database::{Catalog, Dialect, LOCAL_TIME_SETTING, MYSQL_SETTINGS, SHARED_SETTINGS, Session};
 use matcher::Query;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -45,7 +45,7 @@ pub(super) struct Connection {
 pub(crate) struct SharedState {
     pub(crate) role: Option<String>,
     pub(crate) search_path: Vec<String>,
-    /// Those that differ from ours.
+    /// Those that differ from ours. On MySQL, all that a read adopts.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) settings: BTreeMap<String, String>,
 }
@@ -183,7 +183,7 @@ impl Connection {
 }
 
 impl SharedState {
-    /// Returns `None` for SQLite, which has no such state. Missing `settings` count as ours.
+    /// Returns `None` for SQLite, which has no such state. Missing `settings` are defaults.
     pub(crate) fn new(
         role: Option<String>,
         search_path: Option<Vec<String>>,
@@ -192,7 +192,8 @@ impl SharedState {
     ) -> Option<Self> {
         match catalog.dialect {
             Dialect::Postgres => {}
-            Dialect::Mysql | Dialect::Sqlite => return None,
+            Dialect::Mysql => return Some(Self::of_mysql(settings, catalog)),
+            Dialect::Sqlite => return None,
         }
         let differing = SHARED_SETTINGS.iter().filter_map(|&(name, fallback)| {
             let value = settings
@@ -215,11 +216,28 @@ impl SharedState {
         })
     }
 
+    fn of_mysql(stated: &Settings, catalog: &Catalog) -> Self {
+        let setting = |name: &str| {
+            let default = catalog.session.settings.get(name);
+            let value = stated.get(name).and_then(Option::as_ref).or(default)?;
+            Some((name.to_owned(), value.clone()))
+        };
+        Self {
+            settings: MYSQL_SETTINGS.into_iter().filter_map(setting).collect(),
+            ..Self::default()
+        }
+    }
+
     /// How the connection differs from ours, with `first_schemas` before its search path.
     pub(super) fn session(&self, first_schemas: &[String], catalog: &Catalog) -> Session {
         match catalog.dialect {
             Dialect::Postgres => {}
-            Dialect::Mysql | Dialect::Sqlite => return Session::default(),
+            Dialect::Mysql | Dialect::Sqlite => {
+                return Session {
+                    settings: self.settings.clone(),
+                    ..Session::default()
+                };
+            }
         }
         let own = &catalog.session;
         let rest = if self.search_path.is_empty() {

@@ -8,8 +8,6 @@
 //! | binary | bytes or a string | binary |
 //! | any | any other | that of the value, so that only the server evaluates the condition |
 
-use std::sync::Arc;
-
 use database::{Catalog, Column, Comparison, Dialect, Type, Value};
 use serde_json::Value as Json;
 
@@ -29,11 +27,13 @@ pub(crate) fn type_inputs(
     for input in inputs.all.iter_mut().filter(|input| input.max.is_none()) {
         input.kind = own_kind(input);
     }
+    let mixed = among_numbers(tree, inputs);
     for (column, index) in compared_inputs(tree, catalog) {
         let input = &mut inputs.all[index];
         let fits = match (input.kind, column.kind) {
             _ if column.comparison == Comparison::None => false,
             (Type::Text, Type::Time) => shares_time_zone || column.type_name != "timestamp",
+            (Type::Text, Type::Int) => column.type_name != "bigint" || !mixed.contains(&index),
             (Type::Text, _) => true,
             _ => input.class == Some(ParamClass::Null),
         };
@@ -41,6 +41,18 @@ pub(crate) fn type_inputs(
             input.kind = column.kind;
         }
     }
+}
+
+/// The inputs of the lists and ranges that have a number. MySQL compares `id in (1, '2')` as
+/// floats, which makes neighbours above 2^53 equal.
+fn among_numbers(tree: &Tree, inputs: &Inputs) -> Vec<usize> {
+    let tests = tree.exprs.iter().filter(|expr| is_comparison(expr));
+    let lists = tests.map(|test| Vec::from_iter(test.args.iter().filter_map(|arg| arg.input())));
+    let is_number = |index: &usize| inputs.all[*index].kind == Type::Int;
+    lists
+        .filter(|list| list.iter().any(is_number))
+        .flatten()
+        .collect()
 }
 
 fn own_kind(input: &Input) -> Type {
@@ -93,44 +105,11 @@ fn compared_inputs<'a>(tree: &Tree, catalog: &'a Catalog) -> Vec<(&'a Column, us
     found
 }
 
-const fn is_comparison(expr: &Expr) -> bool {
+pub(super) const fn is_comparison(expr: &Expr) -> bool {
     matches!(
         expr.op,
         Op::Between(_) | Op::Compare(..) | Op::In(_) | Op::Is(_)
     )
-}
-
-/// True if it may compare or sort text that gets its collation from no column, as in
-/// `cast(id as char) like ?`.
-pub(crate) fn uses_connection_collation(tree: &Tree) -> bool {
-    let is_test = |expr: &&Arc<Expr>| is_comparison(expr) || matches!(expr.op, Op::Textual);
-    let mut tests = tree.exprs.iter().filter(is_test);
-    let mut terms = tree.selects.iter().flat_map(|select| {
-        let distinct = select.items.iter().filter(|_| select.is_distinct);
-        let order = select.order.iter().map(|term| &term.expr);
-        order.chain(&select.groups).chain(distinct)
-    });
-    let is_constant = |term: &Expr| term.args.is_empty();
-    tests.any(|test| !test.args.iter().any(|arg| decides_collation(arg)))
-        || terms.any(|term| !is_constant(term) && !decides_collation(term))
-}
-
-/// True if `expr` is not text, or has the collation of a column.
-fn decides_collation(expr: &Expr) -> bool {
-    let is_text_column = |part: &&Expr| {
-        part.column().is_some() && (part.ty.collation.is_some() || part.ty.kind == Type::Json)
-    };
-    match expr.op {
-        _ if expr.ty.is_number() || matches!(expr.ty.kind, Type::Bool | Type::Time) => true,
-        Op::Collate | Op::Literal => true,
-        Op::Column(_) if expr.ty.origin.is_some() => true,
-        Op::Row => expr.args.iter().all(|field| decides_collation(field)),
-        Op::Cast(ref name) => name != "char",
-        _ => {
-            let is_recollated = expr.contains(&|op| matches!(op, Op::Case | Op::Cast(_)));
-            !is_recollated && expr.parts().iter().any(is_text_column)
-        }
-    }
 }
 
 /// Converts a parameter that is not bytes, or returns what was expected.

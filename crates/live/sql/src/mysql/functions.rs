@@ -152,6 +152,6 @@ fn reads_clock(function: &str) -> bool {
     is_among(function, CLOCK) || is_among(function, CLOCK_WORDS)
 }
 
-fn is_among(function: &str, names: &str) -> bool {
+pub(super) fn is_among(function: &str, names: &str) -> bool {
     names.split('|').any(|name| name == function)
 }

@@ -162,27 +162,46 @@ async fn times_are_compared_unless_the_server_may_read_them_otherwise() {
 }
 
 #[tokio::test]
-async fn a_difference_of_the_session_costs_only_where_it_can_matter() {
+async fn a_statement_is_read_in_local_time_only_if_it_depends_on_that() {
     let session = ForeignSession {
         has_other_time_zone: true,
-        has_other_collation: true,
         ..ForeignSession::default()
     };
-    for (condition, is_run) in [
-        ("due < '2020-01-01' and seen is null order by seen", true),
-        (
-            "lower(title) like 'a%' and state = 'a' order by title",
-            true,
-        ),
-        ("seen < '2020-01-01'", false),
-        ("due < now()", false),
-        ("cast(id as char) like 'a'", false),
-        ("1 order by monthname(due)", false),
+    for (condition, is_local) in [
+        ("due < '2020-01-01' and seen is null order by seen", false),
+        ("seen < '2020-01-01'", true),
+        ("due < now()", true),
+        ("due in (select seen from tasks)", true),
     ] {
         let sql = format!("{TASKS} {condition}");
         let planned = plan_in(&session, &sql, json!([])).await.expect(&sql);
+        assert!(planned.is_run(), "{condition}");
+        assert_eq!(
+            planned.plan.inputs.session(&[]).is_some(),
+            is_local,
+            "{condition}"
+        );
+        if is_local {
+            assert!(planned.may_read_text("seen", "2020-01-01 01:00:00"));
+            assert!(planned.plan.read.partitioning.is_none());
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_parameter_that_can_differ_from_a_literal_is_not_run() {
+    for (condition, is_run) in [
+        ("slot in (?, ?)", false),
+        ("era = ? or era = ?", false),
+        ("coalesce(price, ?) = ?", false),
+        ("slot = ? or slot > ?", true),
+        ("slot in ('1', '2') and team in (?, ?)", true),
+        ("price between ? and ?", true),
+        ("date(due) between ? and ?", true),
+        ("coalesce(title, ?) = ?", true),
+    ] {
+        let planned = tasks(condition, json!(["1", "2"])).await;
         assert_eq!(planned.is_run(), is_run, "{condition}");
-        assert!(planned.may_read_text("seen", "2020-01-01 01:00:00") || is_run);
     }
 }
 
@@ -235,7 +254,7 @@ async fn a_column_that_changes_lack_makes_every_update_count() {
     for (column, counts) in [("price", true), ("title", false)] {
         let sql = format!("select {column} from tasks where team = 7");
         let planned = plan(&sql, json!([])).await.unwrap();
-        assert_eq!(planned.plan.read.reaches[0].uses_unlisted_columns, counts);
+        assert_eq!(planned.plan.read.reaches[0].counts_every_update(), counts);
     }
 }
 

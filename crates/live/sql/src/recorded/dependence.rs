@@ -162,11 +162,9 @@ impl Planner<'_> {
                 ));
             }
         }
-        if session.has_other_time_zone {
-            self.review_time_zone(tree);
-        }
+        self.review_time_zone(session, tree);
         match catalog.dialect {
-            Dialect::Mysql => self.review_conversions(session, tree),
+            Dialect::Mysql => self.review_conversions(tree),
             Dialect::Postgres | Dialect::Sqlite => self.review_foreign_names(session, tree),
         }
         if session.collations.contains("binary") || self.may_aggregate_in_subquery(tree) {
@@ -174,14 +172,27 @@ impl Planner<'_> {
         }
     }
 
-    fn review_time_zone(&mut self, tree: &Tree) {
+    /// True if the `timestamp` values of its rows differ from those of traces and changes.
+    pub(crate) fn reads_in_local_time(&self) -> bool {
+        self.inputs
+            .shared_session
+            .settings
+            .contains_key("time_zone")
+    }
+
+    fn review_time_zone(&mut self, session: &ForeignSession, tree: &Tree) {
         let is_time = |expr: &Expr| expr.ty.kind == Type::Time;
         let mut exprs = tree.exprs.iter();
         let (uses_zone, fix) = match self.catalog.dialect {
-            Dialect::Mysql => (
-                exprs.any(|expr| self.depends_on_mysql_zone(expr)),
-                "give the application's connections the time zone +00:00",
-            ),
+            Dialect::Mysql => {
+                // A read in UTC can also stand for a trace.
+                if !session.has_other_time_zone
+                    || !exprs.any(|expr| self.depends_on_mysql_zone(expr))
+                {
+                    self.inputs.shared_session.settings.remove("time_zone");
+                }
+                return;
+            }
             Dialect::Postgres => (
                 exprs.any(|expr| {
                     is_time(expr) && expr.column().is_none()
@@ -199,7 +210,7 @@ impl Planner<'_> {
                 "start Tidings and the application with the same TZ",
             ),
         };
-        if uses_zone {
+        if session.has_other_time_zone && uses_zone {
             let cause = "it may depend on the time zone, and the application's differs from ours";
             self.review.note_touch(cause, fix);
         }
@@ -209,7 +220,9 @@ impl Planner<'_> {
     fn depends_on_mysql_zone(&self, expr: &Expr) -> bool {
         let is_timestamp = |arg: &Arc<Expr>| match arg.ty.stored_column(self.catalog) {
             Some(column) => column.type_name == "timestamp",
-            None => arg.column().is_some() && arg.ty.kind == Type::Time,
+            None => {
+                (arg.column().is_some() || arg.subquery().is_some()) && arg.ty.kind == Type::Time
+            }
         };
         match &expr.op {
             Op::IsNull(_) => false,
@@ -219,16 +232,16 @@ impl Planner<'_> {
     }
 
     /// Looks for the values that MySQL may convert differently for the application.
-    fn review_conversions(&mut self, session: &ForeignSession, tree: &Tree) {
+    fn review_conversions(&mut self, tree: &Tree) {
         if let Some(column) = mysql::converted_column(tree, self.catalog, &self.inputs) {
             let cause = format!("it compares `{}` with a value of another type", column.name);
             self.review
                 .note_touch(cause, "pass a value of the column's type");
         }
-        if session.has_other_collation && mysql::uses_connection_collation(tree) {
-            let cause =
-                "it may compare text in the connection's collation, which differs from ours";
-            self.review.note_touch(cause, "add COLLATE to that text");
+        if mysql::depends_on_driver(tree, self.catalog, &self.inputs) {
+            let cause = "the type of a parameter depends on whether the driver prepares statements";
+            self.review
+                .note_touch(cause, "CAST that parameter to its type");
         }
     }
 

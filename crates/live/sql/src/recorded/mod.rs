@@ -65,7 +65,6 @@ impl Default for Recorded<'_> {
             is_changed: false,
             is_approximate: false,
             has_other_time_zone: false,
-            has_other_collation: false,
             functions: BTreeSet::new(),
             collations: BTreeSet::new(),
         };
@@ -88,8 +87,6 @@ pub struct ForeignSession {
     pub is_approximate: bool,
     /// True if its local time differs from ours.
     pub has_other_time_zone: bool,
-    /// In MySQL, true if its `collation_connection` differs from ours.
-    pub has_other_collation: bool,
     /// The SQLite functions that it has registered or replaced, in lower case.
     pub functions: BTreeSet<String>,
     /// The same for collations.
@@ -411,7 +408,10 @@ impl Planner<'_> {
             reads_clock: self.options.follows_clock && touch.is_none(),
             relations: self.review.relations.clone(),
             search_path: posted.map_or_else(Vec::new, |posted| posted.search_path.to_vec()),
-            single_read: SingleRead::of(prepared, read, self.catalog),
+            single_read: match self.reads_in_local_time() {
+                true => SingleRead::default(),
+                false => SingleRead::of(prepared, read, self.catalog),
+            },
             touch_reason: touch.map(|advice| advice.cause),
             unbounded: unbounded.into(),
             ignored_outputs,

@@ -10,7 +10,7 @@ use database::{Catalog, TableId};
 
 use crate::bind::{Expr, Op, Select, Tree};
 
-/// For each table, its key and the columns of a change that the statement depends on. The
+/// For each table, its key and the columns that the statement depends on. The
 /// expressions at the addresses `unread` do not count.
 pub(super) fn used(
     tree: &Tree,
@@ -28,11 +28,7 @@ pub(super) fn used(
         if catalog.dialect.captures_stored_columns() && !read.iter().all(is_captured) {
             columns.extend((0..table.columns.len()).filter(is_captured));
         } else {
-            columns.extend(
-                read.into_iter()
-                    .filter(is_captured)
-                    .chain(table.key.iter().copied()),
-            );
+            columns.extend(read.into_iter().chain(table.key.iter().copied()));
         }
     }
     used.into_iter()

@@ -106,6 +106,8 @@ pub struct Reach {
     pub session_columns: Vec<(usize, SessionColumn)>,
     /// True if an update can matter although it leaves `columns` as they are.
     pub uses_unlisted_columns: bool,
+    /// True if changes lack some of `columns`, so that only traces can compare them.
+    pub(crate) has_uncaptured_columns: bool,
     /// False if its rows are never listed.
     pub is_traced: bool,
     /// True if one of the plan's alternatives starts at its conditions.
@@ -151,6 +153,13 @@ pub enum Conversion {
     Elements,
     /// They are equal in the collation of two [folded](database::Comparison::Folded) columns.
     Folded,
+}
+
+impl Reach {
+    /// True if a change cannot show that an update has left the result as it is.
+    pub const fn counts_every_update(&self) -> bool {
+        self.uses_unlisted_columns || self.has_uncaptured_columns
+    }
 }
 
 impl Link {
@@ -259,6 +268,7 @@ impl Planner<'_> {
             columns: Vec::new(),
             session_columns: Vec::new(),
             uses_unlisted_columns: true,
+            has_uncaptured_columns: false,
             is_traced: false,
             is_rival: false,
             is_ignored: false,
@@ -274,7 +284,8 @@ impl Planner<'_> {
         windowed: Option<OccurrenceId>,
         is_scan: bool,
     ) -> Result<ReadPlan, PlanError> {
-        let is_partitioned = windowed.is_none() && self.derives_statements();
+        let is_partitioned =
+            windowed.is_none() && self.derives_statements() && !self.reads_in_local_time();
         let ordered;
         if is_scan && is_partitioned {
             let text = Scan::of(prepared, self.catalog)?.text(true)?;
@@ -331,11 +342,7 @@ impl Planner<'_> {
         let reach = |member: &Member<'_>| {
             let occurrence = &prepared.tree.occurrences[member.table.occurrence];
             let reads_unlisted_columns = match self.catalog.dialect {
-                // Such a column can change alone.
-                Dialect::Mysql => prepared.tree.columns.iter().any(|(id, column)| {
-                    *id == member.table.id && !member.table.definition.columns[*column].is_captured
-                }),
-                Dialect::Postgres => false,
+                Dialect::Mysql | Dialect::Postgres => false,
                 Dialect::Sqlite => occurrence.is_read_whole,
             };
             let mut paths = member.paths.clone();
@@ -345,12 +352,15 @@ impl Planner<'_> {
                     path.selectivity = path.selectivity.max(Selectivity::Input);
                 }
             }
+            let columns = &used[&member.table.id];
+            let is_captured = |column: &usize| member.table.definition.columns[*column].is_captured;
             Reach {
                 id: member.table.id,
                 table: member.table.definition.clone(),
                 alias: occurrence.alias.clone(),
                 paths,
-                columns: used[&member.table.id].clone(),
+                columns: columns.clone(),
+                has_uncaptured_columns: !columns.iter().all(is_captured),
                 session_columns: self.session_columns(member.table.id),
                 uses_unlisted_columns: reads_unlisted_columns
                     || prepared.tree.has_opaque_names && !audit.is_confirmed

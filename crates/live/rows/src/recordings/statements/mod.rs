@@ -157,6 +157,7 @@ pub(super) async fn resolve(
         .await?;
     let mut resolved = Resolved {
         writes: writes::of(shared, &scope, request, id),
+        reads_replica: config.assumes_replicas,
         ..Resolved::default()
     };
     let is_obstructed = reads.iter().any(|relations| scope.is_obstructed(relations));

@@ -1,8 +1,6 @@
 //! Finds the statements that can mean something else on the application's MySQL connection than on
 //! ours. Most differences, such as a strict `sql_mode`, affect no SELECT.
 
-use std::collections::BTreeSet;
-
 use database::Catalog;
 use serde_json::Value as Json;
 use sql::Advice;
@@ -32,8 +30,9 @@ const NARROW_MODES: [(&str, &str); 8] = [
 pub(super) struct MysqlSession {
     /// Its current database, unless that is ours.
     pub(super) other_database: Option<String>,
-    pub(super) has_other_collation: bool,
-    /// The modes that only one of the two has, and that are not harmless.
+    /// True if its time zone may not be UTC.
+    pub(super) has_local_time: bool,
+    /// Its modes that are not harmless. Our connections have none.
     modes: Vec<String>,
     /// Its character set, unless that is UTF-8.
     character_set: Option<String>,
@@ -44,12 +43,10 @@ impl MysqlSession {
         let own = &catalog.session;
         let stated = |name: &str| connection.settings.get(name)?.as_deref();
         let own_setting = |name: &str| own.settings.get(name).map_or("", String::as_str);
-        let own_modes = own_setting("sql_mode");
-        let [modes, own_modes] = [stated("sql_mode").unwrap_or(own_modes), own_modes]
-            .map(|modes| BTreeSet::from_iter(modes.split_terminator(',')));
+        let setting = |name: &str| stated(name).unwrap_or_else(|| own_setting(name));
         let is_harmless = |mode: &str| HARMLESS_MODES.split(' ').any(|known| known == mode);
-        let differing = modes.symmetric_difference(&own_modes);
-        let differing = differing.filter(|mode| !is_harmless(mode));
+        let modes = setting("sql_mode").split_terminator(',');
+        let differing = modes.filter(|mode| !is_harmless(mode));
         let collation = stated("collation_connection");
         let character_set = collation.and_then(|name| name.split('_').next());
         let database = connection.search_path.iter().flatten().next();
@@ -57,9 +54,8 @@ impl MysqlSession {
             other_database: database
                 .filter(|name| !own.search_path.contains(name))
                 .cloned(),
-            has_other_collation: collation
-                .is_some_and(|name| name != own_setting("collation_connection")),
-            modes: differing.map(|mode| (*mode).to_owned()).collect(),
+            has_local_time: !is_utc(setting("time_zone"), own_setting("system_time_zone")),
+            modes: differing.map(str::to_owned).collect(),
             character_set: character_set
                 .filter(|name| !name.starts_with("utf8"))
                 .map(str::to_owned),
@@ -73,9 +69,9 @@ impl MysqlSession {
             let narrow = NARROW_MODES.iter().find(|(name, _)| name == mode);
             narrow.is_none_or(|(_, text)| sql.to_ascii_lowercase().contains(text))
         };
+        let texts = || statement.params.iter().flatten().filter_map(Json::as_str);
         let is_recoded = |character_set: &&String| {
-            let mut texts = statement.params.iter().flatten().filter_map(Json::as_str);
-            *character_set == "binary" || !sql.is_ascii() || !texts.all(str::is_ascii)
+            *character_set == "binary" || !sql.is_ascii() || !texts().all(str::is_ascii)
         };
         if self.other_database.is_some() {
             Some(Advice::new(
@@ -89,6 +85,13 @@ impl MysqlSession {
                 ),
                 "change that mode on the application's connections",
             ))
+        } else if texts().any(is_time_with_offset)
+            || self.has_local_time && sql.split(['\'', '"']).any(is_time_with_offset)
+        {
+            Some(Advice::new(
+                "MySQL converts a time with an offset in some comparisons, but not in others",
+                "pass the time in the connection's zone, without an offset",
+            ))
         } else {
             let character_set = self.character_set.iter().find(is_recoded)?;
             Some(Advice::new(
@@ -99,13 +102,19 @@ impl MysqlSession {
     }
 }
 
-/// The name of a time zone. The server's own is known only by an abbreviation such as `GMT`, which
-/// can be that of a zone with summer time.
-pub(super) fn zone_name<'a>(zone: &'a str, catalog: &Catalog) -> &'a str {
-    let system = catalog.session.settings.get("system_time_zone");
-    match zone {
-        "SYSTEM" if system.is_some_and(|name| name == "UTC") => "UTC",
-        "+00:00" => "UTC",
-        _ => zone,
-    }
+/// The server's own zone is known only by an abbreviation such as `GMT`, which can be that of a
+/// zone with summer time.
+fn is_utc(zone: &str, system_zone: &str) -> bool {
+    matches!(
+        (zone, system_zone),
+        ("+00:00" | "UTC" | "Etc/UTC" | "GMT", _) | ("SYSTEM", "UTC")
+    )
+}
+
+/// True for `2020-01-02 03:04:05+06:00`.
+fn is_time_with_offset(text: &str) -> bool {
+    matches!(
+        text.as_bytes(),
+        [_, _, _, _, b'-', .., b'+' | b'-', _, _, b':', _, _]
+    )
 }

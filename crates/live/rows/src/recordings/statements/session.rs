@@ -8,7 +8,7 @@ use database::{Catalog, Dialect, LOCAL_TIME_SETTING};
 use mutex::lock;
 use sql::{Advice, ForeignSession};
 
-use super::mysql_session::{MysqlSession, zone_name};
+use super::mysql_session::MysqlSession;
 use crate::live::connection::SharedState;
 use crate::recordings::request::RecordedConnection;
 use crate::shared::Shared;
@@ -54,8 +54,7 @@ pub(super) enum Target {
     Ours,
     /// A standby, which can lack a commit when the page refetches.
     Replica,
-    /// A Postgres database with the OID of ours, but on a server that started at another time. In
-    /// MySQL, a database with the name of ours on another server.
+    /// A Postgres database with the OID of ours, but on a server that started at another time.
     Copy,
     Other,
 }
@@ -65,32 +64,26 @@ impl Session {
         let stated = |name: &str| connection.settings.get(name)?.as_deref();
         let lower =
             |names: &[String]| BTreeSet::from_iter(names.iter().map(|name| name.to_lowercase()));
-        let (zone, own_zone) = match catalog.dialect {
-            Dialect::Postgres => (stated("timezone"), shared.database.time_zone()),
-            Dialect::Mysql => {
-                let own = catalog.session.settings.get("time_zone");
-                let name = |zone| zone_name(zone, catalog);
-                (
-                    stated("time_zone").map(name),
-                    own.map(String::as_str).map(name),
-                )
-            }
-            Dialect::Sqlite => {
-                let own = catalog.session.settings.get(LOCAL_TIME_SETTING);
-                (stated(LOCAL_TIME_SETTING), own.map(String::as_str))
-            }
-        };
         let mysql = match catalog.dialect {
             Dialect::Mysql => MysqlSession::new(connection, catalog),
             Dialect::Postgres | Dialect::Sqlite => MysqlSession::default(),
         };
+        let differs = |name: &str, own: Option<&str>| {
+            let zones = stated(name).zip(own);
+            zones.is_some_and(|(zone, own)| canonical(zone) != canonical(own))
+        };
+        let has_other_time_zone = match catalog.dialect {
+            Dialect::Postgres => differs("timezone", shared.database.time_zone()),
+            Dialect::Mysql => mysql.has_local_time,
+            Dialect::Sqlite => {
+                let own = catalog.session.settings.get(LOCAL_TIME_SETTING);
+                differs(LOCAL_TIME_SETTING, own.map(String::as_str))
+            }
+        };
         let foreign = ForeignSession {
-            has_other_collation: mysql.has_other_collation,
             is_changed: connection.changed,
             is_approximate: connection.approximate,
-            has_other_time_zone: zone
-                .zip(own_zone)
-                .is_some_and(|(zone, own)| canonical(zone) != canonical(own)),
+            has_other_time_zone,
             functions: lower(&connection.functions),
             collations: lower(&connection.collations),
         };
@@ -116,10 +109,10 @@ impl Session {
 
     /// The schemas in which it finds tables. If empty, they are ours.
     pub(super) fn search_path(&self) -> &[String] {
-        let database = self.mysql.other_database.as_slice();
-        self.state
-            .as_ref()
-            .map_or(database, |state| &state.search_path)
+        match (&self.mysql.other_database, &self.state) {
+            (None, Some(state)) => &state.search_path,
+            (database, _) => database.as_slice(),
+        }
     }
 
     /// True if row policies may apply to it, although they do not apply to us.
@@ -141,8 +134,13 @@ impl Target {
             Dialect::Sqlite => false,
         };
         let is_standby = match catalog.dialect {
-            // Tidings can follow a replica too.
-            Dialect::Mysql => connection.replica && id != own,
+            // A replica need not be `read_only`.
+            Dialect::Mysql if id != own => connection.replica || !accepts_others,
+            // Tidings can follow a replica too. Otherwise two servers have one name.
+            Dialect::Mysql => {
+                let read_only = catalog.session.settings.get("read_only");
+                connection.replica && read_only.is_some_and(|own| own == "0" || own == "OFF")
+            }
             Dialect::Postgres | Dialect::Sqlite => connection.replica || id.ends_with('/'),
         };
         if id != own && !may_be_copy && !accepts_others {

@@ -10,13 +10,14 @@ use database::{
 use serde_json::Value as Json;
 
 use crate::bind::bind;
+use crate::planner::describe_by_binder;
 use crate::text::Text;
 use crate::{
     Bindings, ForeignSession, Form, Options, PlanError, Planner, Posted, QueryPlan, Recorded,
 };
 
 const TASKS: &str = "id int, team int, owner int, done int, author varchar, title varchar, \
-    state enum, token binary, due datetime, seen timestamp, price decimal";
+    state enum, token binary, due datetime, seen timestamp, price decimal, slot time, era year";
 
 const OVERDUE: &str = "select `app`.`tasks`.`id` AS `id` from `app`.`tasks` \
     where (`app`.`tasks`.`due` < now())";
@@ -53,7 +54,10 @@ pub(super) async fn plan_in(
             params: &form.classes,
             substitutions: &form.substitutions,
             search_path: &[],
-            session: &Session::default(),
+            session: &Session {
+                settings: [("time_zone".into(), "SYSTEM".into())].into(),
+                ..Session::default()
+            },
             stated_role: None,
             allowed_tables: &(0..schema.0.tables.len()).collect(),
         }),
@@ -143,13 +147,12 @@ struct Schema(Catalog);
 #[rustfmt::skip]
 #[async_trait]
 impl Database for Schema {
-    async fn describe(&self, sql: &str) -> Result<Description, Error> {
+    async fn describe_in(&self, _: &Session, sql: &str) -> Result<Description, Error> {
         let text = Text::new(sql, Dialect::Mysql).unwrap();
-        let fields = bind(&text, &self.0, &[]).unwrap().root.fields;
-        let columns = fields.into_iter().map(|field| (field.name, Type::Any)).collect();
-        Ok(Description { columns, ..Description::default() })
+        Ok(describe_by_binder(&bind(&text, &self.0, &[]).unwrap()))
     }
 
+    async fn describe(&self, _: &str) -> Result<Description, Error> { unreachable!() }
     async fn catalog(&self) -> Result<Catalog, Error> { unreachable!() }
     async fn diagnose(&self, _: &Capture) -> Result<Vec<String>, Error> { unreachable!() }
     async fn follow(&self, _: Capture, _: Arc<dyn Sink>) -> Error { unreachable!() }
