@@ -158,6 +158,22 @@ def test_a_compared_claim_that_may_grant_rows_gets_a_warning_with_the_fix(app, r
     assert app.get("notes", sub="ann").status_code == 403
 
 
+@pytest.mark.parametrize(
+    ("condition", "settings"),
+    [
+        (f"(tenant = {ORG}) is not false", ""),
+        (f"coalesce(tenant = {ORG}, true)", '"request.jwt.claim.org" = ""'),
+    ],
+)
+def test_an_admitted_caller_without_a_claim_gets_the_rows_of_null(app, role, condition, settings):
+    app.sql(f"create policy own on notes using ({condition})")
+    app.expected_warnings.append("cannot rule out")
+    config = f'[queries.notes]\nsql = "{IDS}"\nrow_security = "{role}"\n'
+    start(app, config, f"connections = 1\nsettings = {{ {settings} }}")
+    assert ids(app.rows("notes", sub="bob", org="b")) == [2]
+    assert ids(app.rows("notes", sub="ann")) == [1, 2]
+
+
 def test_a_subject_in_place_of_a_setting_is_required_if_its_absence_can_grant(app, role):
     case = ("text", f"return coalesce({WHO}, {SUB})", "tenant like concat(f(), '%')")
     config, names = declare(app, role, [case])

@@ -248,6 +248,10 @@ impl Planner<'_> {
         let is_null_sensitive =
             is_null_sensitive && (usage != SettingUse::Test || fallback != Fallback::Refuse);
         let stand_in = match stand_in {
+            // As in `(org = CLAIM) is not false`, NULL can give other rows than any value.
+            StandIn::Unmatched if is_filled_by_claims(&name) && effect() >= Effect::CanGrant => {
+                StandIn::Null
+            }
             StandIn::Unmatched => stand_in,
             // The database's own value can be empty, and no connection then has NULL.
             _ if fallback == Fallback::Unset => StandIn::Empty,
