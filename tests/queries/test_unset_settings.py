@@ -112,6 +112,8 @@ def test_a_missing_claim_is_null_whoever_has_read_before(app, role, pool_mode, r
     if pool_mode:
         app.env["TIDINGS_DATABASE_REPLICATION_URL"] = app.database
         pooler = request.getfixturevalue("pgbouncer_url")
+        # Otherwise the pooler stops first, and the server warns of that.
+        request.addfinalizer(app.stop)
         app.database = pooler.removesuffix("postgres") + app.db.info.dbname
     app.sql("""insert into notes values (3, ''), (4, 'staff');
         create policy own on notes using (id = 1
