@@ -210,3 +210,50 @@ def test_the_database_can_be_chosen_by_its_env_file(app):
     assert "sets neither DATABASE_URL nor DB_CONNECTION" in tidings(app.folder, *insert).stderr
     create(app.folder, {".env": f'DATABASE_URL="{app.database}"'})
     assert tidings(app.folder, *insert).stdout == "1 row changed\n"
+
+
+@pytest.mark.parametrize(
+    ("content", "local", "cause"),
+    [
+        ("NAME=one\nDATABASE_URL=sqlite:${NAME}.db", "NAME=two", "${NAME}, which .env.local"),
+        ("DATABASE_URL=sqlite:${NAME:-one}.db", "NAME=two", "${NAME}, which .env.local"),
+        ("DATABASE_URL=sqlite:one${END}.db\nEND=2", "", "${END}, which no earlier line"),
+        ("A=one${END}\nDB_CONNECTION=sqlite\nDB_DATABASE=${A}.db", "", "DB_DATABASE uses ${END}"),
+        ("NAME=one\nDATABASE_URL=sqlite:$NAME.db", "", "$NAME, which only some frameworks"),
+    ],
+)
+def test_an_uncertain_variable_is_named(tmp_path, content, local, cause):
+    create(tmp_path, {".env": content, ".env.local": local, "one.db": None})
+    result = tidings(tmp_path, "sql", "--database", ".env", "insert into notes values (1)")
+    assert result.returncode == 2 and cause in result.stderr
+    assert cause in banner(tmp_path)
+
+
+def test_a_certain_url_is_used_beside_uncertain_variables(tmp_path):
+    content = "OTHER=${UNSET}\nEMPTY=\nA=a\nDATABASE_URL=sqlite:${A}${EMPTY}${B:-b}$c.db"
+    create(tmp_path, {".env": content, ".env.local": "A=a", "ab$c.db": None})
+    assert tidings(tmp_path, "sql", "--database", ".env", "select * from notes").returncode == 0
+
+
+def test_an_empty_file_does_not_hide_the_database(tmp_path):
+    create(tmp_path, {"app.db": "", "instance/app.db": None})
+    result = tidings(tmp_path, "sql", "--database", "sqlite:///app.db", "select * from notes")
+    assert result.returncode == 0
+    assert 'using "instance/app.db", but the URL can also mean "app.db"' in result.stderr
+
+
+def test_the_env_file_can_be_at_the_root_of_the_repository(tmp_path):
+    url, web = f"sqlite:{tmp_path}/a.db", tmp_path / "apps/web"
+    create(tmp_path, {".git": "", ".env": f"DATABASE_URL={url}", "a.db": None})
+    create(web, {"data/b.db": None})
+    assert suggestions(banner(web)) == [url, "sqlite:data/b.db"]
+    select = ["sql", "--database", "../../.env", "select * from notes"]
+    assert tidings(web, *select).returncode == 0
+    create(tmp_path, {".env": "DATABASE_URL=sqlite:data/b.db"})
+    assert "data/b.db can be relative to" in tidings(web, *select).stderr
+
+
+def test_an_unknown_framework_gets_the_list_of_guides(tmp_path):
+    create(tmp_path, {"package.json": '{"react-router": "7"}', "app.db": None})
+    text = banner(tmp_path, "--database", "app.db")
+    assert "EJS" not in text and "docs/guide/fastapi.md" in text

@@ -27,8 +27,17 @@ const URL_VARIABLES: &[&str] = &[
     "POSTGRES_URL",
 ];
 
-/// Where Django, Flask, Rails before and after 7.1, Laravel and Prisma keep SQLite files.
-const SQLITE_DIRECTORIES: &[&str] = &["", "instance", "db", "storage", "database", "prisma"];
+/// Where Django, Flask, Rails before and after 7.1, Laravel and Prisma often keep SQLite files.
+const SQLITE_DIRECTORIES: &[&str] = &[
+    "",
+    "instance",
+    "db",
+    "storage",
+    "storage/db",
+    "database",
+    "prisma",
+    "data",
+];
 
 /// Rails keeps the databases of its other environments beside that for development.
 const OTHER_ENVIRONMENTS: &[&str] = &["test", "production", "development_"];
@@ -38,8 +47,8 @@ const OTHER_ENVIRONMENTS: &[&str] = &["test", "production", "development_"];
 pub struct FoundDatabase {
     /// Where it is named.
     pub origin: Origin,
-    /// Its URL, with any password.
-    pub url: String,
+    /// Its URL, with any password, or why that is uncertain.
+    pub url: Result<String, String>,
 }
 
 /// Where a database is named.
@@ -57,21 +66,33 @@ pub enum Origin {
 pub fn find_databases() -> Vec<FoundDatabase> {
     let inherited = std::env::var(VARIABLE).ok();
     let inherited = inherited.filter(|url| !url.trim().is_empty());
-    let mut named = Vec::from_iter(inherited.map(|url| (Origin::Variable(VARIABLE), url)));
-    for file in ENV_FILES {
-        named.extend(url_in_env_file(Path::new(file)).map(|url| (Origin::EnvFile(file), url)));
+    let mut named = Vec::from_iter(inherited.map(|url| (Origin::Variable(VARIABLE), Ok(url))));
+    for file in ENV_FILES.iter().copied().chain(repository_env_file()) {
+        let url = url_in_env_file(Path::new(file)).transpose();
+        named.extend(url.map(|url| (Origin::EnvFile(file), url)));
     }
     for path in sqlite_files() {
-        named.push((Origin::SqliteFile, format!("sqlite:{}", path.display())));
+        named.push((Origin::SqliteFile, Ok(format!("sqlite:{}", path.display()))));
     }
     let mut found: Vec<FoundDatabase> = Vec::new();
     for (origin, url) in named {
-        let url = normalize_url(&url);
-        if !found.iter().any(|other| is_same(&other.url, &url)) {
+        let url = url.map(|url| normalize_url(&url));
+        let mut known = found.iter().flat_map(|other| &other.url);
+        if !url
+            .as_ref()
+            .is_ok_and(|url| known.any(|other| is_same(other, url)))
+        {
             found.push(FoundDatabase { origin, url });
         }
     }
     found
+}
+
+/// The file at the repository's root, for an application in a folder such as `apps/web`.
+fn repository_env_file() -> Option<&'static str> {
+    let mut files = [".env", "../.env", "../../.env"].into_iter();
+    let at_root = files.find(|file| Path::new(file).with_file_name(".git").exists());
+    at_root.filter(|file| !ENV_FILES.contains(file))
 }
 
 fn is_same(url: &str, other: &str) -> bool {
@@ -79,18 +100,45 @@ fn is_same(url: &str, other: &str) -> bool {
     url == other || file(url).is_some_and(|path| file(other) == Some(path))
 }
 
-/// True for a name such as `.env.local`, unless that file is a SQLite database. It must be in the
-/// working directory, from which the paths in it start.
+/// True for a path such as `../.env.local`, unless that file is a SQLite database.
 pub fn is_env_file(path: &str) -> bool {
-    let name = path.strip_prefix("./").unwrap_or(path);
-    (name == ".env" || name.starts_with(".env.")) && !is_sqlite_file(Path::new(path))
+    let name = path.rsplit('/').next().unwrap_or(path);
+    let is_url = path.contains(':');
+    (name == ".env" || name.starts_with(".env.")) && !is_url && !is_sqlite_file(Path::new(path))
 }
 
-/// The URL of the database that a `.env` file names.
-pub fn url_in_env_file(path: &Path) -> Option<String> {
-    let variables = Variables::read(path)?;
-    let url = URL_VARIABLES.iter().find_map(|name| variables.get(name));
-    url.map(str::to_owned).or_else(|| laravel_url(&variables))
+/// The URL of the database that a `.env` file names. Fails if the application may read another.
+pub fn url_in_env_file(path: &Path) -> Result<Option<String>, String> {
+    let rank = ENV_FILES.iter().position(|name| path.ends_with(name));
+    let Some(variables) = Variables::read(path, &ENV_FILES[..rank.unwrap_or(0)]) else {
+        return Ok(None);
+    };
+    let with_fix = |cause: String| format!("{cause}; pass the database's URL instead");
+    let url = url_in(&variables).map_err(with_fix)?;
+    let directory = fs::canonicalize(path.with_file_name(".")).ok();
+    if directory != fs::canonicalize(".").ok()
+        && let Some(url) = url.as_deref().map(normalize_url)
+        && let Some(file) = url.strip_prefix("sqlite:")
+        && !file.starts_with(['/', '~'])
+    {
+        return Err(with_fix(format!(
+            "{file} can be relative to that directory or to this one"
+        )));
+    }
+    Ok(url)
+}
+
+fn url_in(variables: &Variables) -> Result<Option<String>, String> {
+    for name in URL_VARIABLES {
+        variables.check(name)?;
+        if let Some(url) = variables.get(name) {
+            return Ok(Some(url.to_owned()));
+        }
+    }
+    for part in ["HOST", "PORT", "DATABASE", "USERNAME"] {
+        variables.check(&format!("DB_{part}"))?;
+    }
+    Ok(laravel_url(variables))
 }
 
 /// Applies the defaults of Laravel's `config/database.php`.

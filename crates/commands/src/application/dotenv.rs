@@ -6,23 +6,45 @@ use std::path::Path;
 
 /// The variables of one file.
 #[derive(Default)]
-pub(super) struct Variables(BTreeMap<String, String>);
+pub(crate) struct Variables {
+    values: BTreeMap<String, String>,
+    /// Why the application may get another value, by variable.
+    doubts: BTreeMap<String, String>,
+    /// The same for the value that is being parsed.
+    current_doubt: Option<String>,
+    /// The files that some frameworks prefer to this one.
+    overrides: Vec<(&'static str, Self)>,
+}
 
 impl Variables {
     /// Returns `None` for anything but a readable file. Reading a named pipe could block.
-    pub(super) fn read(path: &Path) -> Option<Self> {
+    /// `overrides` names files in the same directory.
+    pub(crate) fn read(path: &Path, overrides: &[&'static str]) -> Option<Self> {
         let bytes = path.is_file().then(|| fs::read(path).ok())??;
-        Some(Self::parse(&decode(&bytes)))
+        let mut variables = Self::default();
+        for name in overrides {
+            let file = Self::read(&path.with_file_name(name), &[]);
+            variables.overrides.extend(file.map(|file| (*name, file)));
+        }
+        variables.parse(&decode(&bytes));
+        Some(variables)
+    }
+
+    /// Fails if frameworks would expand the value of `name` differently.
+    pub(super) fn check(&self, name: &str) -> Result<(), String> {
+        match self.doubts.get(name) {
+            Some(doubt) => Err(format!("{name} uses {doubt}")),
+            None => Ok(()),
+        }
     }
 
     /// The value of `name`, unless it is empty.
-    pub(super) fn get(&self, name: &str) -> Option<&str> {
-        let value = self.0.get(name).map(String::as_str);
+    pub(crate) fn get(&self, name: &str) -> Option<&str> {
+        let value = self.values.get(name).map(String::as_str);
         value.filter(|value| !value.is_empty())
     }
 
-    fn parse(text: &str) -> Self {
-        let mut variables = Self::default();
+    fn parse(&mut self, text: &str) {
         let mut rest = text;
         while !rest.is_empty() {
             let (line, next_lines) = split_line(rest);
@@ -31,17 +53,20 @@ impl Variables {
                 rest = next_lines;
                 continue;
             };
-            let (value, after) = variables.value(&rest[name.len() + 1..]);
+            let (value, after) = self.value(&rest[name.len() + 1..]);
             let name = name.trim();
             let name = name.strip_prefix("export ").unwrap_or(name).trim();
-            variables.0.insert(name.to_owned(), value);
+            self.values.insert(name.to_owned(), value);
+            match self.current_doubt.take() {
+                Some(doubt) => self.doubts.insert(name.to_owned(), doubt),
+                None => self.doubts.remove(name),
+            };
             rest = after;
         }
-        variables
     }
 
     /// Returns the value at the start of `text`, and the lines after it. Quotes can span lines.
-    fn value<'a>(&self, text: &'a str) -> (String, &'a str) {
+    fn value<'a>(&mut self, text: &'a str) -> (String, &'a str) {
         let start = text.trim_start_matches(|blank: char| blank.is_whitespace() && blank != '\n');
         let quote = start.chars().next().filter(|first| "\"'`".contains(*first));
         if let Some(quote) = quote
@@ -57,7 +82,7 @@ impl Variables {
     }
 
     /// Returns the value up to the closing `quote`, and the text after that.
-    fn quoted<'a>(&self, text: &'a str, quote: char) -> Option<(String, &'a str)> {
+    fn quoted<'a>(&mut self, text: &'a str, quote: char) -> Option<(String, &'a str)> {
         if quote != '"' {
             let (value, after) = text.split_once(quote)?;
             return Some((value.to_owned(), after));
@@ -81,7 +106,14 @@ impl Variables {
     }
 
     /// Replaces `${NAME}` and `${NAME:-DEFAULT}`. As in those libraries, the environment wins.
-    fn expand(&self, text: &str) -> String {
+    fn expand(&mut self, text: &str) -> String {
+        if let Some(doubt) = text
+            .split('$')
+            .skip(1)
+            .find_map(|reference| self.doubt(reference))
+        {
+            self.current_doubt = Some(doubt);
+        }
         let mut expanded = String::new();
         let mut rest = text;
         while let Some((before, reference)) = rest.split_once("${")
@@ -95,6 +127,38 @@ impl Variables {
             rest = after;
         }
         expanded + rest
+    }
+
+    /// Why frameworks disagree about `reference`, which is the text after a `$`.
+    fn doubt(&self, reference: &str) -> Option<String> {
+        let braced = reference
+            .strip_prefix('{')
+            .and_then(|text| text.split_once('}'));
+        let text = braced.map_or(reference, |(inside, _)| inside);
+        let name = text
+            .split(|next: char| !next.is_alphanumeric() && next != '_')
+            .next()?;
+        let is_inherited = std::env::var_os(name).is_some();
+        let own = self.values.get(name);
+        let preferred = self
+            .overrides
+            .iter()
+            .find_map(|(file, other)| Some((file, other.values.get(name)?)));
+        if braced.is_none() {
+            // Anything else can be part of a password.
+            let is_variable = is_inherited || own.is_some() || preferred.is_some();
+            return is_variable.then(|| format!("${name}, which only some frameworks expand"));
+        }
+        match preferred {
+            _ if is_inherited => None,
+            Some((file, value)) if own != Some(value) => {
+                Some(format!("${{{name}}}, which {file} overrides"))
+            }
+            _ if own.is_none() && text == name => {
+                Some(format!("${{{name}}}, which no earlier line sets"))
+            }
+            _ => self.doubts.get(name).cloned(),
+        }
     }
 }
 

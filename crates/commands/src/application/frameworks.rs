@@ -189,7 +189,7 @@ app.locals.tidingsScript = scriptTag;"#,
             ),
         ],
         files: &["package.json"],
-        marker: "",
+        marker: "\"express\"",
     },
 ];
 

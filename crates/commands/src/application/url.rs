@@ -8,12 +8,15 @@
 //! ```
 //!
 //! Frameworks disagree about SQLite's paths, so the first reading whose file exists is taken.
+//! An empty file comes last, and a choice between files is reported.
 //! The parameters of other databases are left to their clients.
 
+use std::fs;
 use std::path::{Path, PathBuf};
 
 use percent_encoding::percent_decode_str;
 
+use crate::stderr::say;
 use crate::value;
 
 /// The names of Postgres in dj-database-url, django-environ, Doctrine and Laravel.
@@ -81,7 +84,13 @@ fn sqlite_path(dialect: &str, rest: &str, is_file: impl Fn(&str) -> bool) -> Str
             readings.extend((!rest.starts_with("////")).then(|| format!("instance/{relative}")));
         }
     }
-    let existing = readings.iter().find(|path| is_file(path));
+    readings.retain(|path| is_file(path));
+    readings.sort_by_key(|path| fs::metadata(path).is_ok_and(|file| file.len() == 0));
+    readings.dedup_by_key(|path| fs::canonicalize(path).ok());
+    if let [chosen, other, ..] = readings.as_slice() {
+        say!("warning: using {chosen:?}, but the URL can also mean {other:?}; pass sqlite:PATH");
+    }
+    let existing = readings.first();
     // Only one slash may follow the scheme, because two would be removed as those of a URL.
     let components = Path::new(existing.map_or(path, String::as_str)).components();
     PathBuf::from_iter(components).display().to_string()

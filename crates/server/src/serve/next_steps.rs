@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use commands::application::{FoundDatabase, Framework, Origin, find_databases};
+use commands::application::{FRAMEWORKS, FoundDatabase, Framework, Origin, find_databases};
 use commands::terminal::{printable, shell_word};
 
 use crate::config::{DatabaseUrl, Settings};
@@ -23,7 +23,7 @@ Start again with your application's database, such as one of these:
 pub(super) fn text(settings: &Settings) -> Option<String> {
     let lines = Framework::detect(Path::new(".")).map(Framework::instructions);
     if settings.recordings().is_some() {
-        return Some(lines.unwrap_or_else(|| ANY_FRAMEWORK.to_owned()) + TRY_IT);
+        return Some(lines.unwrap_or_else(list_guides) + TRY_IT);
     }
     if settings.uses_database() {
         return None;
@@ -37,6 +37,13 @@ pub(super) fn text(settings: &Settings) -> Option<String> {
     Some(format!("{NO_DATABASE}\n{databases}{lines}"))
 }
 
+fn list_guides() -> String {
+    let lines = FRAMEWORKS
+        .iter()
+        .map(|Framework { name, guide, .. }| format!("  {name:<9}{guide}\n"));
+    format!("{ANY_FRAMEWORK}\n{}\n", String::from_iter(lines))
+}
+
 /// The commands for the databases that the application names, if it names any.
 pub(super) fn found_databases() -> Option<String> {
     let found = String::from_iter(find_databases().iter().map(suggestion));
@@ -48,11 +55,20 @@ fn suggestion(FoundDatabase { origin, url }: &FoundDatabase) -> String {
     let (place, reference) = match origin {
         Origin::Variable(name) => (format!("From {name}"), format!("\"${name}\"")),
         Origin::EnvFile(file) => (format!("From {file}"), (*file).to_owned()),
-        Origin::SqliteFile => ("A SQLite file".to_owned(), shell_word(url)),
+        Origin::SqliteFile => (
+            "A SQLite file".to_owned(),
+            shell_word(url.as_deref().unwrap_or_default()),
+        ),
+    };
+    let unusable =
+        |cause: &str| format!("  {place}, but it cannot be used: {}\n\n", printable(cause));
+    let url = match url {
+        Ok(url) => url,
+        Err(cause) => return unusable(cause),
     };
     let database = match DatabaseUrl::parse(url) {
         Ok(database) => database,
-        Err(error) => return format!("  {place}, but it cannot be used: {error}\n\n"),
+        Err(error) => return unusable(&error.to_string()),
     };
     let shown = database.to_string();
     let (note, argument) = match database {
