@@ -64,7 +64,7 @@ pub(crate) enum Command {
     Relay(Box<RelayArgs>),
     /// Manage access tokens and protected paths.
     Token(TokenCommand),
-    /// Diagnose problems with a server's setup and suggest fixes.
+    /// Diagnose problems with a server's setup or a live page, and suggest fixes.
     Doctor(DoctorArgs),
     /// Copy the embedded stores into one file. The server can keep running.
     Backup(BackupArgs),

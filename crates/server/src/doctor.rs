@@ -11,11 +11,10 @@ mod cluster;
 mod connections;
 mod database;
 mod disk;
-mod finding;
 mod journal;
 mod names;
 mod ports;
-mod script;
+pub(crate) mod script;
 mod server;
 mod socket_table;
 mod stores;
@@ -27,6 +26,8 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use clap::Args;
+use commands::doctor::finding::{self, Finding, Level};
+use commands::doctor::page::PageArgs;
 use commands::stderr::say;
 use commands::terminal::{printable_json, printable_lines};
 use jiff::Timestamp;
@@ -35,11 +36,12 @@ use rustix::fs::{Access, access};
 use crate::config::{FileFlags, Flag, Settings};
 use crate::holder::Holder;
 use crate::outcome;
-use finding::{Finding, Level};
 
 /// Arguments of `tidings doctor`.
 #[derive(Args, Debug)]
 pub(crate) struct DoctorArgs {
+    #[command(flatten)]
+    page: PageArgs,
     #[command(flatten)]
     files: FileFlags,
     /// Database, such as sqlite:app.db or postgres://USER@HOST/NAME.
@@ -79,6 +81,9 @@ pub(crate) fn run(args: &DoctorArgs) -> ExitCode {
 
 /// Says what was found; true if nothing of it is bad.
 fn examine(args: &DoctorArgs) -> anyhow::Result<bool> {
+    if let Some(findings) = args.page.examine()? {
+        return report(&findings, args.json);
+    }
     let flags = [
         Flag::database(args.database.as_deref()),
         Flag::new("--admin", "serve.admin", args.admin.as_deref()),
@@ -90,10 +95,13 @@ fn examine(args: &DoctorArgs) -> anyhow::Result<bool> {
     if args.sql {
         return script::print(&as_in_development(&settings)).map(|()| true);
     }
-    let findings = findings(&settings);
-    let text = match args.json {
-        true => printable_json(&finding::as_json(&findings)),
-        false => printable_lines(&finding::as_lines(&finding::arrange(&findings))),
+    report(&findings(&settings), args.json)
+}
+
+fn report(findings: &[Finding], is_json: bool) -> anyhow::Result<bool> {
+    let text = match is_json {
+        true => printable_json(&finding::as_json(findings)),
+        false => printable_lines(&finding::as_lines(&finding::arrange(findings))),
     };
     io::stdout().write_all(text.as_bytes())?;
     Ok(findings.iter().all(|finding| finding.level != Level::Bad))

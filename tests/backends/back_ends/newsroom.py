@@ -36,10 +36,18 @@ COMMANDS = {
     "categorize": "insert into categories (name) values (%s)",
     "send": "insert into messages (body) values (%s)",
 }
+SQLITE = {"ENGINE": "django.db.backends.sqlite3", "NAME": "app.db"}
+POSTGRES = {
+    "ENGINE": "django.db.backends.postgresql",
+    "HOST": "127.0.0.1",
+    "PORT": os.environ.get("NEWSROOM_POSTGRES_PORT"),
+    "NAME": "postgres",
+    "USER": "site",
+}
 
 settings.configure(
     ALLOWED_HOSTS=["127.0.0.1"],
-    DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "app.db"}},
+    DATABASES={"default": POSTGRES if POSTGRES["PORT"] else SQLITE},
     INSTALLED_APPS=["tidings.django"] if IS_LIVE else [],
     MIDDLEWARE=["tidings.django.LiveMiddleware"] if IS_LIVE else [],
     ROOT_URLCONF=__name__,

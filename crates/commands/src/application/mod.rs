@@ -8,5 +8,6 @@ mod url;
 pub use databases::{
     FoundDatabase, Origin, find_databases, is_env_file, is_sqlite_file, url_in_env_file,
 };
+pub(crate) use dotenv::Variables;
 pub use frameworks::{FRAMEWORKS, Framework};
 pub use url::normalize_url;

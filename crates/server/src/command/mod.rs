@@ -50,7 +50,7 @@ pub(crate) enum ClientCommand {
     Hold(hold::HoldCommand),
     /// Publish the files in a local directory.
     Import(import::ImportArgs),
-    /// Write a configuration with a live query for each table of a database.
+    /// Write a configuration with a live query for each table, or with --site a production setup.
     ///
     /// Without --database, uses the SQLite file in the working directory, or creates app.db.
     Init(init::InitArgs),

@@ -10,11 +10,16 @@ use crate::config::{DatabaseUrl, Settings};
 use crate::engine;
 
 pub(super) fn print(settings: &Settings) -> anyhow::Result<()> {
-    let mut script = engine::block_on(build(settings))?;
+    let script = engine::block_on(text(settings))?;
+    Ok(write!(io::stdout(), "{script}")?)
+}
+
+pub(crate) async fn text(settings: &Settings) -> anyhow::Result<String> {
+    let mut script = build(settings).await?;
     if script.statement_count() == 0 {
         script.note("There is no statement to run.");
     }
-    Ok(write!(io::stdout(), "{script}")?)
+    Ok(script.to_string())
 }
 
 /// Points to the script if it has a statement. The other findings report why it cannot be built.

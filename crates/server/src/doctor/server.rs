@@ -3,11 +3,9 @@
 use serde_json::Value;
 
 use super::Surroundings;
-use super::finding::Finding;
+use super::finding::{Finding, SERVER as SUBJECT};
 use super::socket_table::{Transport, owner};
 use crate::health;
-
-pub(super) const SUBJECT: &str = "server";
 
 const LAG_FIX: &str = "none, streaming resumes by itself. To avoid it, keep write transactions \
     short and small";

@@ -1,5 +1,6 @@
 //! `tidings init`: writes a first configuration for a database.
 
+mod site;
 mod template;
 
 use std::fs::{self, File};
@@ -9,12 +10,14 @@ use std::path::PathBuf;
 use anyhow::bail;
 use clap::Args;
 use commands::application::is_sqlite_file;
+use commands::production::parse_site_url;
 use commands::stderr::say;
 use commands::terminal::printable;
 use commands::{Failure, Output};
 use database::Catalog;
 use rows::Schema;
 use serde_json::json;
+use url::Url;
 
 use crate::config::{DEFAULT_FILE, DatabaseUrl, Flag, Settings};
 use crate::engine::{self, DatabaseFlags};
@@ -28,6 +31,9 @@ const POLLING: &str = "Postgres cannot stream changes yet, so `tidings dev` will
 pub(crate) struct InitArgs {
     #[command(flatten)]
     database: DatabaseFlags,
+    /// Write the production setup for this site's live pages instead, in the directory of --config.
+    #[arg(long, value_name = "URL", value_parser = parse_site_url)]
+    site: Option<Url>,
     /// Print one JSON object.
     #[arg(long)]
     json: bool,
@@ -46,6 +52,9 @@ pub(super) async fn run(args: &InitArgs) -> anyhow::Result<()> {
     }
     let flags = [Flag::database(args.database.database.as_deref())];
     let mut settings = Settings::of_text(&file, "", &flags)?;
+    if let Some(site) = &args.site {
+        return Box::pin(site::run(site, &path, &settings, args.json)).await;
+    }
     let database = if settings.uses_database() {
         engine::open(&settings)?
     } else {

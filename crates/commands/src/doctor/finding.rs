@@ -4,9 +4,12 @@ use std::fmt::Write;
 
 use serde_json::json;
 
+/// The subject of what a running server reports about itself.
+pub const SERVER: &str = "server";
+
 /// How a thing is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Level {
+pub enum Level {
     /// As it should be.
     Ok,
     /// It works, and somebody should know.
@@ -17,8 +20,9 @@ pub(super) enum Level {
 
 /// One thing that was looked at.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Finding {
-    pub(super) level: Level,
+pub struct Finding {
+    /// How serious it is.
+    pub level: Level,
     subject: &'static str,
     text: String,
     /// What to type, unless all is well.
@@ -26,7 +30,8 @@ pub(super) struct Finding {
 }
 
 impl Finding {
-    pub(super) fn ok(subject: &'static str, text: impl Into<String>) -> Self {
+    /// A check that has passed.
+    pub fn ok(subject: &'static str, text: impl Into<String>) -> Self {
         Self {
             level: Level::Ok,
             subject,
@@ -35,11 +40,8 @@ impl Finding {
         }
     }
 
-    pub(super) fn warn(
-        subject: &'static str,
-        text: impl Into<String>,
-        mend: impl Into<String>,
-    ) -> Self {
+    /// A warning, with its fix.
+    pub fn warn(subject: &'static str, text: impl Into<String>, mend: impl Into<String>) -> Self {
         Self {
             level: Level::Warn,
             mend: Some(mend.into()),
@@ -48,22 +50,19 @@ impl Finding {
     }
 
     /// A warning from a message of the form `CAUSE; FIX`.
-    pub(super) fn advice(subject: &'static str, message: &str) -> Self {
+    pub fn advice(subject: &'static str, message: &str) -> Self {
         let (text, fix) = message.split_once("; ").unwrap_or((message, ""));
         Self::warn(subject, text, fix)
     }
 
     /// A failure from a message of the form `CAUSE; FIX`, or `CAUSE` alone.
-    pub(super) fn failure(subject: &'static str, message: &str, default_fix: &str) -> Self {
+    pub fn failure(subject: &'static str, message: &str, default_fix: &str) -> Self {
         let (text, fix) = message.split_once("; ").unwrap_or((message, default_fix));
         Self::bad(subject, text, fix)
     }
 
-    pub(super) fn bad(
-        subject: &'static str,
-        text: impl Into<String>,
-        mend: impl Into<String>,
-    ) -> Self {
+    /// A failure, with its fix.
+    pub fn bad(subject: &'static str, text: impl Into<String>, mend: impl Into<String>) -> Self {
         Self {
             level: Level::Bad,
             ..Self::warn(subject, text, mend)
@@ -83,10 +82,10 @@ impl Level {
 
 /// Puts the worst findings last, where a terminal shows them, and reports each cause once: the
 /// running server's failure is dropped if a later check has found the same.
-pub(super) fn arrange(findings: &[Finding]) -> Vec<Finding> {
+pub fn arrange(findings: &[Finding]) -> Vec<Finding> {
     let is_repeated = |index: usize, finding: &Finding| {
         let mut later = findings[index + 1..].iter();
-        finding.subject == super::server::SUBJECT
+        finding.subject == SERVER
             && later.any(|other| other.level >= Level::Warn && finding.text.ends_with(&other.text))
     };
     let numbered = findings.iter().enumerate();
@@ -97,7 +96,7 @@ pub(super) fn arrange(findings: &[Finding]) -> Vec<Finding> {
 }
 
 /// A line for each finding, and one below it for what mends it.
-pub(super) fn as_lines(findings: &[Finding]) -> String {
+pub fn as_lines(findings: &[Finding]) -> String {
     let mut text = String::new();
     for finding in findings {
         let (level, subject) = (finding.level.as_str(), finding.subject);
@@ -112,7 +111,7 @@ pub(super) fn as_lines(findings: &[Finding]) -> String {
 }
 
 /// One object with all findings.
-pub(super) fn as_json(findings: &[Finding]) -> String {
+pub fn as_json(findings: &[Finding]) -> String {
     let each = findings.iter().map(|finding| {
         json!({
             "level": finding.level.as_str().to_lowercase(),

@@ -1,0 +1,135 @@
+"""`docs/operations/production.md` on loopback, with a folder in place of `/etc/tidings`."""
+
+import os
+import re
+import shlex
+import ssl
+import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import httpx
+import tools
+from live_site import PYTHON_PATH
+from ports import free_port
+from postgres import Postgres, program
+from processes import HERE, BackEnd
+from pushpin import is_open
+from test_nginx import MAIN_CONFIG, SIGN
+from waiting import PATIENCE_S, wait_for, wait_or_kill
+
+MANUAL = (HERE.parents[1] / "docs/operations/production.md").read_text()
+TIDINGS = str(Path(os.environ["TIDINGS_BIN"]).resolve())
+EXTENSIONS = "-addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE"
+DEBIAN_CONFIG = MAIN_CONFIG.replace("events {}", "events { worker_connections 768; }")
+SITE_SETTINGS = """
+listen 127.0.0.1:{port} ssl;
+ssl_certificate fullchain.pem;
+ssl_certificate_key privkey.pem;
+location / {{ proxy_pass {application}; }}
+"""
+
+
+class Deployment:
+    def __init__(self, folder: Path, postgres: Postgres) -> None:
+        self.folder = folder
+        self.postgres = postgres
+        self.etc = folder / "etc"
+        self.port = free_port()
+        self.page = f"https://127.0.0.1:{self.port}/news/1"
+        self.environment = tools.environment("postgres") | {
+            "SSL_CERT_FILE": str(folder / "fullchain.pem"),
+            "TIDINGS_SERVE_DATA": str(folder / "data"),
+            # The sockets that stand for open tabs send nothing.
+            "TIDINGS_LIMITS_WEB_HELLO_TIMEOUT_MS": "600000",
+        }
+        for listener in ["HTTP", "MARK", "ADMIN"]:
+            self.environment[f"TIDINGS_SERVE_{listener}"] = f"127.0.0.1:{free_port()}"
+        subprocess.run(f"{SIGN} {EXTENSIONS}".split(), cwd=folder, check=True, capture_output=True)
+        self.tls = ssl.create_default_context(cafile=folder / "fullchain.pem")
+
+    def localize(self, text: str) -> str:
+        for old, new in {
+            "/etc/tidings": str(self.etc),
+            "/usr/local/bin/tidings": TIDINGS,
+            "sudo tidings": TIDINGS,
+            "sudo -u postgres psql": str(program("psql")),
+            "postgres://app@127.0.0.1/app": self.postgres.url.replace("app@", "site:s3cret@"),
+            "-d app": f"-d {self.postgres.url}",
+            "https://app.example/board": self.page,
+            "https://app.example": f"https://127.0.0.1:{self.port}",
+        }.items():
+            text = text.replace(old, new)
+        return text
+
+    def run(self, command: str) -> subprocess.CompletedProcess[str]:
+        words = shlex.split(self.localize(command))
+        return subprocess.run(
+            words, cwd=self.folder, env=self.environment, capture_output=True, text=True
+        )
+
+    def follow(self, start: str, status: int = 0) -> str:
+        """Runs the manual's command that begins with `start`."""
+        [command] = re.findall(rf"sudo {start}[^`\n]*", MANUAL)
+        result = self.run(command)
+        assert result.returncode == status, result.stdout + result.stderr
+        return result.stdout + result.stderr
+
+    def start_service(self) -> None:
+        unit = (self.etc / "tidings.service").read_text()
+        variables = dict(re.findall(r'^Environment="?(\w+)=([^"\n]+)', unit, re.MULTILINE))
+        environment = variables | self.environment
+        # The configuration must have that address.
+        del environment["TIDINGS_SERVE_HTTP"]
+        check, serve = re.findall(r"^ExecStart\w*=(.*)", self.localize(unit), re.MULTILINE)
+        subprocess.run(check.split(), env=environment, check=True)
+        self.service = subprocess.Popen(serve.split(), env=environment)
+        wait_for(lambda: self.run("sudo tidings health").returncode == 0)
+
+    def kill_service(self) -> None:
+        self.service.kill()
+        wait_or_kill(self.service)
+
+    def variables(self) -> dict[str, str]:
+        return dict(re.findall(r"^(\w+)=(.*)", (self.etc / "app.env").read_text(), re.MULTILINE))
+
+    @contextmanager
+    def application(self) -> Iterator[str]:
+        back_end = BackEnd("newsroom:application", self.folder, PYTHON_PATH)
+        back_end.start(NEWSROOM_POSTGRES_PORT=str(self.postgres.port), **self.variables())
+        try:
+            yield back_end.url
+        finally:
+            back_end.stop()
+
+    @contextmanager
+    def nginx(self, application: str, more_settings: str = "") -> Iterator[None]:
+        [block] = re.findall(r"```nginx\n(.*?)```", MANUAL, re.DOTALL)
+        settings = SITE_SETTINGS.format(port=self.port, application=application) + more_settings
+        site = re.sub("#.*", settings, self.localize(block))
+        cache = "proxy_cache_path cache keys_zone=pages:1m;\n"
+        (self.folder / "tidings.conf").write_text(cache + site)
+        (self.folder / "nginx.conf").write_text(DEBIAN_CONFIG)
+        command = [tools.need("nginx"), "-p", self.folder, "-c", "nginx.conf", "-e", "nginx.log"]
+        with subprocess.Popen(command, env=tools.environment("nginx")) as process:
+            try:
+                wait_for(lambda: is_open(self.port) or process.poll() is not None)
+                yield
+            finally:
+                process.kill()
+
+    @contextmanager
+    def edited(self, name: str, pattern: str, replacement: str) -> Iterator[None]:
+        path = self.etc / name
+        original = path.read_text()
+        text, count = re.subn(pattern, replacement, original)
+        assert count
+        path.write_text(text)
+        try:
+            yield
+        finally:
+            path.write_text(original)
+
+    def assert_site_works(self) -> None:
+        assert httpx.get(self.page, verify=self.tls, timeout=PATIENCE_S).status_code == 200
