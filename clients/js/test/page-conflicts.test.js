@@ -39,7 +39,7 @@ function form({ title, notes, owner, size, price, version }, extra = "") {
     <p><label for=title>Title *</label><input id=title name=title value="${title}">
     <p><label>Notes: <textarea name=notes>${notes}</textarea></label>
     <div><label for=owner>Owner</label><select id=owner name=owner>${options.join("")}</select></div>
-    <fieldset><legend>Size</legend>${sizes.join("")}</fieldset>
+    <div><p>Size:</p>${sizes.join("")}</div>
     <p>Price ${price}</p>${extra}<button>Save</button></form>`;
 }
 
@@ -132,6 +132,17 @@ describe("conflicts", { skip, concurrency: 3 }, () => {
     assert.equal(await page.locator(NOTICE).count(), 0);
     await save({ title: "Milk" });
     await names("Title", "Milk");
+  });
+
+  test("a form that a script has filled cannot be compared, so it gets the notice", async (t) => {
+    const render = ({ title }) => `<button id=edit data-title=${title}>Edit</button>
+      <form method=post><input name=title><input name=notes></form>
+      <script>edit.onclick = () => { document.forms[0].title.value = edit.dataset.title }</script>`;
+    const { page, type, save, shows } = await open(t, render);
+    await page.click("#edit");
+    await type("Mine");
+    await save({ title: "Coffee" });
+    await shows("This page has changed.");
   });
 
   test("for a widget, the page is reloaded, and has the reader's text before its scripts", async (t) => {

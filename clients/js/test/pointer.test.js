@@ -44,7 +44,7 @@ function start(row) {
   };
 }
 
-describe("the pointer guard", { skip, concurrency: 2 }, () => {
+describe("the pointer guard", { skip: skip || (BROWSER === "webkit" && "its driver cannot hold a key"), concurrency: 2 }, () => {
   let browser;
   before(async () => {
     browser = await launch();
@@ -83,6 +83,7 @@ describe("the pointer guard", { skip, concurrency: 2 }, () => {
       const counts = { acted: 0, ignored: 0 };
       await show(ids);
       for (let action = 0; action < ACTIONS; action++) {
+        await clock.fastForward(1000);
         await mouse.click(600, 600);
         await clock.fastForward(5000);
         const index = random(ids.length);
@@ -128,6 +129,7 @@ describe("the pointer guard", { skip, concurrency: 2 }, () => {
     await page.mouse.move(...point);
     await show([2, 1]);
     await page.mouse.click(...point);
+    await page.clock.fastForward(600);
     await page.mouse.click(...point);
     assert.deepEqual(await takeOutcomes(), ["ignored", 2]);
 
@@ -137,6 +139,21 @@ describe("the pointer guard", { skip, concurrency: 2 }, () => {
     await page.mouse.move(600, 600);
     await page.mouse.click(...point);
     assert.deepEqual(await takeOutcomes(), [1]);
+  });
+
+  test("an ignored click does not swallow a later arrow key", async (t) => {
+    const { page, show, centreOf, takeOutcomes } = await open(
+      t,
+      "<li><input class=act type=radio name=one>ID",
+    );
+    await show([1, 2]);
+    const point = await centreOf(0);
+    await page.mouse.move(...point);
+    await show([3, 4]);
+    await page.mouse.click(...point);
+    await page.locator(".act").first().focus();
+    await page.keyboard.press("ArrowDown");
+    assert.deepEqual(await takeOutcomes(), ["ignored", 4]);
   });
 
   test("the reader can go on clicking a counter, unless its row has moved", async (t) => {

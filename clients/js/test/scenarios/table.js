@@ -280,6 +280,7 @@ scenario(
       await page.mouse.down();
       await page.mouse.up();
       assert.deepEqual(await page.evaluate(() => clicked), expected);
+      await tab.elapse(1000);
     }
     await tab.shows({ hasNotice: true });
   },

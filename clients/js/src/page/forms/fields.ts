@@ -50,7 +50,12 @@ export function labelOf(controls: HTMLInputElement[]): string {
   if (!visible.length) return ownLabel(first);
   const label = visible.length === 1 ? ownLabel(first) : "";
   return (
-    label || groupLabel(first) || columnLabel(first) || first.placeholder || first.name || first.id
+    label ||
+    groupLabel(first, visible.map(ownLabel)) ||
+    columnLabel(first) ||
+    first.placeholder ||
+    first.name ||
+    first.id
   );
 }
 
@@ -81,15 +86,15 @@ function ownLabel(control: Element): string {
 }
 
 /** The first caption in the largest element that has no other field. */
-function groupLabel(control: HTMLInputElement): string {
+function groupLabel(control: HTMLInputElement, optionLabels: string[]): string {
   const others = `:is(${FIELDS}):not([type=hidden], [name="${CSS.escape(control.name)}"])`;
   let group: Element = control;
   while (group.parentElement && !group.matches("form")) {
     if (selectAll(group.parentElement, others).length) break;
     group = group.parentElement;
   }
-  const [caption] = selectAll(group, "legend, label, th");
-  return caption ? cleanText(caption) : "";
+  const captions = selectAll(group, "legend, label, th, h2, h3, h4, p").map(cleanText);
+  return captions.find((caption) => !optionLabels.includes(caption)) ?? "";
 }
 
 /** The heading of its column, and the number of its row. */

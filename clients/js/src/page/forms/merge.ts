@@ -12,7 +12,7 @@
  */
 
 import { ancestorsOf, FIELDS, isVisible, KEPT, selectAll, untraced } from "../../refetch/dom.js";
-import { defaultOf, reset, stateOf, unitOf } from "../../refetch/reader/controls.js";
+import { defaultOf, isTextField, reset, stateOf, unitOf } from "../../refetch/reader/controls.js";
 import type { Conflict } from "../../refetch/status/hazard.js";
 import { apply } from "../morph/apply.js";
 import { type Change, flatten, isResized } from "../morph/diff.js";
@@ -63,11 +63,6 @@ export class FormMerge {
     return this.#form.next.getRootNode() as ParentNode;
   }
 
-  /** True if a script has read a value that is to be replaced, as for a preview. */
-  get isRead(): boolean {
-    return this.#controls().some((part) => !this.#overlapping.has(part.base) && isRead(part));
-  }
-
   /** True if the form keeps its controls and options, and no widget stands for a new value. */
   get isNative(): boolean {
     const news = fieldsOf(this.#form.next);
@@ -97,6 +92,9 @@ export class FormMerge {
       acceptState(control);
     }
     for (const [index, control] of kept.entries()) enter(control, entries[index] ?? []);
+    // A preview or a counter follows this event. A `change` could submit the form.
+    for (const field of taken.filter(isTextField))
+      field.dispatchEvent(new Event("input", { bubbles: true }));
     return taken;
   }
 
@@ -129,10 +127,6 @@ function changesOptions(part: Change): boolean {
   return isResized(part) || part.attributes.includes("value");
 }
 
-function isRead({ live }: Change): boolean {
-  return live !== undefined && currentTrace()?.reads.has(live) === true;
-}
-
 /** True if a script shows this part in its own way, and would submit its old value. */
 function isWidget(part: Change): boolean {
   const { base, live } = part;
@@ -140,5 +134,5 @@ function isWidget(part: Change): boolean {
   if (!live.matches(FIELDS)) return false;
   if (!live.matches("[type=hidden]")) return changedAttributes(base, live).length > 0;
   const hasEditor = selectAll(live.closest("form") ?? live, "[contenteditable], iframe").length > 0;
-  return hasForeignNeighbour(live) || (hasEditor && (isRead(part) || !currentTrace()));
+  return hasForeignNeighbour(live) || (hasEditor && currentTrace()?.reads.has(live) !== false);
 }

@@ -1,6 +1,6 @@
 /** Reloads a page without losing what the reader has entered into native controls. */
 
-import { FIELDS, selectAll, untraced } from "../../refetch/dom.js";
+import { FIELDS, isShown, selectAll, untraced } from "../../refetch/dom.js";
 import { CHOICES, defaultOf, TICKS, unitOf } from "../../refetch/reader/controls.js";
 import { endListeners, noteRestored } from "../../refetch/reader/input.js";
 import { reload } from "../../refetch/status/reload.js";
@@ -54,7 +54,8 @@ export function finishRestore(): void {
   const changedAgain: HTMLInputElement[] = [];
   for (const { selector, values, original } of currentTrace()?.input?.controls ?? []) {
     const [control] = selectAll<HTMLInputElement>(document, selector);
-    const isLost = !control || `${valuesIn(control)}` !== `${values}`;
+    // Its dialog or tab can be closed again.
+    const isLost = !control || !isShown(unitOf(control)) || `${valuesIn(control)}` !== `${values}`;
     if (isLost && !control?.matches(CHOICES)) offerTexts(values.filter(Boolean));
     if (!control) continue;
     noteRestored(control);

@@ -27,6 +27,7 @@ export function recipeFor(changes: Change[], trace: Trace): string | undefined {
     "  for (const root of detail.added) { // such as a new row, which can need setup itself",
     ...lines,
     "  }",
+    "  for (const element of detail.changed) { /* renew what scripts have derived from it */ }",
     "});",
   ].join("\n");
 }

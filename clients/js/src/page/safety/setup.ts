@@ -206,7 +206,7 @@ export class Setup {
       const earlier = new Set(alike());
       return {
         hazard: hazard("setup", element, "is new, and a script has set up the others like it"),
-        source: [lookOf(element), ""],
+        source: [[element.localName, ...element.classList].map(CSS.escape).join("."), ""],
         isMet: () => alike().every((other) => earlier.has(other) || this.#isEnhanced(other)),
       };
     });

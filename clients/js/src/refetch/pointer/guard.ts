@@ -49,7 +49,7 @@ let activatedAt = -Infinity;
 let isPressing = false;
 /** True for the remaining events of an ignored press. */
 let isIgnoring = false;
-let wasIgnored = false;
+let ignoredAt = -Infinity;
 let onIgnored: (() => void) | undefined;
 
 /** `listener` tells the reader. It does nothing on a server, or a second time. */
@@ -148,15 +148,19 @@ function filter(event: Event): void {
   const { type, key, repeat, detail } = event as KeyboardEvent;
   if (!event.isTrusted || (type.startsWith("key") && !KEYS.includes(key))) return;
   const isStart = type === "pointerdown" || (type === "keydown" && !repeat);
+  // An arrow key or a screen reader can click without a press.
+  if (type === "click" && detail === 0) isIgnoring = false;
   if (isStart) {
-    wasIgnored = isIgnoring;
-    isIgnoring = false;
+    // The second half of a double click has the same aim.
+    isIgnoring &&= performance.now() - ignoredAt < REACTION_MS;
     isPressing = type === "pointerdown" || (key === " " && focusedControl() !== undefined);
   }
   if (type === "pointerdown") pointer = event as PointerEvent;
   if (isStart || type === "click") {
-    const isSecondOfDouble = type === "click" && detail === 2 && wasIgnored;
-    isIgnoring ||= isSecondOfDouble || isMisdirected(event);
+    if (isMisdirected(event)) {
+      isIgnoring = true;
+      ignoredAt = performance.now();
+    }
     removeGuards(({ kind }) => type !== "keydown" || kind === "focus");
   }
   if (type === "pointerup" || type === "keyup") isPressing = false;

@@ -10,12 +10,12 @@
  * record. This errs towards a difference, which costs the reader one click.
  */
 
-import { ancestorsOf, FIELDS, selectAll, textOf } from "../dom.js";
-import { SUBMIT } from "../reader/controls.js";
+import { ancestorsOf, FIELDS, isElement, selectAll, textOf } from "../dom.js";
+import { isTextField, SUBMIT } from "../reader/controls.js";
 
-const CONTROLS = `${FIELDS}, a, button, label, summary, [onclick], [tabindex="0"], [role=button],
-  [role=checkbox], [role=switch], [role=option], [role^=menuitem]`;
 const ROWS = "tr, li, article, [role=row]";
+const CONTROLS = `${FIELDS}, a, button, label, summary, [onclick], :is(${ROWS})[tabindex],
+  [role=button], [role=checkbox], [role=switch], [role=option], [role^=menuitem]`;
 /** A script can make a whole row clickable. */
 export const TARGETS = `${CONTROLS}, ${ROWS}`;
 /** Omits the fields of a list's rows, and tokens, which differ in every response. */
@@ -49,7 +49,8 @@ export function createDescriber(): (element: Element) => Target {
     const isAlike = (other: Element) => other !== element && label(other) === label(element);
     let others = withTag(element.localName).filter(isAlike);
     const hasAddress =
-      element.matches("[href]:not([href^='#']), [value]") || requestOf(element) !== "";
+      (element.matches("[href]:not([href^='#']), [value]") && !isEditable(element)) ||
+      requestOf(element) !== "";
     const row = hasAddress && !others.length ? element : element.closest(ROWS);
     let depth = 0;
     while (others.length) {
@@ -89,7 +90,13 @@ function labelOf(element: Element): string {
   const attributes = ["href", "value", "formaction"].map((name) => element.getAttribute(name));
   // The number in `form-0-DELETE` is only a position.
   const name = element.getAttribute("name")?.replace(/\d+/g, "");
+  // React writes what the reader types into the markup.
+  if (isEditable(element)) return `${name}`;
   return [element.localName, name, ...attributes, textOf(element), requestOf(element)].join();
+}
+
+function isEditable(element: Element): boolean {
+  return isTextField(element) || element.matches("select, [type=search]");
 }
 
 /** The URL and the hidden values that a submit button sends. */
@@ -102,8 +109,8 @@ function requestOf(element: Element): string {
 
 /** The tiles of a gallery have no text. */
 function contextOf(scope: Node | undefined): string {
-  if (!scope) return "";
-  const images = selectAll(scope as Element, "img").map((image) => image.getAttribute("src"));
+  if (!isElement(scope) || scope.matches(FIELDS)) return "";
+  const images = selectAll(scope, "img").map((image) => image.getAttribute("src"));
   return textOf(scope) + images;
 }
 

@@ -28,7 +28,7 @@ const BOX_STYLE = `all: initial; position: fixed; z-index: 2147483647; inset: au
   display: flex; flex-wrap: wrap; align-items: center; justify-content: end; padding: 0 4px;
   border-radius: 8px; border: 1px solid #6b7280; background: #1f2937; color: #fff;
   color-scheme: dark; box-shadow: 0 4px 16px #0005; font: 14px/1.3 system-ui, sans-serif`;
-const BUTTON_STYLE = `min-width: 44px; min-height: 44px; padding: 0 10px; border: 0; font: inherit;
+const BUTTON_STYLE = `min-width: 44px; min-height: 44px; padding: 0 7px; border: 0; font: inherit;
   background: none; cursor: pointer; color: #93c5fd; font-weight: 600`;
 export const DETAILS_STYLE = `flex: 100%; margin: 0 12px; max-height: 30vh; overflow: auto; font: inherit;
   white-space: pre-wrap; overflow-wrap: anywhere`;
