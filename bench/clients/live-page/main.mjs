@@ -111,7 +111,7 @@ const browser = await launch();
 const context = await browser.newContext();
 try {
   for (const [name, write] of Object.entries(WRITES)) {
-    const targets = { "first update": 1, "later updates": 1 };
+    const targets = { "first update": 0.5, "later updates": 0.5 };
     await compare(`one ${name} row`, TABS, targets, (isOurs) => measureUpdates(write, isOurs));
   }
   for (const rows of [100, ROWS]) {
