@@ -163,6 +163,16 @@ describe("conflicts", { skip, concurrency: 3 }, () => {
     await names("Title", "Coffee");
   });
 
+  test("if that reload hides the form, the notice has the reader's text", async (t) => {
+    const render = (own) => `<details><summary>Edit</summary>${form(own)}</details>${SELECT}`;
+    const { page, type, save } = await open(t, render);
+    await page.click("summary");
+    await type("Mine");
+    await save({ owner: "2" });
+    await page.click(MERGE);
+    assert.equal(await page.inputValue(`${NOTICE} textarea`), "Mine");
+  });
+
   test("a change during that reload is a new conflict", async (t) => {
     const { page, record, type, save, names } = await open(t, (own) => form(own) + SELECT);
     await type("Mine");

@@ -44,7 +44,10 @@ function start(row) {
   };
 }
 
-describe("the pointer guard", { skip: skip || (BROWSER === "webkit" && "its driver cannot hold a key"), concurrency: 2 }, () => {
+describe("the pointer guard", {
+  skip: skip || (BROWSER === "webkit" && "its driver cannot hold a key"),
+  concurrency: 2,
+}, () => {
   let browser;
   before(async () => {
     browser = await launch();

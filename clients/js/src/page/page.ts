@@ -375,7 +375,8 @@ export class LivePage implements Host {
     const refetcher = this.#refetcher;
     const isCurrent = () =>
       view === this.#view && view.doubtful === next && !refetcher.signalled.length;
-    await sleep(SECOND_RENDER_MS);
+    do await sleep(SECOND_RENDER_MS);
+    while (isCurrent() && refetcher.mode === "live" && !refetcher.isConfirmedLive);
     if (!isCurrent()) return;
     const later =
       mayRepeat && refetcher.isConfirmedLive

@@ -132,7 +132,9 @@ function isWidget(part: Change): boolean {
   const { base, live } = part;
   if (!live || part.isKept || findConflict(part, live)) return true;
   if (!live.matches(FIELDS)) return false;
-  if (!live.matches("[type=hidden]")) return changedAttributes(base, live).length > 0;
+  // A style that a script has set and removed again leaves an empty attribute.
+  const isSet = (name: string) => name !== "style" || live.getAttribute(name) !== "";
+  if (!live.matches("[type=hidden]")) return changedAttributes(base, live).some(isSet);
   const hasEditor = selectAll(live.closest("form") ?? live, "[contenteditable], iframe").length > 0;
   return hasForeignNeighbour(live) || (hasEditor && currentTrace()?.reads.has(live) !== false);
 }

@@ -55,7 +55,10 @@ export function finishRestore(): void {
   for (const { selector, values, original } of currentTrace()?.input?.controls ?? []) {
     const [control] = selectAll<HTMLInputElement>(document, selector);
     // Its dialog or tab can be closed again.
-    const isLost = !control || !isShown(unitOf(control)) || `${valuesIn(control)}` !== `${values}`;
+    const isLost =
+      !control ||
+      !isShown(control.parentElement ?? control) ||
+      `${valuesIn(control)}` !== `${values}`;
     if (isLost && !control?.matches(CHOICES)) offerTexts(values.filter(Boolean));
     if (!control) continue;
     noteRestored(control);
