@@ -144,6 +144,17 @@ describe("the pointer guard", {
     assert.deepEqual(await takeOutcomes(), [1]);
   });
 
+  test("Back ends the guard", async (t) => {
+    const { page, show, centreOf, takeOutcomes } = await open(t, ROWS.links);
+    await show([1, 2]);
+    const point = await centreOf(0);
+    await page.mouse.move(...point);
+    await show([2, 1]);
+    await page.evaluate(() => dispatchEvent(new PopStateEvent("popstate")));
+    await page.mouse.click(...point);
+    assert.deepEqual(await takeOutcomes(), [2]);
+  });
+
   test("an ignored click does not swallow a later arrow key", async (t) => {
     const { page, show, centreOf, takeOutcomes } = await open(
       t,

@@ -27,7 +27,7 @@ import {
 const REACTION_MS = 500;
 /** A pointer that has moved within this time is on its way. */
 const MOVING_MS = 1000;
-/** An update within this time after the reader's click is taken for its result. */
+/** An update within this time after the reader's click or Back is taken for its result. */
 const OWN_UPDATE_MS = 1500;
 const PRESS_EVENTS = ["pointerdown", "mousedown", "pointerup", "mouseup", "touchend"];
 const CLICK_EVENTS = ["click", "auxclick", "dblclick", "contextmenu"];
@@ -63,6 +63,10 @@ export function watchPointer(listener: () => void): void {
   onEvents(["wheel", "pointercancel"], () => {
     isPressing = false;
     removeGuards(({ kind }) => kind !== "focus");
+  });
+  onEvents(["popstate"], () => {
+    activatedAt = performance.now();
+    guards.clear();
   });
   onEvents(["focusin"], ({ target }) =>
     removeGuards(({ kind, targets }) => kind === "focus" && targets[0]?.element !== target),
