@@ -48,8 +48,10 @@ declare global {
   function render(rows: readonly react.Row[]): void;
   function show(data: string): void;
   function loadRows(): void;
+  function setUp(element: Element): void;
   interface DocumentEventMap {
     "tidings:refetch": CustomEvent<{ url: string; reason: string }>;
+    "tidings:updated": CustomEvent<{ added: Element[]; changed: Element[] }>;
   }
 
   // The backend.
