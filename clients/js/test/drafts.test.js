@@ -413,7 +413,9 @@ describe("reloads", { skip, concurrency: 3 }, () => {
     const page = RELOADING.connectPage(
       `<form onsubmit="${next}">${NOTES}<button>Go</button></form>`,
     );
-    const { tab } = await changeAfter(t, page, [type("Notes"), press("Go")]);
+    // If the change came first, the next step's own read would show it.
+    const awaitRead = ({ app, tab }) => tab.until(() => app.tidings.reads.size > 1);
+    const { tab } = await changeAfter(t, page, [type("Notes"), press("Go"), awaitRead]);
     await tab.keeps(STALE);
   });
 
