@@ -1,4 +1,4 @@
-/** Decides what a reader who is editing a form is told of an update that waits. */
+/** Chooses the notice for an update that waits while the reader edits a form. */
 
 import { FIELDS } from "../../refetch/dom.js";
 import { stateOf } from "../../refetch/reader/controls.js";
