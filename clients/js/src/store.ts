@@ -14,6 +14,7 @@ import { withConfirmation } from "./bindings/with-confirmation.js";
 import type { Published, PublishOptions } from "./channels/publishes.js";
 import type { ConnectOptions } from "./core/client.js";
 import type { Phase } from "./core/connection.js";
+import { type Cursor, checkedCursor } from "./core/cursor.js";
 import { callListener, closedError, type TidingsError, userChanged } from "./core/errors.js";
 import { fieldsOf } from "./core/frames.js";
 import { checked, jsonOf } from "./core/limits.js";
@@ -97,7 +98,9 @@ export interface QueryResult<R = Row> extends QueryState<R> {
 export interface JoinOptions {
   /** JSON shown to other members. The first subscriber that has any provides it. */
   meta?: unknown;
-  /** Starts with the last `last` retained events, and keeps that many in `events`. */
+  /** Starts after this position, such as the `cursor` of a history that the backend has rendered. */
+  since?: Cursor | null | undefined;
+  /** Keeps this many events in `events`. Without `since`, starts with that many retained ones. */
   last?: number | undefined;
   /** Of the events that the channel conflates, receives each sender's latest once per interval. */
   minGapMs?: number | undefined;
@@ -224,7 +227,8 @@ export class Store {
     const scope = ofChannel(nameOf(channel), params as Params);
     const meta = jsonOf("meta", options.meta);
     const last = checked("last", options.last ?? 0);
-    const topic = { scope, last, minGapMs: checked("minGapMs", options.minGapMs ?? 0) };
+    const cursor = checkedCursor(options.since);
+    const topic = { scope, cursor, last, minGapMs: checked("minGapMs", options.minGapMs ?? 0) };
     const topicId = Object.values(topic).join();
     const { link } = this.#host;
     const initial: ChannelResult = {

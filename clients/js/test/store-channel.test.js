@@ -3,7 +3,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
+import { createStore } from "@tidings/client/store";
+import { WebSocket } from "ws";
+import { until } from "./support/clock.js";
+import { startNotes, User } from "./support/offline.js";
 import { entry, observe, Page } from "./support/store.js";
+import { skip } from "./support/tidings.js";
 
 const scope = "channel:board";
 const GAP = { t: "gap", scope, reason: "too-old", cursor: "e:1", catch_up: "/state" };
@@ -117,4 +122,45 @@ test("signing out in an event listener discards the records held behind the even
   send(2, B);
   await respond(1, entry(A));
   assert.equal(page.store.record("task", 2).get(), undefined);
+});
+
+test("an invalid `since` is refused at once", () => {
+  assert.throws(() => new Page().store.channel("board", {}, { since: "7" }), /invalid cursor/);
+});
+
+test("`since` continues a history that a backend has rendered", { skip }, async (t) => {
+  const server = await startNotes();
+  t.after(() => server.stop());
+  for (const transport of ["socket", "sse"]) {
+    await t.test(transport, async (t) => {
+      const user = new User(server.url, transport);
+      await user.call("add", { id: user.name, title: "milk" });
+      const store = createStore({ url: server.url, token: user.token, transport, WebSocket });
+      t.after(() => store.close());
+      const request = async (path, init) => {
+        const url = `${server.url}/v1/channels/${path}?owner=${user.name}`;
+        const headers = { Authorization: `Bearer ${user.token}` };
+        return (await fetch(url, { ...init, headers })).json();
+      };
+      const publish = (data) =>
+        request("chat", { method: "POST", body: JSON.stringify({ event: "message", data }) });
+      await publish("rendered");
+      const { cursor: since } = await request("chat/history");
+      await publish("missed");
+
+      // The second component joins a subscription that is already live.
+      const rooms = [];
+      for (const options of [{ last: 5, meta: "Ada" }, { last: 6 }]) {
+        const room = observe(store.channel("chat", { owner: user.name }, { since, ...options }));
+        await until(() => room.get().records.note?.length === 1, "the records");
+        rooms.push(room);
+      }
+      await publish("live");
+      for (const room of rooms) {
+        const messages = () => room.get().events.map(({ data }) => data);
+        await until(() => messages().includes("live"));
+        assert.deepEqual(messages(), ["missed", "live"]);
+      }
+    });
+  }
 });

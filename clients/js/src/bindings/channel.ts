@@ -30,7 +30,7 @@ export function openChannel(
     for (const each of listeners) callListener(each, topicId, event);
   };
   // The metadata is sent with the topic's first request, but needs no replay of its own.
-  const request = { ...topic, last: store.find(topicId) ? 0 : topic.last };
+  const request = store.find(topicId) ? { ...topic, cursor: undefined, last: 0 } : topic;
   const releaseMeta = meta && acquire(`${topicId},${meta}`, () => presence(host, request, meta));
   const release = acquire(topicId, () => new Topic(host, topic, emit));
   return () => {

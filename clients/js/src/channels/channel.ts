@@ -9,7 +9,7 @@
 
 import { CatchUp, type Read } from "./catch-up.js";
 import type { Clock } from "../core/clock.js";
-import type { Cursor } from "../core/cursor.js";
+import { checkedCursor, type Cursor } from "../core/cursor.js";
 import { Delivery } from "../core/delivery.js";
 import { closedError, TidingsError } from "../core/errors.js";
 import { checked, jsonOf } from "../core/limits.js";
@@ -20,7 +20,7 @@ import type { PublishOptions } from "./publishes.js";
 import { Roster } from "./roster.js";
 import { ofChannel, type Params } from "../core/scope.js";
 import type { Follower } from "../core/subscription.js";
-import { checkedCursor, missedIn, type WatchHost } from "../core/watch.js";
+import { missedIn, type WatchHost } from "../core/watch.js";
 
 /** How to follow a channel. */
 export interface ChannelOptions<T = unknown> {

@@ -5,6 +5,8 @@
  * decimal text, because they may exceed what a JavaScript number holds exactly.
  */
 
+import { badRequest } from "./errors.js";
+
 /** A position as the server gave it. Store it as a string. */
 export type Cursor = string & { readonly cursor?: never };
 
@@ -22,6 +24,14 @@ export class Cursors extends Map<string, Cursor> {
 export function parse(text: unknown): Cursor | undefined {
   const match = typeof text === "string" && CURSOR.exec(text);
   return match ? `${match[1]}:${match[2]}` : undefined;
+}
+
+/** The position that an application gave, if it has one yet. */
+export function checkedCursor(since: unknown): Cursor | undefined {
+  if (since === undefined || since === null) return undefined;
+  const cursor = parse(since);
+  if (cursor) return cursor;
+  throw badRequest(`invalid cursor in since: ${JSON.stringify(since)}`);
 }
 
 /** The epoch of a cursor: another epoch means that the sequence began anew. */

@@ -133,7 +133,8 @@ export class Subscription {
   }
 
   #admit(follower: Follower): void {
-    if (follower.takeRows && !follower.cursor) {
+    // A replay of a channel has no records, so a follower with a cursor must read them too.
+    if (follower.takeRows && !(follower.cursor && isQuery(this.scope))) {
       this.#needsSnapshot = isQuery(this.scope);
       this.#startCatchUp(follower);
     }

@@ -6,7 +6,7 @@
  * `cursors` say what the consumer has been handed: store them, and give them back as `since`.
  */
 
-import { Cursors, parse as parseCursor, type Cursor } from "./cursor.js";
+import { checkedCursor, Cursors, type Cursor } from "./cursor.js";
 import { Delivery } from "./delivery.js";
 import { badRequest, closedError } from "./errors.js";
 import { checked } from "./limits.js";
@@ -211,14 +211,6 @@ export function missedIn(
 
 function sinceOf({ since }: WatchOptions, scope: string): Cursor | undefined {
   return checkedCursor(typeof since === "string" ? since : lookUp(since ?? {}, scope));
-}
-
-/** The position that an application gave, if it has one yet. */
-export function checkedCursor(since: unknown): Cursor | undefined {
-  if (since === undefined || since === null) return undefined;
-  const cursor = parseCursor(since);
-  if (cursor) return cursor;
-  throw badRequest(`invalid cursor in since: ${JSON.stringify(since)}`);
 }
 
 function lookUp(since: Exclude<Since, string>, scope: string): unknown {

@@ -2,6 +2,7 @@
 
 import { CatchUp } from "../channels/catch-up.js";
 import { readJson } from "../channels/read-json.js";
+import type { Cursor } from "../core/cursor.js";
 import { type TidingsError, temporary } from "../core/errors.js";
 import { isFields, type Member, type RowsFrame } from "../core/frames.js";
 import type { EventNotice, GapNotice, Notice, WatchState } from "../core/notice.js";
@@ -53,6 +54,7 @@ type Snapshot = [type: string, rows: RowList, seq: number];
 /** A channel and the options that select its events. */
 export interface TopicOptions {
   readonly scope: string;
+  readonly cursor: Cursor | undefined;
   readonly last: number;
   readonly minGapMs: number;
 }
@@ -60,7 +62,7 @@ export interface TopicOptions {
 /** Supplies presence metadata. It is separate from the topic, so changing it keeps the records. */
 export function presence({ link }: Host, options: TopicOptions, meta: string): Resource<string> {
   const take = () => true;
-  const follower: Follower = { ...options, cursor: undefined, meta, take, takeRows: take };
+  const follower: Follower = { ...options, meta, take, takeRows: take };
   return { state: () => meta, load: () => link.join(follower), close: () => link.leave(follower) };
 }
 
@@ -81,7 +83,6 @@ export class Topic implements Resource<ChannelState> {
     this.#onEvent = onEvent;
     this.#follower = {
       ...options,
-      cursor: undefined,
       take: (notices) => this.#take(notices),
       takeRows: (frame) => this.#take([frame]),
     };

@@ -58,6 +58,14 @@ sql = [
   "update notes set votes = votes + 1 where owner = claims.sub",
 ]
 policy = "true"
+[channels.chat]
+params = { owner = "string" }
+policy = "true"
+publish = "true"
+events = ["message"]
+history = 10
+presence = true
+records = ["note"]
 [channels.desk]
 params = { owner = "string" }
 policy = "true"
@@ -93,6 +101,7 @@ export class Site {
     this.#pages = createServer(({ url }, response) => {
       const isPage = !url.endsWith(".js");
       response.setHeader("Content-Type", isPage ? "text/html" : "text/javascript");
+      if (url === "/sign-out") response.setHeader("Clear-Site-Data", '"storage"');
       if (isPage) response.end('<!doctype html><main></main><script src="page.js"></script>');
       else response.end(url === "/page.js" ? outputFiles[0].text : WORKER);
     });
