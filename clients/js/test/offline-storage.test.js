@@ -179,6 +179,21 @@ describe("with a server", { skip }, () => {
     await network.mend();
   });
 
+  test("rows are stored once a full store has room", async (t) => {
+    const { user, network, items, start } = await setUp(t, "dee");
+    items.setItem = () => Promise.reject(new Error("disk full"));
+    const store = start(user.token, { onError() {} });
+    await watchNotes(store)("ready", "milk0");
+    const reads = t.mock.method(items, "getItem");
+    await until(() => reads.mock.calls.some((call) => call.arguments[0].endsWith("/user")));
+    await store.countPendingWrites();
+    await network.cut();
+    delete items.setItem;
+    await until(() => /result\/.*milk/.test(items.text));
+    await watchNotes(start(user.token))("stale", "milk0");
+    await network.mend();
+  });
+
   test("a full store with damaged values is reported once, and writes are still sent", async (t) => {
     const { user, items, start } = await setUp(t, "cy");
     items.map.set("tidings%3Atest/1/write/damaged", "{");

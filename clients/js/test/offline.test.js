@@ -722,6 +722,62 @@ describe("in Chromium", { skip }, () => {
     await expect(tab, () => [view(), queued()], ["ready a111", []]);
   });
 
+  /** Each leaves storage unusable until the tab calls `recover`. */
+  const OUTAGES = {
+    fails() {
+      indexedDB.open = () => {
+        throw new DOMException("the connection was lost", "UnknownError");
+      };
+      globalThis.recover = () => delete indexedDB.open;
+    },
+    async hangs() {
+      const blocker = await openDB("tidings:test", 1);
+      indexedDB.deleteDatabase("tidings:test");
+      const { setTimeout } = globalThis;
+      globalThis.setTimeout = (run, delayMs) => setTimeout(run, delayMs === 5_000 ? 0 : delayMs);
+      globalThis.recover = () => {
+        globalThis.setTimeout = setTimeout;
+        blocker.close();
+      };
+    },
+  };
+
+  for (const [name, breakStorage] of Object.entries(OUTAGES)) {
+    test(`rows are stored late if opening the database ${name} at first`, async (t) => {
+      const [user, device] = await Promise.all([site.user("a"), site.device(t)]);
+      const tab = await device.open();
+      await tab.evaluate(breakStorage);
+      await tab.evaluate((token) => start({ token }), user.token);
+      await shows(tab, "ready a0");
+      await device.disconnect();
+      // Hiding the tab attempts the save, and counting the writes waits for storage.
+      await setVisible(tab, false);
+      await mutate(tab);
+      await tab.evaluate(() => recover());
+      await mutate(tab);
+      await expect(tab, () => storedRows(), ["a"]);
+      await reload(tab, { token: user.token });
+      await shows(tab, "stale a0");
+    });
+  }
+
+  test("rows that Clear-Site-Data deletes are stored again only when the user writes", async (t) => {
+    const { user, device, options, tab, vote } = await setUp(t);
+    await (await device.open()).goto(`${site.url}/sign-out`);
+    await expect(tab, () => errors, ["storage-unavailable"]);
+    await user.call(...vote(1));
+    await shows(tab, "ready a1 c0");
+    await setVisible(tab, false);
+    await mutate(tab);
+    assert.deepEqual(await tab.evaluate(() => Promise.all(["meta", "rows"].map(stored))), [[], []]);
+
+    await device.disconnect();
+    await mutate(tab, vote(10));
+    await expect(tab, () => storedRows(), ["a", "c"]);
+    await reload(tab, options);
+    await shows(tab, "stale a11 c0");
+  });
+
   test("a connection that closes without an event is replaced", async (t) => {
     const { device, tab, vote } = await setUp(t);
     await device.disconnect();

@@ -84,16 +84,24 @@ export class IndexedDbStorage implements Storage {
   }
 
   /** If `base` is the stored one, only the differences are written. */
-  saveResult(key: QueryKey, result?: Result, base?: Result): void {
+  async saveResult(
+    key: QueryKey,
+    result?: Result,
+    base?: Result,
+    isActive?: boolean,
+  ): Promise<boolean | undefined> {
     // Otherwise every version of the rows would wait in memory.
-    if (result && this.#guard.overdue) return;
-    void this.#run(ROWS, async (tx) => {
+    if (result && this.#guard.overdue) return undefined;
+    return this.#run(ROWS, async (tx) => {
+      const user = await resultOf(tx.objectStore("meta").get("user"));
+      if (user === undefined && (isActive || !this.isLost))
+        tx.objectStore("meta").put(key[0], "user");
       // A tab that is still open must not bring back the rows of a user who has signed out.
-      if ((await resultOf(tx.objectStore("meta").get("user"))) !== key[0]) return;
+      else if (user !== key[0]) return false;
       const stored: StoredQuery | undefined = await resultOf(tx.objectStore("queries").get(key));
       const old = result && stored?.cursor === base?.cursor ? base?.cached : undefined;
       if (!old) deleteResult(tx, key);
-      if (!result) return;
+      if (!result) return true;
       const { cached, ...fields } = result;
       const changed = new Map<string, [string, Row][]>();
       for (const id of [...(old?.keys() ?? []), ...cached.keys()]) {
@@ -105,6 +113,7 @@ export class IndexedDbStorage implements Storage {
         { ...fields, ids: [...cached.keys()], at: this.#guard.clock.wall() },
         key,
       );
+      return true;
     });
   }
 

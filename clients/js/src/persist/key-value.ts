@@ -58,6 +58,8 @@ class KeyValueStorage implements Storage {
   readonly #items: KeyValueStore;
   readonly #prefix: string;
   readonly #guard: Guard;
+  /** Until this is set, a missing user means that `setUser` has failed, and not a sign-out. */
+  #hasStoredUser = false;
 
   constructor(items: KeyValueStore, name: string, guard: Guard) {
     this.#items = items;
@@ -74,6 +76,7 @@ class KeyValueStorage implements Storage {
       const oldest = this.#guard.clock.wall() - RETENTION_MS;
       // This comes first, so that the previous user is not assumed after a crash.
       if ((await this.#get("user")) !== user) await this.#set("user", user);
+      this.#hasStoredUser = true;
       for (const id of await this.#list("write/")) {
         const write = await this.#getWrite(id);
         const isDeleted = write ? isObsolete(write, user, oldest, isSignOut) : isSignOut;
@@ -99,17 +102,26 @@ class KeyValueStorage implements Storage {
     });
   }
 
-  saveResult(key: QueryKey, result?: Result): void {
+  async saveResult(
+    key: QueryKey,
+    result?: Result,
+    _base?: Result,
+    isActive?: boolean,
+  ): Promise<boolean | undefined> {
     // Otherwise every version of the rows would wait in memory.
-    if (result && this.#guard.overdue > 0) return;
+    if (result && this.#guard.overdue > 0) return undefined;
     const id = key.join("/");
-    void this.#run(async () => {
-      if ((await this.#get("user")) !== key[0]) return;
-      if (!result) return this.#deleteResult(id);
+    return this.#run(async () => {
+      const user = await this.#get("user");
+      if (user === undefined && (isActive || !this.#hasStoredUser)) await this.#set("user", key[0]);
+      else if (user !== key[0]) return false;
+      this.#hasStoredUser = true;
+      if (!result) return this.#deleteResult(id).then(() => true);
       const { cached, ...fields } = result;
       // `setUser` finds results by this key, so it is written first and removed last.
       await this.#set(`saved/${id}`, this.#guard.clock.wall());
       await this.#set(`result/${id}`, { ...fields, rows: [...cached] });
+      return true;
     });
   }
 

@@ -158,7 +158,7 @@ export class Outbox extends Mutations {
     } else if (message.t === "remove") this.#finish(message.id, message.result);
     else if (message.t === "write" && this.#accept(message.write)) {
       // After a reload, the write's edits need the rows that they were made on.
-      this.#relay?.flush();
+      this.#relay?.flush(message.write.version === 0);
       this.#update();
       if (!message.write.error) this.#sender?.wake();
     }

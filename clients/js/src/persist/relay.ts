@@ -130,9 +130,9 @@ export class Relay {
     this.broadcast({ t: "resume" });
   }
 
-  /** Saves the rows that have changed. */
-  flush(): void {
-    for (const replica of this.#replicas.values()) replica.flush();
+  /** Saves the rows that have changed. See {@link Replica.flush}. */
+  flush(isActive?: boolean): void {
+    for (const replica of this.#replicas.values()) replica.flush(isActive);
   }
 
   /** In the leader, takes the token from its source again. */

@@ -19,6 +19,8 @@ import type { Result } from "./storage.js";
 
 /** The delay between a change to a result and saving it. */
 const SAVE_MS = 250;
+/** That delay doubles with each failure, so that a full disk is not written to constantly. */
+const SAVE_MS_MAX = 16_000;
 /** An acknowledgement precedes the patch or gap that shows the rows to be outdated. */
 const LIVE_WAIT_MS = 100;
 
@@ -38,6 +40,7 @@ export class Replica implements Follower {
   #isLagging = false;
   #lastFrame: RowsFrame | undefined;
   #isClosed = false;
+  #saveDelayMs = SAVE_MS;
   #cancelSave: (() => void) | undefined;
   /** The delayed `live` state, or the reload. */
   #cancelTimer: (() => void) | undefined;
@@ -81,14 +84,30 @@ export class Replica implements Follower {
     return result;
   }
 
-  /** Saves now, if a save is due. */
-  flush(): void {
+  /**
+   * Saves now, if a save is due. `isActive` means that the user has just made a write, and so has
+   * not signed out. Rows that were deleted from outside are then stored again.
+   */
+  flush(isActive?: boolean): void {
+    const { storage } = this.#owner;
+    const result = this.#result?.persist ? this.#result : undefined;
+    if (isActive && result && (storage.isLost || !this.#saved)) this.#scheduleSave();
     if (!this.#cancelSave) return;
     this.#cancelSave();
     this.#cancelSave = undefined;
-    const base = this.#saved;
-    this.#saved = this.#result?.persist ? this.#result : undefined;
-    this.#owner.storage.saveResult([this.#relay.user, this.scope], this.#saved, base);
+    const saving = storage.saveResult(
+      [this.#relay.user, this.scope],
+      result,
+      this.#saved,
+      isActive,
+    );
+    this.#saved = result;
+    void saving.then((isSaved) => {
+      if (!isSaved) this.#saved = undefined;
+      const hasFailed = isSaved === undefined;
+      this.#saveDelayMs = hasFailed ? Math.min(2 * this.#saveDelayMs, SAVE_MS_MAX) : SAVE_MS;
+      if (hasFailed && !this.#isClosed) this.#scheduleSave();
+    });
   }
 
   close(): void {
@@ -168,7 +187,7 @@ export class Replica implements Follower {
 
   #scheduleSave(): void {
     if (!this.#relay.link) return;
-    this.#cancelSave ??= this.#owner.clock.schedule(SAVE_MS, () => this.flush());
+    this.#cancelSave ??= this.#owner.clock.schedule(this.#saveDelayMs, () => this.flush());
   }
 
   #sendRows(consumer: Follower): void {

@@ -64,8 +64,16 @@ export interface Storage {
    */
   setUser(user: string, isSignOut?: boolean): Promise<void>;
   readResult(key: QueryKey): Promise<Result | undefined>;
-  /** Stores or deletes a result, unless the user has changed. `base` is the one last stored. */
-  saveResult(key: QueryKey, result?: Result, base?: Result): void;
+  /**
+   * Stores or deletes a result. `base` is the one last stored. Returns false if the user has
+   * changed or, unless the user `isActive`, was deleted from outside, which may be a sign-out.
+   */
+  saveResult(
+    key: QueryKey,
+    result?: Result,
+    base?: Result,
+    isActive?: boolean,
+  ): Promise<boolean | undefined>;
   /** The writes of all users. A damaged one is skipped, so that it does not block the others. */
   readWrites(): Promise<StoredWrite[] | undefined>;
   /**
