@@ -21,7 +21,7 @@ ROOT = HERE.parent
 SUMMARY = ROOT / "docs/SUMMARY.md"
 LLMS = ROOT / "llms.txt"
 COMMANDS = ROOT / "docs/reference/commands.md"
-IMAGES = {".png", ".svg"}
+IMAGES = {".gif", ".png", ".svg"}
 # Matches code too, so that text in it which resembles a link is skipped.
 LINK = re.compile(r"(?s:^```.*?^```)|`[^`\n]*`|\]\((?P<path>[^)#:\s]+)(?=[)#])", re.MULTILINE)
 

@@ -18,6 +18,8 @@ These stand alone:
     stop NAME, kill NAME        send SIGTERM or SIGKILL, and wait for the exit
     open NAME URL               open a tab in Chromium; its visible text is its output
     submit NAME FIELD=VALUE...  fill in and submit the tab's form
+    pairs TEXT...               for each table cell with `WATCH`<br>`WRITE`, start both commands,
+                                and wait until the first prints the words of that cell's TEXT
 
 The NAME `shell` is the last foreground block. In expected output, `…` matches anything within a
 line, and SAMPLE_EPOCH matches the real epoch, which replaces it in the rest of the page.
@@ -82,6 +84,7 @@ STEP = re.compile(
     r"(?:```(?P<language>\w*)\n(?P<block>.*?)^```$)?",
     re.MULTILINE | re.DOTALL,
 )
+COMMAND_PAIR = re.compile(r"`([^`]+)`<br>`([^`]+)`")
 
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
@@ -92,6 +95,7 @@ def test_page(page, session):
 def follow(page, session):
     text = page.read_text()
     assert not re.search(r"```|~~~|<!--\s*test", STEP.sub("", text)), "malformed block or marker"
+    session.pairs = COMMAND_PAIR.findall(text)
     for step in STEP.finditer(text):
         line = text.count("\n", 0, step.start()) + 1
         print(f"{page}:{line}")  # On failure, the last line is the failed step.
@@ -137,6 +141,7 @@ class Session:
         self.home = home
         self.cleanup = cleanup
         self.outputs = {}
+        self.pairs = []
         self.devtools = None
         ports = dict(zip([*LISTENERS.values(), *SAMPLE_APP_PORTS], free_ports(), strict=False))
         self.replacements = ports
@@ -203,6 +208,13 @@ class Session:
                 self.outputs[name] = chromium.Tab(self.browser(), url)
             case ["submit", name, *fields]:
                 self.outputs[name].submit(dict(field.split("=", 1) for field in fields))
+            case ["pairs", *texts]:
+                for (watch, write), text in zip(self.pairs, texts, strict=True):
+                    watcher = self.outputs[watch] = self.shell(f"exec {watch}")
+                    # A watcher prints nothing before it has subscribed.
+                    wait_for_output(watcher, r"\S")
+                    self.shell(f"exec {write}")
+                    self.expect(watch, text.split())
             case _:
                 pytest.fail(f"invalid or misplaced marker: {shlex.join(marker)}")
 
