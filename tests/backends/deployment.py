@@ -3,6 +3,7 @@
 import os
 import re
 import shlex
+import shutil
 import ssl
 import subprocess
 from collections.abc import Iterator
@@ -36,6 +37,8 @@ class Deployment:
         self.folder = folder
         self.postgres = postgres
         self.etc = folder / "etc"
+        self.binary = folder / "tidings"
+        self.binary.symlink_to(TIDINGS)
         self.port = free_port()
         self.page = f"https://127.0.0.1:{self.port}/news/1"
         self.environment = tools.environment("postgres") | {
@@ -52,7 +55,7 @@ class Deployment:
     def localize(self, text: str) -> str:
         for old, new in {
             "/etc/tidings": str(self.etc),
-            "/usr/local/bin/tidings": TIDINGS,
+            "/usr/local/bin/tidings": str(self.binary),
             "sudo tidings": TIDINGS,
             "sudo -u postgres psql": str(program("psql")),
             "postgres://app@127.0.0.1/app": self.postgres.url.replace("app@", "site:s3cret@"),
@@ -82,10 +85,18 @@ class Deployment:
         environment = variables | self.environment
         # The configuration must have that address.
         del environment["TIDINGS_SERVE_HTTP"]
-        check, serve = re.findall(r"^ExecStart\w*=(.*)", self.localize(unit), re.MULTILINE)
-        subprocess.run(check.split(), env=environment, check=True)
+        [serve] = re.findall(r"^ExecStart\w*=(.*)", self.localize(unit), re.MULTILINE)
         self.service = subprocess.Popen(serve.split(), env=environment)
         wait_for(lambda: self.run("sudo tidings health").returncode == 0)
+
+    def replace_binary(self) -> None:
+        """Installs another file of the same build."""
+        self.binary.unlink()
+        shutil.copy(TIDINGS, self.binary)
+
+    def stop_service(self) -> None:
+        self.service.terminate()
+        assert wait_or_kill(self.service) == 0
 
     def kill_service(self) -> None:
         self.service.kill()

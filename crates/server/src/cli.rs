@@ -109,9 +109,9 @@ mod tests {
     #[test]
     fn the_commands_in_the_files_for_deployment_are_commands() {
         let deploy = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../deploy");
-        for (file, marker) in [
-            ("tidings.service", "=/usr/local/bin/tidings "),
-            ("Containerfile", " CONTAINER tidings "),
+        for (file, marker, expected) in [
+            ("tidings.service", "=/usr/local/bin/tidings ", 1),
+            ("Containerfile", " CONTAINER tidings ", 2),
         ] {
             let text = std::fs::read_to_string(deploy.join(file)).unwrap();
             let commands = text.lines().filter_map(|line| line.split_once(marker));
@@ -124,7 +124,7 @@ mod tests {
                 Cli::try_parse_from(line).unwrap_or_else(|error| panic!("{file}: {error}"));
                 count += 1;
             }
-            assert_eq!(count, 2, "{file}");
+            assert_eq!(count, expected, "{file}");
         }
     }
 }

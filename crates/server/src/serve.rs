@@ -1,6 +1,6 @@
 //! `tidings serve`: opens everything in order, runs until a signal, drains.
 //!
-//! The admin listener comes first, so that a start that takes long can be watched, and leaves
+//! The admin listener precedes the sources, so that a slow start can be watched, and leaves
 //! last. The tokens are read before the documents: a fault there should not wait for the scan of
 //! a large tree. Nothing is admitted before everything is open.
 
@@ -24,6 +24,7 @@ mod queries;
 mod recordings;
 mod relay;
 mod reload;
+mod startup;
 #[cfg(target_os = "linux")]
 mod take_over;
 mod web;
@@ -66,6 +67,7 @@ use faces::Faces;
 use issuer::Issuer;
 pub(crate) use relay::{RelayArgs, run_relay};
 use reload::Reloaded;
+use startup::{Mode, Prepared};
 
 /// Arguments of `tidings serve`. A flag that is given twice counts as it was given last.
 #[derive(Args, Debug)]
@@ -202,7 +204,7 @@ pub(crate) fn run_demo(args: &DemoArgs) -> anyhow::Result<()> {
     settings.demo = Some(demo);
     let announce = |addresses| banner::print_demo(&settings, addresses, &command);
     let launch = Launch {
-        take_over: false,
+        mode: Mode::Interactive,
         announce: &announce,
         load: &|| Ok(settings.clone()),
         watcher: None,
@@ -237,6 +239,7 @@ fn run_with<'a>(
         return Ok(());
     }
     settings.check_data_dir()?;
+    settings.check_webhooks(None)?;
     let access = access.map_err(|error| settings.locate(error))?;
     let fallback = is_dev_command.then(|| dev::fall_back_to_polling(&mut settings));
     let fallback = fallback.flatten().unwrap_or_default();
@@ -255,7 +258,11 @@ fn run_with<'a>(
         banner::print(&settings, &access, addresses, next_steps, &fallback);
     };
     let launch = Launch {
-        take_over: args.take_over,
+        mode: match (args.take_over, is_dev_command) {
+            (true, _) => Mode::TakeOver,
+            (false, true) => Mode::Interactive,
+            (false, false) => Mode::Service,
+        },
         announce: &announce,
         load: &load,
         watcher,
@@ -303,7 +310,7 @@ pub(crate) fn capacity(settings: &Settings, open_files: u64) -> Capacity {
 
 /// What differs between the commands that run a server, besides their settings.
 struct Launch<'a> {
-    take_over: bool,
+    mode: Mode,
     /// Prints the banner once the server is listening.
     announce: &'a dyn Fn(banner::Addresses),
     load: Load<'a>,
@@ -335,6 +342,19 @@ fn start(settings: &Settings, access: &Access, launch: Launch<'_>) -> anyhow::Re
 
 /// Reads what else a start reads, and makes nothing.
 fn check(settings: &Settings, access: &Access) -> anyhow::Result<()> {
+    check_files(settings, access)?;
+    engine::block_on(async {
+        match Checked::open(settings).await? {
+            Some(checked) => {
+                settings.check_webhooks(Some(&checked.schema))?;
+                checked.diagnose().await
+            }
+            None => Ok(()),
+        }
+    })
+}
+
+fn check_files(settings: &Settings, access: &Access) -> anyhow::Result<()> {
     check_settings(settings)?;
     named_certificate(settings)?;
     if let Access::Tokens(files) = access {
@@ -344,17 +364,13 @@ fn check(settings: &Settings, access: &Access) -> anyhow::Result<()> {
         };
         keyring.list()?;
     }
-    engine::block_on(async {
-        match Checked::open(settings).await? {
-            Some(checked) => checked.diagnose().await,
-            None => Ok(()),
-        }
-    })
+    Ok(())
 }
 
 /// Checks the settings that only a start uses, and the keys that they name. Changes nothing.
 pub(crate) fn check_settings(settings: &Settings) -> anyhow::Result<()> {
     log::filter(&settings.log)?;
+    settings.check_webhooks(None)?;
     Issuer::open(&settings.jwt, settings.split_claims).map(drop)
 }
 
@@ -387,18 +403,18 @@ async fn serve(settings: &Settings, access: &Access, launch: Launch<'_>) -> anyh
     let declarations_hangup = hangup()?;
     let registry = Arc::new(Mutex::new(Registry::default()));
     let status = Arc::new(Status::default());
-    let checked = tokio::select! {
-        checked = prepare(settings, launch.take_over) => checked?,
+    let prepared = tokio::select! {
+        prepared = startup::prepare(settings, access, launch.mode, &status, &registry) => prepared?,
         () = signals.leave() => return Ok(()),
     };
-    let admin = start_admin(settings, &status, &registry)?;
+    let admin = prepared.admin;
     let authority = open_authority(settings, access)?;
     let certificate = open_certificate(settings)?;
     validity::warn(&certificate, Timestamp::now());
     let issuer = Issuer::open(&settings.jwt, settings.split_claims)?;
     let opening = open_sources(
         settings,
-        checked,
+        prepared,
         (&authority, &certificate),
         &status,
         &registry,
@@ -422,7 +438,8 @@ async fn serve(settings: &Settings, access: &Access, launch: Launch<'_>) -> anyh
         status.watch_jwts(issuer.tokens.verifier.clone());
         beside.spawn(issuer.follow(status.clone()));
     }
-    let reloader = Box::pin(Reloader::new(launch.load, settings, &sources, &status)).await?;
+    let reloader = Reloader::new(launch.load, settings, &sources, faces.webhooks(), &status);
+    let reloader = Box::pin(reloader).await?;
     status.serve(Parts::new(&sources, settings, faces.web_server().cloned()));
     banner::warn(&authority);
     for notice in authority.current().event_log_warnings() {
@@ -451,15 +468,14 @@ async fn serve(settings: &Settings, access: &Access, launch: Launch<'_>) -> anyh
     served
 }
 
-/// Connects to the bus, if there is one, and opens every source.
 async fn open_sources(
     settings: &Settings,
-    checked: Option<Checked>,
+    prepared: Prepared,
     (authority, certificate): (&Authority, &Certificate),
     status: &Arc<Status>,
     registry: &Arc<Mutex<Registry>>,
 ) -> anyhow::Result<Sources> {
-    let connected = settings.bus.connect().await?;
+    let connected = prepared.bus;
     if let Some(bus) = connected.clone() {
         tokio::spawn(bus.monitor_quotas());
     }
@@ -471,28 +487,12 @@ async fn open_sources(
         events: event_log::open_for_server(settings, bus).await?,
         channels: channels::open(settings, bus).await?,
         holds: holds::open(settings, bus).await?,
-        rows: queries::start(checked, settings, bus, registry).await?,
+        rows: queries::start(prepared.checked, settings, bus, registry).await?,
         authority: authority.clone(),
         bus: connected,
         certificate: certificate.clone(),
         memory: Memory::new(memory::budget_bytes(settings.memory_bytes)),
     })
-}
-
-/// Checks the declarations first, so that an invalid query does not stop the running server.
-async fn prepare(settings: &Settings, take_over: bool) -> anyhow::Result<Option<Checked>> {
-    let checked = Checked::plan(settings, |problem| {
-        take_over || problem.is_fatal || queries::is_caused_by_upgrade(settings, problem)
-    });
-    let checked = checked.await?;
-    ::documents::check_ancestors(&settings.data)?;
-    crate::backup::check_no_restore(settings)?;
-    settings.create_private_dir()?;
-    if take_over {
-        make_free(settings).await?;
-    }
-    tokio::task::block_in_place(|| rollback::detect(settings))?;
-    Ok(checked)
 }
 
 #[cfg(target_os = "linux")]

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use documents::Unavailable;
 use documents::replica::Inconsistent;
+use object_store::client::HttpError;
 use wire::{Cursor, DocPath};
 
 /// Why an operation on a bucket failed.
@@ -81,6 +82,19 @@ pub enum Error {
 }
 
 impl Error {
+    /// Returns true if the store did not respond, or responded with a 5xx status. An untrusted
+    /// certificate does not count. `object_store` gives that, and the status, only as text.
+    pub fn is_outage(&self) -> bool {
+        let Self::Request(error) = self else {
+            return matches!(self, Self::Timeout(_));
+        };
+        let text = self.to_string();
+        let mut causes = std::iter::successors(error.source(), |&cause| cause.source());
+        let has_no_response = causes.any(<dyn std::error::Error>::is::<HttpError>);
+        text.contains("status code: 5")
+            || has_no_response && !text.contains("invalid peer certificate")
+    }
+
     /// Returns true if the same request may succeed later. Includes 409 and 412, because S3 sends
     /// 409 for a race that may have had no winner.
     pub(crate) fn is_transient(&self) -> bool {

@@ -111,9 +111,12 @@ impl Config {
             connected => connected,
         };
         connected.map_err(|error| {
-            let fix = rejection(&error).unwrap_or("check `bus.url`, and that NATS is running");
             let (host, port) = (servers[0].host(), servers[0].port());
-            Error::Refused(format!("connect to NATS at {host}:{port}: {error}; {fix}"))
+            let explain = |fix| format!("connect to NATS at {host}:{port}: {error}; {fix}");
+            match rejection(&error) {
+                Some(fix) => Error::Refused(explain(fix)),
+                None => Error::Unavailable(explain("check `bus.url`, and that NATS is running")),
+            }
         })
     }
 

@@ -35,6 +35,9 @@ impl Failure {
             (_, "57014", _) if message.ends_with("user request") => Error::Sql(message),
             (_, "57014", _) => Error::Timeout,
             (_, "53100", _) => Error::StorageFull(format!("Postgres: {message}")),
+            (_, "08P01", _) if is_refused_login(&message) => {
+                Error::Setup(format!("Postgres: {message}"))
+            }
             ("08" | "40" | "53" | "57" | "58", ..) | (_, "55P03" | "55006" | "25006", _) => {
                 Error::Unavailable(format!("Postgres: {message}"))
             }
@@ -109,6 +112,11 @@ impl Failure {
     pub(crate) fn is_conflict(&self) -> bool {
         matches!(&*self.code, "40001" | "40P01")
     }
+}
+
+/// PgBouncer gives all its errors one code, including those of an outage.
+fn is_refused_login(message: &str) -> bool {
+    message.ends_with("authentication failed") || message.starts_with("no such ")
 }
 
 /// Reads a context such as `unnamed portal parameter $2 = '...'`, in any language.

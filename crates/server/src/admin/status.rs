@@ -26,6 +26,8 @@ pub(crate) struct Status(Mutex<State>);
 struct State {
     phase: Phase,
     opened: Progressed,
+    /// The component that the start is waiting for, and why.
+    awaited: Option<(&'static str, String)>,
     /// Set once everything is open.
     parts: Option<Parts>,
     /// Why the certificate in force isn't the one on disk.
@@ -124,6 +126,11 @@ impl Status {
             done: progress.done,
             total: progress.total,
         };
+    }
+
+    /// Records why the start is waiting for `component`, or that it no longer is.
+    pub(crate) fn wait_for(&self, component: &'static str, cause: Option<String>) {
+        self.state().awaited = cause.map(|cause| (component, cause));
     }
 
     /// Everything is open and listening.
@@ -265,12 +272,22 @@ impl Status {
 }
 
 impl State {
+    fn wait_cause(&self, component: &str) -> Option<&str> {
+        let (awaited, cause) = self.awaited.as_ref()?;
+        (*awaited == component).then_some(cause.as_str())
+    }
+
     fn documents(&self) -> Report {
         let Some(Parts { store, .. }) = &self.parts else {
             let Progressed { done, total } = self.opened;
             return Report {
                 ready: false,
-                details: json!({ "ready": false, "done": done, "total": total }),
+                details: json!({
+                    "ready": false,
+                    "done": done,
+                    "total": total,
+                    "problem": self.wait_cause("documents"),
+                }),
             };
         };
         let health = store.health();
@@ -319,7 +336,8 @@ impl State {
 
     fn bus(&self) -> Report {
         let bus = self.parts.as_ref().and_then(|parts| parts.bus.as_ref());
-        self.problem(bus.and_then(bus::Bus::problem).as_deref())
+        let problem = bus.and_then(bus::Bus::problem);
+        self.problem(self.wait_cause("bus").or(problem.as_deref()))
     }
 
     fn channels(&self) -> Report {
@@ -329,7 +347,8 @@ impl State {
 
     fn database(&self) -> Report {
         let rows = self.parts.as_ref().and_then(|parts| parts.rows.as_ref());
-        let mut report = self.stored(rows.and_then(rows::Rows::problem).as_deref());
+        let problem = rows.and_then(rows::Rows::problem);
+        let mut report = self.stored(self.wait_cause("database").or(problem.as_deref()));
         report.details["asleep"] = rows.is_some_and(rows::Rows::is_asleep).into();
         report.details["capture"] = rows.map(rows::Rows::capture_name).into();
         report.details["disabled"] = json!(rows.map(rows::Rows::disabled).unwrap_or_default());

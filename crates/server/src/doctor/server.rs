@@ -43,7 +43,17 @@ pub(super) fn examine(around: &Surroundings<'_>, found: &mut Vec<Finding>) {
 fn judge(report: &Value) -> Vec<Finding> {
     if let Some(phase) = report["phase"].as_str().filter(|phase| *phase != "serving") {
         let fix = "tidings doctor   # retry in a moment";
-        return vec![Finding::warn(SUBJECT, format!("it is {phase}"), fix)];
+        let problem = |name: &str| report["sources"][name]["problem"].as_str();
+        let cause = ["database", "bus", "documents"]
+            .into_iter()
+            .find_map(problem);
+        return vec![match cause {
+            Some(cause) if phase == "starting" => {
+                let text = format!("it is waiting to start: {cause}");
+                Finding::failure(SUBJECT, &text, "start that service, or correct its address")
+            }
+            _ => Finding::warn(SUBJECT, format!("it is {phase}"), fix),
+        }];
     }
     let components = report["sources"].as_object().into_iter().flatten();
     let failed = components.filter(|(_, state)| state["ready"] == false);

@@ -26,12 +26,7 @@ pub(super) async fn open(
         ..Config::default()
     };
     let opening = Box::pin(async { BucketStore::open(url.connect()?, config).await });
-    let store = opening.await.with_context(|| {
-        format!(
-            "open {url} (`documents.store`; the endpoint, region and credentials come from the \
-             AWS_*, GOOGLE_* or AZURE_* variables)"
-        )
-    })?;
+    let store = opening.await.with_context(|| describe_opening(url))?;
     tracing::info!(bucket = %url, "opened the document bucket");
     if let Some(address) = settings.bucket.listen {
         let context = || format!("listen on {address} (TCP; change it in `peers.listen`)");
@@ -47,6 +42,22 @@ pub(super) async fn open(
         exchange_hints(&store, bus, tasks).await?;
     }
     Ok(store)
+}
+
+/// Fails if a bucket is configured, and accepts no writes.
+pub(super) async fn probe(settings: &Settings) -> anyhow::Result<()> {
+    let Some(url) = settings.bucket.url()? else {
+        return Ok(());
+    };
+    let probe = async { url.connect()?.probe().await };
+    probe.await.with_context(|| describe_opening(&url))
+}
+
+fn describe_opening(url: &BucketUrl) -> String {
+    format!(
+        "open {url} (`documents.store`; the endpoint, region and credentials come from the \
+         AWS_*, GOOGLE_* or AZURE_* variables)"
+    )
 }
 
 /// Uses core NATS, since a lost hint only delays a change until the next poll.
