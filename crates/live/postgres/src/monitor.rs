@@ -13,6 +13,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep};
 
 use crate::baseline::Baseline;
 use crate::client::pool::Pool;
+use crate::cluster::Retention;
 use crate::delivery::{Delivery, LAG_MAX, LAG_MIN};
 use crate::publication::entries;
 use crate::text::{self, Fields};
@@ -92,6 +93,7 @@ impl Monitor<'_> {
     /// Runs beside the stream, or in its place.
     pub(crate) async fn run(&self, delivery: &Delivery) -> Result<Infallible, Error> {
         let mut checked = None;
+        let mut retention = Retention::new();
         // The lag is counted in samples, so the time that they take must not space them out.
         let mut samples = interval_at(Instant::now() + INTERVAL, INTERVAL);
         samples.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -101,8 +103,9 @@ impl Monitor<'_> {
                 _ = samples.tick() => {}
                 () = delivery.schema_changed.notified() => {}
             }
+            let others_bytes = retention.sample(self.pool, delivery).await?;
             let sample = delivery.probe(self.pool).await?;
-            lock(self.health).retained_wal_bytes = sample.retained_bytes;
+            lock(self.health).retained_wal_bytes = sample.retained_bytes.max(others_bytes);
             delivery.observe(&sample, self.pool).await?;
             // The catalogs can change only when a transaction completes. A wider baseline may
             // have been read before the last one did.

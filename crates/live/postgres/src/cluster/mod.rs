@@ -7,6 +7,7 @@
 mod follower;
 mod leader;
 mod record;
+mod retention;
 mod slot;
 
 use std::sync::Mutex;
@@ -20,6 +21,7 @@ use crate::engine::Postgres;
 use crate::replication::Replication;
 use follower::Follower;
 pub use record::{Assembler, Record, Transaction};
+pub(crate) use retention::Retention;
 pub use slot::Slot;
 pub(crate) use slot::{drop_slot, evict, slots};
 
