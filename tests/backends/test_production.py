@@ -23,6 +23,7 @@ alter table articles owner to site;
 insert into articles values (1, 'First');
 """
 PUBLICATIONS = "select count(*) from pg_publication"
+REPLICA_IDENTITY = "select relreplident from pg_class where relname = 'articles'"
 CHECK_PAGE = "tidings doctor --env-file"
 UPGRADE = {
     "Connection": "upgrade",
@@ -42,7 +43,10 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Deployment]:
         site = Deployment(tmp_path_factory.mktemp("production"), postgres)
         assert "s3cret" not in site.follow("tidings init")
         assert postgres.ask(PUBLICATIONS) == "0"
-        site.follow("-u postgres psql")
+        site.follow("-u postgres psql .*/setup.sql")
+        assert postgres.ask(REPLICA_IDENTITY) == "d"
+        site.follow("-u postgres psql .*/replica-identity.sql")
+        assert postgres.ask(REPLICA_IDENTITY) == "f"
         stack.callback(site.kill_service)
         site.start_service()
         yield site
@@ -173,6 +177,14 @@ def test_a_page_is_live_until_tidings_is_removed(
         wait_for_text(tab, "Third")
         wait_for_state(tab, "live")
 
+        site.replace_binary()
+        site.stop_service()
+        site.assert_site_works()
+        site.postgres.ask("update articles set title = 'Fourth'")
+        site.start_service()
+        wait_for_text(tab, "Fourth")
+        wait_for_state(tab, "live")
+
         with site.edited("tidings.toml", r"# (\[\[|name|mode)", r"\1"):
             site.service.send_signal(signal.SIGHUP)
             wait_for_state(tab, "offline")
@@ -180,5 +192,6 @@ def test_a_page_is_live_until_tidings_is_removed(
 
         site.kill_service()
         site.follow("tidings uninstall")
+        site.binary.unlink()
         assert site.postgres.ask(PUBLICATIONS) == "0"
         site.assert_site_works()

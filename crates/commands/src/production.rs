@@ -54,19 +54,26 @@ impl Setup {
     }
 
     /// Creates all files or none, and returns their paths. `tokens_file` has the hash of `token`.
-    pub fn write(&self, token: &str, tokens_file: &str, sql: &str) -> Result<Vec<String>, Failure> {
+    pub fn write(
+        &self,
+        token: &str,
+        tokens_file: &str,
+        scripts: Vec<(&str, String)>,
+    ) -> Result<Vec<String>, Failure> {
         let fill = |template| self.with_addresses(template);
         let variables = fill(VARIABLES).replace("RECORDER_TOKEN", token);
-        let files = [
+        let mut files = vec![
             (self.config_path.clone(), PRIVATE, self.config()),
             (self.beside(TOKENS_FILE), PRIVATE, tokens_file.to_owned()),
             (self.beside("app.env"), PRIVATE, variables),
-            (self.beside("setup.sql"), PUBLIC, sql.to_owned()),
             (self.beside("tidings.service"), PUBLIC, self.unit()),
             (self.beside("nginx-http.conf"), PUBLIC, fill(NGINX_HTTP)),
             (self.beside("nginx-server.conf"), PUBLIC, fill(NGINX_SERVER)),
             (self.beside("tidings.caddy"), PUBLIC, fill(CADDY)),
         ];
+        for (name, sql) in scripts {
+            files.push((self.beside(name), PUBLIC, sql));
+        }
         let mut created = Vec::new();
         for (path, mode, text) in &files {
             let outcome = create(path, *mode).and_then(|mut file| {

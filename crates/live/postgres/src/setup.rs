@@ -1,6 +1,7 @@
 //! Checks the server's settings, and installs and removes our objects.
 
 mod needs;
+mod old_rows;
 mod ownership;
 mod script;
 

@@ -1,6 +1,7 @@
 //! Checks that the database is reachable, matches the declarations and allows change capture.
 
 use bytesize::ByteSize;
+use database::Capture;
 use postgres::cluster::Slot;
 use postgres::{LOST_IDENTITY, ReplicaReport};
 use sqlite::{CHANGE_COUNTS, ORPHANED_TRIGGERS};
@@ -15,6 +16,10 @@ const SUBJECT: &str = "database";
 const MIGRATION_LIMITS: &str = "before a migration drops a primary key, makes it deferrable or \
     makes a table unlogged, see docs/operations/migrations.md#postgres: it can fail once that \
     table is published";
+
+const UNLIMITED_WAL: &str = "`max_slot_wal_keep_size` is unlimited, so the cluster's slot can fill \
+    the disk while all nodes are stopped; set a size that the disk can spare, which applies to \
+    every slot: ALTER SYSTEM SET max_slot_wal_keep_size = '10GB'; SELECT pg_reload_conf();";
 
 pub(super) fn examine(settings: &Settings, found: &mut Vec<Finding>) {
     let outcome = engine::block_on(async {
@@ -103,12 +108,12 @@ async fn examine_checked(
         found.push(Finding::warn(SUBJECT, text, fix));
     }
     if let DatabaseUrl::Postgres(_) = settings.database()? {
-        found.extend(examine_postgres(settings).await?);
+        found.extend(examine_postgres(settings, &possible).await?);
     }
     Ok(())
 }
 
-async fn examine_postgres(settings: &Settings) -> anyhow::Result<Vec<Finding>> {
+async fn examine_postgres(settings: &Settings, possible: &Capture) -> anyhow::Result<Vec<Finding>> {
     let postgres = engine::open_postgres(settings)?;
     let mut found = Vec::from_iter(postgres.cluster_slots().await?.iter().map(describe_slot));
     found.extend(
@@ -121,9 +126,20 @@ async fn examine_postgres(settings: &Settings) -> anyhow::Result<Vec<Finding>> {
     for warning in postgres.maintenance_warnings().await? {
         found.push(Finding::advice(SUBJECT, &warning));
     }
-    if settings.polling().is_none() {
-        found.push(Finding::ok(SUBJECT, MIGRATION_LIMITS));
+    if settings.polling().is_some() {
+        return Ok(found);
     }
+    if settings.bus.is_enabled() && postgres.retains_unlimited_wal().await? {
+        found.push(Finding::advice(SUBJECT, UNLIMITED_WAL));
+    }
+    if settings.recordings().is_some() {
+        let all = &possible.catalog.tables;
+        let tables = Vec::from_iter(possible.tables.iter().map(|id| all[*id].clone()));
+        for warning in postgres.old_rows_warnings(&tables).await? {
+            found.push(Finding::advice(SUBJECT, &warning));
+        }
+    }
+    found.push(Finding::ok(SUBJECT, MIGRATION_LIMITS));
     Ok(found)
 }
 

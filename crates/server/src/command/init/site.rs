@@ -8,6 +8,7 @@ use commands::Output;
 use commands::production::Setup;
 use commands::stderr::say;
 use commands::terminal::printable;
+use rows::Needs;
 use serde_json::json;
 use url::Url;
 
@@ -42,7 +43,7 @@ pub(super) async fn run(
             ));
         }
     }
-    let sql = Box::pin(doctor::script::text(&settings)).await?;
+    let scripts = Box::pin(scripts(&settings)).await?;
 
     let scratch = tempfile::tempdir()?;
     let keyring = Keyring {
@@ -55,7 +56,7 @@ pub(super) async fn run(
         ..NewToken::default()
     })?;
     let tokens_file = std::fs::read_to_string(&keyring.tokens)?;
-    let files = setup.write(added.token.expose(), &tokens_file, &sql)?;
+    let files = setup.write(added.token.expose(), &tokens_file, scripts)?;
     if is_json {
         let record = json!({ "files": files, "warnings": warnings });
         return Ok(Output::new(true).line(&record, &[])?);
@@ -70,4 +71,16 @@ pub(super) async fn run(
     }
     say!("Next, prepare the database, and start the service: docs/operations/production.md");
     Ok(())
+}
+
+/// The name and the text of each SQL file.
+async fn scripts(settings: &Settings) -> anyhow::Result<Vec<(&'static str, String)>> {
+    let mut scripts = vec![("setup.sql", doctor::script::text(settings).await?)];
+    if let DatabaseUrl::Postgres(_) = settings.database()? {
+        let postgres = engine::open_postgres(settings)?;
+        let needs = Needs::find(&postgres, &settings.rows()?, &settings.query_limits).await?;
+        let script = postgres.old_rows_script(&needs.tables).await?;
+        scripts.push(("replica-identity.sql", script.to_string()));
+    }
+    Ok(scripts)
 }
