@@ -136,6 +136,14 @@ def test_the_chart_renders_valid_manifests_and_a_valid_configuration(values, che
         promtool("check", "rules", tmp_path / "rules.yaml")
 
 
+def test_a_cluster_needs_no_bucket(check, tmp_path):
+    manifests = yaml.safe_load_all(helm("template", "app", values={"documents": {"store": ""}}))
+    kinds = {manifest["kind"]: manifest for manifest in manifests}
+    pod = kinds["Deployment"]["spec"]["template"]["spec"]
+    variables = mount(pod, kinds["ConfigMap"], tmp_path)
+    assert "TIDINGS_BUS_URL" in variables and "store" not in check(variables)["documents"]
+
+
 @pytest.mark.parametrize(
     ("values", "message"),
     [

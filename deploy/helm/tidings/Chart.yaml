@@ -1,6 +1,6 @@
 apiVersion: v2
 name: tidings
-description: A cluster of Tidings realtime servers on NATS JetStream and a bucket.
+description: One Tidings realtime server, or a cluster on NATS JetStream and a bucket.
 type: application
 version: 0.4.0
 appVersion: "0.4.0"

@@ -1,5 +1,14 @@
-# NATS, the bucket and Postgres are not part of this chart. See docs/operations/running-a-cluster.md.
+# NATS, the bucket and Postgres are not part of this chart. See docs/operations/containers.md.
 
+# One server with a volume, in place of a cluster. It needs only TIDINGS_DATABASE_URL in `secretEnv`,
+# and ignores `bus.url` and `documents`. An empty `config` then means files/standalone.toml.
+standalone:
+  enabled: false
+  storage: 1Gi
+  # The default is that of the Kubernetes cluster.
+  storageClass: ""
+
+# At most 1 applies with `standalone`.
 replicaCount: 3
 
 # Build the image from deploy/Containerfile, and push it to your registry.
@@ -19,6 +28,7 @@ bus:
   credsSecret: ""
 
 documents:
+  # A bucket of your own, or "" for a cluster without documents.
   store: s3://tidings/documents
 
 # tidings.toml: channels, queries, mutations, limits and any other settings. The chart sets the

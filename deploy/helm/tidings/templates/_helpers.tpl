@@ -22,25 +22,46 @@ labels:
   {{- include "tidings.labels" . | nindent 2 }}
 {{- end }}
 
+{{/* Empty for a cluster. After `helm upgrade --reuse-values`, the key can be missing. */}}
+{{- define "tidings.standalone" -}}
+{{- if (.Values.standalone).enabled }}true{{ end }}
+{{- end }}
+
+{{- define "tidings.config" -}}
+{{- if .Values.config }}
+{{- .Values.config }}
+{{- else if include "tidings.standalone" . }}
+{{- .Files.Get "files/standalone.toml" }}
+{{- end }}
+{{- end }}
+
 {{/* The container's variables. `env` overrides the chart's, and `secretEnv` overrides both. */}}
 {{- define "tidings.env" -}}
 {{- $name := include "tidings.name" . }}
-{{- $busName := printf "%s-%s" .Release.Namespace $name }}
-{{- if and (not .Values.bus.name) (gt (len $busName) 64) }}
-{{- fail "the namespace and release name are too long for the default bus.name; set bus.name" }}
-{{- end }}
 {{- $env := dict
   "TIDINGS_CONFIG" "/etc/tidings/config/tidings.toml"
   "TIDINGS_SERVE_DATA" "/data"
   "TIDINGS_SERVE_HTTP" "[::]:8080"
   "TIDINGS_SERVE_MARK" "[::]:6309"
   "TIDINGS_SERVE_METRICS" "[::]:9310"
-  "TIDINGS_BUS_URL" .Values.bus.url
-  "TIDINGS_BUS_NAME" (.Values.bus.name | default $busName)
-  "TIDINGS_DOCUMENTS_STORE" .Values.documents.store
-  "TIDINGS_PEERS_LISTEN" "[::]:6310"
-  "TIDINGS_PEERS_SERVICE" (printf "%s-peers" $name)
 }}
+{{- if include "tidings.standalone" . }}
+{{- /* The root of a volume can have a lost+found. */}}
+{{- $_ := set $env "TIDINGS_SERVE_DATA" "/data/tidings" }}
+{{- else }}
+{{- $busName := printf "%s-%s" .Release.Namespace $name }}
+{{- if and (not .Values.bus.name) (gt (len $busName) 64) }}
+{{- fail "the namespace and release name are too long for the default bus.name; set bus.name" }}
+{{- end }}
+{{- $_ := set $env "TIDINGS_BUS_URL" .Values.bus.url }}
+{{- $_ := set $env "TIDINGS_BUS_NAME" (.Values.bus.name | default $busName) }}
+{{- /* With null, `config` or a variable names the bucket. */}}
+{{- if ne (toString .Values.documents.store) "" }}
+{{- $_ := set $env "TIDINGS_DOCUMENTS_STORE" .Values.documents.store }}
+{{- $_ := set $env "TIDINGS_PEERS_LISTEN" "[::]:6310" }}
+{{- $_ := set $env "TIDINGS_PEERS_SERVICE" (printf "%s-peers" $name) }}
+{{- end }}
+{{- end }}
 {{- if .Values.bus.credsSecret }}
 {{- $_ := set $env "TIDINGS_BUS_CREDS" "/etc/tidings/bus/nats.creds" }}
 {{- end }}

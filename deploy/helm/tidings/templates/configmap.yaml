@@ -3,4 +3,4 @@ kind: ConfigMap
 metadata:
   {{- include "tidings.metadata" . | nindent 2 }}
 data:
-  tidings.toml: {{ .Values.config | quote }}
+  tidings.toml: {{ include "tidings.config" . | quote }}

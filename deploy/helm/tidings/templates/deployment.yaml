@@ -1,9 +1,16 @@
 {{- $secrets := dict "bus" .Values.bus.credsSecret "tls" .Values.tlsSecret "tokens" .Values.tokensSecret }}
+{{- $standalone := include "tidings.standalone" . }}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
   {{- include "tidings.metadata" . | nindent 2 }}
 spec:
+  {{- if $standalone }}
+  replicas: {{ min 1 .Values.replicaCount }}
+  # Two servers cannot share a data directory.
+  strategy:
+    type: Recreate
+  {{- else }}
   replicas: {{ .Values.replicaCount }}
   # Lets the clients of one pod reconnect before the next is drained.
   minReadySeconds: 15
@@ -11,6 +18,7 @@ spec:
     rollingUpdate:
       maxSurge: 1
       maxUnavailable: 0
+  {{- end }}
   selector:
     matchLabels:
       {{- include "tidings.selector" . | nindent 6 }}
@@ -22,7 +30,7 @@ spec:
         {{- toYaml . | nindent 8 }}
         {{- end }}
       annotations:
-        checksum/config: {{ .Values.config | sha256sum | quote }}
+        checksum/config: {{ include "tidings.config" . | sha256sum | quote }}
         {{- with .Values.podAnnotations }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
@@ -35,6 +43,10 @@ spec:
         runAsUser: 10001
         runAsGroup: 10001
         fsGroup: 10001
+        {{- if $standalone }}
+        # Otherwise each start would open the private files to the group.
+        fsGroupChangePolicy: OnRootMismatch
+        {{- end }}
         seccompProfile:
           type: RuntimeDefault
       containers:
@@ -88,9 +100,14 @@ spec:
             {{- toYaml . | nindent 12 }}
             {{- end }}
       volumes:
-        # Caches only.
         - name: data
+          {{- if $standalone }}
+          persistentVolumeClaim:
+            claimName: {{ include "tidings.name" . }}
+          {{- else }}
+          # Caches only.
           emptyDir: {}
+          {{- end }}
         - name: config
           configMap:
             name: {{ include "tidings.name" . }}

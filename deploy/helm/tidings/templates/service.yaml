@@ -19,6 +19,7 @@ spec:
     {{- with .Values.service.markPort }}
     - {name: mark, port: {{ . }}, targetPort: mark, protocol: UDP}
     {{- end }}
+{{- if not (include "tidings.standalone" .) }}
 ---
 # Resolves to every pod, including those that are starting or draining.
 apiVersion: v1
@@ -35,3 +36,4 @@ spec:
     {{- include "tidings.selector" . | nindent 4 }}
   ports:
     - {name: peers, port: 6310, targetPort: peers, protocol: TCP}
+{{- end }}
