@@ -1,8 +1,8 @@
-"""The parts `browsing`, `mysql` and `refetches`. They need Linux.
+"""The benchmarks of live pages. They need Linux.
 
 `deployment` starts the servers and the Django application in `tracker`. `visitors` opens its pages,
-each a `page`, and writes to their rows. `costs`, `delays`, `databases` and `refetches` take the
-figures. `PYTHONPATH` must include `tests/support`.
+each a `page`, and writes to their rows. The other modules take the figures.
+`PYTHONPATH` must include `tests/support`.
 """
 
 import asyncio
@@ -14,17 +14,26 @@ from pathlib import Path
 import costs
 import databases
 import delays
+import first_views
+import memory
 import refetches
 from run import Run
 
 
 async def browsing(run: Run) -> None:
     await costs.views(run)
+    await first_views.measure(run)
     await delays.measure(run)
     await costs.idle_pages(run)
 
 
-PARTS = {"browsing": browsing, "mysql": databases.measure, "refetches": refetches.measure}
+PARTS = {
+    "browsing": browsing,
+    "first-views": first_views.measure,
+    "memory": memory.measure,
+    "mysql": databases.measure,
+    "refetches": refetches.measure,
+}
 
 
 def main() -> None:

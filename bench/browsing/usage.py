@@ -27,5 +27,14 @@ def cpu_ms(pid: int) -> float:
 
 
 def peak_memory_mib(pid: int) -> float:
+    return _status_mib(pid, "VmHWM")
+
+
+def anonymous_memory_mib(pid: int) -> float:
+    """The resident memory without mapped files, such as the program's code."""
+    return _status_mib(pid, "RssAnon")
+
+
+def _status_mib(pid: int, field: str) -> float:
     status = Path(f"/proc/{pid}/status").read_text()
-    return int(re.findall(r"VmHWM:\s*(\d+) kB", status)[0]) / 1024
+    return int(re.findall(rf"{field}:\s*(\d+) kB", status)[0]) / 1024

@@ -57,12 +57,13 @@ class Visitors:
         self._revisions = count(1)
         self._openings = asyncio.Semaphore(2 * WORKERS)
 
-    async def open(self, path: str, user: int | None) -> Page:
-        """Loads a page. With Tidings, it also waits until the subscription is acknowledged."""
+    async def open(self, path: str, user: int | None, loading_s: float = 0) -> Page:
+        """Loads a page. With Tidings, it subscribes after `loading_s`, and awaits the reply."""
         page = Page(self.deployment.port, path, user)
         async with self._openings, asyncio.timeout(PATIENCE_S):
             await page.load()
             if self.app.process:
+                await asyncio.sleep(loading_s)
                 self.followers[page] = self._tasks.create_task(page.follow(self.app.url))
                 await page.until(lambda page: page.is_resting or bool(page.signal_times))
         return page
