@@ -101,6 +101,7 @@ def test_a_postgres_url_needs_no_editing(app):
         (f"pgsql://{address}", "public"),
         (f" 'postgres://{address}'", "public"),
         (f"postgres://{address}?{tuning}&ssl=false", "public"),
+        (f"postgres://{address}?workaround=supabase-pooler.vercel", "public"),
         (f"jdbc:postgresql://{address}?currentSchema=shop", "shop"),
         (f"postgres://{address}?search_path=shop,public", "shop"),
     ]:
@@ -253,7 +254,10 @@ def test_the_env_file_can_be_at_the_root_of_the_repository(tmp_path):
     assert "data/b.db can be relative to" in tidings(web, *select).stderr
 
 
-def test_an_unknown_framework_gets_the_list_of_guides(tmp_path):
-    create(tmp_path, {"package.json": '{"react-router": "7"}', "app.db": None})
+@pytest.mark.parametrize(
+    "packages", ['{"react-router": "7"}', '{"@react-router/express": "7", "express": "5"}']
+)
+def test_an_unknown_framework_gets_the_list_of_guides(tmp_path, packages):
+    create(tmp_path, {"package.json": packages, "app.db": None})
     text = banner(tmp_path, "--database", "app.db")
     assert "EJS" not in text and "docs/guide/fastapi.md" in text

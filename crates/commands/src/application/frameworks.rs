@@ -47,6 +47,14 @@ const PYTHON_FILES: &[&str] = &[
     "main.py",
 ];
 
+/// These can run in Express, but need other lines than its templates do.
+const OTHER_RENDERERS: &[&str] = &[
+    "\"@react-router/",
+    "\"@remix-run/",
+    "\"@sveltejs/kit\"",
+    "\"nuxt\"",
+];
+
 /// Node.js is last, because the applications of other frameworks have a `package.json` too.
 pub const FRAMEWORKS: &[Framework] = &[
     Framework {
@@ -202,6 +210,7 @@ impl Framework {
             texts.any(|text| {
                 let text = String::from_utf8_lossy(&text).to_lowercase();
                 text.contains(framework.marker)
+                    && !OTHER_RENDERERS.iter().any(|name| text.contains(name))
             })
         })
     }

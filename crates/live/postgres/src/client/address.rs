@@ -41,7 +41,7 @@ const IGNORED: &[&str] = &[
     // libpq, and hosting providers
     "client_encoding fallback_application_name keepalives keepalives_count keepalives_interval \
      keepalives_retries load_balance_hosts replication sslcompression sslsni supa \
-     target_session_attrs tcp_user_timeout",
+     target_session_attrs tcp_user_timeout workaround",
     // Prisma
     "connection_limit max_connection_lifetime max_idle_connection_lifetime pgbouncer pool_timeout \
      socket_timeout statement_cache_size",
