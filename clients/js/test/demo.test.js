@@ -133,6 +133,7 @@ test("the demo's two pages are live endpoints, and it says why each refetched", 
     .evaluateAll((all) => all.map((a) => a.href))) {
     assert.match(await (await fetch(guide)).text(), /<h1/, guide);
   }
+  assert.equal(await page.locator("#sources a").count(), 5);
   await page.getByRole("link", { name: /^Django/ }).click();
   await page.getByRole("link", { name: "check your scripts" }).click();
   await page.locator("#check-your-scripts").waitFor({ state: "attached" });

@@ -31,18 +31,23 @@ macro_rules! pages {
 /// The guides that the demo links to, and the pages that those need most.
 const MANUAL: &[(&str, &str)] = pages![
     "docs/guide/add-tidings.md",
+    "docs/guide/channels.md",
     "docs/guide/django.md",
+    "docs/guide/event-log.md",
     "docs/guide/fastapi.md",
     "docs/guide/flask.md",
     "docs/guide/front-ends.md",
+    "docs/guide/hold-for-your-back-end.md",
     "docs/guide/installing.md",
     "docs/guide/laravel.md",
     "docs/guide/live-pages.md",
+    "docs/guide/live-queries.md",
     "docs/guide/nextjs.md",
     "docs/guide/node.md",
     "docs/guide/php.md",
     "docs/guide/rails.md",
     "docs/guide/tanstack-query.md",
+    "docs/guide/watching-documents.md",
     "docs/operations/databases.md",
 ];
 
