@@ -140,6 +140,9 @@ def test_the_archive_runs_the_quick_start(dist, session):
     [unpacked] = dist.glob("tidings-*/tidings")
     directory = shutil.move(unpacked.parent, session.home / "unpacked")
     session.env |= {"PWD": str(directory), "TIDINGS_BIN": str(directory / "tidings")}
+    pages = re.findall(r"\]\((.+)\)", (directory / "docs/SUMMARY.md").read_text())
+    assert "../clients/python/README.md" in pages
+    assert [page for page in pages if not (directory / "docs" / page).is_file()] == []
     follow(directory / "README.md", session)
 
 

@@ -29,13 +29,10 @@ use crate::steps::{root, run, target};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// What the archive contains besides the binary. A guide imports `docs/guide` as sample documents.
-const ARCHIVED: [&str; 9] = [
-    "README.md",
-    "CHANGELOG.md",
+/// What the archive contains besides the binary and the pages that `docs/SUMMARY.md` lists. A guide
+/// imports `docs/guide` as sample documents.
+const ARCHIVED: [&str; 5] = [
     "llms.txt",
-    "CONTRIBUTING.md",
-    "SECURITY.md",
     "LICENSE-APACHE",
     "LICENSE-MIT",
     "deploy",
@@ -124,7 +121,21 @@ fn pack_archive(binary: &Path, staging: &Path, out: &Path) -> anyhow::Result<()>
     let mut copy = Command::new("cp");
     copy.arg("-R").args(ARCHIVED).arg(&dir).current_dir(root());
     run(copy)?;
+    copy_pages_outside_docs(&dir)?;
     write_tarball(&dir, &out.join(format!("{name}.tar.gz")))
+}
+
+/// Copies the other pages of the manual, such as the README and the clients' references.
+fn copy_pages_outside_docs(dir: &Path) -> anyhow::Result<()> {
+    let contents = fs::read_to_string(root().join("docs/SUMMARY.md"))?;
+    let links = contents.lines().filter_map(|line| line.split_once("](../"));
+    for (_, link) in links {
+        let page = link.trim_end_matches(')');
+        let copy = dir.join(page);
+        copy.parent().map(fs::create_dir_all).transpose()?;
+        fs::copy(root().join(page), copy).with_context(|| format!("copy {page}"))?;
+    }
+    Ok(())
 }
 
 /// Keeps the name `@tidings/client`, so that imports are the same with either package.
