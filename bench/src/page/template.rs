@@ -16,7 +16,6 @@ use crate::soak;
 const NOT_MEASURED: &str = "not measured";
 const TABLE_HEADER: &str =
     "| Measurement | Tidings | Peer or baseline | Tidings is |\n|---|--:|---|---|";
-const TARGETS_HEADER: &str = "| Measurement | Target | Figure | Outcome |\n|---|--:|--:|---|";
 
 pub(super) struct Renderer<'a> {
     results: &'a Results,
@@ -74,9 +73,6 @@ impl<'a> Renderer<'a> {
                 self.row(label, figure, Some((peer, &format!("floor of {figure}"))))
             }
             ["row", label, figure, peer, other] => self.row(label, figure, Some((peer, other))),
-            ["targets"] => TARGETS_HEADER.to_owned(),
-            ["target", label, figure] => self.target(label, figure, "earlier build"),
-            ["target", label, figure, baseline] => self.target(label, figure, baseline),
             ["bars", path, question, subtitle, ref bars @ ..] => {
                 let svg = self.bars(question, subtitle, bars)?;
                 self.image(path, question, svg)
@@ -105,28 +101,6 @@ impl<'a> Renderer<'a> {
             }
         }
         format!("| {label} | {} | {baseline} | {comparison} |", format(ours))
-    }
-
-    /// A row with the figure's aim, and with its floor if it has one.
-    fn target(&mut self, label: &str, figure: &str, baseline: &str) -> String {
-        let Some(Value { number, record }) = self.find(figure) else {
-            return format!("| {label} | | {NOT_MEASURED} | |");
-        };
-        let show = |number| quantity::format(number, &record.unit);
-        let mut text = show(number);
-        if let Some(floor) = record.floor {
-            text += &format!(" ({baseline}: {})", show(floor));
-        }
-        let Some(aim) = record.aim else {
-            return format!("| {label} | | {text} | |");
-        };
-        let (sign, is_met) = if record.larger_is_better {
-            ('≥', number >= aim)
-        } else {
-            ('≤', number <= aim)
-        };
-        let outcome = if is_met { "met" } else { "**missed**" };
-        format!("| {label} | {sign} {} | {text} | {outcome} |", show(aim))
     }
 
     fn bars(&mut self, question: &str, subtitle: &str, pairs: &[&str]) -> anyhow::Result<String> {
@@ -219,7 +193,7 @@ mod tests {
         ];
         let results = Results::parse(&lines.map(|it| it.to_string()).join("\n")).unwrap();
         let mut renderer = Renderer::new(&results);
-        let template = "{{provenance}}{{row|A|a: p50|Peer}}{{row|B|b: p50}}{{target|C|a: p99}}";
+        let template = "{{provenance}}{{row|A|a: p50|Peer}}{{row|B|b: p50}}{{row|C|a: p99}}";
         let page = renderer.render(template).unwrap();
         for expected in [
             "`2…`, **except those of `a`**.",
@@ -227,7 +201,7 @@ mod tests {
             "**Failed:** `b`.",
             "| A | 4 ms | Peer: 2 ms | **2.0× worse** |",
             "| B | not measured |",
-            "| C | ≤ 3 ms | 4 ms (earlier build: 2 ms) | **missed** |",
+            "| C | 4 ms |  |  |",
         ] {
             assert!(page.contains(expected), "{expected}\n{page}");
         }
