@@ -145,9 +145,11 @@ fn reduce(
     dialect: Dialect,
 ) -> (Arc<Outline>, Result<Form, Advice>) {
     let sql = &recorded.sql;
-    if let Some(advice) = session.mysql.obstacle(recorded) {
+    if let Some(mysql) = &session.mysql
+        && let Some(advice) = mysql.obstacle(recorded)
+    {
         let mut outline = texts.outline(sql, dialect);
-        if session.mysql.other_database.is_none() {
+        if mysql.other_database.is_none() {
             Arc::make_mut(&mut outline).add_words(sql);
         }
         return (outline, Err(advice));

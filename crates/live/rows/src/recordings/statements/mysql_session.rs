@@ -26,10 +26,8 @@ const NARROW_MODES: [(&str, &str); 8] = [
 ];
 
 /// How a connection differs from ours.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct MysqlSession {
-    /// False for the default, which stands for a connection to another kind of database.
-    is_mysql: bool,
     /// Its current database, unless that is ours.
     pub(super) other_database: Option<String>,
     /// True if its time zone may not be UTC.
@@ -53,7 +51,6 @@ impl MysqlSession {
         let character_set = collation.and_then(|name| name.split('_').next());
         let database = connection.search_path.iter().flatten().next();
         Self {
-            is_mysql: true,
             other_database: database
                 .filter(|name| !own.search_path.contains(name))
                 .cloned(),
@@ -67,9 +64,6 @@ impl MysqlSession {
 
     /// Why `statement` can be neither analysed nor run on our connection.
     pub(super) fn obstacle(&self, statement: &RecordedStatement) -> Option<Advice> {
-        if !self.is_mysql {
-            return None;
-        }
         let sql = &statement.sql;
         let is_affected = |mode: &&String| {
             let narrow = NARROW_MODES.iter().find(|(name, _)| name == mode);

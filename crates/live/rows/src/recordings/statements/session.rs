@@ -44,8 +44,8 @@ pub(super) struct Session {
     /// What keeps a statement from being run.
     pub(super) foreign: Arc<ForeignSession>,
     pub(super) target: Target,
-    /// On any other database, it has no differences.
-    pub(super) mysql: MysqlSession,
+    /// `None` on any other database.
+    pub(super) mysql: Option<MysqlSession>,
 }
 
 /// The database that a connection leads to.
@@ -65,8 +65,8 @@ impl Session {
         let lower =
             |names: &[String]| BTreeSet::from_iter(names.iter().map(|name| name.to_lowercase()));
         let mysql = match catalog.dialect {
-            Dialect::Mysql => MysqlSession::new(connection, catalog),
-            Dialect::Postgres | Dialect::Sqlite => MysqlSession::default(),
+            Dialect::Mysql => Some(MysqlSession::new(connection, catalog)),
+            Dialect::Postgres | Dialect::Sqlite => None,
         };
         let differs = |name: &str, own: Option<&str>| {
             let zones = stated(name).zip(own);
@@ -74,7 +74,7 @@ impl Session {
         };
         let has_other_time_zone = match catalog.dialect {
             Dialect::Postgres => differs("timezone", shared.database.time_zone()),
-            Dialect::Mysql => mysql.has_local_time,
+            Dialect::Mysql => mysql.as_ref().is_some_and(|mysql| mysql.has_local_time),
             Dialect::Sqlite => {
                 let own = catalog.session.settings.get(LOCAL_TIME_SETTING);
                 differs(LOCAL_TIME_SETTING, own.map(String::as_str))
@@ -109,9 +109,10 @@ impl Session {
 
     /// The schemas in which it finds tables. If empty, they are ours.
     pub(super) fn search_path(&self) -> &[String] {
-        match (&self.mysql.other_database, &self.state) {
+        match (&self.mysql, &self.state) {
+            (Some(mysql), _) => mysql.other_database.as_slice(),
             (None, Some(state)) => &state.search_path,
-            (database, _) => database.as_slice(),
+            (None, None) => &[],
         }
     }
 
