@@ -57,6 +57,8 @@ EXACT = [
     ("select state, count(*), sum(price) from tasks where team = ? group by state", 1),
     ("select json_extract(meta, ?) from tasks where team = 1 and seen is not null", "$.a"),
     ("select exists(select * from open_tasks where team = ? and title = 'b') as `exists`", 1),
+    ("select /*! straight_join */ sql_calc_found_rows title from tasks where team = 1",),
+    ("select count(*) from tasks where team = 1 order by due",),
     ("select * from members where id = ? limit 1", f"{UUID}1"),
     ("select o.name, m.name from orgs o join members m on m.org = o.slug where slug = ?", "ACME"),
     (
@@ -243,7 +245,7 @@ def test_what_is_in_doubt_is_followed_more_widely(site):
         (f"{TASKS} where team = '1st'", "tables", "does not fit"),
         (f"{TASKS} where team = 2 /*!50000 or team = 1 */", "tables", "executable comment"),
         (f"{TASKS} where match (title) against ('third')", "tables", "full-text"),
-        ("select sql_calc_found_rows title from tasks limit 1", "tables", "SQL_CALC_FOUND_ROWS"),
+        ("select sql_calc_found_rows title from tasks limit 1", "touch", "SQL_CALC_FOUND_ROWS"),
         ("select @a := title from tasks", "tables", "variable"),
     ]:
         assert_finding(site.show(sql), precision, words)

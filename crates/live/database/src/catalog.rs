@@ -116,6 +116,8 @@ pub struct Table {
     /// The columns of the primary key. Empty if changes do not identify rows by it; the table's
     /// changes are then reported in [`Commit::invalidated`](crate::Commit::invalidated).
     pub key: Vec<usize>,
+    /// Sets of columns that are unique and never NULL. An engine need not list any.
+    pub unique_keys: Vec<Vec<usize>>,
     /// For a view, its `SELECT` or `CREATE VIEW` statement.
     pub view: Option<String>,
     /// Why its changes cannot be captured, and the fix. While a lock hides the definition of a
@@ -136,6 +138,12 @@ impl Table {
     /// True if it only reserves the ID of a dropped table.
     pub const fn is_placeholder(&self) -> bool {
         self.schema.is_empty() && self.name.is_empty()
+    }
+
+    /// The sets of columns that are known to identify a row.
+    pub fn candidate_keys(&self) -> impl Iterator<Item = &[usize]> {
+        let keys = [&self.key].into_iter().chain(&self.unique_keys);
+        keys.map(Vec::as_slice).filter(|key| !key.is_empty())
     }
 
     /// The quoted and qualified name, in standard SQL. See also [`Dialect::table_name`].

@@ -217,13 +217,15 @@ impl Parts {
         // Otherwise the log has columns that `SELECT *` lacks, or earlier versions of rows.
         let has_plain_rows = hidden.is_empty() && self.table_type == "BASE TABLE";
         let types = self.columns.iter().map(|column| &*column.column_type);
+        let mut keys = self.keys().filter(|_| has_plain_rows);
         Table {
             schema: database.to_owned(),
             name: name.to_owned(),
             is_visible: true,
             columns: shown.iter().map(|column| column.to_column()).collect(),
             hidden_columns: hidden.iter().map(|column| column.name.clone()).collect(),
-            key: self.key().filter(|_| has_plain_rows).unwrap_or_default(),
+            key: keys.next().unwrap_or_default(),
+            unique_keys: keys.collect(),
             view: Some(self.view.clone()).filter(|definition| !definition.is_empty()),
             can_be_polled: problem.is_some(),
             problem,
@@ -232,8 +234,8 @@ impl Parts {
         }
     }
 
-    /// The primary key, or else a unique index that identifies rows as well.
-    fn key(&self) -> Option<Vec<usize>> {
+    /// The primary key, and then each unique index that identifies rows as well.
+    fn keys(&self) -> impl Iterator<Item = Vec<usize>> {
         let position = |name: &String| {
             self.columns.iter().position(|column| {
                 let is_exact = !matches!(column.encoding(), Encoding::Unknown | Encoding::Float);
@@ -241,8 +243,8 @@ impl Parts {
             })
         };
         let primary = self.indexes.get("PRIMARY").into_iter();
-        let mut unique = primary.chain(self.indexes.values().filter(|index| index.is_unique));
-        unique.find_map(|index| index.columns.iter().map(position).collect())
+        let unique = primary.chain(self.indexes.values().filter(|index| index.is_unique));
+        unique.filter_map(move |index| index.columns.iter().map(position).collect())
     }
 
     fn problem(&self, database: &str, name: &str, is_exposed: bool) -> Option<String> {

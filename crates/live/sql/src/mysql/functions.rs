@@ -4,7 +4,7 @@
 //! A stored function can read any table, even if it is declared `DETERMINISTIC NO SQL`, and our
 //! user may not be able to list it. So every name that is not listed here is opaque.
 
-use database::{Call, Type, Volatility};
+use database::{Call, Dialect, Type, Volatility};
 use sqlparser::tokenizer::Token;
 
 use super::EXECUTABLE_COMMENT;
@@ -119,8 +119,6 @@ pub(crate) fn check_select(text: &Text) -> Result<(), &'static str> {
             return Err("it uses a variable");
         } else if is("against (") && text.follows(position, ")") {
             return Err("a full-text search depends on all rows of its table");
-        } else if is("sql_calc_found_rows") {
-            return Err("SQL_CALC_FOUND_ROWS counts the rows beyond its LIMIT");
         } else if is("_binary") {
             return Err("it has a binary string that is not ASCII");
         } else if is("by") && text.input(position + 1).is_some() {
@@ -129,6 +127,14 @@ pub(crate) fn check_select(text: &Text) -> Result<(), &'static str> {
         }
     }
     Ok(())
+}
+
+/// True if the token at `position` has the server count the rows for a later `FOUND_ROWS()`.
+pub(crate) fn counts_found_rows(text: &Text, position: usize) -> bool {
+    match text.dialect {
+        Dialect::Mysql => text.is_keyword(position, "sql_calc_found_rows"),
+        Dialect::Postgres | Dialect::Sqlite => false,
+    }
 }
 
 /// The kind of a built-in function's result. Any other than a number or a time can be text.

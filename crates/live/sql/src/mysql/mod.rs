@@ -17,7 +17,9 @@ mod tokens;
 
 pub(crate) use self::comparisons::{converted_column, to_value, type_inputs};
 pub(crate) use self::drivers::depends_on_driver;
-pub(crate) use self::functions::{AGGREGATES, calls, check_select, result_kind, uses_time_zone};
+pub(crate) use self::functions::{
+    AGGREGATES, calls, check_select, counts_found_rows, result_kind, uses_time_zone,
+};
 pub(crate) use self::tokens::{
     EXECUTABLE_COMMENT, escape, hide_executable_comments, is_executable, normalize, unescape,
 };

@@ -33,6 +33,10 @@ async fn what_orms_write_is_routed_by_its_tenant_and_compared_exactly() {
             where team = 7 order by id limit 18446744073709551615 offset 2",
         "select t.id from tasks t straight_join users u on u.id = t.author where t.team = 7",
         "select exists(select * from `tasks` where `team` = 7) as `exists`",
+        "select/*! STRAIGHT_JOIN *//*!40001 sql_no_cache*/id from tasks where team = 7",
+        "select sql_calc_found_rows id from tasks where team = 7",
+        "select count(*) from tasks where team = 7 order by due",
+        "select (select GROUP_CONCAT(org) from users) from tasks where team = 7 limit 1",
         "select uncompress(token) from tasks where team = 7",
     ] {
         let planned = plan(sql, json!([])).await.expect(sql);
@@ -230,6 +234,18 @@ async fn a_statement_with_an_effect_is_never_run() {
 }
 
 #[tokio::test]
+async fn rows_beyond_a_limit_count_if_the_application_can_depend_on_them() {
+    for sql in [
+        "select sql_calc_found_rows id from tasks where team = 7 order by id limit 1",
+        "select id from tasks where team = 7 and (select group_concat(org) from users) limit 1",
+        "select group_concat(id) ids from tasks where team = 7 group by done having ids limit 1",
+    ] {
+        let planned = plan(sql, json!([])).await.expect(sql);
+        assert!(!planned.is_run() && !planned.may_read("team", 8), "{sql}");
+    }
+}
+
+#[tokio::test]
 async fn what_is_in_doubt_goes_by_its_tables() {
     for sql in [
         "select @a := id from tasks",
@@ -237,7 +253,9 @@ async fn what_is_in_doubt_goes_by_its_tables() {
         "select id from users /*!50000 , tasks */",
         "select id from tasks /*M! where team = 1 */",
         "select id from tasks where match (title) against ('a')",
-        "select sql_calc_found_rows id from tasks limit 1",
+        "select 1 from users /*! straight_join */ tasks",
+        "select /*! straight_join distinct */ id from tasks",
+        "select /*!1 sql_cache */ from tasks",
         "select id from tasks where token = _binary'\u{fffd}'",
         "select id from tasks where team = 7 and done xor owner",
         "select t.id from tasks t where exists (select 1 from users T where t.id = 1)",

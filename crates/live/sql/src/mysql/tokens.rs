@@ -8,14 +8,20 @@
 //! | `a \|\| b`, `a && b` | `OR`, `AND` | they are synonyms |
 //! | `BINARY a = b OR c` | `~` | it binds as tightly, and sqlparser's would take in `OR c` |
 //! | `/*! a */` | [`EXECUTABLE_COMMENT`] | the server's version decides whether it runs |
+//! | `SELECT /*! STRAIGHT_JOIN */` | `SELECT` | the rows are the same either way |
 
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::Token;
 
+use super::functions::is_among;
 use crate::text::{Lexeme, Text, hex, input_index};
 
 /// Stands for a comment that the server may execute. No parser accepts it.
 pub(crate) const EXECUTABLE_COMMENT: Token = Token::Char('!');
+
+/// The options of SELECT that only tell the server how to run it.
+const HINTS: &str = "high_priority|sql_big_result|sql_buffer_result|sql_cache|sql_no_cache|\
+    sql_small_result|straight_join";
 
 /// Keeps sqlparser from expanding them. Every character stays in its place.
 pub(crate) fn hide_executable_comments(sql: &str) -> String {
@@ -30,6 +36,7 @@ pub(crate) fn is_executable(comment: &str) -> bool {
 }
 
 pub(crate) fn normalize(text: &mut Text) {
+    remove_hint_comments(text);
     for position in 0..text.len() {
         if let Some(token) = corrected(text, position) {
             text.lexemes[position].token = token;
@@ -47,6 +54,36 @@ pub(crate) fn normalize(text: &mut Text) {
         first.spelling = format!("{}{}{}", first.spelling, next.separator, next.spelling);
         true
     });
+}
+
+/// Elsewhere than after SELECT, `STRAIGHT_JOIN` joins a table.
+fn remove_hint_comments(text: &mut Text) {
+    let mut follows_hint = false;
+    let mut follows_select = false;
+    text.lexemes.retain_mut(|lexeme| {
+        if follows_hint {
+            lexeme.separator = " ";
+        }
+        follows_hint = follows_select && is_hint_comment(&lexeme.spelling);
+        follows_select = follows_hint
+            || lexeme.spelling.eq_ignore_ascii_case("select")
+            || follows_select && lexeme.spelling.eq_ignore_ascii_case("distinct");
+        !follows_hint
+    });
+}
+
+/// True for `/*!40001 SQL_NO_CACHE */`.
+fn is_hint_comment(spelling: &str) -> bool {
+    const VERSION_LEN: usize = 5;
+    let Some(body) = spelling.strip_prefix("/*!") else {
+        return false;
+    };
+    let code = match body.split_at_checked(VERSION_LEN) {
+        Some((version, code)) if version.bytes().all(|digit| digit.is_ascii_digit()) => code,
+        _ => body,
+    };
+    let mut words = code.trim_end_matches("*/").split_ascii_whitespace();
+    words.all(|word| is_among(&word.to_ascii_lowercase(), HINTS))
 }
 
 fn corrected(text: &Text, position: usize) -> Option<Token> {

@@ -37,7 +37,7 @@ const LOCKS: [&str; 4] = [
 ];
 
 impl Planner<'_> {
-    /// Removes the locks of a recorded statement, and puts stand-ins in place.
+    /// Removes the locks and other effects of a recorded statement, and puts stand-ins in place.
     pub(crate) fn make_analysable(&mut self, text: &mut Text) -> Result<(), String> {
         let Some(recorded) = self.options.recorded else {
             return Ok(());
@@ -51,6 +51,13 @@ impl Planner<'_> {
                 edits.push(text.edit(position..end, "")?);
                 let fix = "lock rows only in requests that write";
                 self.review.note_touch("it locks rows", fix);
+            } else if mysql::counts_found_rows(text, position) {
+                edits.push(text.edit(position..position + 1, "")?);
+                if text.has_keyword("limit|offset|fetch") {
+                    let cause = "SQL_CALC_FOUND_ROWS counts the rows beyond its LIMIT";
+                    self.review
+                        .note_touch(cause, "count them with a statement of its own");
+                }
             } else if let Some((name, stand_in)) = foreign_name(text, position, recorded.session) {
                 edits.push(text.edit(position..position + 1, stand_in)?);
                 // SQLite does not tell the two kinds apart by name, but Django's are all scalar.

@@ -134,6 +134,12 @@ fn unix_time(value: &Json, now_s: f64) -> Option<f64> {
             let since_midnight = text.parse::<Time>().ok()?.duration_since(Time::MIN);
             return Some(now_s - now_s % 86_400.0 + since_midnight.as_secs_f64());
         }
+        // MySQL's compact form, such as `20260102030405`.
+        Some(digits)
+            if digits.len() == 14 && digits.bytes().all(|digit| digit.is_ascii_digit()) =>
+        {
+            return iso_time(&format!("{}T{}", &digits[..8], &digits[8..]));
+        }
         Some(digits) => digits.parse().ok()?,
         None => value.as_f64()?,
     };

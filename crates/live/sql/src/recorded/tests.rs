@@ -331,6 +331,7 @@ fn a_reading_of_the_clock_is_recognised_in_any_zone_and_spelling() {
         (json!("2026-01-09 17:45:03"), true),
         (json!("2026-01-09 11:55:03"), true),
         (json!("2026-01-02 12:00:03"), true),
+        (json!("20260109120003"), true),
         (json!(1_767_960_003), true),
         (json!(1_767_960_003_250_i64), true),
         (json!("2026-01-05 00:00:00"), false),

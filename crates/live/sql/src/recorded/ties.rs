@@ -113,6 +113,10 @@ pub(super) fn ambiguity(tree: &Tree, catalog: &Catalog) -> Option<Advice> {
             "give that subquery an ORDER BY that ends with a primary key",
         ));
     }
+    if ends_page_by_list(tree) {
+        let cause = "it has a LIMIT, and `group_concat()` may decide which rows it returns";
+        return Some(Advice::new(cause, NARROW));
+    }
     tree.selects.iter().find_map(|select| {
         let is_positional = |expr: &Arc<Expr>| {
             calls_any(expr, POSITIONAL)
@@ -140,6 +144,18 @@ pub(super) fn ambiguity(tree: &Tree, catalog: &Catalog) -> Option<Advice> {
     })
 }
 
+/// True if a `group_concat` does more than fill a column of a LIMIT's rows. Its value depends on
+/// the order of its rows, and on MySQL's `group_concat_max_len`, which recorders do not report.
+fn ends_page_by_list(tree: &Tree) -> bool {
+    let exprs = tree.exprs.iter();
+    let count = exprs.filter(|expr| calls_any(expr, "group_concat")).count();
+    let plain = tree.root.select.iter();
+    let plain = plain.filter(|select| !select.has_having && !select.is_distinct);
+    let items = plain.flat_map(|select| &select.items);
+    let shown = items.map(|item| item.sql.to_lowercase().matches("group_concat(").count());
+    tree.root.is_sliced && count > shown.sum()
+}
+
 /// True if any way of breaking its ties gives the same rows.
 fn is_stable(query: &Query, tree: &Tree, catalog: &Catalog) -> bool {
     let select = query.select.as_ref().filter(|_| !query.is_open);
@@ -160,7 +176,9 @@ fn has_bare_column(select: &Select, tree: &Tree, catalog: &Catalog) -> bool {
         return false;
     }
     let determined = Determined::by(select.groups.iter().map(Arc::as_ref), select, tree, catalog);
-    let keys = select.order.iter().map(|term| &term.expr);
+    // Without groups, it has a single row to sort.
+    let order = select.order.iter().filter(|_| !select.groups.is_empty());
+    let keys = order.map(|term| &term.expr);
     !select
         .items
         .iter()
@@ -207,10 +225,14 @@ impl<'a> Determined<'a> {
 
     /// True for a row whose key is determined, or one of an enclosing query.
     pub(super) fn has_row(&self, occurrence: OccurrenceId) -> bool {
-        let table = self.tree.occurrences[occurrence].table;
-        let key = table.map_or(&[][..], |id| &self.catalog.tables[id].key);
+        let mut keys = self.candidate_keys(occurrence);
         let has = |&column: &usize| self.columns.contains(&ColumnRef { occurrence, column });
-        !self.select.from.contains(&occurrence) || !key.is_empty() && key.iter().all(has)
+        !self.select.from.contains(&occurrence) || keys.any(|key| key.iter().all(has))
+    }
+
+    fn candidate_keys(&self, occurrence: OccurrenceId) -> impl Iterator<Item = &[usize]> {
+        let table = self.tree.occurrences[occurrence].table.into_iter();
+        table.flat_map(|id| self.catalog.tables[id].candidate_keys())
     }
 
     fn has(&self, expr: &Expr) -> bool {
@@ -287,8 +309,8 @@ impl<'a> Determined<'a> {
     /// True for MySQL's text whose equal values are the same: a whole key, or a term of GROUP BY.
     fn is_unique(&self, expr: &Expr) -> bool {
         let is_key = expr.column().is_some_and(|column| {
-            let table = self.tree.occurrences[column.occurrence].table;
-            table.is_some_and(|id| self.catalog.tables[id].key == [column.column])
+            let mut keys = self.candidate_keys(column.occurrence);
+            keys.any(|key| key == [column.column])
         });
         match self.catalog.dialect {
             Dialect::Mysql => is_key || self.select.groups.iter().any(|term| is_same(term, expr)),
