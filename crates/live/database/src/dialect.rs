@@ -81,6 +81,22 @@ impl Dialect {
         }
     }
 
+    /// True if a position stands still for as long as nobody writes, also while tables are polled.
+    pub const fn has_write_position(self) -> bool {
+        match self {
+            Self::Postgres | Self::Sqlite => true,
+            Self::Mysql => false,
+        }
+    }
+
+    /// True if a session can write without moving the stream, as with `sql_log_bin = 0`.
+    pub const fn can_skip_log(self) -> bool {
+        match self {
+            Self::Mysql => true,
+            Self::Postgres | Self::Sqlite => false,
+        }
+    }
+
     /// True if NULL sorts after every value in ascending order.
     pub const fn is_null_greatest(self) -> bool {
         match self {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use database::{Error, ReadAhead, Visibility};
+use database::{Dialect, Error, ReadAhead, Visibility};
 use futures_channel::oneshot;
 use matcher::{Matcher, Round, Work};
 use tokio::task::JoinSet;
@@ -93,16 +93,17 @@ fn sweep(shared: &Shared, polling_cause: &mut Option<String>) {
     lag::report(shared, &health, polling_cause);
 }
 
-/// Verifies one result at a time, for as long as the database is being written.
+/// Verifies one result at a time, for as long as the database may be written.
 pub(crate) async fn run_checks(shared: &Shared) {
     let mut checked_at = 0;
     loop {
         sleep(CHECK_INTERVAL).await;
         sleep(CHECK_SHARE * shared.matcher(Matcher::take_check_duration)).await;
         let head = shared.head.load(Ordering::Acquire);
-        if std::mem::replace(&mut checked_at, head) != head {
+        let has_moved = std::mem::replace(&mut checked_at, head) != head;
+        if has_moved || shared.dialect().is_ok_and(Dialect::can_skip_log) {
             let random = getrandom::u32().unwrap_or_default();
-            shared.matcher(|matcher| matcher.check_one(random as usize));
+            shared.matcher(|matcher| matcher.check_one(random as usize, Instant::now()));
         }
     }
 }

@@ -163,15 +163,16 @@ impl Matcher {
     }
 
     /// Queues a result that is thought to be current, to verify that. `random` chooses it.
-    pub fn check_one(&mut self, random: usize) {
+    pub fn check_one(&mut self, random: usize, now: Instant) {
         let is_eligible = |instance: &&Instance| {
             let query = &instance.query;
+            let recorded = instance.recorded.as_ref();
             instance.state == State::Idle
                 && query.plan.window.is_err()
                 && instance.polling.is_none()
                 && query.refresh.is_none()
                 && !query.is_shape()
-                && !query.is_recorded()
+                && recorded.is_none_or(|recorded| recorded.needs_check(now))
         };
         let eligible = self.instances.values().map(Box::as_ref).filter(is_eligible);
         let ids = eligible.map(|instance| instance.output.id);

@@ -80,6 +80,7 @@ impl Matcher {
                 (None, Ok((visibility, _))) => {
                     // The next read does not repeat the listing.
                     let duration = duration.saturating_sub(read.listing_time);
+                    let has_missed_write = self.judge_check(&mut read, now);
                     self.account(&read, duration, now);
                     read.included_to = extent.last;
                     read.polled_at = read.polled_at.map(|_| match visibility {
@@ -89,6 +90,9 @@ impl Matcher {
                     });
                     let version = self.finish_and_record_read(read, visibility, &commits, now);
                     self.schedule_next_read(id, version, duration, now);
+                    if has_missed_write {
+                        self.repair_recorded(id);
+                    }
                 }
             }
         }

@@ -14,7 +14,7 @@ use crate::recordings::{
 };
 use crate::results::guard::OutputGuard;
 use crate::routing::Id;
-use crate::scheduling::{Logged, Read};
+use crate::scheduling::{Logged, Purpose, Read};
 
 /// A statement is slow once it has taken this long, or `slow_read` if that is longer.
 const SLOW_STATEMENT: Duration = Duration::from_secs(1);
@@ -135,6 +135,29 @@ impl Matcher {
         }
         self.release_due_signals();
         events
+    }
+
+    /// Returns true if `read` is the check of a recorded statement, and has found a difference. A
+    /// check never replaces the fingerprint, since the database can have broken ties differently.
+    pub(super) fn judge_check(&mut self, read: &mut Read, now: Instant) -> bool {
+        let Some(recorded) = &mut get(&mut self.instances, read.id).recorded else {
+            return false;
+        };
+        recorded.verified_at = Some(now);
+        let checked = read.fingerprint.take_if(|_| read.purpose == Purpose::Check);
+        if checked.is_some_and(|checked| recorded.has_missed_write(&checked)) {
+            read.purpose = Purpose::Repair;
+        }
+        read.purpose == Purpose::Repair
+    }
+
+    /// Has a result that has missed a write read again, which signals its pages.
+    pub(super) fn repair_recorded(&mut self, id: Id) {
+        if let Some(contents) = &mut get(&mut self.instances, id).contents {
+            contents.read_set.clear_filter();
+            contents.read_set.invalidate();
+        }
+        self.mark_stale(id);
     }
 
     /// If `read` is of a recorded statement, signals the pages that have an earlier one.

@@ -14,6 +14,8 @@ use crate::routing::{Checksum, TraceDigest, digest_values, hasher};
 pub(crate) struct Fingerprint {
     /// A digest of the statement's rows, in their order.
     rows: u64,
+    /// The same in any order.
+    row_set: u64,
     /// True if those are the rows that the application gets.
     has_exact_rows: bool,
     trace: u64,
@@ -42,10 +44,13 @@ impl Fingerprint {
     /// Notes the statement's rows, without the columns at the positions `ignored`.
     pub(crate) fn set_rows(&mut self, records: &[Arc<Record>], ignored: &[usize], is_exact: bool) {
         let mut hasher = hasher();
+        self.row_set = 0;
         for record in records {
             let values = record.values().iter().enumerate();
             let counted = values.filter(|(position, _)| !ignored.contains(position));
-            digest_values(counted.map(|(_, value)| value)).hash(&mut hasher);
+            let digest = digest_values(counted.map(|(_, value)| value));
+            digest.hash(&mut hasher);
+            self.row_set = self.row_set.wrapping_add(digest);
         }
         self.rows = hasher.finish();
         self.has_exact_rows = is_exact;
@@ -71,12 +76,16 @@ impl Fingerprint {
             .collect();
     }
 
-    /// True if only the rows beyond its trace keep it from being compared.
-    pub(crate) const fn needs_checksums(&self) -> bool {
-        !(self.has_exact_rows || self.has_exact_trace || self.lacks_large_values)
+    /// True if it shows every change of the application's result, without checksums.
+    pub(crate) const fn is_exact(&self) -> bool {
+        self.has_exact_rows || self.has_exact_trace
     }
 
-    /// Notes the checksums of those rows.
+    pub(crate) const fn lacks_large_values(&self) -> bool {
+        self.lacks_large_values
+    }
+
+    /// Notes the checksums of what its trace lacks.
     pub(crate) fn set_checksums(&mut self, checksums: &[Checksum], results: &[Vec<Row>]) {
         self.summary = Summary::of_checksums(checksums, results);
         self.untraced = self.summary.as_ref().map(Summary::digest);
@@ -116,6 +125,15 @@ impl Fingerprint {
             Comparison::Equal
         } else {
             Comparison::Unknown
+        }
+    }
+
+    /// True if it differs from an earlier read by more than how the database has broken ties.
+    pub(super) fn proves_write_since(&self, earlier: &Self) -> bool {
+        if self.has_exact_trace && earlier.has_exact_trace {
+            self.trace != earlier.trace && self.compare(earlier) == Comparison::Different
+        } else {
+            self.has_exact_rows && earlier.has_exact_rows && self.row_set != earlier.row_set
         }
     }
 

@@ -1,6 +1,6 @@
 //! The result of one recorded statement: when it was touched, and whether a window affects it.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use database::{Change, TableId};
 
@@ -12,8 +12,14 @@ use super::signal::{Reason, Signal, Trigger};
 use crate::query::Query;
 use crate::routing::ReadSet;
 
+/// The sampling check skips a result that was read within this time. Pages have many results, and
+/// any read also finds a missed write.
+const CHECK_AGE_MIN: Duration = Duration::from_mins(1);
+
 #[derive(Debug, Default)]
 pub(crate) struct RecordedResult {
+    /// When its last read or check ended.
+    pub(crate) verified_at: Option<Instant>,
     /// True once the statement has failed, so that only its trace is read.
     pub(crate) has_failed: bool,
     /// True if the last read has left the statement to its trace for being slow.
@@ -41,6 +47,20 @@ impl RecordedResult {
         self.touch = Some((seq, table));
         self.has_changed = false;
         self.is_touch_pending = true;
+    }
+
+    /// True if the sampling check could find a difference, and is due.
+    pub(crate) fn needs_check(&self, now: Instant) -> bool {
+        self.fingerprint.as_ref().is_some_and(Fingerprint::is_exact)
+            && self
+                .verified_at
+                .is_some_and(|time| now - time >= CHECK_AGE_MIN)
+    }
+
+    /// True if `checked` shows a write, although no commit has touched the last read.
+    pub(crate) fn has_missed_write(&self, checked: &Fingerprint) -> bool {
+        let known = self.fingerprint.as_ref();
+        known.is_some_and(|known| checked.proves_write_since(known))
     }
 
     /// Forgets its positions, which the next stream need not continue. A migration can also have

@@ -11,6 +11,9 @@ use super::read_set::{ReadSet, digest, digest_values, key_term};
 /// The rows of one checksum. Each poll computes it again.
 const CHECKSUM_ROWS_MAX: usize = 100_000;
 
+/// The same if it has all columns, or large values. MyISAM blocks writers while it is computed.
+const WIDE_CHECKSUM_ROWS_MAX: usize = 10_000;
+
 #[derive(Debug, Default)]
 pub(crate) struct TraceDigest {
     /// Sums, since a trace lists rows in any order.
@@ -60,20 +63,33 @@ impl ReadSet {
     }
 
     /// The statements whose checksums cover all rows that it does not list, if that is possible.
-    pub(crate) fn checksums(&self) -> Option<Vec<Checksum>> {
+    /// If its trace `lacks_values`, they cover the listed rows too.
+    pub(crate) fn checksums(&self, lacks_values: bool) -> Option<Vec<Checksum>> {
         let mut statements = Vec::new();
         let reaches = self.plan.reaches.iter().enumerate();
         for (index, reach) in reaches.filter(|(_, reach)| !reach.is_ignored) {
-            if reach.uses_unlisted_columns {
+            let needs_all_values = lacks_values || reach.uses_unlisted_columns;
+            // Comparing positions costs far less.
+            if needs_all_values && self.plan.dialect.has_write_position() {
                 return None;
             }
-            for path in reach.paths.iter().filter(|_| !self.is_traced[index]) {
+            let columns = match reach.uses_unlisted_columns {
+                true if !reach.table.hidden_columns.is_empty() => return None,
+                true => Vec::from_iter(0..reach.table.columns.len()),
+                false => reach.columns.clone(),
+            };
+            let rows_max = match needs_all_values {
+                true => WIDE_CHECKSUM_ROWS_MAX,
+                false => CHECKSUM_ROWS_MAX,
+            };
+            let is_needed = needs_all_values || !self.is_traced[index];
+            for path in reach.paths.iter().filter(|_| is_needed) {
                 let mut trace = self.plan.trace(index);
                 trace.filter(&path.filter, self.bindings());
                 statements.push(Checksum {
-                    statement: trace.checksum(CHECKSUM_ROWS_MAX)?,
+                    statement: trace.checksum(&columns, rows_max)?,
                     table: reach.id,
-                    columns: reach.columns.clone(),
+                    columns: columns.clone(),
                 });
             }
         }

@@ -433,7 +433,9 @@ impl Read {
                 fingerprint.set_outputs(&rows.records, plan);
             }
         }
-        if self.purpose != Purpose::Update {
+        // A recorded statement keeps no rows, so the matcher checks its fingerprint.
+        let checks_rows = self.purpose != Purpose::Update && self.fingerprint.is_none();
+        if checks_rows {
             let known = &self.contents.rows;
             if !known.is_equivalent(&rows, self.partitioning(), &self.inputs) {
                 self.purpose = Purpose::Repair;
@@ -442,7 +444,7 @@ impl Read {
                 self.contents.read_set.reset();
             }
         }
-        if self.purpose != Purpose::Check {
+        if !checks_rows || self.purpose == Purpose::Repair {
             self.contents.rows = rows;
         }
         self.check_size(limits)?;
@@ -520,15 +522,13 @@ impl Read {
 
     fn continue_listing(&self) -> Step {
         let read_set = &self.contents.read_set;
-        let needs_checksums = self.polled_at.is_some()
-            && self.contents.tracing == Tracing::On
-            && self
-                .fingerprint
-                .as_ref()
-                .is_some_and(Fingerprint::needs_checksums);
-        match read_set.table_to_list() {
-            Some(_) if !self.must_run_alone() => Step::Keys,
-            None if needs_checksums => read_set.checksums().map_or(Step::Done, Step::Checksums),
+        let is_traced_poll = self.polled_at.is_some() && self.contents.tracing == Tracing::On;
+        match (read_set.table_to_list(), &self.fingerprint) {
+            (Some(_), _) if !self.must_run_alone() => Step::Keys,
+            (None, Some(fingerprint)) if is_traced_poll && !fingerprint.is_exact() => {
+                let checksums = read_set.checksums(fingerprint.lacks_large_values());
+                checksums.map_or(Step::Done, Step::Checksums)
+            }
             _ => Step::Done,
         }
     }

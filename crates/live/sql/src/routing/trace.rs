@@ -208,35 +208,67 @@ impl Trace<'_> {
         }
     }
 
-    /// Selects the number of rows and a checksum of each of the reach's columns, or nothing if
-    /// there are `limit` rows or more. Returns `None` if the database has no hash function.
-    pub fn checksum(self, limit: usize) -> Option<Statement> {
-        match self.plan.dialect {
-            Dialect::Postgres => {}
-            Dialect::Mysql | Dialect::Sqlite => return None,
-        }
-        let Reach { columns, table, .. } = self.reach;
+    /// Selects the number of rows and a checksum of each of `columns`, or nothing if there are
+    /// `limit` rows or more. Returns `None` if the database has no hash function.
+    pub fn checksum(self, columns: &[usize], limit: usize) -> Option<Statement> {
         // With the key as the seed, two rows cannot exchange a value unnoticed.
-        let key = if table.key.is_empty() {
-            columns
-        } else {
-            &table.key
+        let key = match &self.reach.table.key[..] {
+            [] => columns,
+            key => key,
         };
+        let sql = match self.plan.dialect {
+            Dialect::Mysql => self.mysql_checksum(key, columns, limit),
+            Dialect::Postgres => self.postgres_checksum(key, columns, limit),
+            Dialect::Sqlite => return None,
+        };
+        Some(Statement {
+            sql: sql.into(),
+            params: self.params,
+        })
+    }
+
+    fn postgres_checksum(&self, key: &[usize], columns: &[usize], limit: usize) -> String {
         let key = Vec::from_iter(key.iter().map(|column| self.name(*column))).join(", ");
         let value = |column: &usize| format!(", {} AS c{column}", self.name(*column));
         let sum = |column| format!(", sum(hashtextextended(format('%L', c{column}), seed))");
         let values = String::from_iter(columns.iter().map(value));
         let sums = String::from_iter(columns.iter().map(sum));
-        let sql = format!(
+        format!(
             "SELECT count(*){sums} FROM (SELECT hashtextextended(ROW({key})::text, 0) AS seed\
              {values} FROM {} WHERE {} LIMIT {limit}) listed HAVING count(*) < {limit}",
             self.plan.dialect.table_name(&self.reach.table),
             self.conditions.join(" AND "),
+        )
+    }
+
+    /// MySQL 9.6 lacks `md5`, and `sha2` is slow. A CRC is linear, so the same change to many rows
+    /// could cancel out in their sum, but not once its decimal digits are hashed again.
+    fn mysql_checksum(&self, key: &[usize], columns: &[usize], limit: usize) -> String {
+        let hash = |column: &usize| match self.column(*column).kind {
+            // The text of a `float` has only six digits.
+            Type::Float => format!("ifnull(crc32({} + 0e0), '')", self.name(*column)),
+            _ => format!("ifnull(crc32({}), '')", self.name(*column)),
+        };
+        let value = |column| format!(", {} AS c{column}", hash(column));
+        let sum = |column| format!(", sum(crc32(crc32(concat(seed, ':', c{column}))))");
+        let seed = String::from_iter(key.iter().map(|column| format!(", {}", hash(column))));
+        let values = String::from_iter(columns.iter().map(value));
+        let sums = String::from_iter(columns.iter().map(sum));
+        let mut table = self.plan.dialect.table_name(&self.reach.table);
+        let condition = self.conditions.join(" AND ");
+        // This spares the values of a large table, whose writers MyISAM would block meanwhile.
+        let is_small = format!(
+            "(SELECT 1 FROM {table} WHERE {condition} LIMIT {}, 1) IS NULL",
+            limit - 1
         );
-        Some(Statement {
-            sql: sql.into(),
-            params: self.params,
-        })
+        if self.reach.uses_unlisted_columns {
+            // This fails if the catalog lacks a column, because that is not granted to us.
+            table = format!("(SELECT * FROM {table}) whole");
+        }
+        format!(
+            "SELECT count(*){sums} FROM (SELECT crc32(concat_ws(':', ''{seed})) AS seed{values} \
+             FROM {table} WHERE {is_small} AND {condition} LIMIT {limit}) listed HAVING {is_small}"
+        )
     }
 
     /// Selects only `columns`, of the first `limit` rows whose keys follow `after`.

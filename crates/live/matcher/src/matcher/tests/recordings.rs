@@ -161,6 +161,31 @@ fn a_touch_that_leaves_the_rows_as_they_are_does_not_signal() {
 }
 
 #[test]
+fn the_sampling_check_signals_a_missed_write_but_not_another_order() {
+    for is_run in [true, false] {
+        let mut recording = Recording::new(&[]);
+        let id = recording.output.id;
+        if !is_run {
+            recording.fail(Error::TooLarge);
+        }
+        let before = Instant::now();
+        recording.read(&[1, 2], Duration::ZERO);
+        recording.matcher.check_one(0, before);
+        assert!(!recording.matcher.is_queued(id), "it has just been read");
+        for (ids, is_repaired) in [([2, 1], false), ([1, 3], true)] {
+            let later = Instant::now() + Duration::from_mins(1);
+            recording.matcher.check_one(0, later);
+            assert_eq!(recording.read(&ids, Duration::ZERO), is_run);
+            assert_eq!(recording.signals(), []);
+            assert_eq!(recording.matcher.is_queued(id), is_repaired);
+        }
+        recording.read(&[1, 3], Duration::ZERO);
+        let signals = recording.signals();
+        assert_eq!(signals, [(Reason::Changed, Trigger::Interruption)]);
+    }
+}
+
+#[test]
 fn a_read_that_lacks_a_commit_before_the_start_is_no_baseline() {
     let mut recording = Recording::new(&[]);
     let round = begin(&mut recording.matcher);

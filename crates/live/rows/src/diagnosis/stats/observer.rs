@@ -12,9 +12,10 @@ use crate::diagnosis::old_values::explain_unlisted;
 use crate::diagnosis::redact::redact;
 use crate::fault;
 
-pub(crate) const REPAIRED: &str = "repaired a result that differed from the database; check that \
-    the query's LIMITs and aggregates have a complete ORDER BY and that its IMMUTABLE functions \
-    read no table, and otherwise report this as a bug";
+pub(crate) const REPAIRED: &str = "repaired a result that differed from the database";
+
+const REPAIR_ADVICE: &str = "check that the query's LIMITs and aggregates have a complete ORDER BY \
+    and that its IMMUTABLE functions read no table, and otherwise report this as a bug";
 
 impl Observer for Recorder {
     fn observe(&self, event: Event<'_>) {
@@ -64,7 +65,11 @@ impl Observer for Recorder {
             Event::Repaired(query) => {
                 metrics.repairs.inc();
                 let title = self.title_of(query);
-                warn!(name = query.name, title = title.as_deref(), "{REPAIRED}");
+                warn!(
+                    name = query.name,
+                    title = title.as_deref(),
+                    "{REPAIRED}; {REPAIR_ADVICE}"
+                );
             }
             Event::Overflowed => _ = metrics.overflows.inc(),
             Event::Unlisted {

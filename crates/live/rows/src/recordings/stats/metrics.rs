@@ -223,6 +223,9 @@ impl Totals {
     }
 }
 
+const REPAIR_ADVICE: &str = "check that no session hides its writes from the change stream, as \
+    MySQL's `sql_log_bin = 0` does, and otherwise report this as a bug";
+
 impl Observer for Totals {
     fn observe(&self, event: Event<'_>) {
         match event {
@@ -240,7 +243,11 @@ impl Observer for Totals {
             Event::Repaired(query) => {
                 self.repairs.inc();
                 let title = title_by_tables(query);
-                warn!(name = query.name, title = &*title, "{REPAIRED}");
+                warn!(
+                    name = query.name,
+                    title = &*title,
+                    "{REPAIRED}; {REPAIR_ADVICE}"
+                );
             }
             Event::Failed {
                 query, error, now, ..
