@@ -24,7 +24,7 @@ export const SOURCES = {
   "identity_setting": "role|schema|search_path|authorization|zone|\\ball\\b",
   "mysql_identity_setting": "sql_mode|time_zone|collation|char(?:acter|set)|\\b(?:names|use)\\b",
   "mysql_change": "^(?:use|set role|create (?:or replace )?temporary)\\b",
-  "mysql_harmless": "(?<![\\w@])(?:@@)?(?:autocommit|default_storage_engine|\\w+_checks|\\w+_timeout|max_\\w+_time|sql_big_selects|sql_notes|sql_safe_updates|(?:transaction|tx)_\\w+) ?:?=|\\bsql_auto_is_null ?= ?(?:0|off)\\b",
+  "mysql_harmless": "(?<![\\w@])(?:@@)?(?:autocommit|default_storage_engine|group_concat_max_len|\\w+_checks|\\w+_timeout|max_\\w+_time|sql_big_selects|sql_notes|sql_safe_updates|(?:transaction|tx)_\\w+) ?:?=|\\bsql_auto_is_null ?= ?(?:0|off)\\b",
   "mysql_described": "\\b(?:names|charset|character set)\\b|(?<![\\w@])(?:@@)?(?:character_set_\\w+|collation_connection|sql_mode|time_zone) ?:?=",
   "mysql_reading_set": "^set\\b.*?(?:\\b(?:from|table)\\b|(?<!@)@[\\w$.]* ?:?=[^(]*\\()"
 };

@@ -36,7 +36,7 @@ final class OwnLayer
         $parts = $lexer->split($query);
         foreach ($parts as $index => $part) {
             $sql = $isNumbered ? Sql::numbered($part, count($params)) : Sql::fromPdo($part, $lexer);
-            if (Session::isChangedBy($sql)) {
+            if (Session::isChangedBy(self::withoutAssumedSettings($sql))) {
                 $this->connection['changed'] = true;
             }
             if ($sql->isRead()) {
@@ -55,6 +55,16 @@ final class OwnLayer
                 }
             }
         }
+    }
+
+    /** On MySQL, Tidings already reads with utf8mb4 and without any `sql_mode`. */
+    private static function withoutAssumedSettings(Sql $sql): Sql
+    {
+        if (!$sql->isMysql() || $sql->verb !== 'set') {
+            return $sql;
+        }
+        $assumed = "~(?<=[\s,])(?:`?sql_mode`?\s*=\s*''|names\s+('?)utf8mb4\\1)\s*(?=,|$)~i";
+        return new Sql(preg_replace($assumed, '', $sql->text), $sql->lexer);
     }
 
     /** A database and its mode decide where such a string ends, so a guess could expose it. */
