@@ -32,6 +32,7 @@ foreach (['core', 'plugins', 'themes'] as $kind) {
 }
 add_filter('tidings_is_live', fn ($isLive) => $isLive && !isset($_GET['builder']));
 add_action('wp_head', fn () => array_map($GLOBALS['wpdb']->query(...), $_GET['sql'] ?? []));
+add_action('wp_head', fn () => get_post_meta(1, $_GET['meta'] ?? 'other'));
 """
 THEME = "<!doctype html><head><?php wp_head() ?></head><?php the_title() ?>"
 INSTALL = """
@@ -91,6 +92,26 @@ def test_a_post_refetches_when_its_title_changes(site: Site) -> None:
     assert reason == "changed"
     response, _ = site.record("/?p=1", replacing(recording_id))
     assert title in response.text
+
+
+def test_busy_rows_count_only_for_the_pages_that_ask_for_them(site: Site) -> None:
+    app = site.backend.app
+    app.sql("""insert into wp_postmeta (post_id, meta_key) values (1, '_edit_lock'), (1, 'mood');
+        replace wp_options (option_name, option_value) values ('category_children', 'a:0:{}')""")
+
+    def followed_rows(path: str) -> str:
+        _, recording_id = site.record(path, headers={})
+        texts = [statement["sql"] for statement in site.proxy.body(recording_id)["statements"]]
+        reads = [sql for sql in texts if re.match(r"SELECT .* FROM wp_(options|\w+meta) ", sql)]
+        return str([app.select(sql) for sql in reads])
+
+    rows = followed_rows("/?p=1")
+    assert all(name in rows for name in ["'blogname'", "'mood'", "'session_tokens'"])
+    assert not any(name in rows for name in ["'_edit_lock'", "'cron'", "--wp--preset"])
+    for key in ["_edit_lock", ""]:
+        assert "'_edit_lock'" in followed_rows(f"/?p=1&meta={key}")
+    children = "{'option_value': 'a:0:{}'}"
+    assert followed_rows("/?cat=1").count(children) > rows.count(children)
 
 
 def test_pages_and_lists_are_live_under_the_name_of_their_kind(site: Site) -> None:

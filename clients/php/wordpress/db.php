@@ -16,6 +16,9 @@ if (!defined('ABSPATH') || !class_exists(Live::class)) {
 }
 
 $wpdb = new class (DB_USER, DB_PASSWORD, DB_NAME, DB_HOST) extends wpdb {
+    // Requests keep rewriting these options: WP-Cron's schedule and lock, and a cache of CSS.
+    private const UNFOLLOWED = 'cron|_transient_(?:timeout_)?(?:doing_cron|global_styles_[\w-]+)';
+
     private bool $mayRollBack = false;
 
     public function query(mixed $query): mixed
@@ -30,11 +33,65 @@ $wpdb = new class (DB_USER, DB_PASSWORD, DB_NAME, DB_HOST) extends wpdb {
             // WordPress counts affected rows only if the text begins with one of these verbs.
             $isCounted = is_int($result) && !$this->mayRollBack
                 && preg_match('~^\s*(?:delete|insert|replace|update)\s~i', $sql);
-            Live::record($sql, rows: $isCounted ? $result : null, driver: 'mysql');
+            $option = "SELECT option_value FROM \w+ WHERE option_name = '(?:%s)' LIMIT 1";
+            if (!preg_match(sprintf("~^$option$~", self::UNFOLLOWED), $sql)) {
+                Live::record($this->narrow($sql), null, $isCounted ? $result : null, 'mysql');
+            }
         }
         return $result;
     }
+
+    /** Records the rows that `narrow` omits, once the page asks for one or, with '', for all. */
+    public function recordMeta(string $type, int $id, mixed $key): void
+    {
+        $keys = $this->busyMetaKeys($type);
+        if (!$key || in_array($key, $keys, true)) {
+            $table = $this->{"{$type}meta"};
+            $condition = "{$type}_id = $id AND meta_key IN ('" . implode("', '", $keys) . "')";
+            Live::record("SELECT * FROM $table WHERE $condition", driver: 'mysql');
+        }
+    }
+
+    /** @return list<string> What editing a post or signing in writes, and few pages use. */
+    private function busyMetaKeys(string $type): array
+    {
+        $settings = "{$this->base_prefix}user-settings";
+        return $type === 'post' ? ['_edit_lock'] : ['session_tokens', $settings, "$settings-time"];
+    }
+
+    /** WordPress loads most options at once, and all metadata of an object. Omits the busy rows. */
+    private function narrow(string $sql): string
+    {
+        $options = '~^SELECT option_name, option_value FROM \w+ WHERE autoload (?:=|IN) ~';
+        $meta = '~^SELECT (post|user)_id, meta_key, meta_value FROM \w+ '
+            . 'WHERE \1_id IN \([\d,]+\) ORDER BY u?meta_id ASC$~';
+        if (preg_match($options, $sql)) {
+            $names = "'category_children', 'cron', '_transient_doing_cron'";
+            $condition = "option_name NOT IN ($names)";
+        } elseif (preg_match($meta, $sql, $match)) {
+            $keys = implode("', '", $this->busyMetaKeys($match[1]));
+            $condition = "(meta_key IS NULL OR meta_key NOT IN ('$keys'))";
+        } else {
+            return $sql;
+        }
+        return preg_replace('~ WHERE ~', " WHERE $condition AND ", $sql, 1);
+    }
 };
+
+foreach (['post', 'user'] as $type) {
+    $recordMeta = static function (mixed $value, mixed $id, mixed $key) use ($wpdb, $type): mixed {
+        $wpdb->recordMeta($type, (int) $id, $key);
+        return $value;
+    };
+    add_filter("get_{$type}_metadata", $recordMeta, 10, 3);
+}
+
+// Saving any category deletes this option and adds it again, so `narrow` omits it too.
+add_filter('pre_option_category_children', static function (mixed $value) use ($wpdb): mixed {
+    $sql = "SELECT option_value FROM $wpdb->options WHERE option_name = 'category_children'";
+    Live::record($sql, driver: 'mysql');
+    return $value;
+});
 
 $setUp = static function (string $route, bool $isLive, string $headHook): void {
     Live::nameRoute($route);
