@@ -12,7 +12,7 @@ from dataclasses import replace
 import pytest
 import tools
 from applications import PLAIN_PHP, ROOT, Application
-from harness import RECORD, TEAMS, running
+from harness import RECORD, TEAMS, Site, running
 from waiting import wait_for
 
 TEAM = TEAMS[0]
@@ -367,6 +367,26 @@ def test_a_recorded_write_has_no_literals_whatever_its_database(site):
     _, body = run_sql(site, "record", calls=json.dumps(calls))
     assert [entry.get("rows") for entry in body["statements"]] == [1, 3, None, 2]
     assert "hunter2" not in json.dumps(body)
+
+
+def test_an_own_layer_is_changed_only_by_a_setting_that_can_hide_a_write(site: Site) -> None:
+    for assignments, is_changed in {
+        "/* open */ group_concat_max_len = 262144, `sql_mode` = ''": False,
+        "names 'utf8mb4'": False,
+        "names utf8mb4 collate utf8mb4_bin": True,
+        "sql_mode = '', time_zone = '+02:00'": True,
+        "sql_mode = '' 'ANSI'": True,
+        "@sql_mode = ''": True,
+    }.items():
+        calls = [{"sql": sql, "driver": "mysql"} for sql in [f"set {assignments}", "select 1"]]
+        _, body = run_sql(site, "record", calls=json.dumps(calls))
+        assert ("changed" in body["connections"][0]) == is_changed, assignments
+
+
+def test_only_writes_are_recorded_after_the_reads_have_ended(site: Site) -> None:
+    _, body = run_sql(site, "jobs")
+    texts = [statement["sql"] for statement in body["statements"]]
+    assert texts == ["select id from teams", "delete from drafts where id is null"]
 
 
 def test_composer_installs_the_package_without_laravel(tmp_path):

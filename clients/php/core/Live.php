@@ -102,6 +102,15 @@ final class Live
         Recording::active()?->gaps->follow((array) $tables, $maxAgeS);
     }
 
+    /** Declares that no later read can affect the response. Writes are still recorded. */
+    public static function endReads(): void
+    {
+        $statements = Recording::active()?->statements;
+        if ($statements !== null) {
+            $statements->takesReads = false;
+        }
+    }
+
     /** Names the request's route in place of its path, such as `/articles/:slug`. */
     public static function nameRoute(string $name): void
     {

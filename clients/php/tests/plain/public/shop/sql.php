@@ -82,6 +82,12 @@ $cases = [
         return $run("select name, @title from `teams` where id = ? and name <> '$name'", [70001])
             ->fetch_row();
     },
+    'jobs' => static function () use ($db): array {
+        $db->query('select id from teams');
+        Live::endReads();
+        $db->query('select id from drafts');
+        return [$db->exec('delete from drafts where id is null')];
+    },
     'record' => static function (): array {
         foreach (json_decode($_GET['calls'], true) as $arguments) {
             Live::record(...$arguments);
