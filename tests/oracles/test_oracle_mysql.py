@@ -1,21 +1,14 @@
 """Recorded pages on MySQL and MariaDB are never left stale, under concurrent writers and restarts.
 
 In each round, a browser refetches the pages that are signalled, before or while writers commit.
-Then each page must equal the database, or have a signal on its way. The pages of a round share one
-recording, as the calls of a batch do, because HTTP would take most of the time.
+Then each page must equal the database, or have a signal on its way.
 
 A second test generates the statements, with their types, values, sessions and drivers.
-
-For a long run, set TIDINGS_TEST_PAGE_COMPARISONS=100000 and TIDINGS_TEST_SEED, and pass `-s`.
 """
 
-import os
 import random
-import time
-from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
-from dataclasses import dataclass
 from pathlib import Path
 
 import mysql_samples as samples
@@ -24,11 +17,9 @@ import pytest
 from live import STREAM_STOPPED, App
 from mysql_server import FLAVORS, Mysql
 from read_counts import assert_no_repairs
-from recorder import Recorder, Socket
-from waiting import PATIENCE_S, wait_for
+from recorded_tabs import COMPARISONS, SEED, Browser, Tab
+from waiting import wait_for
 
-SEED = int(os.environ.get("TIDINGS_TEST_SEED", "1"))
-COMPARISONS = int(os.environ.get("TIDINGS_TEST_PAGE_COMPARISONS", "1000"))
 COMPARISONS_PER_RESTART = min(COMPARISONS // 2, 10_000)
 TEXTS_PER_GENERATION = 15
 WRITES_PER_GENERATION = 8
@@ -112,34 +103,9 @@ WRITES = {
 }
 
 
-@dataclass
-class Tab:
-    sql: str
-    params: list[samples.Value]
-    session: str = samples.DEFAULT_SESSION
-    is_prepared: bool = False
-    scope: str | None = None
-    rows: tuple = ()
-    has_had_rows: bool = False
-
-
-class Browser:
-    def __init__(self, app):
-        self.app = app
-        self.recorder = Recorder.start(app, "[recordings]\nrefetch_budget = 1000")
-        self.socket = Socket(app)
-        self.tabs = []
-        self.connections = []
-        self.counts = Counter()
-
-    def open(self, tabs: list[Tab]) -> None:
-        """Replaces its tabs."""
-        self.request("unsubscribe", [tab.scope for tab in self.tabs])
-        self.tabs = tabs
-        self.fetch(tabs)
-
+class MysqlBrowser(Browser):
     def query(self, tabs):
-        """Returns the rows of each."""
+        """Needs only one round trip."""
         script = ";".join(tab.sql.replace("?", "%s") for tab in tabs)
         with self.app.db.cursor() as cursor:
             cursor.execute(script, [param for tab in tabs for param in tab.params])
@@ -147,53 +113,6 @@ class Browser:
             while cursor.nextset():
                 results.append(cursor.fetchall())
         return results
-
-    def fetch(self, tabs):
-        recording_id = self.recorder.post()
-        results = self.query(tabs)
-        statements = [
-            self.recorder.statement(
-                tab.sql, *tab.params, part=str(part), connection=samples.SESSIONS.index(tab.session)
-            )
-            for part, tab in enumerate(tabs)
-        ]
-        self.recorder.put(recording_id, *statements, duration_ms=0, connections=self.connections)
-        previous = [tab.scope for tab in tabs if tab.scope]
-        for part, (tab, rows) in enumerate(zip(tabs, results, strict=True)):
-            tab.scope, tab.rows = f"recording:{recording_id}/{part}", rows
-            tab.has_had_rows |= bool(rows)
-        self.request("subscribe", [tab.scope for tab in tabs])
-        self.request("unsubscribe", previous)
-        for scope in previous:
-            self.socket.reasons.pop(scope, None)
-
-    def request(self, kind, scopes):
-        """Sends all frames before it waits for their acknowledgements."""
-        for scope in scopes:
-            self.socket.send(t=kind, id=scope[-8:], scope=scope)
-        pending = len(scopes)
-        while pending:
-            assert (frame := self.socket.receive())["t"] != "error", frame
-            pending -= frame["t"] == "ack"
-
-    def refetch_signalled(self):
-        if signalled := [tab for tab in self.tabs if self.socket.reasons[tab.scope]]:
-            self.fetch(signalled)
-
-    def await_signal(self, tab, rows):
-        # Heartbeats keep the socket itself from timing out.
-        deadline = time.monotonic() + PATIENCE_S
-        while not self.socket.reasons[tab.scope]:
-            assert time.monotonic() < deadline, f"{tab} should show {rows}\n{self.app.log()}"
-            assert (frame := self.socket.receive())["t"] != "error", frame
-
-    def compare(self):
-        """Requires a signal for each page that differs from the database."""
-        for tab, rows in zip(self.tabs, self.query(self.tabs), strict=True):
-            self.counts.update(compared=1, changed=int(tab.rows != rows))
-            if tab.rows != rows:
-                self.await_signal(tab, rows)
-        self.socket.received.clear()
 
 
 class PdoBrowser(Browser):
@@ -284,7 +203,7 @@ def test_no_page_is_left_stale(app):
     flavor = app.mysql.flavor
     app.expected_warnings += [STREAM_STOPPED, "could not run the query"]
     app.sql(SCHEMA)
-    browser = Browser(app)
+    browser = MysqlBrowser(app)
     browser.open([Tab(sql, [param]) for sql, params in QUERIES.items() for param in params])
     rngs = [random.Random(f"{SEED}/{number}") for number in range(WRITERS)]
     # MySQL has GTIDs after every other restart.
