@@ -4,6 +4,7 @@
  */
 
 import { selectAll } from "../refetch/dom.js";
+import { append } from "./lists.js";
 import { isToken } from "./morph/digest.js";
 import { acceptState } from "./reader/input.js";
 
@@ -31,8 +32,7 @@ function tokensByPurpose(root: ParentNode): Map<string, Element[]> {
   for (const element of candidates.filter(isToken)) {
     const action = element.closest("form")?.getAttribute("action");
     const purpose = [element.localName, element.getAttribute("name"), action].join(" ");
-    if (!tokens.has(purpose)) tokens.set(purpose, []);
-    tokens.get(purpose)?.push(element);
+    append(tokens, purpose, element);
   }
   return tokens;
 }

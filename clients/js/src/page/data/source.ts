@@ -3,6 +3,7 @@
 import { Refetcher } from "../../refetch/refetcher.js";
 import { describeRequest } from "../../refetch/requests.js";
 import type { Reason } from "../../refetch/scheduler.js";
+import { parseJson } from "../../refetch/texts.js";
 import { withoutTokens } from "../morph/digest.js";
 import { fetchAgain } from "../response.js";
 import type { SentRequest } from "./requests.js";
@@ -141,9 +142,5 @@ async function responseOf(xhr: XMLHttpRequest): Promise<Response | undefined> {
 
 /** An XMLHttpRequest can have parsed its JSON, and so lost the white space. */
 function stableBody(text: string): string {
-  try {
-    return withoutTokens(JSON.stringify(JSON.parse(text)));
-  } catch {
-    return withoutTokens(text);
-  }
+  return withoutTokens(JSON.stringify(parseJson(text)) ?? text);
 }

@@ -14,6 +14,7 @@
 
 import { childrenOf, isContent, isElement, selectWithin } from "../../refetch/dom.js";
 import { componentOf } from "../libraries.js";
+import { append } from "../lists.js";
 import { type Digest, stableCode, stableValue } from "./digest.js";
 
 /** An element with more links than this is a column of the layout, rather than a record. */
@@ -158,8 +159,7 @@ export class Pairing {
   #byValue(valueFor: (node: Node) => unknown, isCertain = true): void {
     const waiting = new Map<unknown, Node[]>();
     for (const node of this.#right.filter((node) => !this.#paired.has(node))) {
-      const value = valueFor(node);
-      waiting.get(value)?.push(node) ?? waiting.set(value, [node]);
+      append(waiting, valueFor(node), node);
     }
     for (const node of this.#left) {
       const partner = !this.#paired.has(node) && waiting.get(valueFor(node))?.shift();

@@ -9,6 +9,7 @@
  */
 
 import { isElement, matches, selectAll } from "../../refetch/dom.js";
+import { append } from "../lists.js";
 import { nodesInOrder } from "../trace.js";
 
 /** A UUID, or a long word in which letters and digits alternate. */
@@ -66,7 +67,7 @@ function groupByPlace(
 ): Map<string, string[]> {
   const groups = new Map<string, string[]>();
   for (const [word, place] of places) {
-    if (!others.has(word)) groups.get(place)?.push(word) ?? groups.set(place, [word]);
+    if (!others.has(word)) append(groups, place, word);
   }
   return groups;
 }

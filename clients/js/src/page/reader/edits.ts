@@ -19,6 +19,7 @@ import {
   TICKS,
   unitOf,
 } from "../../refetch/reader/controls.js";
+import { append } from "../lists.js";
 import { createDigest } from "../morph/digest.js";
 import { baseOf } from "../morph/links.js";
 import { keyOf, shapeOf } from "../morph/pairing.js";
@@ -180,16 +181,12 @@ function rowOf(unit: Element): Element | undefined {
     if (!textOf(row).trim()) continue;
     if (isAnonymous) labelled ??= row;
     const shape = shapeOf(row);
-    const isAlike = (sibling: Element | null) =>
+    const isAlike = (sibling: Element | null | undefined) =>
       sibling && shapeOf(sibling) === shape && selectWithin(sibling, unit.localName).length;
     // Rows can have a separator between them.
     const { previousElementSibling: before, nextElementSibling: after } = row;
     const nearby = [before, after, before?.previousElementSibling, after?.nextElementSibling];
-    if (nearby.some((sibling) => isAlike(sibling ?? null))) return row;
+    if (nearby.some(isAlike)) return row;
   }
   return labelled;
-}
-
-function append<K, V>(lists: Map<K, V[]>, key: K, value: V): void {
-  lists.get(key)?.push(value) ?? lists.set(key, [value]);
 }

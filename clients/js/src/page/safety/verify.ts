@@ -1,6 +1,7 @@
 /** Checks after an update what cannot be known before it. A failure leads to a reload. */
 
 import { isElement, selectAll } from "../../refetch/dom.js";
+import { sleep } from "../../refetch/quiet.js";
 import { type Hazard, hazard } from "../hazard.js";
 import { requestSetup } from "../libraries.js";
 import type { Change } from "../morph/diff.js";
@@ -33,7 +34,7 @@ export async function verifySetup(
   mayRepeat: boolean,
 ): Promise<Hazard | undefined> {
   const findUnmet = async () => {
-    await new Promise((resolve) => setTimeout(resolve));
+    await sleep(0);
     return needs.find((need) => !need.isMet())?.hazard;
   };
   const unmet = await findUnmet();
