@@ -116,7 +116,7 @@ test("reloads become rarer while they repeat, and end if no write is known", () 
     }
     return seconds;
   };
-  assert.deepEqual(secondsOfReloads(true), [0, 10, 30, 60, 90, 120]);
+  assert.deepEqual(secondsOfReloads(true), [0, 10, 30, 50, 70, 90, 110, 130]);
   assert.deepEqual(secondsOfReloads(false), [0, 10]);
   const rested = afterReload({ at: 0, intervalMs: 40_000, unconfirmed: 2 }, 80_000, false);
   assert.deepEqual(rested, { at: 80_000, intervalMs: 10_000, unconfirmed: 1 });

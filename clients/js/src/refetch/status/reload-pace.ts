@@ -8,8 +8,10 @@
  */
 
 const INTERVAL_MIN_MS = 10_000;
-/** Bounds the age of a page that nobody uses. */
-export const INTERVAL_MAX_MS = 30_000;
+/** The longest time for which a page that nobody uses is out of date without a notice. */
+export const AGE_MAX_MS = 35_000;
+/** Leaves 15 s of that age for the refetch before a reload, and for the reload itself. */
+const INTERVAL_MAX_MS = 20_000;
 /** A page that differs in every response would otherwise reload after each `unsure`, for ever. */
 const UNCONFIRMED_MAX = 2;
 

@@ -6,7 +6,7 @@ import type { Reason } from "../scheduler.js";
 import { isAnyTabWriting } from "../write-guard.js";
 import { explain, type Hazard, hazard } from "./hazard.js";
 import { isReloadCached, reloadAsRefetch, storedPace } from "./reload.js";
-import { afterReload, INTERVAL_MAX_MS, nextReloadAt } from "./reload-pace.js";
+import { AGE_MAX_MS, afterReload, nextReloadAt } from "./reload-pace.js";
 import { isOfferingText, mostUrgent, report } from "./status.js";
 
 /** How long a navigation is waited for. No event tells that it was cancelled, or a download. */
@@ -85,7 +85,7 @@ export class Reloader {
   /** True if it only takes time, so that the reader needs no notice. */
   #reloadsSoon(delayMs: number): boolean {
     const totalMs = Date.now() - (this.#neededAt ?? 0) + delayMs;
-    if (totalMs > INTERVAL_MAX_MS + RECHECK_MS) return false;
+    if (totalMs > AGE_MAX_MS) return false;
     return !isPageUsed() && !isOfferingText() && !this.#page.isBusy?.();
   }
 
