@@ -5,6 +5,7 @@ import { after, before, describe, test } from "node:test";
 
 import { measureDelays } from "../dist/page-check/probe/delays.js";
 import { RefetchWrites } from "../dist/page-check/refetch-writes.js";
+import { idleFailure } from "../dist/page-check/report.js";
 import { summarize } from "../dist/page-check/steady/run.js";
 import { SeededReader } from "../dist/page-check/steady/seeded-reader.js";
 import { Tab } from "../dist/page-check/tab.js";
@@ -147,6 +148,12 @@ test("an update is not in place if the tab reloaded, stayed stale, or was left s
   for (const change of changes) samples.push({ ...samples.at(-1), ...change });
   const { updates, inPlace, reloads, noticeMs } = summarize(samples);
   assert.deepEqual([updates, inPlace, reloads, noticeMs], [4, 1, 1, 4]);
+});
+
+test("a tab that nobody touches fails with a notice, or if it is over 35 s old", () => {
+  assert.equal(idleFailure({ noticeMs: 0, ageMaxMs: 35_000 }), undefined);
+  assert.match(idleFailure({ noticeMs: 1, ageMaxMs: 1 }), /notice/);
+  assert.match(idleFailure({ noticeMs: 0, ageMaxMs: 35_001 }), /35\.0 s/);
 });
 
 test("it names what refetches have written since it started", { skip }, async (context) => {

@@ -74,6 +74,8 @@ export interface Report {
   refetchWrites?: RouteWrites[] | undefined;
 }
 
+/** An untouched page can be out of date for this long while it waits for its reload. */
+export const AGE_MAX_MS = 35_000;
 const LINES_MAX = 5;
 const LINE_CHARS_MAX = 240;
 const NO_EFFECT = "  no update was checked; give a write that changes what the live regions show";
@@ -99,6 +101,12 @@ function formatTab(name: string, tab: TabReport | undefined): string[] {
 const seconds = (durationMs: number) => `${(durationMs / 1000).toFixed(1)} s`;
 const percent = (part: number, whole: number) => `${Math.round((100 * part) / (whole || 1))} %`;
 
+/** Why the tab that nobody has touched fails the check under steady writes, if it does. */
+export function idleFailure({ noticeMs, ageMaxMs }: SteadyTabReport): string | undefined {
+  if (noticeMs > 0) return "it showed the notice, although nobody had used it";
+  return ageMaxMs > AGE_MAX_MS ? `it was out of date for over ${seconds(AGE_MAX_MS)}` : undefined;
+}
+
 function formatSteadyTab(name: string, tab: SteadyTabReport, elapsedMs: number): string[] {
   const { inPlace, updates } = tab;
   return [
@@ -113,9 +121,11 @@ function formatSteady(url: string, steady: SteadyReport): string[] {
   const { isPassed, elapsedMs, writeCount, idle, reader } = steady;
   const { counts, wrong, dropped, missed, lostInput } = steady.actions;
   const actions = Object.entries(counts).map(([gesture, count]) => `${gesture} ${count}`);
+  const failure = idleFailure(idle);
   return [
     `${isPassed ? "pass" : "FAIL"} ${url}: ${writeCount} writes in ${seconds(elapsedMs)}`,
     ...formatSteadyTab("idle tab", idle, elapsedMs),
+    ...(failure ? [`    FAIL: ${failure}`] : []),
     ...(idle.updates === 0 ? [NO_EFFECT] : []),
     ...formatSteadyTab("reader's tab", reader, elapsedMs),
     `  actions: ${actions.sort().join(", ") || "none"}`,

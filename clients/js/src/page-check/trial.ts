@@ -1,14 +1,13 @@
 /** Checks one write: opens the tabs, runs the write, and compares each tab with fresh loads. */
 
 import { setTimeout as delay } from "node:timers/promises";
-
 import { rankTargets, recordClicks } from "./clicks.js";
 import { compare, type Difference, type Facts, fault, madeSince, subtract } from "./differences.js";
 import type { Options } from "./options.js";
 import type { Context } from "./playwright.js";
 import { enterInput, type Input, lostInput, mixedForms, replay } from "./reader.js";
 import type { RefetchWrites } from "./refetch-writes.js";
-import type { Outcome, TabReport, WriteReport } from "./report.js";
+import { AGE_MAX_MS, type Outcome, type TabReport, type WriteReport } from "./report.js";
 import { comesToRest, requestCount } from "./rest.js";
 import { Tab } from "./tab.js";
 import { CLOCK_STEP_MS, tokenMask } from "./tokens.js";
@@ -17,8 +16,6 @@ import { CLOCK_STEP_MS, tokenMask } from "./tokens.js";
 const INPUT_PAUSE_MS = 3500;
 /** An update waits for 1 s after the pointer has moved. */
 const POINTER_PAUSE_MS = 1100;
-/** An untouched page waits up to 30 s for its reload, without a notice. */
-const RELOAD_WAIT_MS = 35_000;
 
 type Role = "idle" | "reader" | "morphed";
 type Snapshot = Awaited<ReturnType<typeof snapshot>>;
@@ -129,7 +126,7 @@ export class Trial {
     await tab.until((status) => status.isStale || requestCount(status) > start, waitMs);
     const { loads } = await tab.settle();
     if (role !== "idle") return;
-    await tab.until((status) => !status.isStale || status.hasNotice, RELOAD_WAIT_MS);
+    await tab.until((status) => !status.isStale || status.hasNotice, AGE_MAX_MS);
     // A page that has just reloaded is stale until it may reload again.
     if (loads > 1) await tab.until((status) => !status.isStale, waitMs);
   }

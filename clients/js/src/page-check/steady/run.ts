@@ -5,7 +5,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import type { Options } from "../options.js";
 import type { Context } from "../playwright.js";
 import type { RefetchWrites } from "../refetch-writes.js";
-import type { SteadyReport, SteadyTabReport } from "../report.js";
+import { idleFailure, type SteadyReport, type SteadyTabReport } from "../report.js";
 import { type Status, Tab } from "../tab.js";
 import { CLOCK_STEP_MS, tokenMask } from "../tokens.js";
 import { SeededReader } from "./seeded-reader.js";
@@ -74,13 +74,15 @@ async function measure(
   await Promise.allSettled(loops);
   await Promise.all(loops);
   const actions = reader.report;
-  const isPassed = actions.wrong.length + actions.lostInput.length === 0;
+  const idleReport = summarize(idle);
+  const isPassed =
+    actions.wrong.length + actions.lostInput.length === 0 && !idleFailure(idleReport);
   return {
     isPassed,
     elapsedMs,
     writeCount,
     actions,
-    idle: summarize(idle),
+    idle: idleReport,
     reader: summarize(used),
   };
 }
