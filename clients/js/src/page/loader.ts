@@ -95,7 +95,7 @@ function traceQueries(trace: Trace): void {
     for (const { prototype } of [Document, Element]) {
       const original = Reflect.get(prototype, method);
       if (!original) continue;
-      Reflect.set(prototype, method, function (this: Node, query: string) {
+      const traced = function (this: Node, query: string) {
         const result = original.call(this, query);
         if (trace.isOn) {
           if (!queries.has(query) && queries.size < QUERIES_MAX) {
@@ -105,7 +105,10 @@ function traceQueries(trace: Trace): void {
           queries.get(query)?.set(this, trace.round);
         }
         return result;
-      });
+      };
+      // jQuery before 3.7 uses a method only if its source says that it is native.
+      traced.toString = () => `${original}`;
+      Reflect.set(prototype, method, traced);
     }
   }
 }

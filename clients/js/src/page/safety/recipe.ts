@@ -4,7 +4,6 @@ import { type Change, flatten } from "../morph/diff.js";
 import type { Trace } from "../trace.js";
 import { Setup } from "./setup.js";
 
-const LINES_MAX = 8;
 /** The file and the line of a frame, in any browser's format. */
 const FRAME = /([^/?\s]*)(?:\?\S*)?:(\d+):\d+\)?$/gm;
 
@@ -15,8 +14,15 @@ export function recipeFor(changes: Change[], trace: Trace): string | undefined {
   const needs = changes
     .flatMap(flatten)
     .flatMap((change) => (change.live ? setup.needsOf(change, change.live) : []));
-  const sources = new Map(needs.flatMap((need) => (need.source ? [need.source] : [])));
-  const lines = [...sources].slice(0, LINES_MAX).map(([selector, query]) => {
+  // A second line for an element that a query has found would set it up twice.
+  const isQueried = (element: Element) =>
+    needs.some(({ source }) => source?.[1] && element.matches(source[0]));
+  const sources = new Map(
+    needs.flatMap(({ source, hazard }) =>
+      source && (source[1] || !isQueried(hazard.element)) ? [source] : [],
+    ),
+  );
+  const lines = [...sources].map(([selector, query]) => {
     const scripts = scriptsIn(trace.stacks?.get(query) ?? "") || "your scripts";
     const matches = `root.querySelectorAll(${JSON.stringify(selector)})`;
     return `    ${matches}.forEach((element) => { /* as in ${scripts} */ });`;
