@@ -160,9 +160,11 @@ export function create(tag: string, style: string, text = ""): HTMLElement {
   return element;
 }
 
-/** Moves the box to the top if it hides the field in which the reader is typing. */
+/** Moves the box to the top if it hides the field in which the reader is typing, or else their form. */
 function uncoverFocus(box: HTMLElement): void {
-  const field = document.activeElement?.getBoundingClientRect();
+  const used =
+    document.activeElement === document.body ? findDraft()?.form : document.activeElement;
+  const field = used?.getBoundingClientRect();
   const { top, height } = box.getBoundingClientRect();
   if (field && field.bottom > top && field.top > height) box.style.inset = AT_TOP;
 }
