@@ -43,6 +43,24 @@ function form({ title, notes, owner, size, price, version }, extra = "") {
     <p>Price ${price}</p>${extra}<button>Save</button></form>`;
 }
 
+const LISTENER = "<script>addEventListener('tidings:updated', () => {})</script>";
+
+/** A list whose rows share one dialog. `fill` has the statements that fill its `fields`. */
+function listWithDialog({ title, notes, price, rows }, fill) {
+  return `<table data-live style="table-layout: fixed; width: 300px">
+    <tr id=own><td>${title}<td>$${price}.00
+      <td><button data-title="${title}" data-notes="${notes}">Edit</button>
+    <tr id=other><td>Row ${rows}<td><td><button data-title="Row ${rows}" data-notes=None>Edit</button>
+    </table>
+    <dialog><form method=post><label>Title <input name=title></label><input name=notes></form></dialog>
+    <script>for (const button of document.querySelectorAll("button")) button.onclick = () => {
+      const [fields, { cells }] = [document.forms[0], button.closest("tr")];
+      ${fill};
+      fields.parentNode.showModal();
+    }</script>`;
+}
+const FROM_DATA = "for (const field of fields) field.value = button.dataset[field.name]";
+
 describe("conflicts", { skip, concurrency: 3 }, () => {
   let browser;
   before(async () => {
@@ -134,12 +152,59 @@ describe("conflicts", { skip, concurrency: 3 }, () => {
     await names("Title", "Milk");
   });
 
-  test("a form that a script has filled cannot be compared, so it gets the notice", async (t) => {
-    const render = ({ title }) => `<button id=edit data-title=${title}>Edit</button>
-      <form method=post><input name=title><input name=notes></form>
-      <script>edit.onclick = () => { document.forms[0].title.value = edit.dataset.title }</script>`;
-    const { page, type, save, shows } = await open(t, render);
-    await page.click("#edit");
+  for (const [name, listener] of [
+    ["waits", ""],
+    ["is updated", LISTENER],
+  ]) {
+    test(`a dialog is compared with the row that filled it, whose list ${name}`, async (t) => {
+      const render = (own) => `<main data-live>${listWithDialog(own, FROM_DATA)}</main>${listener}`;
+      const { page, type, save, names } = await open(t, render);
+      await page.click("#own button");
+      await type("Mine");
+      await save({ rows: 2, price: 5 });
+      assert.equal(await page.locator(NOTICE).count(), 0);
+
+      await save({ title: "Coffee", notes: "Theirs" });
+      await names("Title", "Coffee", "notes (you have changed this too)", "Theirs");
+      await page.click(MERGE);
+      await page.locator(NOTICE).waitFor({ state: "detached" });
+      const values = await page.$$eval("input", (inputs) => inputs.map((input) => input.value));
+      assert.deepEqual(values, ["Coffee", "Mine"]);
+    });
+  }
+
+  test("that conflict needs no input, and ends when the dialog is filled again", async (t) => {
+    const { page, save, names } = await open(t, (own) => listWithDialog(own, FROM_DATA) + LISTENER);
+    await page.click("#own button");
+    await save({ title: "Coffee" });
+    await names("Title", "Coffee");
+    await page.keyboard.press("Escape");
+    await page.click("#other button");
+    await save({ title: "Milk" });
+    await page.waitForSelector("html[data-tidings=live]");
+    await save({ rows: 2 });
+    await names("Title", "Row 2");
+  });
+
+  for (const [name, fill, changes] of [
+    ["was converted", "fields.title.value = +cells[1].innerText.slice(1)", { price: 5 }],
+    ["two fields share", "fields.title.value = fields.notes.value = 'Tea'", { title: "Coffee" }],
+    ["is from outside the row", "fields.title.value = other.cells[0].innerText", { rows: 2 }],
+  ]) {
+    test(`a filled value that ${name} is not named, but its change is announced`, async (t) => {
+      const render = (own) => listWithDialog(own, fill) + LISTENER;
+      const { page, type, save, shows } = await open(t, render);
+      await page.click("#own button");
+      await type("Mine");
+      await save(changes);
+      await shows("This page has changed.");
+    });
+  }
+
+  test("so is a change of the script that has filled a form at load", async (t) => {
+    const render = ({ title }) => `<form method=post><input name=title><input name=notes></form>
+      <script>document.forms[0].title.value = "${title}"</script>${LISTENER}`;
+    const { type, save, shows } = await open(t, render);
     await type("Mine");
     await save({ title: "Coffee" });
     await shows("This page has changed.");
@@ -213,6 +278,17 @@ describe("conflicts", { skip, concurrency: 3 }, () => {
     await save({ owner: "2" });
     await names("Owner", "Bob");
     assert.equal(await page.locator(MERGE).count(), 0);
+  });
+
+  test("the notice does not cover an edited form that has lost the focus", async (t) => {
+    const render = (own) => `<div style="position: absolute; bottom: 0">${form(own)}</div>`;
+    const { page, type, save, names } = await open(t, render);
+    await type("Mine");
+    await page.evaluate(() => document.activeElement.blur());
+    await save({ title: "Coffee" });
+    await names("Title", "Coffee");
+    const boxOf = (selector) => page.$eval(selector, (own) => own.getBoundingClientRect().toJSON());
+    assert.ok((await boxOf(`${NOTICE} > div`)).bottom <= (await boxOf("form")).top);
   });
 
   test("the notice is translated, and works by keyboard in a modal dialog", async (t) => {

@@ -32,3 +32,8 @@ export type Hazard = AnyHazard<Cause>;
 export function hazard(cause: Cause, element: Element, finding: string): Hazard {
   return { cause, element, message: messageFor(element, finding, ADVICE[cause]) };
 }
+
+/** The difference may be no change of the data, so only the reader reloads the page for it. */
+export function asDoubt(reason: Hazard): Hazard {
+  return { ...reason, isManual: true, notice: "unsure" };
+}

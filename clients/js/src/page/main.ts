@@ -5,6 +5,7 @@
 
 import { untraced } from "../refetch/dom.js";
 import { finishReload } from "../refetch/status/reload.js";
+import { watchFilledForms } from "./forms/filled.js";
 import { finishRestore } from "./forms/restore.js";
 import { reportTurboWrites } from "./libraries.js";
 import { LivePage } from "./page.js";
@@ -26,6 +27,7 @@ if (!(STARTED in globalThis)) {
   reportTurboWrites();
   untraced(watchInput);
   watchOpening();
+  watchFilledForms();
   watchSubmittedForms();
   // This precedes deferred scripts and DOMContentLoaded, which may change the page.
   if (document.readyState !== "loading") start();

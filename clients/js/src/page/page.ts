@@ -15,6 +15,7 @@ import { Reloader } from "../refetch/status/reloader.js";
 import { report } from "../refetch/status/status.js";
 import { onWrite } from "../refetch/write-guard.js";
 import { DataSources } from "./data/sources.js";
+import { filledFormHazards } from "./forms/filled.js";
 import { Fragments } from "./fragments/fragments.js";
 import { RESPONSE_EVENTS, watchRequests, watchResponses } from "./fragments/responses.js";
 import { swapOf } from "./fragments/swap.js";
@@ -24,7 +25,15 @@ import { notePolling } from "./morph/adopt.js";
 import { baseOf } from "./morph/links.js";
 import { PageView, regionsOf } from "./page-view.js";
 import { Reader } from "./reader/state.js";
-import { fetchAgain, htmlOf, parse, recordingOf, setRecording, userOf } from "./response.js";
+import {
+  fetchAgain,
+  htmlOf,
+  keepsAccess,
+  parse,
+  recordingOf,
+  setRecording,
+  userOf,
+} from "./response.js";
 import { replaceRotated } from "./rotation.js";
 import { SECOND_RENDER_MS } from "./safety/noise.js";
 import { renewTokens } from "./session.js";
@@ -225,6 +234,7 @@ export class LivePage implements Host {
   #resolveHazards(): void {
     if (this.#opening || isTurboVisiting()) return;
     const hazards = [...this.#views(), this.#data].flatMap((part) => part.hazards);
+    hazards.push(...filledFormHazards(() => this.step()));
     this.#reloader.consider(this.#oldToken ? [this.#oldToken, ...hazards] : hazards);
     report(this, this.#refusal && "stale", this.#refusal);
   }
@@ -324,7 +334,7 @@ export class LivePage implements Host {
       request,
       replaces,
     );
-    const userThere = destination?.ok && userOf(parse(await htmlOf(destination)));
+    const userThere = destination?.ok ? userOf(parse(await htmlOf(destination))) : undefined;
     this.#advance();
     if (request.signal.aborted || isTurboVisiting() || !this.#view)
       return refetcher.finish("cancelled");
@@ -337,8 +347,8 @@ export class LivePage implements Host {
       return this.#open("");
     }
     if (failure) return refetcher.fail(failure);
-    if (userThere && userThere === userOf(this.#view.base) && isPageUsed()) {
-      const finding = `now redirects to ${destination?.url}`;
+    if (destination && keepsAccess(this.#view.base, userThere) && isPageUsed()) {
+      const finding = `now redirects to ${destination.url}`;
       this.#refusal = { ...hazard("refused", document.body, finding), notice: "moved" };
       return refetcher.finish("changed");
     }

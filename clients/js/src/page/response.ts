@@ -8,6 +8,7 @@ import { trustedPolicy } from "./trusted-types.js";
 
 const META = 'meta[name="tidings-recording"]';
 const USER = "data-tidings-user";
+const PUBLIC_FOR_GUESTS = "meta[name=tidings-guests i][content=public i]";
 export const REFETCH_HEADERS = { "Tidings-Refetch": "1" };
 
 export interface Fetched {
@@ -131,4 +132,13 @@ export function setRecording(id: string): void {
 export function userOf(root: Element): string | undefined {
   const tag = selectAll(root, `${META} + script`).at(-1);
   return tag && (tag.getAttribute(USER) ?? "");
+}
+
+/**
+ * True if a redirect from the page `root` to one of `userThere` is known to be no sign-out. A page
+ * without a user can be private too, since the recorder does not know every way to sign in.
+ */
+export function keepsAccess(root: Element, userThere: string | undefined): boolean {
+  const user = userOf(root);
+  return user ? user === userThere : selectAll(root, PUBLIC_FOR_GUESTS).length > 0;
 }

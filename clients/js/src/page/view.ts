@@ -15,7 +15,8 @@ import { findDraft } from "../refetch/reader/input.js";
 import { disregard } from "../refetch/reader/use.js";
 import type { Reason } from "../refetch/scheduler.js";
 import { Editing } from "./forms/editing.js";
-import type { Cause, Hazard } from "./hazard.js";
+import { compareFilledForms } from "./forms/filled.js";
+import { asDoubt, type Cause, type Hazard } from "./hazard.js";
 import {
   announceElements,
   idiomorphCallbacks,
@@ -55,6 +56,8 @@ export interface Rendering {
   hazard?: Hazard | undefined;
   /** True if something outside the regions was updated. */
   hasNewTitle?: boolean;
+  /** True if it may only lack a one-time message, which is not worth a reload. */
+  mayLackMessage?: boolean;
 }
 
 export interface Host {
@@ -158,28 +161,34 @@ export class View {
     };
     const changes = rendering.regions.flatMap(({ base, next }) => diff(base, next, options) ?? []);
     const bases = rendering.regions.map((region) => region.base);
+    compareFilledForms(bases, changes);
     return { changes, edits, editing: new Editing(bases, changes, edits, this.#host.reader) };
   }
 
   /** Returns undefined unless it has changed the page. */
   #update(rendering: Rendering): Updated | undefined {
-    const trace = currentTrace();
+    const trace = isSetupChecked() ? currentTrace() : undefined;
     const { changes, edits, editing } = this.#compare(rendering);
-    const review = new Review(edits, trace && isSetupChecked() ? new Setup(trace) : undefined);
+    const review = new Review(edits, trace && new Setup(trace));
     for (const change of changes) review.add(change, rendering.hazard);
+    const isManual = rendering.mayLackMessage && !rendering.hazard;
     // The page's scripts may do the setup by themselves. Try that only if a reload can follow.
-    const mayTry = review.needs.length > 0 && !review.held.size && this.#host.canReload();
+    const mayTry =
+      review.needs.length > 0 && !review.held.size && !isManual && this.#host.canReload();
     if (!mayTry) review.holdWhatNeedsSetup();
     const hazards = [...review.held.values(), ...(rendering.hazard ? [rendering.hazard] : [])];
     const needsSetup = mayTry || hazards.some(({ cause }) => SETUP_CAUSES.includes(cause));
-    const recipe = needsSetup && trace && isSetupChecked() ? recipeFor(changes, trace) : undefined;
-    const explained = hazards.map((hazard) => ({ ...hazard, recipe }));
+    const recipe = needsSetup && trace ? recipeFor(changes, trace) : undefined;
+    const explained = hazards.map((hazard) =>
+      isManual && SETUP_CAUSES.includes(hazard.cause) ? asDoubt(hazard) : { ...hazard, recipe },
+    );
     this.#held = editing.judge(explained, (form) => this.#merge(form));
     this.#wasEditing = editing.forms.length > 0;
     this.#waiting = review.held.size ? rendering : undefined;
     const needsReload = (hazard?: Hazard) => hazard && !TEMPORARY_CAUSES.includes(hazard.cause);
     const blocked = changes.filter((change) => needsReload(review.held.get(change)));
-    this.#isBlocked = blocked.length > 0 && blocked.length === rendering.regions.length;
+    this.#isBlocked =
+      !isManual && blocked.length > 0 && blocked.length === rendering.regions.length;
 
     const held = new Set(review.held.keys());
     const applied = changes.filter((change) => hasEffect(change, held));
@@ -187,7 +196,7 @@ export class View {
     const regions = applied.map((change) => change.live as Element);
     const findResizedBox = watchBoxes(applied.flatMap(flatten));
     const updated = applyAll(applied, held, edits);
-    if (isSetupChecked()) this.#damage ??= findResizedBox();
+    if (trace) this.#damage ??= findResizedBox();
     if (review.needs.length) {
       verifySetup(review.needs, regions, mayTry).then((unmet) => {
         this.#damage ??= unmet && { ...unmet, recipe };

@@ -1,17 +1,15 @@
 /** Chooses the notice for an update that waits while the reader edits a form. */
 
 import { FIELDS } from "../../refetch/dom.js";
-import { stateOf } from "../../refetch/reader/controls.js";
 import type { Cause, Hazard } from "../hazard.js";
 import { outdatedNodes } from "../morph/apply.js";
 import { type Change, flatten } from "../morph/diff.js";
 import { baseOf } from "../morph/links.js";
 import type { Edits } from "../reader/edits.js";
-import { draftIn } from "../reader/input.js";
 import type { Reader } from "../reader/state.js";
 import { findConflict } from "../safety/conflicts.js";
 import { conflictHazard } from "./conflict.js";
-import { fieldsOf } from "./fields.js";
+import { hasUnknownSource } from "./filled.js";
 import { FormMerge } from "./merge.js";
 import { canRestore, reloadWithInput } from "./restore.js";
 
@@ -83,22 +81,11 @@ export class Editing {
       return live.isContentEditable || live.localName.includes("-") || findConflict(part, live);
     };
     const losesInput = this.#edits.editedIn(form).some((control) => this.#isRemoved(control));
-    return !losesInput && !isFilledByScript(form) && !this.#parts.some(isOpaque);
+    return !losesInput && !hasUnknownSource(form) && !this.#parts.some(isOpaque);
   }
 
   #isRemoved(element: Element): boolean {
     const outdated = this.#parts.flatMap((own) => (own.live ? outdatedNodes(own, own.live) : []));
     return outdated.some((node) => node.contains(element));
   }
-}
-
-/** One dialog can serve every row of a list. Its markup then says nothing of the edited record. */
-function isFilledByScript(form: Element): boolean {
-  const edits = draftIn(form)?.edits;
-  const isFilled = (control: Element) => {
-    const base = baseOf(control);
-    return base && (edits?.get(control)?.original ?? stateOf(control)) !== stateOf(base);
-  };
-  const hasOtherAction = form.getAttribute("action") !== baseOf(form)?.getAttribute("action");
-  return hasOtherAction || [...fieldsOf(form).values()].flat().some(isFilled);
 }

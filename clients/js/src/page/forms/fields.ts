@@ -3,6 +3,7 @@
 import { FIELDS, selectAll, textOf } from "../../refetch/dom.js";
 import { controlsOf, defaultOptions, TICKS } from "../../refetch/reader/controls.js";
 import { translationOf } from "../../refetch/status/messages.js";
+import { append } from "../lists.js";
 import { isToken } from "../morph/digest.js";
 import { inertCopy } from "../morph/links.js";
 import { parse } from "../response.js";
@@ -15,14 +16,14 @@ export function fieldsOf(form: Element): Map<string, HTMLInputElement[]> {
   for (const control of controlsOf(form) as HTMLInputElement[]) {
     if (!control.matches(FIELDS) || control.matches(BUTTONS) || isToken(control)) continue;
     const name = control.name || control.id;
-    if (name) fields.get(name)?.push(control) ?? fields.set(name, [control]);
+    if (name) append(fields, name, control);
   }
   return fields;
 }
 
 /** What the controls of a response would submit, without empty values. */
 export function valuesOf(controls: Element[] = []): string {
-  const values = chosenAmong(controls).map((own) => renderedValue(own));
+  const values = chosenAmong(controls).map(renderedValue);
   return JSON.stringify(values.filter(Boolean).sort());
 }
 
@@ -43,9 +44,20 @@ export function describeValue(controls: Element[] = []): string {
   return texts.filter(Boolean).join(", ") || translationOf("empty") || "(empty)";
 }
 
+/** The same for a value that a script would give `control`. */
+export function describeState(control: Element, state: string): string {
+  const copy = inertCopy(control) as HTMLInputElement;
+  copy.defaultValue = state;
+  copy.defaultChecked = state === "true";
+  for (const option of selectAll<HTMLOptionElement>(copy, "option")) {
+    option.defaultSelected = option.value === state;
+  }
+  return describeValue([copy]);
+}
+
 /** Empty if it has none, as is usual for a hidden field. */
 export function labelOf(controls: HTMLInputElement[]): string {
-  const visible = controls.filter((control) => control.type !== "hidden");
+  const visible = controls.filter((control) => !control.matches("[type=hidden]"));
   const [first = controls[0] as HTMLInputElement] = visible;
   if (!visible.length) return ownLabel(first);
   const label = visible.length === 1 ? ownLabel(first) : "";

@@ -92,9 +92,7 @@ export class FormMerge {
       acceptState(control);
     }
     for (const [index, control] of kept.entries()) enter(control, entries[index] ?? []);
-    // A preview or a counter follows this event. A `change` could submit the form.
-    for (const field of taken.filter(isTextField))
-      field.dispatchEvent(new Event("input", { bubbles: true }));
+    taken.filter(isTextField).forEach(announceInput);
     return taken;
   }
 
@@ -102,6 +100,11 @@ export class FormMerge {
     const controls = new Set([...this.#changed.values()].flat());
     return this.#parts.filter(({ base }) => controls.has(base));
   }
+}
+
+/** A preview or a counter follows this event. A `change` could submit the form. */
+export function announceInput(field: Element): void {
+  field.dispatchEvent(new Event("input", { bubbles: true }));
 }
 
 /** True if the new value is the one in the page, or what the reader has last saved themselves. */
@@ -127,14 +130,18 @@ function changesOptions(part: Change): boolean {
   return isResized(part) || part.attributes.includes("value");
 }
 
-/** True if a script shows this part in its own way, and would submit its old value. */
-function isWidget(part: Change): boolean {
-  const { base, live } = part;
-  if (!live || part.isKept || findConflict(part, live)) return true;
-  if (!live.matches(FIELDS)) return false;
+export function hasScriptedAttributes(live: Element): boolean {
   // A style that a script has set and removed again leaves an empty attribute.
   const isSet = (name: string) => name !== "style" || live.getAttribute(name) !== "";
-  if (!live.matches("[type=hidden]")) return changedAttributes(base, live).some(isSet);
+  return changedAttributes(baseOf(live) ?? live, live).some(isSet);
+}
+
+/** True if a script shows this part in its own way, and would submit its old value. */
+function isWidget(part: Change): boolean {
+  const { live } = part;
+  if (!live || part.isKept || findConflict(part, live)) return true;
+  if (!live.matches(FIELDS)) return false;
+  if (!live.matches("[type=hidden]")) return hasScriptedAttributes(live);
   const hasEditor = selectAll(live.closest("form") ?? live, "[contenteditable], iframe").length > 0;
   return hasForeignNeighbour(live) || (hasEditor && currentTrace()?.reads.has(live) !== false);
 }
