@@ -70,6 +70,7 @@ describe("a busy page", { skip, concurrency: 3 }, () => {
     await signal();
     await until(() => printed);
     assert.match(printed, /querySelectorAll\("\.copy"\).*as in app\.js:1/);
+    assert.doesNotMatch(printed, /your scripts/);
 
     listener = printed
       .slice(printed.indexOf("document.add"))
@@ -80,6 +81,22 @@ describe("a busy page", { skip, concurrency: 3 }, () => {
     await page.waitForSelector("#row2 #new", { state: "attached" });
     await reaches("live");
     assert.equal(loads(), 3);
+  });
+
+  test("that listener names the file of a library that only uses native queries", async (t) => {
+    // jQuery before 3.7 makes this test, and otherwise walks through all elements.
+    const setup = `const isNative = /native code/.test(document.querySelectorAll);
+      const icons = isNative ? document.querySelectorAll("i.copy") : document.all;
+      for (const icon of icons) if (icon.matches("i.copy")) icon.onclick = () => {};`;
+    const render = (version) => `<ul>${rows(version)}</ul><script src=/app.js></script>`;
+    const { page, signal } = await open(t, render, { scripts: { "/app.js": setup } });
+    let printed = "";
+    page.on("console", (message) => {
+      if (message.text().includes("reloaded the page")) printed = message.text();
+    });
+    await signal();
+    await until(() => printed);
+    assert.match(printed, /querySelectorAll\("i\.copy"\).*as in app\.js:2/);
   });
 
   test("a filter that a script has set does not hold back its form", async (t) => {
@@ -164,6 +181,26 @@ describe("a busy page", { skip, concurrency: 3 }, () => {
     assert.equal(loads(), 1);
   });
 
+  for (const [name, script] of [
+    ["that a script has read", () => "globalThis.saved?.textContent"],
+    ["beside a clock in a script", (time) => `var at = ${time}`],
+  ]) {
+    test(`a one-time message ${name} stays until there is something new`, async (t) => {
+      let time = 0;
+      const render = (version, { path }) => {
+        if (path === "/save") return { status: 303, headers: { Location: "/" } };
+        const message = time++ ? "" : "<p id=saved>Saved</p>";
+        return `${message}<h1>${version > 2 ? "New" : "Old"}</h1><script>${script(time)}</script>`;
+      };
+      const { signal, update, shows } = await open(t, render, { path: "/save" });
+      await update();
+      await shows("This page may have changed.");
+      await shows("Saved");
+      await signal();
+      await shows("New");
+    });
+  }
+
   test("scripts without data are neither compared nor run", async (t) => {
     const render = (version) => ({
       head: '<meta name="tidings-scripts" content="ignore">',
@@ -193,4 +230,24 @@ describe("a busy page", { skip, concurrency: 3 }, () => {
     await page.locator("h1").waitFor({ state: "detached" });
     assert.equal(await page.inputValue("input"), "Main");
   });
+
+  const PUBLIC = '<meta name="tidings-guests" content="public">';
+  for (const [name, head, user, isWhole] of [
+    ["leaves a guest's public page whole", PUBLIC, undefined, true],
+    ["empties a page whose user may only be unknown", "", undefined, false],
+    ["empties a user's page, although those of guests are public", PUBLIC, "ann", false],
+  ]) {
+    test(`a redirect to a page without a user ${name}`, async (t) => {
+      const render = (version, { path }) => {
+        if (path !== "/") return { head, body: "<p>Basket</p>" };
+        if (version > 1) return { status: 302, headers: { Location: "/basket" } };
+        return { head, user, body: "<h1>Checkout</h1><form method=post><input></form>" };
+      };
+      const { page, signal } = await open(t, render);
+      await page.locator("input").pressSequentially("Main");
+      await signal();
+      await page.locator(NOTICE).waitFor({ state: "attached" });
+      assert.equal(await page.locator("h1").count(), Number(isWhole));
+    });
+  }
 });

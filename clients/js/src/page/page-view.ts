@@ -3,12 +3,12 @@
 import { selectAll, textOf } from "../refetch/dom.js";
 import type { FirstResponse } from "./first-response.js";
 import type { Swap } from "./fragments/swap.js";
-import { type Hazard, hazard } from "./hazard.js";
+import { asDoubt, type Hazard, hazard } from "./hazard.js";
 import { adopt, hasTextOf } from "./morph/adopt.js";
-import { createDigest, stableCode } from "./morph/digest.js";
+import { createDigest, type Digest, stableCode } from "./morph/digest.js";
 import { linkedCopy, linkSimilar, liveOf, shownFor, unlink } from "./morph/links.js";
 import { alignRandomIds } from "./morph/random-ids.js";
-import { noteFlashedForms } from "./reader/flash.js";
+import { lacksOnlyMessages, noteFlashedForms } from "./reader/flash.js";
 import { bodyOf, userOf } from "./response.js";
 import { findNewAsset, findNewScript } from "./safety/document.js";
 import { judgeScripts } from "./safety/noise.js";
@@ -22,7 +22,7 @@ const DOUBTS_MAX = 3;
 export class PageView extends View {
   /** The `<html>` that the server rendered for what is shown. */
   base: Element;
-  /** True if a redirect has led here, so that the first response can have had flash data. */
+  /** True from a redirect until the first refetch. The response can have had flash data. */
   isRedirected = false;
   /** The fragments that it had when the reader left it. */
   swaps: Swap[] = [];
@@ -31,7 +31,8 @@ export class PageView extends View {
   /** The doubtful responses in a row without a verdict. */
   #doubts = 0;
   #isExact: boolean;
-  #isUpdated = false;
+  /** True while each response since a redirect has only lacked what can be a one-time message. */
+  #mayLackMessage = false;
   #title: string | undefined;
 
   constructor(host: Host, first?: FirstResponse) {
@@ -60,20 +61,25 @@ export class PageView extends View {
 
   /** Returns true if the content differs from that of the previous response. */
   showPage(next: Element): boolean {
-    if (!this.#isUpdated && this.isRedirected) noteFlashedForms(this.base, next);
-    this.#isUpdated = true;
+    const followsRedirect = this.isRedirected;
+    if (followsRedirect) noteFlashedForms(this.base, next);
+    this.isRedirected = false;
     alignRandomIds(this.base, next);
     adoptRegions(this.base, next);
     const regions = alignRegions(this.base, next);
     const modes = regions.map(({ base }) => modeOf(liveOf(base) ?? base));
     const isOurChoice = modes.some((mode) => !mode || mode === "reload");
     const hazard = isOurChoice ? this.#findHazard(next, regions) : undefined;
+    const mayLackMessage =
+      (followsRedirect || this.#mayLackMessage) &&
+      lacksOnlyMessages(regions, createContentDigest());
+    this.#mayLackMessage = mayLackMessage;
     const hasNewTitle = modes.some((mode) => mode !== "notify") && this.#showTitle(next);
     const mayDoubt = this.#doubts < DOUBTS_MAX && !modes.some(Boolean);
     const script =
       mayDoubt && (hazard?.cause ?? "script") === "script" && this.#findOnlyScript(next, regions);
     this.doubtful = script ? next : undefined;
-    if (!script) return this.show({ regions, hazard, hasNewTitle });
+    if (!script) return this.show({ regions, hazard, hasNewTitle, mayLackMessage });
     this.#doubts++;
     const [earlier] = this.hazards.filter(({ isManual }) => isManual);
     const pending: Hazard = earlier ?? { ...script, isManual: true, notice: "none" };
@@ -87,18 +93,18 @@ export class PageView extends View {
     this.#doubts = verdict === "data" ? DOUBTS_MAX : 0;
     this.doubtful = undefined;
     if (verdict === "data") return void this.showPage(next);
-    const script = verdict === "unclear" ? findNewScript(this.base, next, []) : undefined;
-    this.show({ regions: [], hazard: script && { ...script, isManual: true, notice: "unsure" } });
+    const isUnclear = verdict === "unclear" || this.#mayLackMessage;
+    const script = isUnclear ? findNewScript(this.base, next, []) : undefined;
+    this.show({ regions: [], hazard: script && asDoubt(script) });
   }
 
-  /** Finds a changed script, if nothing else differs. One in a `data-live` element is content. */
+  /** Finds a changed script, if nothing else is new. */
   #findOnlyScript(next: Element, regions: Region[]): Hazard | undefined {
     const script = this.#isExact && isSetupChecked() && findNewScript(this.base, next, []);
     if (!script) return undefined;
-    const codeOf = (own: Element) => (own.closest("[data-live]") ? stableCode(own) : "");
-    const digest = createDigest({ codeOf });
+    const digest = createContentDigest();
     const isEqual = regions.every((region) => digest(region.base) === digest(region.next));
-    return isEqual ? script : undefined;
+    return isEqual || this.#mayLackMessage ? script : undefined;
   }
 
   /**
@@ -135,6 +141,13 @@ export class PageView extends View {
     const nextRegions = regions.map((region) => region.next);
     return findNewScript(this.base, next, nextRegions);
   }
+}
+
+/** It ignores the code of scripts, except in a `data-live` element, where that is content. */
+function createContentDigest(): Digest {
+  return createDigest({
+    codeOf: (script) => (script.closest("[data-live]") ? stableCode(script) : ""),
+  });
 }
 
 function titleOf(root: Element): string {

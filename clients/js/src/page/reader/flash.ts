@@ -1,11 +1,14 @@
-/** Protects rejected input, which an application keeps for the one request after a redirect. */
+/** Protects the rejected input and the messages that only the response after a redirect has. */
 
-import { FIELDS, onEvents, selectAll } from "../../refetch/dom.js";
+import { FIELDS, isContent, onEvents, selectAll } from "../../refetch/dom.js";
 import { CHOICES, defaultOf } from "../../refetch/reader/controls.js";
 import { draftOf } from "../../refetch/reader/input.js";
 import { load, store } from "../../refetch/status/storage.js";
+import { type Change, diff, flatten, insertedBy } from "../morph/diff.js";
+import type { Digest } from "../morph/digest.js";
 import { liveOf } from "../morph/links.js";
-import { keyOf } from "../morph/pairing.js";
+import { isRow, keyOf } from "../morph/pairing.js";
+import { hasOwnDifference } from "../updated.js";
 
 const SUBMITTED_KEY = "tidings:submitted";
 /** A hidden field with an ID can hold the text of an editor. */
@@ -44,4 +47,21 @@ export function noteFlashedForms(base: Element, next: Element): void {
     };
     if (fieldsOf(form).some(isLost)) draftOf(live).widgets.add(live);
   }
+}
+
+/** True if the new response only lacks elements of the old one, and none of them is a row. */
+export function lacksOnlyMessages(
+  regions: Pick<Change, "base" | "next">[],
+  digest: Digest,
+): boolean {
+  const parts = regions
+    .flatMap(({ base, next }) => diff(base, next, { digest }) ?? [])
+    .flatMap(flatten);
+  const onlyLoses = (part: Change) =>
+    part.live &&
+    !hasOwnDifference(part) &&
+    !insertedBy(part).some(isContent) &&
+    !part.removed.some(isRow) &&
+    (!part.isRearranged || part.removed.some(isContent));
+  return parts.some((part) => part.isRearranged) && parts.every(onlyLoses);
 }
