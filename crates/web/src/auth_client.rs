@@ -16,17 +16,13 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use auth::Claims;
-use bytes::Bytes;
 use channels::{Declaration, Environment, Now, Outcome, Question, Right, Verdict};
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::body::Incoming;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, COOKIE, HeaderValue};
 use hyper::http::uri::Authority;
 use hyper::{Request, StatusCode, Uri};
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::TokioExecutor;
+use proxy::{HttpClient, error_chain, http_client};
 use serde_json::{Value, json};
 use source::{BoxFuture, ForwardedCookies, Principal};
 use thiserror::Error;
@@ -155,18 +151,6 @@ async fn read_outcome(body: Incoming) -> Result<Outcome, Undecided> {
     })
 }
 
-pub(crate) type HttpClient = Client<HttpsConnector<HttpConnector>, Full<Bytes>>;
-
-/// A client for the application's endpoints. Reads the system's root certificates.
-pub(crate) fn http_client() -> HttpClient {
-    let connector = HttpsConnectorBuilder::new()
-        .with_tls_config(proxy::system_tls())
-        .https_or_http()
-        .enable_http1()
-        .build();
-    Client::builder(TokioExecutor::new()).build(connector)
-}
-
 /// Asks back ends.
 struct AuthClient {
     /// Made when it is first needed: the roots of the system are read for it.
@@ -194,16 +178,10 @@ enum Undecided {
     Token,
     #[error("unexpected status {0}; expected 2xx to allow, or 401, 403 or 404 to deny")]
     Status(StatusCode),
-    #[error("{}", chain(.0))]
+    #[error("{}", error_chain(.0))]
     Unreachable(#[from] hyper_util::client::legacy::Error),
     #[error("invalid URL: {0}")]
     Url(hyper::http::Error),
-}
-
-/// An error with its causes: the library's own text leaves them out.
-pub(crate) fn chain(error: &dyn std::error::Error) -> String {
-    let causes = std::iter::successors(error.source(), |cause| cause.source());
-    causes.fold(error.to_string(), |text, cause| format!("{text}: {cause}"))
 }
 
 /// What an answer is about.

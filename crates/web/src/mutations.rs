@@ -6,6 +6,7 @@ use std::time::Duration;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, COOKIE, HeaderMap, HeaderValue};
 use hyper::{Method, Request, StatusCode, Uri};
+use proxy::{error_chain, http_client};
 use rows::{Mutated, MutationRequest};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -19,7 +20,6 @@ use tokio::time::timeout;
 use tracing::warn;
 
 use crate::app::{App, Call, Route};
-use crate::auth_client::{chain, http_client};
 use crate::idempotency_key::{self, KEY, REPLAYED};
 
 /// The limit for the parameters, and for an action's response.
@@ -190,7 +190,7 @@ async fn call_action(
     ) = (Method::POST, url.clone(), headers);
     let exchange = async {
         let response = app.actions.get_or_init(http_client).request(request).await;
-        let (head, body) = response.map_err(|error| chain(&error))?.into_parts();
+        let (head, body) = response.map_err(|error| error_chain(&error))?.into_parts();
         // The status decides: a write that succeeded is not undone by an unreadable body.
         let body = Limited::new(body, BODY_BYTES_MAX).collect().await;
         Ok((head.status, body.unwrap_or_default().to_bytes()))

@@ -9,13 +9,13 @@ use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::header::{ACCEPT, AUTHORIZATION, COOKIE, HeaderValue};
 use hyper::{Request, Uri};
 use mutex::lock;
+use proxy::{HttpClient, error_chain, http_client};
 use serde_json::{Map, Value};
 use source::LoginSecret;
 use tidings_http::answer::JSON;
 use tokio::time::timeout;
 use tracing::{info, warn};
 
-use crate::auth_client::{HttpClient, chain, http_client};
 use crate::session_effect::{SessionEffect, mark_as_lookup};
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -103,7 +103,7 @@ impl Endpoint {
         request.headers_mut().insert(name, header);
         mark_as_lookup(request.headers_mut());
         let response = self.client.get_or_init(http_client).request(request).await;
-        let (head, body) = response.map_err(|error| chain(&error))?.into_parts();
+        let (head, body) = response.map_err(|error| error_chain(&error))?.into_parts();
         let claims = match head.status.as_u16() {
             200..300 => {
                 let body = Limited::new(body, RESPONSE_LEN_MAX).collect().await;
