@@ -227,6 +227,8 @@ class Session:
         assert not re.search(r"0\.0\.0\.0|\[::\]", script), "samples must listen on loopback only"
         if "clients/js/dist" in script and not (ROOT / "clients/js/dist").exists():
             pytest.skip("clients/js/dist is missing: run npm ci && npm run build in clients/js")
+        if "php -S" in script and not shutil.which("php"):
+            pytest.skip("php is not on PATH: apt-get install php-cli")
         return self.spawn(["bash", "-aeuo", "pipefail", "-c", script])
 
     def run(self, script):

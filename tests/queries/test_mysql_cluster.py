@@ -1,14 +1,12 @@
 """The nodes of a cluster share one stream of the binary log, so a recording can reach all three."""
 
 import signal
-import subprocess
 from contextlib import ExitStack
 
+import nats_server
 import pytest
-import tools
 from live import STREAM_STOPPED, App
 from mysql_server import FLAVORS
-from ports import free_port
 from recorder import Page, Recorder
 from test_mysql import (
     FAILED_READ,
@@ -21,23 +19,15 @@ from test_mysql import (
     MysqlSite,
     log_in,
 )
-from waiting import wait_for, wait_or_kill
+from waiting import wait_for
 
 KINDS_OF_WRITES = ["a cascade of two steps", "truncate", "the statement format", "a rotation"]
 
 
 @pytest.fixture(scope="module")
 def bus_url(tmp_path_factory):
-    folder = tmp_path_factory.mktemp("nats")
-    port = free_port()
-    command = [tools.need("nats"), "--addr=127.0.0.1", f"--port={port}", "--jetstream"]
-    log = folder / "log"
-    with log.open("w") as output:
-        process = subprocess.Popen([*command, f"--store_dir={folder}"], stderr=output)
-    wait_for(lambda: "Server is ready" in log.read_text())
-    yield f"nats://127.0.0.1:{port}"
-    process.kill()
-    wait_or_kill(process)
+    with nats_server.running(tmp_path_factory.mktemp("nats")) as url:
+        yield url
 
 
 @pytest.fixture

@@ -38,6 +38,7 @@ const LAYERS: &[&str] = &[
     "tidings-http",
     "tidings-sync",
     "tidings-fanout",
+    "tidings-webhooks",
     "tidings-hold-proxy",
     "tidings-quic",
     "tidings-library",
@@ -117,7 +118,7 @@ fn the_core_names_no_runtime_and_no_socket() {
 fn delivery_depends_on_no_source() {
     let workspace = workspace();
     let sources = layer("tidings-source") + 1..layer("tidings-gate");
-    let mut reached = vec!["tidings-fanout", "tidings-sync"];
+    let mut reached = vec!["tidings-fanout", "tidings-sync", "tidings-webhooks"];
     while let Some(name) = reached.pop() {
         assert!(!sources.contains(&layer(name)), "delivery reaches {name}");
         let dependencies = workspace[name].iter().map(String::as_str);

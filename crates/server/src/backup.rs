@@ -77,6 +77,7 @@ pub(crate) fn backup(args: &BackupArgs) -> anyhow::Result<()> {
     // Before the documents: the stored response of a write that is missing would hide its loss.
     let disk = Disk::open(&settings.data)?;
     copy_journal(&disk, IDEMPOTENCY_DIR, &mut archive)?;
+    copy_webhooks(&settings, &mut archive)?;
     let documents = copy_documents(&settings, &mut archive).context("back up the documents")?;
     copy_events(&settings, &disk, &mut archive).context("back up the event log")?;
     for dir in HISTORY_DIRS {
@@ -183,6 +184,22 @@ fn copy_events(settings: &Settings, disk: &Disk, archive: &mut Writer) -> anyhow
         // After the segments, so that it has the epoch of each of their records.
         let epochs = shard.join("epochs.json");
         copy_file(&root.join(&epochs), &epochs, archive)?;
+    }
+    Ok(())
+}
+
+/// Comes before the sources, so that no cursor is ahead of its source's copy.
+fn copy_webhooks(settings: &Settings, archive: &mut Writer) -> anyhow::Result<()> {
+    let entries = match fs::read_dir(settings.data.join(webhooks::DIR)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        entries => entries.context("back up the webhooks")?,
+    };
+    for entry in entries {
+        let path = Path::new(webhooks::DIR).join(entry?.file_name());
+        // A file that is being written has an extension.
+        if path.extension().is_none() {
+            copy_file(&settings.data.join(&path), &path, archive)?;
+        }
     }
     Ok(())
 }

@@ -28,6 +28,7 @@ mod session;
 mod suggest;
 pub(crate) mod value;
 mod warnings;
+mod webhooks;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -152,6 +153,7 @@ pub(crate) struct Settings {
     pub(crate) front: Front,
     /// What is held for them.
     pub(crate) holds: Holds,
+    pub(crate) webhooks: BTreeMap<String, webhooks::WebhookTable>,
     /// The keys that somebody set, by their full names.
     pub(crate) configured: BTreeSet<String>,
     /// Their values, which a reload compares. Any of them may be confidential.
@@ -233,6 +235,7 @@ impl Default for Settings {
             relay: RelaySettings::default(),
             front: Front::default(),
             holds: Holds::default(),
+            webhooks: BTreeMap::new(),
             configured: BTreeSet::new(),
             values: BTreeMap::new(),
             locations: Locations::default(),
@@ -448,7 +451,7 @@ impl Settings {
             };
             text += &format!("# {}\n{value}\n", key.about);
         }
-        text + &self.channels.print() + &self.queries.print()
+        text + &self.channels.print() + &self.queries.print() + &self.print_webhooks()
     }
 
     /// What holds where everyone on this machine may do everything: nobody is kept from a large

@@ -7,6 +7,7 @@ use channels::ChannelSource;
 use fanout::{Fanout, Restriction};
 use hyper::http::request::Parts;
 use idempotency::Keys;
+use proxy::HttpClient;
 use rows::{RecordChannels, Rows};
 use serde::Serialize;
 use shapes::Shapes;
@@ -16,7 +17,6 @@ use tidings_http::router::Routed;
 use tokio::sync::Semaphore;
 
 use crate::any_origin;
-use crate::auth_client::HttpClient;
 use crate::webtransport::WebTransport;
 
 pub(crate) type Call = tidings_http::call::Call<App>;
@@ -77,6 +77,7 @@ pub(crate) struct App {
     pub(crate) shapes: Option<Shapes>,
     /// Limits the open status streams.
     pub(crate) viewers: Arc<Semaphore>,
+    pub(crate) webhooks: webhooks::Monitor,
     pub(crate) webtransport: Arc<OnceLock<Arc<WebTransport>>>,
 }
 

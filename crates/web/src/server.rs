@@ -107,6 +107,8 @@ pub struct OptionalSources {
     pub rows: Option<Rows>,
     /// The directory of the search index. Without one, the index is kept in memory.
     pub search_index: Option<PathBuf>,
+    /// The status of the webhooks, for the console.
+    pub webhooks: webhooks::Monitor,
 }
 
 impl OptionalSources {
@@ -265,6 +267,11 @@ impl WebServer {
         let (context, fanout) = (self.context.clone(), self.fanout.clone());
         let service = || Arc::new(WebTransport::new(config, udp, http_port, context, fanout));
         mark.serve_http3(self.webtransport.get_or_init(service).clone())
+    }
+
+    /// The sources that it serves.
+    pub fn sources(&self) -> &Sources {
+        self.fanout.sources()
     }
 
     /// Where it listens.
@@ -502,6 +509,7 @@ fn assemble(
         routes: routes::served(optional.demo.is_some()),
         demo: optional.demo,
         viewers: Arc::new(Semaphore::new(status::VIEWERS_MAX)),
+        webhooks: optional.webhooks,
         webtransport: Arc::default(),
     })
 }

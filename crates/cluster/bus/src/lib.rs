@@ -2,7 +2,7 @@
 //!
 //! A [`Bus`] is a node's connection. A [`Log`] is a stream of records that every node follows, a
 //! [`Lease`] elects one node for a job, and [`JetStreamBroker`] orders entries from any node.
-//! `docs/formats.md` lists the streams, subjects and headers.
+//! A [`Register`] stores one value. `docs/formats.md` lists the streams, subjects and headers.
 
 mod broker;
 mod connection;
@@ -16,6 +16,7 @@ mod log;
 mod purge;
 mod quota;
 mod record;
+mod register;
 
 pub use async_nats;
 
@@ -27,6 +28,7 @@ pub use lease::{LEASE_TTL, Lease};
 pub use log::{Head, Log, LogConfig};
 pub use quota::Quota;
 pub use record::{Event, Record, Reset};
+pub use register::Register;
 
 /// Twelve random hexadecimal digits.
 fn random_id() -> wire::Epoch {

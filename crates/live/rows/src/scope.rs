@@ -3,9 +3,15 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use auth::Claims;
+use database::Row;
+use matcher::Query;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use source::{Code, Fault};
 use wire::is_channel_name;
+
+use crate::fault;
+use crate::schema::Schema;
 
 const VALUE_BYTES_MAX: usize = 4 << 10;
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
@@ -58,6 +64,29 @@ impl QueryScope {
             name,
             pairs.collect::<Option<Vec<_>>>().ok_or_else(malformed)?,
         )
+    }
+
+    /// The values of the query's inputs, unless its policy denies this caller every row.
+    pub(crate) fn bind(&self, query: &Query, claims: &Claims) -> Result<Vec<Row>, Fault> {
+        let inputs = &query.plan.inputs;
+        let pairs = self.params.iter().map(|(name, text)| (&**name, &**text));
+        let mut params = inputs.parse_url(pairs);
+        inputs.check_names(&params).map_err(fault::unbound)?;
+        inputs.normalize(&mut params).map_err(fault::unbound)?;
+        if !query.plan.callers.admits(claims, Some(&params)) {
+            return Err(Code::NotPermitted.into());
+        }
+        inputs.bind(claims, &params).map_err(fault::unbound)
+    }
+}
+
+impl Schema {
+    /// Fails if a caller with `claims` could not subscribe to the `query:` scope.
+    pub fn check_scope(&self, scope: &str, claims: &Claims) -> Result<(), Fault> {
+        let scope = QueryScope::parse(scope)?;
+        let query = self.queries.get(&scope.name);
+        let query = query.ok_or_else(|| fault::undeclared("queries", &scope.name))?;
+        scope.bind(query, claims).map(drop)
     }
 }
 

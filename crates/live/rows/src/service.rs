@@ -225,15 +225,7 @@ impl Rows {
             }
             _ => return Err(Code::NotPermitted.into()),
         };
-        let inputs = &query.plan.inputs;
-        let mut params =
-            inputs.parse_url(scope.params.iter().map(|(name, text)| (&**name, &**text)));
-        inputs.check_names(&params).map_err(fault::unbound)?;
-        inputs.normalize(&mut params).map_err(fault::unbound)?;
-        if !query.plan.callers.admits(claims, Some(&params)) {
-            return Err(Code::NotPermitted.into());
-        }
-        let bound = inputs.bind(claims, &params).map_err(fault::unbound)?;
+        let bound = scope.bind(query, claims)?;
         self.0.acquire(query, bound, Caller::of(claims))
     }
 

@@ -91,6 +91,6 @@ pub use refusal::Refusal;
 pub use seat::Settled;
 pub use socket::{Joined, Recheck, Reservation, Reserved, Socket, Start};
 pub use subscribe::{ChannelSource, Environment, Outcome, PolicyQueries};
-pub use topic::Topic;
+pub use topic::{Topic, invalid_param};
 pub use users::UserSettings;
 pub use watch::{Next, Watch};

@@ -170,7 +170,7 @@ fn value(kind: ParamKind, text: &str) -> Option<Value> {
 }
 
 /// Why `scope` is not a topic of `declaration`, unless it is one.
-pub(crate) fn invalid_param(declaration: &Declaration, scope: &ChannelScope) -> Option<String> {
+pub fn invalid_param(declaration: &Declaration, scope: &ChannelScope) -> Option<String> {
     declaration.params().find_map(|(name, kind)| {
         let problem = match (scope.param(name), kind) {
             (Some(text), _) if value(kind, text).is_some() => return None,

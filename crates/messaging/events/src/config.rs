@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
+use source::Fault;
+
 use crate::limits::{Limits, PENDING_CHANGES_MAX};
-use crate::model::Routing;
+use crate::model::{Layout, Routing, Scope, fault};
 use crate::permission::Policies;
 
 /// The settings of an event log. The defaults are meant for production.
@@ -19,6 +21,20 @@ pub struct Config {
     pub limits: Limits,
     /// Internal sizes.
     pub tuning: Tuning,
+}
+
+impl Config {
+    /// Fails if these settings alone show that `scope` cannot be watched.
+    pub fn check_watch(&self, scope: &str) -> Result<(), Fault> {
+        let scope: Scope = scope.parse()?;
+        if scope.latency > self.limits.latency_max {
+            return Err(fault::latency_too_high(self.limits.latency_max));
+        }
+        if let Some((shards, routing)) = self.shards.zip(self.routing) {
+            Layout { shards, routing }.route_scope(&scope)?;
+        }
+        Ok(())
+    }
 }
 
 /// Internal sizes, which tests lower.

@@ -30,7 +30,7 @@ pub(crate) enum ClientCommand {
     Append(append::AppendArgs),
     /// Archive or restore a document.
     Archive(archive::ArchiveArgs),
-    /// Validate queries, mutations and channels against the database. Needs no running server.
+    /// Validate queries, mutations, channels and webhooks. Needs no running server.
     Check(interface::CheckArgs),
     /// Open a document in an editor and publish the result.
     Edit(edit::EditArgs),

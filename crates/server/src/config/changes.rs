@@ -31,6 +31,7 @@ impl Settings {
             queries: loaded.queries.clone(),
             live: loaded.live.clone(),
             recordings: loaded.recordings.clone(),
+            webhooks: loaded.webhooks.clone(),
             values,
             ..self.clone()
         }
@@ -41,6 +42,9 @@ impl Settings {
     pub(crate) fn changes(&self, next: &Self) -> BTreeMap<String, String> {
         let mut changes = differences(&self.declared(), &next.declared());
         changes.extend(differences(&self.values, &next.values));
+        for (name, verb) in differences(&self.webhooks, &next.webhooks) {
+            changes.insert(format!("webhooks.{name}"), verb);
+        }
         changes
     }
 

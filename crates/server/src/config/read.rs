@@ -13,7 +13,7 @@ use super::queries::{self, QueryTables};
 use super::{
     ChannelTables, ConfigError, DEFAULT_FILE, DatabaseUrl, LOG_VARIABLE, Secret, Settings,
 };
-use super::{channels, keys, recordings, suggest, value};
+use super::{channels, keys, recordings, suggest, value, webhooks};
 
 impl Settings {
     pub(super) fn read_file(&mut self, named: Option<&Path>) -> Result<(), ConfigError> {
@@ -52,6 +52,8 @@ impl Settings {
             };
             if section == channels::SECTION {
                 self.read_channels(entries)?;
+            } else if section == webhooks::SECTION {
+                self.read_webhooks(entries)?;
             } else if keys::is_section(section) {
                 self.read_section(section, entries)?;
             }
@@ -129,6 +131,9 @@ impl Settings {
                 None if is_service_link(&name, &value.to_string_lossy()) => {}
                 None if ChannelTables::is_variable(&name) => {
                     self.set_channel_variable(&name, &value)?;
+                }
+                None if name.starts_with(webhooks::VARIABLE_PREFIX) => {
+                    self.set_webhook_variable(&name, &value.to_string_lossy());
                 }
                 None if keys::is_in_a_section(&name) => {
                     return Err(ConfigError::unknown_variable(&name));

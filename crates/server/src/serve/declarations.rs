@@ -1,4 +1,4 @@
-//! Applies changed declarations, `[live]` and `[recordings]` to the running server.
+//! Applies changed declarations, webhooks, `[live]` and `[recordings]` to the running server.
 //!
 //! Everything that can fail comes before the first change, so an invalid file changes nothing.
 
@@ -13,6 +13,7 @@ use rows::{ReloadError, Rows};
 use tokio::signal::unix::Signal;
 use tokio::sync::mpsc;
 use tracing::{error, info, warn};
+use webhooks::Webhooks;
 
 use super::agreement::Peers;
 use super::dev::Watcher;
@@ -37,28 +38,35 @@ pub(super) struct Reloader<'a> {
     initial: Arc<Declarations>,
     hub: Hub,
     rows: Option<Rows>,
+    webhooks: Option<Arc<Webhooks>>,
     peers: Option<Peers>,
     status: Arc<Status>,
     requests: mpsc::Receiver<ReloadRequest>,
 }
 
 impl<'a> Reloader<'a> {
+    /// Also starts the webhooks.
     pub(super) async fn new(
         load: Load<'a>,
         settings: &Settings,
         sources: &Sources,
+        webhooks: Option<Arc<Webhooks>>,
         status: &Arc<Status>,
     ) -> anyhow::Result<Self> {
         let peers = match &sources.bus {
             Some(bus) => Some(Peers::join(bus, settings.declarations_digest()).await?),
             None => None,
         };
+        if let Some(webhooks) = &webhooks {
+            webhooks.apply(settings.webhooks()?).await;
+        }
         Ok(Self {
             load,
             running: settings.clone(),
             initial: sources.channels.declarations(),
             hub: sources.channels.clone(),
             rows: sources.rows.clone(),
+            webhooks,
             peers,
             status: status.clone(),
             requests: status.accept_reloads(),
@@ -107,6 +115,7 @@ impl<'a> Reloader<'a> {
         let loaded = tokio::task::block_in_place(|| self.read())?;
         let next = self.running.reloaded(&loaded);
         report.needs_restart = next.changes(&loaded).into_keys().collect();
+        let next_webhooks = next.webhooks()?;
         let changes = self.running.changes(&next);
         if !changes.is_empty() {
             let warnings = || self.rows.iter().flat_map(Rows::warnings);
@@ -114,6 +123,9 @@ impl<'a> Reloader<'a> {
             self.apply(&next, &changes).await?;
             let new = warnings().filter(|warning| !known.contains(warning));
             report.declaration_warnings = new.collect();
+        }
+        if let Some(webhooks) = &self.webhooks {
+            webhooks.apply(next_webhooks).await;
         }
         self.running = next;
         report.changes = changes;
@@ -164,7 +176,9 @@ impl<'a> Reloader<'a> {
         let reload = self.hub.begin_reload(&channels);
         // A policy without a query can be changed while the database is unavailable.
         let needs_planning = config.channels != previous.channels
-            || changes.keys().any(|name| !name.starts_with("channels."));
+            || changes
+                .keys()
+                .any(|name| !name.starts_with("channels.") && !name.starts_with("webhooks."));
         if let Some(rows) = self.rows.as_ref().filter(|_| needs_planning) {
             match rows.reload(config).await {
                 Ok(()) => {}

@@ -9,6 +9,7 @@ use prometheus_client::registry::Registry;
 use quic::MarkServer;
 use tokio_util::sync::CancellationToken;
 use web::{WebServer, WebTokens};
+use webhooks::Webhooks;
 
 use super::banner::Addresses;
 use super::web::WebFaces;
@@ -72,6 +73,11 @@ impl Faces {
     /// The listener of the web faces.
     pub(super) fn web_server(&self) -> Option<&Arc<WebServer>> {
         self.web.as_ref().map(WebFaces::server)
+    }
+
+    /// The webhooks, which subscribe to the sources of the HTTP listener.
+    pub(super) fn webhooks(&self) -> Option<Arc<Webhooks>> {
+        self.web.as_ref().map(|web| web.webhooks.clone())
     }
 
     /// Serves until `leave` is cancelled and all have drained. If one ends by itself it returns at

@@ -15,6 +15,7 @@ use storage::Disk;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 use web::{BindError, Config, OptionalSources, StreamConfig, WebServer, WebTokens};
+use webhooks::{Monitor, Webhooks};
 
 use super::holds;
 use crate::admin::Status;
@@ -28,6 +29,7 @@ const LEAVES_MAX: usize = 4_096;
 /// A listener and its channels.
 pub(super) struct WebFaces {
     server: Arc<WebServer>,
+    pub(super) webhooks: Arc<Webhooks>,
     hub: Hub,
     holds: ::holds::Hub,
     /// What the channels and the holds count their time from.
@@ -59,6 +61,7 @@ impl WebFaces {
         registry: &mut Registry,
     ) -> anyhow::Result<Self> {
         let storage = Disk::open(&settings.data)
+            .map(Arc::new)
             .with_context(|| format!("open {}", settings.data.display()))?;
         let config = Config {
             addr,
@@ -66,7 +69,7 @@ impl WebFaces {
             limits: settings.web_limits.clone(),
             memory: sources.memory.clone(),
             origins: settings.origins()?,
-            storage: Arc::new(storage),
+            storage: storage.clone(),
             web_tokens,
             token_cookie: settings.token_cookie.clone(),
             streams: StreamConfig {
@@ -80,11 +83,13 @@ impl WebFaces {
         };
         let (store, authority) = (sources.documents.store.clone(), sources.authority.clone());
         let (events, rows) = (sources.events.clone(), sources.rows.clone());
+        let monitor = Monitor::register(registry);
         let optional = OptionalSources {
             demo: settings.demo.clone(),
             events,
             rows,
             search_index: Some(settings.data.join(".tidings/search")),
+            webhooks: monitor.clone(),
         };
         let mut deployment = settings.deployment.http()?;
         deployment.readiness = Some(status.readiness());
@@ -99,7 +104,9 @@ impl WebFaces {
             let way_out = way_out(&error, settings);
             anyhow::Error::new(error).context(way_out)
         })?;
+        let bus = sources.bus.clone();
         Ok(Self {
+            webhooks: Webhooks::new(server.sources().clone(), storage, bus, monitor).into(),
             server: Arc::new(server),
             hub: sources.channels.clone(),
             holds: sources.holds.clone(),
@@ -124,6 +131,7 @@ impl WebFaces {
             over.cancel();
         };
         tokio::join!(serving, holds::look_after(&self.holds, self.began, &over));
+        self.webhooks.stop().await;
         self.hub.close();
         self.holds.close();
     }

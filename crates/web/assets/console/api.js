@@ -133,6 +133,7 @@
  * @property {string[] | null} unmatched_routes
  * @property {Advice | null} ignore_advice For all routes.
  * @property {RouteActivity[] | null} routes Null if recordings are off.
+ * @property {import("./webhooks.js").Webhook[]} webhooks
  */
 
 /**

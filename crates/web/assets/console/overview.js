@@ -12,6 +12,7 @@ import { bytes, clock, count, duration } from "./format.js";
 import { lagNotice, queryNotices, queryTable, refreshIndexes } from "./query-table.js";
 import { refusedNotice, routeNotices, routeTable } from "./route-table.js";
 import { open, poll, showState, view } from "./shell.js";
+import { webhookCard, webhookNotice } from "./webhooks.js";
 
 /**
  * @typedef {{ name: string, changes: number, gaps: number } & Record<string, unknown>} Source
@@ -85,6 +86,7 @@ const about = element("div", "title");
 const problems = element("div", "stack");
 const pages = element("div", "stack");
 const queries = element("div", "stack");
+const webhooks = element("div", "stack");
 const cards = element("div", { id: "cards", className: "stack" });
 const changes = element("div");
 const news = Object.assign(card("Document changes", "", changes), { id: "news", hidden: true });
@@ -220,7 +222,7 @@ async function followSamples() {
     if (name !== "sample") continue;
     if (!about.isConnected) {
       const charts = element("div", "grid", ...traffic.map(({ chart }) => chart.element));
-      view.replaceChildren(about, problems, pages, cards, queries, charts, news);
+      view.replaceChildren(about, problems, pages, cards, webhooks, queries, charts, news);
     }
     showState("live");
     showAbout(sample);
@@ -260,8 +262,10 @@ function showActivity(activity) {
     !hasCause && lagNotice(activity, "behind"),
     ...(hasCause ? [] : routeNotices(activity.routes ?? [])),
     ...(hasCause ? [] : queryNotices(activity.queries)),
+    ...activity.webhooks.map(webhookNotice),
   );
-  showPages(activity.routes ?? []);
+  update(webhooks, webhookCard(activity.webhooks));
+  showPages(activity.routes);
   const all = link(urlOf("console/queries"), "All queries");
   update(
     queries,
@@ -274,11 +278,12 @@ function showActivity(activity) {
   );
 }
 
-/** @param {import("./api.js").RouteActivity[]} routes */
+/** @param {import("./api.js").RouteActivity[] | null} routes Null if recordings are off. */
 function showPages(routes) {
   const all = link(urlOf("console/pages"), "All routes");
-  const list = routeTable(routes, ROUTES_SHOWN);
-  update(pages, routes.length > 0 && card("Live pages, last five minutes", all, list));
+  const none = prose("No page has subscribed yet.", "soft");
+  const list = routes?.length ? routeTable(routes, ROUTES_SHOWN) : none;
+  update(pages, routes && card("Live pages, last five minutes", all, list));
 }
 
 async function refreshActivity() {

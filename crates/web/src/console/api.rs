@@ -67,6 +67,7 @@ fn activity(call: &Call) -> Value {
         "refused_recorders": rows.map(rows::Rows::refused_recorders),
         "routes": rows.and_then(rows::Rows::route_activity),
         "unmatched_routes": rows.and_then(rows::Rows::unmatched_routes),
+        "webhooks": call.app.webhooks.report(),
     })
 }
 

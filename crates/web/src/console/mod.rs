@@ -52,6 +52,7 @@ const FILES: &[(&str, &str)] = embed!["../../assets/console/":
     "route-table.js",
     "shell.js",
     "sql.js",
+    "webhooks.js",
 ];
 
 const PAGE: Route = Route {

@@ -92,6 +92,9 @@ async fn load(flags: &DatabaseFlags, diagnose: bool) -> anyhow::Result<Interface
         ConfigError::NoFile
     );
     let checked = Checked::open(&settings).await?;
+    if diagnose {
+        settings.check_webhooks(checked.as_ref().map(|checked| &checked.schema))?;
+    }
     if diagnose && let Some(checked) = &checked {
         checked.diagnose().await?;
         for warning in checked.warnings().await? {

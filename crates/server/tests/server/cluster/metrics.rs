@@ -15,6 +15,10 @@ const LATE_LABELS: &[(&str, &[&str])] = &[
     ("tidings_bus_storage_limit_bytes", &["scope"]),
     ("tidings_query_table_reads", &["query", "table"]),
     ("tidings_query_wide_commits", &["query", "table"]),
+    (
+        "tidings_webhook_last_error_timestamp_seconds",
+        &["cause", "webhook"],
+    ),
 ];
 
 #[derive(Default)]
@@ -31,13 +35,15 @@ fn the_manual_lists_exactly_the_metrics_that_servers_export() {
     postgres.sql("create table notes (id int primary key)");
     let url = postgres.url();
     let unused = free_tcp_port();
+    let secret = format!("whsec_{}", "A".repeat(32));
     let cluster = Cluster::new(&format!(
         "database.url = {url:?}
          auth.session = {{ url = 'http://{unused}/me', cookies = ['session'] }}
          holds = {{ publish_listen = 'off', notify_url = {url:?} }}
          proxy = {{ listen = '127.0.0.1:0', to = ['http://{unused}'] }}
          queries.notes = {{ sql = 'select id from notes', policy = 'true' }}
-         recordings.tables = ['notes']"
+         recordings.tables = ['notes']
+         webhooks.idle = {{ scope = 'events:idle', url = 'http://{unused}', secret = '{secret}' }}"
     ));
     let node = cluster.node_with("node", &[], &[]);
     let directory = cluster.directory.path();

@@ -1,0 +1,78 @@
+//! Why a webhook makes no progress. No message contains a secret, a URL or a response's body.
+
+use std::io;
+use std::time::Duration;
+
+use hyper::StatusCode;
+use source::Fault;
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Error {
+    #[error("the receiver responded with {}{}", .status.as_u16(), advice(*.status))]
+    Response {
+        status: StatusCode,
+        retry_after: Option<Duration>,
+    },
+    #[error("the receiver did not respond within {} s", .0.as_secs())]
+    Timeout(Duration),
+    #[error("the request failed: {0}")]
+    Connection(String),
+    #[error("cannot read the scope: {}", .0.text())]
+    Source(Fault),
+    #[error("cannot load or save the cursor: {0}")]
+    Disk(#[from] io::Error),
+    #[error("cannot load or save the cursor: {0}")]
+    Bus(#[from] bus::Error),
+    #[error("the stored cursor has format {0}, which a later release wrote; upgrade this server")]
+    NewerFormat(u32),
+}
+
+impl Error {
+    /// Its label in metrics.
+    pub(crate) fn cause(&self) -> &str {
+        match self {
+            Self::Response { status, .. } => status.as_str(),
+            Self::Timeout(_) => "timeout",
+            Self::Connection(_) => "connection",
+            Self::Source(_) => "source",
+            Self::Disk(_) | Self::Bus(_) | Self::NewerFormat(_) => "storage",
+        }
+    }
+
+    /// True for an outage of a source or of NATS, which logs that itself.
+    pub(crate) fn is_server_outage(&self) -> bool {
+        match self {
+            Self::Source(fault) => fault.is_temporary(),
+            Self::Bus(error) => matches!(error, bus::Error::Unavailable(_)),
+            _ => false,
+        }
+    }
+
+    /// True if the receiver wants no more messages.
+    pub(crate) fn is_gone(&self) -> bool {
+        matches!(self, Self::Response { status, .. } if *status == StatusCode::GONE)
+    }
+
+    /// How long the receiver has asked to wait.
+    pub(crate) fn retry_after(&self) -> Duration {
+        match self {
+            Self::Response { retry_after, .. } => retry_after.unwrap_or_default(),
+            _ => Duration::ZERO,
+        }
+    }
+}
+
+impl From<Fault> for Error {
+    fn from(fault: Fault) -> Self {
+        Self::Source(fault)
+    }
+}
+
+fn advice(status: StatusCode) -> &'static str {
+    match status {
+        StatusCode::GONE => ", so nothing more is sent; run `tidings reload` to resume",
+        StatusCode::PAYLOAD_TOO_LARGE => "; raise its limit on the size of a request's body",
+        _ if status.is_redirection() => ", and redirects are not followed; check `url`",
+        _ => "",
+    }
+}

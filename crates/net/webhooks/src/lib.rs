@@ -1,0 +1,37 @@
+//! Posts the changes of a scope to a URL, in order and at least once.
+//!
+//! Each webhook has a task (`sender`), which repeats three steps:
+//!
+//! 1. `subscriber` reads a batch of items from the source, as an NDJSON watch does.
+//! 2. `store` saves them as one message, with the cursor after them (`checkpoint`).
+//! 3. `endpoint` signs and posts the message, until the receiver accepts it.
+//!
+//! A message is saved before it is posted, so its ID and body survive a crash:
+//!
+//! ```text
+//! changes 7 and 8 are read     saved: cursor 8, message A
+//! A is posted, and accepted
+//! change 9 is read             saved: cursor 9, message B
+//! B is posted; the server dies before the response
+//! the server starts            B is posted again, and reading resumes after 9
+//! a second passes              saved: cursor 9, no message
+//! ```
+//!
+//! There is no queue. While a receiver is down, later changes stay in their source, and those that
+//! the source does not retain become a gap.
+
+mod checkpoint;
+mod endpoint;
+mod error;
+mod metrics;
+mod sender;
+mod service;
+mod status;
+mod store;
+mod subscriber;
+
+pub use endpoint::{Endpoint, InvalidEndpoint};
+pub use service::{Webhook, Webhooks};
+pub use status::Monitor;
+pub use store::DIR;
+pub use subscriber::Selection;

@@ -1,0 +1,99 @@
+//! The progress of each webhook, for the console and the metrics.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use jiff::Timestamp;
+use mutex::lock;
+use serde::Serialize;
+use serde_json::{Value, json};
+use tokio::sync::watch;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum State {
+    #[default]
+    Starting,
+    /// This node of a cluster does not have the webhook's lease.
+    Standby,
+    Active,
+    Retrying,
+    /// The receiver has responded with 410.
+    Stopped,
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct LastError {
+    pub(crate) cause: String,
+    pub(crate) message: String,
+    pub(crate) at_ms: i64,
+    /// How long the next attempt waits.
+    pub(crate) delay_seconds: Option<f64>,
+}
+
+/// The counts begin when the webhook starts on this node.
+#[derive(Clone, Debug, Default, Serialize)]
+pub(crate) struct Status {
+    pub(crate) name: String,
+    pub(crate) scope: String,
+    pub(crate) state: State,
+    pub(crate) items: u64,
+    pub(crate) gaps: u64,
+    pub(crate) failures: u64,
+    pub(crate) last_error: Option<LastError>,
+    /// When the receiver was last up to date, unless it is now.
+    #[serde(skip)]
+    pub(crate) behind_since_ms: Option<i64>,
+}
+
+impl Status {
+    pub(crate) fn lag_seconds(&self) -> f64 {
+        let now_ms = Timestamp::now().as_millisecond();
+        let since_ms = self.behind_since_ms.unwrap_or(now_ms);
+        now_ms.saturating_sub(since_ms).max(0) as f64 / 1000.0
+    }
+}
+
+/// Reads the status of the running webhooks. It also collects their metrics.
+#[derive(Clone, Debug, Default)]
+pub struct Monitor(Arc<Mutex<BTreeMap<String, watch::Receiver<Status>>>>);
+
+impl Monitor {
+    /// An object for each webhook, for the console.
+    pub fn report(&self) -> Vec<Value> {
+        let reports = self.statuses().into_iter().map(|status| {
+            let mut report = json!(status);
+            report["lag_seconds"] = status.lag_seconds().into();
+            report
+        });
+        reports.collect()
+    }
+
+    pub(crate) fn statuses(&self) -> Vec<Status> {
+        let all = lock(&self.0);
+        all.values().map(|status| status.borrow().clone()).collect()
+    }
+
+    pub(crate) fn add(&self, name: &str, scope: &str) -> watch::Sender<Status> {
+        let (sender, receiver) = watch::channel(Status {
+            name: name.to_owned(),
+            scope: scope.to_owned(),
+            ..Status::default()
+        });
+        lock(&self.0).insert(name.to_owned(), receiver);
+        sender
+    }
+
+    pub(crate) fn remove(&self, name: &str) {
+        lock(&self.0).remove(name);
+    }
+
+    /// Waits until each webhook has subscribed, has failed, or has been left to another node.
+    pub(crate) async fn started(&self) {
+        let receivers = lock(&self.0).clone();
+        for mut receiver in receivers.into_values() {
+            let started = receiver.wait_for(|status| status.state != State::Starting);
+            drop(started.await);
+        }
+    }
+}

@@ -1,0 +1,224 @@
+//! The tables `[webhooks.NAME]`.
+//!
+//! Only the commands that start or check a server validate their values, so that `tidings backup`
+//! or `tidings token` works without the secrets in the service's environment.
+
+use std::collections::BTreeMap;
+
+use auth::Claims;
+use commands::stderr::say;
+use rows::Schema;
+use serde_json::{Map, json};
+use source::{Code, Sources};
+use toml::{Table, Value};
+use webhooks::{Endpoint, InvalidEndpoint, Selection, Webhook};
+use wire::{ChannelScope, Scope, is_channel_name};
+
+use super::{ConfigError, Secret, Settings, queries};
+
+pub(super) const SECTION: &str = "webhooks";
+pub(super) const VARIABLE_PREFIX: &str = "TIDINGS_WEBHOOKS_";
+
+/// The keys whose value is a string, and which a variable can set.
+const TEXT_KEYS: [&str; 3] = ["scope", "url", "secret"];
+
+/// One webhook, as it was written.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct WebhookTable {
+    texts: BTreeMap<String, Secret>,
+    claims: Table,
+}
+
+impl WebhookTable {
+    fn set_text(&mut self, key: &str, text: &str) {
+        let value = Secret::shared(text.trim());
+        self.texts
+            .extend(value.map(|value| (key.to_owned(), value)));
+    }
+
+    fn set(&mut self, key: &str, value: &Value) -> Result<(), &'static str> {
+        if key == "claims" {
+            let claims = value.as_table();
+            self.claims = claims
+                .ok_or("expected a table, such as { sub = \"7\" }")?
+                .clone();
+        } else if TEXT_KEYS.contains(&key) {
+            self.set_text(key, value.as_str().ok_or("expected a string")?);
+        } else {
+            return Err("unknown key; expected `scope`, `url`, `secret` or `claims`");
+        }
+        Ok(())
+    }
+}
+
+impl Settings {
+    pub(super) fn read_webhooks(&mut self, tables: &Table) -> Result<(), ConfigError> {
+        for (name, table) in tables {
+            let entries = match table {
+                Value::Table(entries) if is_channel_name(name) => Ok(entries),
+                Value::Table(_) => Err("a name has up to 64 letters, digits, `-` or `_`"),
+                Value::Array(_) => Err(queries::NOT_A_LIST),
+                _ => Err("give the webhook a name, as in [webhooks.rooms]"),
+            };
+            let mut webhook = WebhookTable::default();
+            for (key, value) in entries.map_err(|problem| self.webhook_error(name, "", problem))? {
+                let result = webhook.set(key, value);
+                result.map_err(|problem| self.webhook_error(name, key, problem))?;
+            }
+            self.webhooks.insert(name.clone(), webhook);
+        }
+        Ok(())
+    }
+
+    pub(super) fn set_webhook_variable(&mut self, variable: &str, text: &str) {
+        for (name, table) in &mut self.webhooks {
+            let mut keys = TEXT_KEYS.into_iter();
+            if let Some(key) = keys.find(|key| variable_of(name, key) == variable) {
+                table.set_text(key, text);
+                self.locations
+                    .insert(format!("{SECTION}.{name}.{key}"), variable);
+                return;
+            }
+        }
+        say!(
+            "warning: {variable} is ignored; it names no `scope`, `url` or `secret` of a \
+             [webhooks.NAME] in the configuration file"
+        );
+    }
+
+    /// The webhooks by name, if all are valid as far as the configuration shows.
+    pub(crate) fn webhooks(&self) -> Result<BTreeMap<String, Webhook>, ConfigError> {
+        let tables = self.webhooks.iter();
+        tables
+            .map(|(name, table)| Ok((name.clone(), self.webhook(name, table)?)))
+            .collect()
+    }
+
+    /// Checks the webhooks, and with a `schema` also the params and policies of their queries.
+    pub(crate) fn check_webhooks(&self, schema: Option<&Schema>) -> Result<(), ConfigError> {
+        for (name, webhook) in self.webhooks()? {
+            let Selection { scope, claims } = &webhook.selection;
+            if let Some(schema) = schema.filter(|_| Sources::kind(scope) == "query")
+                && let Err(fault) = schema.check_scope(scope, claims)
+            {
+                let denied = "the query's policy denies this webhook; give it the claims that the \
+                              policy reads, as in `claims = { sub = \"7\" }`";
+                return Err(match fault.code {
+                    Code::NotPermitted => self.webhook_error(&name, "claims", denied),
+                    _ => self.webhook_error(&name, "scope", &fault.text()),
+                });
+            }
+        }
+        Ok(())
+    }
+
+    /// The tables for `--print-config`. A URL can contain a token.
+    pub(super) fn print_webhooks(&self) -> String {
+        let mut text = String::new();
+        for (name, table) in &self.webhooks {
+            text += &format!("\n[{SECTION}.{name}]\n");
+            for (key, value) in &table.texts {
+                text += &match key.as_str() {
+                    "scope" => format!("scope = {}\n", Value::from(value.as_str())),
+                    _ => format!("# {key} is set and not shown\n"),
+                };
+            }
+            text += &format!("claims = {}\n", Value::from(table.claims.clone()));
+        }
+        text
+    }
+
+    fn webhook(&self, name: &str, table: &WebhookTable) -> Result<Webhook, ConfigError> {
+        let invalid = |key, problem: &str| self.webhook_error(name, key, problem);
+        let required = |key| {
+            let missing = format!("missing; set it here, or in {}", variable_of(name, key));
+            let value = table.texts.get(key).map(Secret::as_str);
+            value.ok_or_else(|| invalid(key, &missing))
+        };
+        if self.http.is_none() {
+            return Err(invalid("", "webhooks need `serve.http`, which is off"));
+        }
+        let scope = required("scope")?;
+        let checked = self.check_webhook_scope(scope);
+        checked.map_err(|problem| invalid("scope", &problem))?;
+        if !table.claims.is_empty() && Sources::kind(scope) != "query" {
+            let problem = "only a query has a policy for webhooks; remove the claims";
+            return Err(invalid("claims", problem));
+        }
+        let endpoint = Endpoint::new(required("url")?, required("secret")?);
+        let endpoint = endpoint.map_err(|error| match error {
+            InvalidEndpoint::Url | InvalidEndpoint::Credentials => {
+                invalid("url", &error.to_string())
+            }
+            InvalidEndpoint::Secret => invalid("secret", &error.to_string()),
+        })?;
+        let members = table
+            .claims
+            .iter()
+            .map(|(name, value)| (name.clone(), json!(value)));
+        let claims = Claims::new(Map::from_iter(members), None)
+            .splitting_only_scopes(!self.split_claims)
+            .with_tenant_from(&self.tenant_claim);
+        let scope = scope.to_owned();
+        Ok(Webhook {
+            selection: Selection { scope, claims },
+            endpoint,
+        })
+    }
+
+    fn check_webhook_scope(&self, scope: &str) -> Result<(), String> {
+        match Sources::kind(scope) {
+            "doc" | "channel" => match scope.parse() {
+                Ok(Scope::Channel(channel)) => self.check_webhook_channel(&channel),
+                parsed => parsed.map(drop).map_err(|error| error.to_string()),
+            },
+            "events" => {
+                let config = self.events.config().map_err(|error| error.to_string())?;
+                config.check_watch(scope).map_err(|fault| fault.text())
+            }
+            "query" => {
+                let name = scope.split([':', '?']).nth(1).unwrap_or_default();
+                match self.queries.config.queries.contains_key(name) {
+                    true => Ok(()),
+                    false => Err(format!("the configuration has no [queries.{name}]")),
+                }
+            }
+            _ => Err("a scope starts with `doc:`, `events:`, `channel:` or `query:`".to_owned()),
+        }
+    }
+
+    fn check_webhook_channel(&self, scope: &ChannelScope) -> Result<(), String> {
+        let name = scope.name();
+        let declarations = self
+            .channels
+            .declarations()
+            .map_err(|error| error.to_string())?;
+        let Some(declaration) = declarations.iter().find(|channel| channel.name() == name) else {
+            return Err(format!("the configuration has no [channels.{name}]"));
+        };
+        let is_whole_channel = scope.params().count() == 0;
+        match channels::invalid_param(declaration, scope) {
+            Some(problem) if !is_whole_channel => Err(problem),
+            _ => Ok(()),
+        }
+    }
+
+    /// Locates `problem` at `key`, or at the webhook's table if that is empty or unset.
+    fn webhook_error(&self, name: &str, key: &str, problem: &str) -> ConfigError {
+        let table = format!("{SECTION}.{name}");
+        let path = format!("{table}.{key}");
+        let path = path.trim_end_matches('.');
+        let location = self
+            .locations
+            .get(path)
+            .or_else(|| self.locations.get(&table));
+        let location = location.unwrap_or_default();
+        ConfigError::Problems(vec![format!("{location}: {path}: {problem}")])
+    }
+}
+
+fn variable_of(name: &str, key: &str) -> String {
+    format!("{VARIABLE_PREFIX}{name}_{key}")
+        .replace('-', "_")
+        .to_uppercase()
+}
