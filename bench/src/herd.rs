@@ -1,30 +1,19 @@
-//! The part of the herd: tens of thousands of sockets whose servers are killed and started again.
-//!
-//! A process may hold 20,000 files here, so the sockets are spread over three nodes and as many
-//! processes of clients. All share the cores of one machine, so the times are those of the machine
-//! as much as of the server. Each process checks for its node that nobody missed a change unsaid.
+//! Processes of clients that reconnect after their server is killed, and check for missed changes.
 
 mod flock;
 pub(crate) mod link;
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::SocketAddr;
-use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use tempfile::TempDir;
-use testkit::process::ServerProcess;
 use testkit::usage::Usage;
 
-use crate::clock;
-use crate::report::{Figure, Section};
 use crate::spread::Spread;
 
 pub(crate) use flock::flock;
-
-const NODES: u8 = 3;
 
 /// A process of the harness that runs the clients of one server.
 pub(crate) struct Flock {
@@ -91,14 +80,12 @@ impl Flock {
         Ok(times)
     }
 
-    /// Fails if a client missed a write without a gap. Returns the clients' counters.
-    pub(crate) fn verify(&mut self) -> anyhow::Result<[u64; 6]> {
+    /// Fails if a client missed a write without a gap. Counts connection attempts and gaps.
+    pub(crate) fn verify(&mut self) -> anyhow::Result<(u64, u64)> {
         self.send("verify")?;
-        let mut counters = [0; 6];
-        for (counter, number) in counters.iter_mut().zip(self.line()?.split(' ')) {
-            *counter = number.parse()?;
-        }
-        Ok(counters)
+        let line = self.line()?;
+        let (attempts, gaps) = line.split_once(' ').context("expected two numbers")?;
+        Ok((attempts.parse()?, gaps.parse()?))
     }
 }
 
@@ -106,88 +93,5 @@ impl Drop for Flock {
     fn drop(&mut self) {
         let _gone_already = self.process.kill();
         let _status = self.process.wait();
-    }
-}
-
-/// Kills all nodes under `sockets` sockets and measures the return.
-pub(crate) fn herd(
-    binary: &Path,
-    sockets: usize,
-    progress: &dyn Fn(&str),
-) -> anyhow::Result<Section> {
-    let data = TempDir::new()?;
-    let binary = binary.to_str().context("the binary's path is UTF-8")?;
-    let start = |node| {
-        let world = data.path().join(format!("world-{node}"));
-        ServerProcess::start(binary, &world, &["--dev"])
-    };
-    let mut nodes: Vec<ServerProcess> = (0..NODES).map(start).collect();
-    let each = sockets.div_ceil(usize::from(NODES));
-    let flocks = nodes.iter().zip(1..);
-    let mut flocks = flocks
-        .map(|(node, network)| Flock::spawn(&Flock::arguments(node.http(), each, network)))
-        .collect::<anyhow::Result<Vec<_>>>()?;
-    let (ready, back, sums) = kill_and_restart(&mut nodes, &mut flocks, progress)?;
-    Ok(section(each * usize::from(NODES), ready, &back, sums))
-}
-
-/// Kills and restarts `nodes` once their clients have subscribed. Returns the time until the nodes
-/// are ready, the times until each client has resubscribed, and the sums of the clients' counters.
-fn kill_and_restart(
-    nodes: &mut [ServerProcess],
-    flocks: &mut [Flock],
-    progress: &dyn Fn(&str),
-) -> anyhow::Result<(Duration, Spread, [u64; 6])> {
-    for flock in &mut *flocks {
-        flock.wait_until_subscribed()?;
-    }
-    progress("gathered; all nodes are killed");
-    let killed = clock::now();
-    for flock in &mut *flocks {
-        flock.announce_kill(killed)?;
-    }
-    nodes.iter().for_each(|node| node.signal("KILL"));
-    nodes.iter_mut().for_each(ServerProcess::kill);
-    nodes.iter_mut().for_each(ServerProcess::spawn);
-    nodes.iter_mut().for_each(ServerProcess::wait_until_ready);
-    let ready = clock::now() - killed;
-    let mut back = Spread::new();
-    for flock in &mut *flocks {
-        back.merge(&flock.wait_until_resubscribed()?);
-    }
-    progress("all are back; the last change is told");
-    let mut sums = [0_u64; 6];
-    for flock in &mut *flocks {
-        for (sum, counter) in sums.iter_mut().zip(flock.verify()?) {
-            *sum += counter;
-        }
-    }
-    for node in nodes {
-        // A write that was cut short is set aside at the next start.
-        testkit::server_log::assert_quiet(&node.log(), &["quarantined"]);
-    }
-    Ok((ready, back, sums))
-}
-
-fn section(sockets: usize, ready: Duration, back: &Spread, sums: [u64; 6]) -> Section {
-    let [dials, shed, gaps, repeats, commits, owed] = sums.map(|sum| sum as f64);
-    let seconds = |name, value: Duration| Figure::new(name, "s", value.as_secs_f64());
-    let a_client = |name, sum: f64| Figure::new(name, "a client", sum / sockets as f64);
-    Section {
-        title: "A herd after the death of its servers",
-        file: "herd",
-        figures: vec![
-            Figure::new("sockets on three nodes", "sockets", sockets as f64),
-            seconds("all nodes accept again", ready),
-            seconds("a client follows again, p50", back.p50()).aim(10.0),
-            seconds("a client follows again, p99", back.p99()).aim(25.0),
-            seconds("a client follows again, max", back.max()),
-            a_client("dials", dials),
-            a_client("dials shed before any question", shed),
-            a_client("gaps told", gaps),
-            a_client("changes told twice", repeats),
-            Figure::new("changes written", "changes", commits),
-            Figure::new("changes owed and told, over all clients", "changes", owed),
-        ],
     }
 }

@@ -21,7 +21,7 @@ use crate::spread::Spread;
 const TIME_RATIO_MAX: f64 = 1.5;
 
 /// The CPU time that each side used until all clients were subscribed.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 struct Cpu {
     server: Duration,
     clients: Duration,
@@ -31,6 +31,7 @@ struct Restart {
     /// The time from the kill until each client was subscribed again.
     times: Spread,
     attempts: u64,
+    gaps: u64,
     cpu: Cpu,
 }
 
@@ -44,8 +45,8 @@ pub(crate) async fn measure(binary: &Path, is_quick: bool) -> anyhow::Result<Sec
     // very slow on an address that has thousands of ports in `TIME_WAIT`.
     let network = 4 + 2 * (std::process::id() % 125) as u8;
     let restarts = [
-        block_in_place(|| restart(Server::tidings(binary)?, clients, network))?,
-        block_in_place(|| restart(Server::bare()?, clients, network + 1))?,
+        block_in_place(|| restart(vec![Server::tidings(binary)?], clients, network))?,
+        block_in_place(|| restart(vec![Server::bare()?], clients, network + 1))?,
     ];
     let from = |network| Ipv4Addr::new(127, 1, network, 1);
     let bursts = [
@@ -61,27 +62,66 @@ pub(crate) async fn measure(binary: &Path, is_quick: bool) -> anyhow::Result<Sec
     })
 }
 
-fn restart(server: Server, clients: usize, network: u8) -> anyhow::Result<Restart> {
-    let mut arguments = Flock::arguments(server.address, clients, network);
-    arguments.push(server.certificate.display().to_string());
-    arguments.extend(server.is_bare().then(|| "--no-writes".to_owned()));
-    let mut flock = Flock::spawn(&arguments)?;
-    flock.wait_until_subscribed()?;
-    let clients_before = flock.cpu()?;
-    flock.announce_kill(clock::now())?;
-    let server = server.kill_and_restart()?;
-    let times = flock.wait_until_resubscribed()?;
-    let cpu = Cpu {
-        server: server.cpu()?,
-        clients: flock.cpu()? - clients_before,
+/// More clients than one process has file descriptors, on servers that are all killed at once.
+pub(crate) fn three_nodes(binary: &Path, clients: usize) -> anyhow::Result<Section> {
+    const NODES: u8 = 3;
+    let clients_each = clients.div_ceil(NODES.into());
+    let run = |start: &dyn Fn() -> anyhow::Result<Server>, network| {
+        let servers = (0..NODES).map(|_| start()).collect::<Result<_, _>>()?;
+        block_in_place(|| restart(servers, clients_each, network))
     };
-    let [attempts, ..] = flock.verify()?;
-    server.assert_no_warnings();
-    Ok(Restart {
-        times,
-        attempts,
-        cpu,
+    let restarts = [
+        run(&|| Server::tidings(binary), 1)?,
+        run(&Server::bare, 1 + NODES)?,
+    ];
+    Ok(Section {
+        title: "TLS clients after a kill of three servers, with bare servers as the floor",
+        file: "herd",
+        figures: restart_figures(clients, &restarts),
     })
+}
+
+/// Each server has a process of `clients`. Fails if one misses a write without a gap.
+fn restart(servers: Vec<Server>, clients: usize, first_network: u8) -> anyhow::Result<Restart> {
+    let mut flocks = Vec::new();
+    for (server, network) in servers.iter().zip(first_network..) {
+        let mut arguments = Flock::arguments(server.address, clients, network);
+        arguments.push(server.certificate.display().to_string());
+        arguments.extend(server.is_bare().then(|| "--no-writes".to_owned()));
+        flocks.push(Flock::spawn(&arguments)?);
+    }
+    flocks
+        .iter_mut()
+        .try_for_each(Flock::wait_until_subscribed)?;
+    let clients_before: Duration = flocks.iter().map(Flock::cpu).sum::<Result<_, _>>()?;
+    let killed = clock::now();
+    flocks
+        .iter_mut()
+        .try_for_each(|flock| flock.announce_kill(killed))?;
+    servers.iter().try_for_each(Server::kill)?;
+    let servers: Vec<_> = servers
+        .into_iter()
+        .map(Server::restart)
+        .collect::<Result<_, _>>()?;
+    let mut outcome = Restart {
+        times: Spread::new(),
+        attempts: 0,
+        gaps: 0,
+        cpu: Cpu::default(),
+    };
+    for (server, flock) in servers.iter().zip(&mut flocks) {
+        outcome.times.merge(&flock.wait_until_resubscribed()?);
+        outcome.cpu.server += server.cpu()?;
+        outcome.cpu.clients += flock.cpu()?;
+    }
+    outcome.cpu.clients -= clients_before;
+    for flock in &mut flocks {
+        let (attempts, gaps) = flock.verify()?;
+        outcome.attempts += attempts;
+        outcome.gaps += gaps;
+    }
+    servers.iter().for_each(Server::assert_no_warnings);
+    Ok(outcome)
 }
 
 /// The outcomes of one load on Tidings and on the bare server.
@@ -128,6 +168,7 @@ fn restart_figures(clients: usize, outcomes: &[Restart; 2]) -> Vec<Figure> {
         both.figure("connection attempts per client", "attempts", |run| {
             run.attempts as f64 / clients as f64
         }),
+        both.figure("gaps", "gaps", |run| run.gaps as f64),
     ];
     figures.extend(both.cpu(clients, |run| run.cpu));
     figures

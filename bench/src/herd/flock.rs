@@ -56,9 +56,7 @@ struct Flock {
     tls: Option<TlsConnector>,
     /// When the server was killed, by the clock of the machine; zero until then.
     killed: AtomicU64,
-    shed: AtomicU64,
     dials: AtomicU64,
-    repeats: AtomicU64,
     checker: Checker,
 }
 
@@ -81,9 +79,7 @@ pub(crate) async fn flock(flocking: Flocking) -> anyhow::Result<()> {
             .transpose()?,
         flocking,
         killed: AtomicU64::new(0),
-        shed: AtomicU64::new(0),
         dials: AtomicU64::new(0),
-        repeats: AtomicU64::new(0),
         checker: Checker::new(),
     });
     let mut stands = Vec::new();
@@ -97,7 +93,6 @@ pub(crate) async fn flock(flocking: Flocking) -> anyhow::Result<()> {
     }
     all(&mut stands, |stand| stand == Stand::Following).await?;
     tell_all(&flock, &watchers, "before").await?;
-    flock.shed.store(0, Ordering::Relaxed);
     flock.dials.store(0, Ordering::Relaxed);
     println!("gathered");
     let killed = line_from_parent().await?.parse()?;
@@ -114,15 +109,8 @@ pub(crate) async fn flock(flocking: Flocking) -> anyhow::Result<()> {
     line_from_parent().await?;
     tell_all(&flock, &watchers, "after").await?;
     let report = flock.checker.verify()?;
-    println!(
-        "{} {} {} {} {} {}",
-        flock.dials.load(Ordering::Relaxed),
-        flock.shed.load(Ordering::Relaxed),
-        report.gaps.values().sum::<usize>(),
-        flock.repeats.load(Ordering::Relaxed),
-        report.commits,
-        report.owed
-    );
+    let gaps: usize = report.gaps.values().sum();
+    println!("{} {gaps}", flock.dials.load(Ordering::Relaxed));
     Ok(())
 }
 
@@ -252,7 +240,6 @@ impl Client {
         };
         let Some((mut link, ack)) = timeout(DIAL_LIMIT, greeting).await?? else {
             // A browser cannot read the retry delay of a rejected WebSocket handshake.
-            self.flock.shed.fetch_add(1, Ordering::Relaxed);
             return Ok(());
         };
         if self.subscriber.cursor().is_none() || ack["resumed"] == true {
@@ -305,13 +292,6 @@ impl Client {
                     };
                     let version = change["version"].as_u64().context("a version")?;
                     let at = cursor(change)?;
-                    if self
-                        .subscriber
-                        .cursor()
-                        .is_some_and(|last| last.seq >= at.seq)
-                    {
-                        self.flock.repeats.fetch_add(1, Ordering::Relaxed);
-                    }
                     self.watcher.change(at, Fact::new(name, version, op));
                 }
             }

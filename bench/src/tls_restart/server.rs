@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::Context;
 use gate::Certificate;
 use jiff::Timestamp;
+use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 use testkit::process::{ServerProcess, free_tcp_port};
 use testkit::usage::Usage;
@@ -71,8 +72,20 @@ impl Server {
         matches!(self.process, Process::Bare(_))
     }
 
-    /// Ends the process without a drain, and waits until a new one serves the same address.
-    pub(super) fn kill_and_restart(mut self) -> anyhow::Result<Self> {
+    /// Sends SIGKILL, and does not wait.
+    pub(super) fn kill(&self) -> anyhow::Result<()> {
+        match &self.process {
+            Process::Tidings(process) => process.signal("KILL"),
+            Process::Bare(process) => {
+                let pid = Pid::from_raw(process.pids()?[0].try_into()?);
+                kill_process(pid.context("a process id is positive")?, Signal::KILL)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits until a new process serves the address of the killed one.
+    pub(super) fn restart(mut self) -> anyhow::Result<Self> {
         self.process = match self.process {
             Process::Tidings(mut process) => {
                 process.kill();
@@ -80,7 +93,6 @@ impl Server {
                 Process::Tidings(process)
             }
             Process::Bare(process) => {
-                // It handles no signal, so SIGTERM has the effect of SIGKILL.
                 drop(process);
                 let directory = self.scratch.path();
                 Process::Bare(start_bare_http2(
