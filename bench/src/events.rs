@@ -6,6 +6,7 @@ pub(crate) mod embedded;
 mod http;
 mod jetstream;
 pub(crate) mod watch;
+pub(crate) mod webhook;
 
 use std::sync::LazyLock;
 use std::time::Duration;

@@ -224,6 +224,8 @@ enum Part {
     /// Up to 5,000 changed results per second.
     UntidyThroughput,
     Web,
+    /// The latency and throughput of a webhook, beside an NDJSON watch.
+    Webhook,
 }
 
 impl Part {
@@ -245,7 +247,7 @@ impl Part {
         tracker-drizzle orm large-result tls documents topics tls-restart query-latency \
         events-append query-restart events-watch latency cluster-latency cluster-failover \
         cluster-append query-matcher comeback proxy throughput library restore client live-page \
-        query-replication query-moves peers events-embedded cluster-channels fan-out relay";
+        query-replication query-moves peers events-embedded cluster-channels fan-out relay webhook";
 
     /// The parts that its name selects.
     fn members(self) -> Vec<Self> {
@@ -391,7 +393,7 @@ async fn measure(part: Part, arguments: &Arguments) -> anyhow::Result<Section> {
         Part::EventsWatch => on_one_thread(events::watch::measure(binary, is_quick))?,
         Part::Latency => scenario::latency(binary, extent).await?,
         Part::FanOut => scenario::fan_out(binary, extent, progress).await?,
-        Part::Herd => tokio::task::block_in_place(|| herd::herd(binary, extent.herd, progress))?,
+        Part::Herd => tls_restart::three_nodes(binary, extent.herd)?,
         Part::Holds => web::holds(binary, extent.shapes, progress)?,
         Part::Library => browser::library(binary, is_quick)?,
         Part::LivePage => browser::live_page(binary, is_quick)?,
@@ -416,6 +418,7 @@ async fn measure(part: Part, arguments: &Arguments) -> anyhow::Result<Section> {
         Part::TlsRestart => tls_restart::measure(binary, is_quick).await?,
         Part::Topics => topics::measure(binary, is_quick)?,
         Part::Web => web::web(binary, extent.shapes, progress)?,
+        Part::Webhook => on_one_thread(events::webhook::measure(binary, is_quick))?,
         _ => measure_joins(part, arguments)?,
     };
     Ok(section)

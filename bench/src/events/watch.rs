@@ -25,7 +25,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const CONFIG: &str =
     "[limits.web]\naccepts_per_second = 0\nwrite_stall_ms = 600000\nhead_timeout_ms = 600000\n";
 
-type Stream = BufReader<tokio::net::TcpStream>;
+pub(super) type Stream = BufReader<tokio::net::TcpStream>;
 
 struct Load {
     appender: Appender,
@@ -120,7 +120,11 @@ impl Load {
 }
 
 /// Opens an NDJSON watch and waits for its first heartbeat.
-async fn subscribe(server: SocketAddr, scope: &str, will_stall: bool) -> anyhow::Result<Stream> {
+pub(super) async fn subscribe(
+    server: SocketAddr,
+    scope: &str,
+    will_stall: bool,
+) -> anyhow::Result<Stream> {
     let socket = TcpSocket::new_v4()?;
     if will_stall {
         // Small segments keep the server's send buffer small too, so that both fill soon.
