@@ -33,7 +33,7 @@ use sql::QueryPlan;
 use self::collector::StatsCollector;
 use self::history::{INTERVAL, INTERVALS_KEPT};
 pub(crate) use self::lagging::Lagging;
-pub(crate) use self::observer::REPAIRED;
+pub(crate) use self::observer::warn_of_repair;
 pub(crate) use self::recorder::{Details, Example, Recorder, table_name, title_by_tables};
 pub use self::recorder::{QueryActivity, QueryStats};
 use crate::metrics::Metrics;

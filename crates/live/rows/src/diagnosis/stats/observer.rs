@@ -12,10 +12,15 @@ use crate::diagnosis::old_values::explain_unlisted;
 use crate::diagnosis::redact::redact;
 use crate::fault;
 
-pub(crate) const REPAIRED: &str = "repaired a result that differed from the database";
-
 const REPAIR_ADVICE: &str = "check that the query's LIMITs and aggregates have a complete ORDER BY \
     and that its IMMUTABLE functions read no table, and otherwise report this as a bug";
+
+pub(crate) fn warn_of_repair(query: &Query, title: Option<&str>, advice: &str) {
+    warn!(
+        name = query.name,
+        title, "repaired a result that differed from the database; {advice}"
+    );
+}
 
 impl Observer for Recorder {
     fn observe(&self, event: Event<'_>) {
@@ -64,12 +69,7 @@ impl Observer for Recorder {
             Event::Checked => _ = metrics.checks.inc(),
             Event::Repaired(query) => {
                 metrics.repairs.inc();
-                let title = self.title_of(query);
-                warn!(
-                    name = query.name,
-                    title = title.as_deref(),
-                    "{REPAIRED}; {REPAIR_ADVICE}"
-                );
+                warn_of_repair(query, self.title_of(query).as_deref(), REPAIR_ADVICE);
             }
             Event::Overflowed => _ = metrics.overflows.inc(),
             Event::Unlisted {

@@ -18,7 +18,7 @@ use tracing::{info, warn};
 
 use super::lagging::LaggingStatements;
 use crate::diagnosis::old_values::explain_unlisted;
-use crate::diagnosis::stats::{REPAIRED, title_by_tables};
+use crate::diagnosis::stats::{title_by_tables, warn_of_repair};
 use crate::fault;
 use crate::recordings::pacing::Outcome;
 use crate::recordings::statements::Finding;
@@ -242,12 +242,7 @@ impl Observer for Totals {
             }
             Event::Repaired(query) => {
                 self.repairs.inc();
-                let title = title_by_tables(query);
-                warn!(
-                    name = query.name,
-                    title = &*title,
-                    "{REPAIRED}; {REPAIR_ADVICE}"
-                );
+                warn_of_repair(query, Some(&title_by_tables(query)), REPAIR_ADVICE);
             }
             Event::Failed {
                 query, error, now, ..
