@@ -49,7 +49,7 @@ impl Metrics {
         database.register("mutations", "Mutations applied", it.mutations);
         database.register(
             "retained_wal_bytes",
-            "WAL that Postgres keeps for the slot",
+            "The most WAL that Postgres keeps for a slot of Tidings",
             it.retained_wal,
         );
         let queries = registry.sub_registry_with_prefix("tidings_queries");
