@@ -240,6 +240,7 @@ def test_responses_decide_the_next_attempt_and_no_report_has_a_secret(app, recei
     report = server.failure("410")
     assert (report["state"], report["last_error"]["delay_seconds"]) == ("stopped", None)
     assert report["lag_seconds"] > 0
+    assert "docs is failing: the receiver responded with 410" in app.doctor()[1]
     assert app.metric('webhook_last_error_timestamp_seconds{webhook="docs",cause="410"}')
 
     receiver.always(200, {"content-length": 1 << 40})
@@ -252,6 +253,23 @@ def test_responses_decide_the_next_attempt_and_no_report_has_a_secret(app, recei
     shown = json.dumps(report) + app.log() + app.metrics() + printed
     assert "hunter2" not in shown
     assert SECRET.removeprefix("whsec_") not in shown
+
+
+@sqlite
+def test_a_rejected_large_request_is_reported_with_its_size(app, receiver):
+    app.expected_warnings.append(FAILING)
+    server = Server(app, receiver.table("notes", "query:notes?below=9") + AS_ADA)
+    receiver.until("notes", op="snapshot")
+    receiver.always(400)
+    title = "x" * (300 << 10)
+    app.sql(f"insert into notes values (1, 'ada', '{title}')")
+    assert "a body of 300 KiB" in server.failure("400")["last_error"]["message"]
+    # It is too large to be stored, so the query starts again.
+    app.stop()
+    receiver.always(200)
+    app.start()
+    receiver.until("notes", op="gap")
+    wait_for(lambda: rows_after(receiver.items("notes")) == [title])
 
 
 @sqlite

@@ -90,6 +90,7 @@ impl Endpoint {
         let text = header.and_then(|value| value.to_str().ok());
         Err(Error::Response {
             status: head.status,
+            request_bytes: message.body.len(),
             retry_after: text.and_then(|text| parse_retry_after(text, Timestamp::now())),
         })
     }

@@ -6,18 +6,22 @@ use std::time::Duration;
 use hyper::StatusCode;
 use source::Fault;
 
+/// The smallest common limit on the body of a request, which is the default of Express.
+const LARGE_REQUEST_BYTES: usize = 100 << 10;
+
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
-    #[error("the receiver responded with {}{}", .status.as_u16(), advice(*.status))]
+    #[error("the receiver responded with {}{}", .status.as_u16(), advice(*.status, *.request_bytes))]
     Response {
         status: StatusCode,
         retry_after: Option<Duration>,
+        request_bytes: usize,
     },
     #[error("the receiver did not respond within {} s", .0.as_secs())]
     Timeout(Duration),
-    #[error("the request failed: {0}")]
+    #[error("the request to `url` failed: {0}")]
     Connection(String),
-    #[error("cannot read the scope: {}", .0.text())]
+    #[error("cannot read the scope: {}{}", .0.text(), scope_advice(.0))]
     Source(Fault),
     #[error("cannot load or save the cursor: {0}")]
     Disk(#[from] io::Error),
@@ -68,11 +72,26 @@ impl From<Fault> for Error {
     }
 }
 
-fn advice(status: StatusCode) -> &'static str {
+fn advice(status: StatusCode, request_bytes: usize) -> String {
+    let kib = request_bytes >> 10;
     match status {
-        StatusCode::GONE => ", so nothing more is sent; run `tidings reload` to resume",
-        StatusCode::PAYLOAD_TOO_LARGE => "; raise its limit on the size of a request's body",
-        _ if status.is_redirection() => ", and redirects are not followed; check `url`",
-        _ => "",
+        StatusCode::GONE => ", so nothing more is sent; run `tidings reload` to resume".into(),
+        StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => {
+            "; check that it has the same secret, and that its route needs no login or CSRF token"
+                .into()
+        }
+        _ if status.is_redirection() => ", and redirects are not followed; check `url`".into(),
+        // Django responds to a large body with 400.
+        _ if status == StatusCode::PAYLOAD_TOO_LARGE || request_bytes > LARGE_REQUEST_BYTES => {
+            format!(" to a body of {kib} KiB; check that it and its proxy accept that size")
+        }
+        _ => String::new(),
+    }
+}
+
+fn scope_advice(fault: &Fault) -> &'static str {
+    match fault.is_temporary() {
+        true => "",
+        false => "; run `tidings check`",
     }
 }

@@ -69,6 +69,15 @@ impl Monitor {
         reports.collect()
     }
 
+    /// The last error of each webhook that is failing now, by its name.
+    pub fn failures(&self) -> BTreeMap<String, String> {
+        let statuses = self.statuses().into_iter();
+        statuses
+            .filter(|status| matches!(status.state, State::Retrying | State::Stopped))
+            .filter_map(|status| Some((status.name, status.last_error?.message)))
+            .collect()
+    }
+
     pub(crate) fn statuses(&self) -> Vec<Status> {
         let all = lock(&self.0);
         all.values().map(|status| status.borrow().clone()).collect()

@@ -40,6 +40,7 @@ struct State {
     /// Why the last reload of the configuration failed.
     configuration: Option<String>,
     reloads: Option<mpsc::Sender<ReloadRequest>>,
+    webhooks: webhooks::Monitor,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -131,6 +132,11 @@ impl Status {
     /// Records why the start is waiting for `component`, or that it no longer is.
     pub(crate) fn wait_for(&self, component: &'static str, cause: Option<String>) {
         self.state().awaited = cause.map(|cause| (component, cause));
+    }
+
+    /// Reports the webhooks that fail, which do not affect readiness.
+    pub(crate) fn watch_webhooks(&self, monitor: webhooks::Monitor) {
+        self.state().webhooks = monitor;
     }
 
     /// Everything is open and listening.
@@ -234,6 +240,7 @@ impl Status {
                     "notify": state.problem(state.notify.as_deref()).details,
                 },
                 "warnings": state.warnings(),
+                "failing_webhooks": state.webhooks.failures(),
                 "http": state.http(),
             }),
         }

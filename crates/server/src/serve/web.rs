@@ -84,6 +84,7 @@ impl WebFaces {
         let (store, authority) = (sources.documents.store.clone(), sources.authority.clone());
         let (events, rows) = (sources.events.clone(), sources.rows.clone());
         let monitor = Monitor::register(registry);
+        status.watch_webhooks(monitor.clone());
         let optional = OptionalSources {
             demo: settings.demo.clone(),
             events,
