@@ -11,7 +11,11 @@ const LARGE_REQUEST_BYTES: usize = 100 << 10;
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
-    #[error("the receiver responded with {}{}", .status.as_u16(), advice(*.status, *.request_bytes))]
+    #[error(
+        "the receiver responded with {}{}",
+        .status.as_u16(),
+        advice(*.status, *.request_bytes)
+    )]
     Response {
         status: StatusCode,
         retry_after: Option<Duration>,
