@@ -136,7 +136,7 @@ enum Part {
     FanOut,
     /// Streams that are held for a back end.
     Holds,
-    /// Fifty thousand sockets whose servers are killed; runs when it is named.
+    /// 50,000 TLS clients whose three servers are killed, beside bare servers.
     Herd,
     /// One change in a joined result of 10,000 rows, beside one of 50.
     LargeResult,
@@ -247,7 +247,8 @@ impl Part {
         tracker-drizzle orm large-result tls documents topics tls-restart query-latency \
         events-append query-restart events-watch latency cluster-latency cluster-failover \
         cluster-append query-matcher comeback proxy throughput library restore client live-page \
-        query-replication query-moves peers events-embedded cluster-channels fan-out relay webhook";
+        query-replication query-moves peers events-embedded cluster-channels fan-out relay \
+        webhook herd";
 
     /// The parts that its name selects.
     fn members(self) -> Vec<Self> {
