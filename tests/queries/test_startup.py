@@ -83,7 +83,7 @@ def test_a_server_becomes_ready_when_its_services_have_started(stack: ExitStack,
     postgres = Postgres()
     nats_port = free_port()
     minio_port = free_port()
-    configure(app, postgres.url)
+    configure(app, postgres.url.replace("@", ":hunter2@"))
     app.env = {name: value for name, value in app.env.items() if not name.startswith("AWS_")} | {
         "TIDINGS_BUS_URL": f"nats://127.0.0.1:{nats_port}",
         "TIDINGS_DOCUMENTS_STORE": "s3://documents",
@@ -94,6 +94,7 @@ def test_a_server_becomes_ready_when_its_services_have_started(stack: ExitStack,
     }
     start_waiting(app)
     assert_waits_for(app, "database", postgres.port)
+    assert "hunter2" not in app.log() + probe(app, "readyz").text
     postgres.start()
     stack.callback(postgres.stop)
 

@@ -140,7 +140,8 @@ fn readiness_follows_postgres_and_its_password_is_never_shown() {
     });
     let (status, readiness) = server.admin_get("/readyz").unwrap();
     assert_eq!(status, 503);
-    let serve = format!("serve --data other {ANY_PORTS}");
+    // Without `--take-over`, it would wait for the database.
+    let serve = format!("serve --take-over --data other {ANY_PORTS}");
     for (code, command) in [(0, "serve --print-config"), (3, "check"), (1, &serve)] {
         shown += &project.exits(code, command).concat();
     }
