@@ -137,7 +137,7 @@ def assert_exits(app: App, database: str, cause: str) -> None:
 @only("postgres", "mariadb")
 def test_a_wrong_database_url_ends_the_start(app: App) -> None:
     assert_exits(app, f"{app.database}_absent", "_absent")
-    assert_exits(app, app.database.replace("://", "://stranger"), "stranger")
+    assert_exits(app, app.database.replace("://", "://nobody"), "nobody")
     assert_exits(app, app.database.replace("127.0.0.1:", "127.0.0.1:x"), "`database.url`")
 
 

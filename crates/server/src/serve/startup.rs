@@ -1,7 +1,7 @@
 //! Connects to the database, NATS and the bucket, and waits for each while it is unreachable.
 //!
-//! A service that responds with a refusal, such as for a wrong password, ends the start. A wrong
-//! host or port cannot be told from an outage, so the server waits for that too.
+//! The server exits if a service rejects its settings, such as a wrong password. A wrong
+//! host or port looks the same as an outage, so the server waits for that too.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
