@@ -486,8 +486,10 @@ impl Session {
         }
         if self.active.len() + self.subscribing.len() >= max {
             io.count_exceeded(Exceeded::Subscriptions);
+            // Released pages read the number from the words "N per connection".
             let detail = format!("at most {max} per connection (`limits.web.watches_per_socket`)");
-            return Err(Fault::detailed(Code::SubscriptionLimit, detail));
+            let fault = Fault::detailed(Code::SubscriptionLimit, detail);
+            return Err(fault.member("per_connection", max));
         }
         self.subscribing.push(PendingSubscribe {
             decision: sources.authorize(&[scope], options, &mut self.client, &io.access())?,
