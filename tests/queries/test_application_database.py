@@ -236,6 +236,35 @@ def test_a_certain_url_is_used_beside_uncertain_variables(tmp_path):
     assert tidings(tmp_path, "sql", "--database", ".env", "select * from notes").returncode == 0
 
 
+@pytest.mark.parametrize(
+    ("setting", "variable", "cause"),
+    [
+        ("database: two.db", "DATABASE_URL=sqlite3:one.db", None),
+        ("url: <%= ENV['DB_URL'] %>", "DB_URL=sqlite3:one.db", None),
+        ("url: sqlite3:two.db", "DATABASE_URL=sqlite3:one.db", "has a `url`"),
+        ("database: two.db", "DB_URL=sqlite3:one.db", "does not read DB_URL"),
+        ("database: two", "DATABASE_URL=postgres://127.0.0.1", "adds the database's name"),
+    ],
+)
+def test_a_variable_is_compared_with_rails_settings(tmp_path, setting, variable, cause):
+    settings = f"development:\n  # url: old\n  {setting}\ntest:\n  url: other\n"
+    create(tmp_path, {"config/database.yml": settings, ".env": variable, "one.db": None})
+    text = banner(tmp_path)
+    assert suggestions(text) == ([] if cause else ["sqlite:one.db"])
+    result = tidings(tmp_path, "serve", "--print-config", "--database", ".env")
+    assert result.returncode == 0
+    for output in [text, result.stderr]:
+        assert cause in output if cause else "database.yml" not in output
+
+
+def test_a_sqlite_file_that_rails_does_not_name_is_not_chosen(tmp_path):
+    settings = "development:\n  database: db/<%= Rails.env %>.db\ntest:\n  database: old.db\n"
+    create(tmp_path, {"config/database.yml": settings, "db/development.db": None, "old.db": None})
+    assert suggestions(banner(tmp_path)) == ["sqlite:db/development.db"]
+    result = tidings(tmp_path, "init")
+    assert result.returncode == 2 and "does not name old.db; pass the URL" in result.stderr
+
+
 def test_an_empty_file_does_not_hide_the_database(tmp_path):
     create(tmp_path, {"app.db": "", "instance/app.db": None})
     result = tidings(tmp_path, "sql", "--database", "sqlite:///app.db", "select * from notes")

@@ -7,7 +7,9 @@ use std::path::{Path, PathBuf};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::dotenv::Variables;
+use super::rails::{check_rails_file, check_rails_variable};
 use super::url::normalize_url;
+use crate::stderr::say;
 
 const VARIABLE: &str = "DATABASE_URL";
 
@@ -42,6 +44,9 @@ const SQLITE_DIRECTORIES: &[&str] = &[
 /// Rails keeps the databases of its other environments beside that for development.
 const OTHER_ENVIRONMENTS: &[&str] = &["test", "production", "development_"];
 
+/// The name of a variable, and the URL that it stands for.
+type Assignment = (&'static str, String);
+
 /// A database that the application may use.
 #[expect(missing_debug_implementations, reason = "it can hold a password")]
 pub struct FoundDatabase {
@@ -66,23 +71,31 @@ pub enum Origin {
 pub fn find_databases() -> Vec<FoundDatabase> {
     let inherited = std::env::var(VARIABLE).ok();
     let inherited = inherited.filter(|url| !url.trim().is_empty());
-    let mut named = Vec::from_iter(inherited.map(|url| (Origin::Variable(VARIABLE), Ok(url))));
+    let checked = |(name, url): Assignment| check_rails_variable(name, &url).map(|()| url);
+    let inherited = inherited.map(|url| (Origin::Variable(VARIABLE), checked((VARIABLE, url))));
+    let mut named = Vec::from_iter(inherited);
     for file in ENV_FILES.iter().copied().chain(repository_env_file()) {
-        let url = url_in_env_file(Path::new(file)).transpose();
-        named.extend(url.map(|url| (Origin::EnvFile(file), url)));
+        let url = read_env_file(Path::new(file)).transpose();
+        named.extend(url.map(|url| (Origin::EnvFile(file), url.and_then(checked))));
     }
-    for path in sqlite_files() {
-        named.push((Origin::SqliteFile, Ok(format!("sqlite:{}", path.display()))));
-    }
-    let mut found: Vec<FoundDatabase> = Vec::new();
+    let is_known = |found: &[FoundDatabase], url: &str| {
+        let mut known = found.iter().flat_map(|other| &other.url);
+        known.any(|other| is_same(other, url))
+    };
+    let mut found = Vec::new();
     for (origin, url) in named {
         let url = url.map(|url| normalize_url(&url));
-        let mut known = found.iter().flat_map(|other| &other.url);
-        if !url
-            .as_ref()
-            .is_ok_and(|url| known.any(|other| is_same(other, url)))
-        {
+        if !url.as_ref().is_ok_and(|url| is_known(&found, url)) {
             found.push(FoundDatabase { origin, url });
+        }
+    }
+    for path in sqlite_files() {
+        let url = format!("sqlite:{}", path.display());
+        if !is_known(&found, &url) {
+            found.push(FoundDatabase {
+                origin: Origin::SqliteFile,
+                url: check_rails_file(&path).map(|()| url),
+            });
         }
     }
     found
@@ -107,8 +120,19 @@ pub fn is_env_file(path: &str) -> bool {
     (name == ".env" || name.starts_with(".env.")) && !is_url && !is_sqlite_file(Path::new(path))
 }
 
-/// The URL of the database that a `.env` file names. Fails if the application may read another.
+/// The URL of the database that a `.env` file names. Fails if the application may read another
+/// from it, and warns if Rails may disregard it.
 pub fn url_in_env_file(path: &Path) -> Result<Option<String>, String> {
+    let Some((name, url)) = read_env_file(path)? else {
+        return Ok(None);
+    };
+    if let Err(doubt) = check_rails_variable(name, &url) {
+        say!("warning: {doubt}");
+    }
+    Ok(Some(url))
+}
+
+fn read_env_file(path: &Path) -> Result<Option<Assignment>, String> {
     let rank = ENV_FILES.iter().position(|name| path.ends_with(name));
     let Some(variables) = Variables::read(path, &ENV_FILES[..rank.unwrap_or(0)]) else {
         return Ok(None);
@@ -117,7 +141,7 @@ pub fn url_in_env_file(path: &Path) -> Result<Option<String>, String> {
     let url = url_in(&variables).map_err(with_fix)?;
     let directory = fs::canonicalize(path.with_file_name(".")).ok();
     if directory != fs::canonicalize(".").ok()
-        && let Some(url) = url.as_deref().map(normalize_url)
+        && let Some(url) = url.as_ref().map(|(_, url)| normalize_url(url))
         && let Some(file) = url.strip_prefix("sqlite:")
         && !file.starts_with(['/', '~'])
     {
@@ -128,17 +152,17 @@ pub fn url_in_env_file(path: &Path) -> Result<Option<String>, String> {
     Ok(url)
 }
 
-fn url_in(variables: &Variables) -> Result<Option<String>, String> {
+fn url_in(variables: &Variables) -> Result<Option<Assignment>, String> {
     for name in URL_VARIABLES {
         variables.check(name)?;
         if let Some(url) = variables.get(name) {
-            return Ok(Some(url.to_owned()));
+            return Ok(Some((name, url.to_owned())));
         }
     }
     for part in ["HOST", "PORT", "DATABASE", "USERNAME"] {
         variables.check(&format!("DB_{part}"))?;
     }
-    Ok(laravel_url(variables))
+    Ok(laravel_url(variables).map(|url| ("DB_DATABASE", url)))
 }
 
 /// Applies the defaults of Laravel's `config/database.php`.

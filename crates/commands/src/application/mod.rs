@@ -3,6 +3,7 @@
 mod databases;
 mod dotenv;
 mod frameworks;
+mod rails;
 mod url;
 
 pub use databases::{
@@ -10,4 +11,5 @@ pub use databases::{
 };
 pub(crate) use dotenv::Variables;
 pub use frameworks::{FRAMEWORKS, Framework};
+pub use rails::check_rails_file;
 pub use url::normalize_url;

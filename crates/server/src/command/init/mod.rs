@@ -9,7 +9,7 @@ use std::path::PathBuf;
 
 use anyhow::bail;
 use clap::Args;
-use commands::application::is_sqlite_file;
+use commands::application::{check_rails_file, is_sqlite_file};
 use commands::production::parse_site_url;
 use commands::stderr::say;
 use commands::terminal::printable;
@@ -134,5 +134,7 @@ fn find_sqlite() -> Result<PathBuf, Failure> {
         let failure = Failure::usage(format!("found several SQLite databases: {found:?}"));
         return Err(failure.fix("choose one with --database"));
     }
-    Ok(found.pop().unwrap_or_else(|| "app.db".into()))
+    let path = found.pop().unwrap_or_else(|| "app.db".into());
+    check_rails_file(&path).map_err(Failure::usage)?;
+    Ok(path)
 }
