@@ -5,7 +5,7 @@ import re
 import socket
 import subprocess
 
-from live import Client, only
+from live import App, Client, only
 from test_login import CONFIG, ORIGIN, SCHEMA
 from waiting import PATIENCE_S
 
@@ -52,6 +52,17 @@ def test_limits_on_connections(app):
     for index in [1, 2]:
         client.send(t="subscribe", id=f"{index}", scope=f"channel:lobby?id={index}")
     check(client.next("error"), "subscription-limit", 1, "limits.channels.topics_per_socket")
+    client.socket.close()
+
+
+def test_a_full_socket_reports_its_limit_as_a_number_and_in_words(app: App) -> None:
+    start(app, web_watches_per_socket=1)
+    client = Client(app, sub=1)
+    for index in [1, 2]:
+        client.send(t="subscribe", id=f"{index}", scope=f"channel:lobby?id={index}")
+    error = client.next("error")
+    check(error, "subscription-limit", "1 per connection", "limits.web.watches_per_socket")
+    assert error["per_connection"] == 1
     client.socket.close()
 
 

@@ -38,6 +38,7 @@ const RATE_LIMITED_MS = 1000;
  * @property {number} [heartbeat_ms]
  * @property {number} [delay_ms]
  * @property {number} [retry_after_ms]
+ * @property {number} [per_connection]
  * @property {boolean} [retry]
  * @property {string} [code]
  * @property {string} [message]
@@ -303,9 +304,11 @@ class RecordingSocket {
    * @param {string} id Empty unless the error concerns a subscription.
    * @param {Frame} error
    */
-  #handleError(id, { code, message, detail = "", fix, retry, retry_after_ms = REFUSED_MS }) {
+  #handleError(id, error) {
+    const { code, message, detail = "", fix, retry, retry_after_ms = REFUSED_MS } = error;
     const subscription = this.#subscriptions.get(id);
-    const capacity = Number(/(\d+) per connection/.exec(detail)?.[1]);
+    // Servers before 0.5.0 have the limit only in their text.
+    const capacity = error.per_connection ?? Number(/(\d+) per connection/.exec(detail)?.[1]);
     // Within its capacity, a socket is full only until a refused `unsubscribe` has been repeated.
     if (code === "rate-limited" || this.#subscriptions.size <= capacity) {
       this.#sentUntil = performance.now() + FRAME_BURST_MS + RATE_LIMITED_MS;

@@ -392,6 +392,7 @@ impl Session {
                     last: options.last.unwrap_or(0),
                     observe: options.observe,
                     inline: options.inline,
+                    complete_rosters: false,
                 };
                 if let Err(fault) = self.subscribe(&id, &scope, since, options, io) {
                     send_error(&fault, Subject::Subscribe(&id, &scope), io);
