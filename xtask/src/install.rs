@@ -1,6 +1,7 @@
 //! `--install`: the only code that installs programs outside the checkout.
 
 use std::process::Command;
+use std::thread;
 
 use anyhow::Error;
 use tools::{Source, Tool, catalog};
@@ -10,14 +11,23 @@ use crate::steps::root;
 
 /// Installs those of `tools` that are missing. After a failure, their tests report a skip.
 pub(crate) fn missing<'a>(tools: impl IntoIterator<Item = &'a Tool>) {
-    let missing = Vec::from_iter(tools.into_iter().filter(|tool| tool.find().is_err()));
+    let missing = tools.into_iter().filter(|tool| tool.find().is_err());
     let is_debian = |tool: &&Tool| matches!(tool.source, Source::Debian(_) | Source::Unpacked(_));
-    if missing.iter().any(is_debian)
-        && let Err(error) = apt(&["update"])
-    {
-        eprintln!("warning: could not update Debian's package lists: {error:#}");
-    }
-    for tool in missing {
+    let (debian, others): (Vec<_>, Vec<_>) = missing.partition(is_debian);
+    // Each installer locks its own files, and spends much of its time waiting for downloads.
+    thread::scope(|scope| {
+        scope.spawn(|| install_each(&others));
+        if !debian.is_empty()
+            && let Err(error) = apt(&["update"])
+        {
+            eprintln!("warning: could not update Debian's package lists: {error:#}");
+        }
+        install_each(&debian);
+    });
+}
+
+fn install_each(tools: &[&Tool]) {
+    for tool in tools {
         eprintln!("installing {}", tool.name);
         if let Err(error) = install(tool) {
             eprintln!("warning: could not install {}: {error:#}", tool.name);
