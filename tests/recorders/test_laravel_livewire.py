@@ -2,23 +2,27 @@
 
 import re
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 from applications import Application
-from harness import RECORD, TEAMS, running
+from harness import RECORD, TEAMS, Backend, running
 
 TEAM = TEAMS[0]
 HEADER = "Tidings-Recording"
 UPDATE = {"X-Livewire": "1"}
 COMMAND = ["php", "index.php", "serve"]
 PLAIN = Application("laravel", "own", "sqlite", COMMAND, "clients/php/tests/application")
-WITH_LIVEWIRE = replace(PLAIN, command=["env", "HAS_LIVEWIRE=1", *COMMAND])
+
+
+def with_livewire(version: str) -> Application:
+    return replace(PLAIN, command=["env", f"LIVEWIRE_VERSION={version}", *COMMAND])
 
 
 @pytest.fixture(scope="module")
 def site(sqlite_backend, tmp_path_factory):
     folder = tmp_path_factory.mktemp("livewire")
-    with running(WITH_LIVEWIRE, sqlite_backend, folder, routes="/page/*") as site:
+    with running(with_livewire("4.4.1.0"), sqlite_backend, folder, routes="/page/*") as site:
         yield site
 
 
@@ -40,6 +44,18 @@ def test_an_update_is_recorded_if_it_asks_although_no_setting_lists_it(site):
     page = site.backend.subscribe(recording)
     site.backend.change("teams", "name", TEAM)
     assert page.last_reason() == "changed"
+
+
+@pytest.mark.parametrize(("major", "warnings"), [(4, 0), (5, 1)])
+def test_an_untested_version_gets_the_script_and_one_warning(
+    sqlite_backend: Backend, tmp_path: Path, major: int, warnings: int
+) -> None:
+    log = tmp_path / "laravel.log"
+    log.touch()
+    with running(with_livewire(f"{major}.9.0.0"), sqlite_backend, tmp_path) as site:
+        for _ in range(2):
+            assert "/_tidings/livewire" in site.http.get(f"/page/{TEAM}").text
+    assert log.read_text().count(f"Livewire {major} is untested") == warnings
 
 
 def test_nothing_changes_without_livewire(sqlite_backend, tmp_path):

@@ -4,11 +4,32 @@ declare(strict_types=1);
 
 namespace Tidings\Laravel;
 
+use Composer\InstalledVersions;
 use Illuminate\Http\Request;
+use Tidings\Recording\Store;
 
 /** Recognises Livewire 3 or later, whose components the package's `livewire.js` refreshes. */
 final class Livewire
 {
+    private const PACKAGE = 'livewire/livewire';
+    private const TESTED_MAJOR_MAX = 4;
+
+    /** The script depends on undocumented hooks, and the browser cannot see Livewire's version. */
+    public static function warnIfUntested(): void
+    {
+        $hasComposer = class_exists(InstalledVersions::class);
+        if (!$hasComposer || !InstalledVersions::isInstalled(self::PACKAGE)) {
+            return;
+        }
+        $major = (int) InstalledVersions::getVersion(self::PACKAGE);
+        if ($major > self::TESTED_MAJOR_MAX) {
+            app(Store::class)->warnOnce(
+                "Livewire $major is untested, so its components may miss changes or lose input. "
+                . 'Upgrade tidings/laravel, or use Livewire ' . self::TESTED_MAJOR_MAX . '.',
+            );
+        }
+    }
+
     public static function isInstalled(): bool
     {
         // Livewire 2 has the same provider, but not this class.

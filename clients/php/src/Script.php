@@ -23,6 +23,7 @@ final class Script
     {
         $url = static fn (string $path): string => "$baseUrl$path?v=" . self::asset($path)->version;
         $tag = Html::tag($id, $url(self::LOADER_PATH), $nonce, $user);
+        Livewire::warnIfUntested();
         return Livewire::isInstalled()
             ? $tag . Html::script($url(self::LIVEWIRE_PATH), 'defer', $nonce)
             : $tag;

@@ -13,9 +13,21 @@ foreach (['CONFIG', 'PACKAGES', 'SERVICES'] as $cache) {
     $_SERVER["APP_{$cache}_CACHE"] = "$storage/$cache.php";
 }
 
-// Debian has no Livewire, and the package only checks that this class exists.
-if (getenv('HAS_LIVEWIRE')) {
+// Debian has no Livewire, and the package only checks that this class exists, and its version.
+if (getenv('LIVEWIRE_VERSION')) {
     class_alias(Foundation\Application::class, 'Livewire\Mechanisms\HandleRequests\HandleRequests');
+    $packages = new class {
+        public static function isInstalled(string $package): bool
+        {
+            return $package === 'livewire/livewire';
+        }
+
+        public static function getVersion(): string
+        {
+            return getenv('LIVEWIRE_VERSION');
+        }
+    };
+    class_alias($packages::class, 'Composer\InstalledVersions');
 }
 
 $app = new Foundation\Application(dirname(__DIR__));
@@ -74,6 +86,9 @@ $app->afterBootstrapping(BootProviders::class, static function (): void {
         DB::table('visits')->count();
     }
     require __DIR__ . '/../routes.php';
+    if (getenv('LIVEWIRE_DIR')) {
+        require __DIR__ . '/../livewire/setup.php';
+    }
 });
 
 return $app;
