@@ -9,8 +9,10 @@ pub const ALL: &[Tool] = &[
     tool("chromium", Debian("chromium chromium-headless-shell")),
     tool("composer", Debian("composer")),
     tool("devise", Debian("ruby-devise")).probed("ruby", &["-e", "gem 'devise'"], ""),
+    DJANGO_CURRENT,
     tool("docker-compose", Conda("docker-compose")),
     tool("etcd", Conda("etcd")),
+    FIREFOX,
     tool("helm", Conda("kubernetes-helm")),
     tool("kube-apiserver", Conda("kubernetes-server")),
     tool("laravel", Debian(LARAVEL_PACKAGES)).probed("php", &["-r", LARAVEL_PROBE], "8"),
@@ -35,18 +37,28 @@ pub const ALL: &[Tool] = &[
     tool("wordpress", Unpacked("wordpress")).probed("wp-setup", &[], ""),
 ];
 
-/// What only `--matrix` needs.
+/// What `--matrix` can test with.
 pub const MATRIX: &[Tool] = &[
-    // Django itself comes from pip, but needs a newer Python.
-    tool("django-current", Conda("python=3.14")).probed("python3", &["-c", PYTHON_PROBE], "3.12"),
-    tool("firefox", Debian("firefox-esr")).probed("firefox-esr", &[], ""),
-    tool("laravel-current", Unstable(LARAVEL_PACKAGES)).probed("php", &["-r", LARAVEL_PROBE], "13"),
+    DJANGO_CURRENT,
+    FIREFOX,
+    LARAVEL_CURRENT,
+    tool("livewire", Manual("leave it out of `--matrix`")).probed("dist/livewire.js", &[], ""),
     // Its test installs Nuxt itself from npm.
     tool("nuxt", Manual("install Node.js with npm")).probed("node", VERSION, "20.19"),
     tool("postgres-18", Conda("postgresql=18")).probed("initdb", VERSION, "18"),
     tool("rails-current", Unstable(RAILS_PACKAGES)).probed("ruby", &["-e", RAILS_PROBE], "7.2"),
     tool("webkit", Debian("libwebkit2gtk-4.1-0 xvfb xdotool")).probed("MiniBrowser", &[], ""),
 ];
+
+/// Django itself comes from pip, but needs a newer Python.
+const DJANGO_CURRENT: Tool =
+    tool("django-current", Conda("python=3.14")).probed("python3", &["-c", PYTHON_PROBE], "3.12");
+
+const FIREFOX: Tool = tool("firefox", Debian("firefox-esr")).probed("firefox-esr", &[], "");
+
+/// Livewire needs it too.
+pub const LARAVEL_CURRENT: Tool =
+    tool("laravel-current", Unstable(LARAVEL_PACKAGES)).probed("php", &["-r", LARAVEL_PROBE], "13");
 
 /// Builds NATS. An older Go downloads the version that a module asks for.
 pub const GO: Tool = tool("go", Conda("go-nocgo")).probed("go", &["version"], "1.21");

@@ -2,7 +2,7 @@
 
 use std::env;
 use std::ffi::OsString;
-use std::path::Path;
+use std::path::{self, Path};
 
 use super::selection::Selection;
 use super::{Options, parse, prepare};
@@ -19,6 +19,7 @@ const PAGE_SUITES: &str = "browser:page-morph.test.js browser:page-script.test.j
 const FRONT_END_SUITES: &str = "browser:front-ends.test.js";
 const POSTGRES_SUITES: &str = "postgres queries:postgres oracles:postgres";
 const DJANGO_SUITES: &str = "adapters recorders:django";
+const LIVEWIRE_SUITES: &str = "recorders:test_real_livewire.py";
 
 pub(super) fn names() -> Vec<&'static str> {
     Vec::from_iter(tools::catalog::MATRIX.iter().map(|tool| tool.name))
@@ -47,6 +48,12 @@ pub(super) fn jobs(
             "postgres-18" => (POSTGRES_SUITES, "TIDINGS_TEST_POSTGRES", program.into()),
             "django-current" => (DJANGO_SUITES, "PATH", path_with(&program)?),
             "laravel-current" => ("recorders:laravel", "PATH", path_with(&program)?),
+            "livewire" => {
+                install::missing(options.install.then_some(&tools::catalog::LARAVEL_CURRENT));
+                // The tests run in another directory.
+                let script = path::absolute(program)?;
+                (LIVEWIRE_SUITES, "TIDINGS_TEST_LIVEWIRE", script.into())
+            }
             "rails-current" => ("recorders:rails", "PATH", path_with(&program)?),
             other => anyhow::bail!("{} names no suites for `{other}`", file!()),
         };

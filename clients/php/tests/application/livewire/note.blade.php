@@ -1,0 +1,6 @@
+<div>
+  <p>{{ $title }}</p>
+  <input wire:model="draft">
+  <p>The server has "{{ $draft }}".</p>
+  <button wire:click="save">Save</button>
+</div>
