@@ -18,6 +18,8 @@ from terminal import Terminal
 from waiting import PATIENCE_S, wait_for
 
 EXAMPLE = Path(__file__).parents[2] / "examples/helpdesk"
+# `cargo xtask test` installs `requirements-django.txt` beside the environment of the tests.
+CURRENT_DJANGO = Path(sys.prefix).with_name("python-django") / "bin/python"
 # The example, under a policy that allows no inline script.
 SETTINGS = """
 import os
@@ -56,7 +58,7 @@ FRESH_LOAD = f"""fetch(location.href).then((response) => response.text())
 class Helpdesk:
     """The application, Tidings and a browser in which Ann has signed in."""
 
-    def __init__(self, app, cleanup):
+    def __init__(self, app, cleanup, python):
         self.app = app
         self.cleanup = cleanup
         self.address = "127.0.0.1:0"
@@ -64,11 +66,12 @@ class Helpdesk:
         (app.folder / "strict.py").write_text(SETTINGS)
         django = {"DATABASE_URL": app.database, "DJANGO_SETTINGS_MODULE": "strict"}
         path = os.pathsep.join(map(str, [app.folder, EXAMPLE, CLIENT_SOURCE]))
-        prepare = [sys.executable, EXAMPLE / "manage.py", "shell", "-v0", "-c", PREPARE]
+        prepare = [python, EXAMPLE / "manage.py", "shell", "-v0", "-c", PREPARE]
         environment = os.environ | django | {"PYTHONPATH": path, "TIDINGS_URL": ""}
         subprocess.run(prepare, env=environment, check=True, timeout=PATIENCE_S)
         self.start_tidings()
         self.backend = DjangoBackend("django.core.wsgi:get_wsgi_application()", app.folder, path)
+        self.backend.python = python
         self.backend.start(TIDINGS_URL=f"http://{self.address}", TIDINGS_TIMEOUT_S="2", **django)
         cleanup.callback(self.backend.stop)
         self.devtools = cleanup.enter_context(chromium.browser(app.folder))
@@ -102,9 +105,12 @@ class Helpdesk:
 
 
 @pytest.fixture
-def helpdesk(app):
+def helpdesk(request, app):
+    python = getattr(request, "param", Path(sys.executable))
+    if not python.exists():
+        pytest.skip("a page on the current Django: run `cargo xtask test adapters --install`")
     with ExitStack() as cleanup:
-        yield Helpdesk(app, cleanup)
+        yield Helpdesk(app, cleanup, python)
 
 
 def live_text(tab):
@@ -155,6 +161,13 @@ def test_a_form_in_one_tab_updates_the_other_and_keeps_its_input(helpdesk):
     wait_for_text(other, "The kettle leaks")
     assert other.evaluate("document.activeElement.value") == "half a thought"
     wait_for(lambda: "Ticket 17 is open." in helpdesk.tickets.text(), helpdesk.tickets.text)
+
+
+@pytest.mark.parametrize(("app", "helpdesk"), [("sqlite", CURRENT_DJANGO)], indirect=True)
+def test_a_page_is_live_on_the_current_django(helpdesk: Helpdesk) -> None:
+    for title in ["follows the first response", "follows a refetch"]:
+        helpdesk.app.sql(f"update helpdesk_ticket set title = '{title}' where id = 16")
+        wait_for_text(helpdesk.tickets, title)
 
 
 def test_signing_out_ends_the_other_tab(helpdesk):

@@ -27,6 +27,7 @@ class BackEnd:
 
     # At once: it would wait for what it still serves.
     farewell = signal.SIGQUIT
+    python = sys.executable
 
     def __init__(self, application, folder, path=HERE / "back_ends"):
         self.application = application
@@ -42,7 +43,7 @@ class BackEnd:
 
     def start(self, **environment):
         file = self.socket.fileno()
-        command = [sys.executable, "-m", *self.command(), "--bind", f"fd://{file}"]
+        command = [self.python, "-m", *self.command(), "--bind", f"fd://{file}"]
         environment = os.environ | environment | {"PYTHONPATH": str(self.path)}
         self.process = subprocess.Popen(
             command,

@@ -34,25 +34,29 @@ pub(crate) fn install_js() -> anyhow::Result<bool> {
     Ok(true)
 }
 
-/// A virtual environment with the packages of `tests/requirements.txt`.
+/// A virtual environment for Python.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Venv {
+    /// With the packages of `tests/requirements.txt`.
     Pinned,
     /// With the latest release of Django in place of the pinned one.
     CurrentDjango,
+    /// With only what serves one page on the current Django, which is quick to install.
+    DjangoPage,
 }
 
 impl Venv {
     /// Installs the packages. Returns false if Python is missing.
     pub(crate) fn install(self) -> anyhow::Result<bool> {
-        let (tool, upgrade) = match self {
-            Self::Pinned => ("python", None),
-            Self::CurrentDjango => ("django-current", Some("Django")),
+        let (tool, manifest, upgrade) = match self {
+            Self::Pinned => ("python", "requirements.txt", None),
+            Self::CurrentDjango => ("django-current", "requirements.txt", Some("Django")),
+            Self::DjangoPage => ("django-current", "requirements-django.txt", None),
         };
         let Some(interpreter) = skipped::need(tool)? else {
             return Ok(false);
         };
-        let requirements = root().join(PYTHON_DIR).join("requirements.txt");
+        let requirements = root().join(PYTHON_DIR).join(manifest);
         install_if_changed(&requirements, &self.directory(), || {
             let mut create = Command::new(interpreter);
             create.args(["-m", "venv"]).arg(self.directory());
@@ -95,6 +99,7 @@ impl Venv {
         target().join(match self {
             Self::Pinned => "python",
             Self::CurrentDjango => "python-current",
+            Self::DjangoPage => "python-django",
         })
     }
 }

@@ -70,7 +70,7 @@ struct TestFile {
 
 impl TestFile {
     fn starts_browser(&self) -> bool {
-        self.source.contains("./support/browser.js")
+        self.source.contains("./support/browser.js") || self.source.contains("TIDINGS_BROWSER")
     }
 
     fn suite(&self) -> &'static str {

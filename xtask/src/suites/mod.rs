@@ -193,6 +193,10 @@ fn prepare(
     if let Some(warning) = build.diagnostics.first().filter(|_| options.lint) {
         bail!("`--lint` allows no warnings, and the build has this one:\n{warning}");
     }
+    // Its Python is one of the tools that were installed above.
+    if selection.contains("adapters") {
+        Venv::DjangoPage.install()?;
+    }
     let excluded = parse(CORE.split(' ').filter(|_| options.rest), None, crates)?;
     let mut jobs = client_jobs.map_err(|_| anyhow!("installing the clients panicked"))??;
     jobs.extend(rust::jobs(build.executables, selection, &excluded, crates)?);
