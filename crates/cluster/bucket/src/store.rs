@@ -97,10 +97,9 @@ struct Status {
 }
 
 impl BucketStore {
-    /// Checks that the bucket enforces conditional writes and loads its documents, or creates an
-    /// empty world in it. Cancel-safe.
+    /// Loads the bucket's documents, or creates an empty world in it. The bucket must have passed
+    /// [`Bucket::probe`]. Cancel-safe.
     pub async fn open(bucket: Bucket, config: Config) -> Result<Self, Error> {
-        bucket.probe().await?;
         let stored = loop {
             if let Some(stored) = StoredHead::read(&bucket).await? {
                 break stored;

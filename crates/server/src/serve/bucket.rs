@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 
 use crate::config::Settings;
 
-/// Opens the store and adds the exchange of hints to `tasks`. Cancel-safe.
+/// Opens the store after a [`probe`], and adds the exchange of hints to `tasks`. Cancel-safe.
 pub(super) async fn open(
     url: &BucketUrl,
     settings: &Settings,
@@ -44,7 +44,7 @@ pub(super) async fn open(
     Ok(store)
 }
 
-/// Fails if a bucket is configured, and accepts no writes.
+/// Fails if a bucket is configured, and does not enforce conditional writes.
 pub(super) async fn probe(settings: &Settings) -> anyhow::Result<()> {
     let Some(url) = settings.bucket.url()? else {
         return Ok(());

@@ -113,6 +113,15 @@ async fn an_idle_hour_costs_720_requests_with_subscribers_and_60_without() {
     }
 }
 
+#[test]
+fn opening_an_existing_store_writes_nothing() {
+    let objects = memory();
+    node(&objects).put("/a.md", "a");
+    let (faulty, counted) = Faulty::wrap(&objects);
+    node(&counted);
+    assert_eq!(faulty.take_counts().puts, 0);
+}
+
 fn only_gets(gets: usize) -> Counts {
     Counts {
         gets,

@@ -139,8 +139,8 @@ fn a_store_that_ignores_a_condition_is_refused() {
     for (ignores, message) in cases {
         let (faulty, objects) = Faulty::wrap(&memory());
         faulty.state().ignores = Some(ignores);
-        let opening = BucketStore::open(Bucket::new(objects.clone()), Config::default());
-        let error = RUNTIME.block_on(opening).unwrap_err().to_string();
+        let bucket = Bucket::new(objects.clone());
+        let error = RUNTIME.block_on(bucket.probe()).unwrap_err().to_string();
         assert!(error.contains(message), "{error}");
         assert_eq!(names(&objects, ""), [""; 0]);
     }
