@@ -1,11 +1,15 @@
-"""`docs/operations/production.md` on loopback, with a folder in place of `/etc/tidings`."""
+"""`docs/operations/production.md` on loopback, with a folder in place of `/etc/tidings`.
+
+Under root, `nobody` stands for the users `tidings` and `postgres`. Otherwise all users are one.
+"""
 
 import os
+import pwd
 import re
-import shlex
 import shutil
 import ssl
 import subprocess
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -20,8 +24,10 @@ from pushpin import is_open
 from test_nginx import MAIN_CONFIG, SIGN
 from waiting import PATIENCE_S, wait_for, wait_or_kill
 
-MANUAL = (HERE.parents[1] / "docs/operations/production.md").read_text()
-TIDINGS = str(Path(os.environ["TIDINGS_BIN"]).resolve())
+ROOT = HERE.parents[1]
+MANUAL = (ROOT / "docs/operations/production.md").read_text()
+INSTALLING = (ROOT / "docs/guide/installing.md").read_text()
+SERVICE_UID = os.geteuid() or pwd.getpwnam("nobody").pw_uid
 EXTENSIONS = "-addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE"
 DEBIAN_CONFIG = MAIN_CONFIG.replace("events {}", "events { worker_connections 768; }")
 SITE_SETTINGS = """
@@ -38,12 +44,12 @@ class Deployment:
         self.postgres = postgres
         self.etc = folder / "etc"
         self.binary = folder / "tidings"
-        self.binary.symlink_to(TIDINGS)
+        self.data = folder / "data"
         self.port = free_port()
         self.page = f"https://127.0.0.1:{self.port}/news/1"
         self.environment = tools.environment("postgres") | {
             "SSL_CERT_FILE": str(folder / "fullchain.pem"),
-            "TIDINGS_SERVE_DATA": str(folder / "data"),
+            "TIDINGS_SERVE_DATA": str(self.data),
             # The sockets that stand for open tabs send nothing.
             "TIDINGS_LIMITS_WEB_HELLO_TIMEOUT_MS": "600000",
         }
@@ -56,8 +62,10 @@ class Deployment:
         for old, new in {
             "/etc/tidings": str(self.etc),
             "/usr/local/bin/tidings": str(self.binary),
-            "sudo tidings": TIDINGS,
-            "sudo -u postgres psql": str(program("psql")),
+            "sudo tidings": str(self.binary),
+            "sudo install": "install",
+            "sudo chown tidings": f"chown {SERVICE_UID}",
+            "sudo -u postgres psql": " ".join([*self.postgres.user, str(program("psql"))]),
             "postgres://app@127.0.0.1/app": self.postgres.url.replace("app@", "site:s3cret@"),
             "-d app": f"-d {self.postgres.url}",
             "https://app.example/board": self.page,
@@ -67,7 +75,7 @@ class Deployment:
         return text
 
     def run(self, command: str) -> subprocess.CompletedProcess[str]:
-        words = shlex.split(self.localize(command))
+        words = ["sh", "-c", f"umask 022; {self.localize(command)}"]
         return subprocess.run(
             words, cwd=self.folder, env=self.environment, capture_output=True, text=True
         )
@@ -79,6 +87,18 @@ class Deployment:
         assert result.returncode == status, result.stdout + result.stderr
         return result.stdout + result.stderr
 
+    def unpack_server(self) -> None:
+        """The archive has only the server, because `xtask dist` would also compile the clients."""
+        contents = self.folder / "tidings-test"
+        archive = self.folder / "tidings-test.tar.gz"
+        contents.mkdir()
+        subprocess.run(["strip", "-o", contents / "tidings", os.environ["TIDINGS_BIN"]], check=True)
+        pack = ROOT / "xtask/src/dist/tarball.py"
+        subprocess.run([sys.executable, pack, "0", contents, archive], check=True)
+        shutil.rmtree(contents)
+        [unpack] = re.findall(r"^tar .*", INSTALLING, re.MULTILINE)
+        self.run(unpack).check_returncode()
+
     def start_service(self) -> None:
         unit = (self.etc / "tidings.service").read_text()
         variables = dict(re.findall(r'^Environment="?(\w+)=([^"\n]+)', unit, re.MULTILINE))
@@ -86,13 +106,20 @@ class Deployment:
         # The configuration must have that address.
         del environment["TIDINGS_SERVE_HTTP"]
         [serve] = re.findall(r"^ExecStart\w*=(.*)", self.localize(unit), re.MULTILINE)
-        self.service = subprocess.Popen(serve.split(), env=environment)
+        # This is the unit's `StateDirectory`.
+        self.data.mkdir(mode=0o700, exist_ok=True)
+        shutil.chown(self.data, SERVICE_UID)
+        command = [*self.postgres.user, *serve.split()]
+        self.service = subprocess.Popen(command, cwd=self.data, env=environment)
         wait_for(lambda: self.run("sudo tidings health").returncode == 0)
 
-    def replace_binary(self) -> None:
-        """Installs another file of the same build."""
-        self.binary.unlink()
-        shutil.copy(TIDINGS, self.binary)
+    def start_release(self, release: Path) -> None:
+        """Starts an earlier server, on a data directory that it writes itself."""
+        shutil.rmtree(self.data)
+        subprocess.run(["install", release / "tidings", self.binary], check=True)
+        # Version 0.4 lacks this key.
+        with self.edited("tidings.toml", "allow_writes.*", ""):
+            self.start_service()
 
     def stop_service(self) -> None:
         self.service.terminate()

@@ -1,5 +1,6 @@
 """The setup that `tidings init --site` writes, and the mistakes that `tidings doctor URL` finds."""
 
+import os
 import signal
 import sqlite3
 import tomllib
@@ -7,6 +8,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, closing
 from http.client import HTTPConnection
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 import chromium
 import pytest
@@ -34,19 +36,25 @@ UPGRADE = {
 
 
 @pytest.fixture(scope="module")
-def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Deployment]:
+def site() -> Iterator[Deployment]:
     with ExitStack() as stack:
         postgres = Postgres()
         postgres.start()
         stack.callback(postgres.stop)
         postgres.ask(SCHEMA)
-        site = Deployment(tmp_path_factory.mktemp("production"), postgres)
+        # Another user cannot enter pytest's folders.
+        folder = Path(stack.enter_context(TemporaryDirectory(prefix="production-"))).resolve()
+        folder.chmod(0o755)
+        site = Deployment(folder, postgres)
+        site.unpack_server()
+        site.follow("install")
         assert "s3cret" not in site.follow("tidings init")
         assert postgres.ask(PUBLICATIONS) == "0"
         site.follow("-u postgres psql .*/setup.sql")
         assert postgres.ask(REPLICA_IDENTITY) == "d"
         site.follow("-u postgres psql .*/replica-identity.sql")
         assert postgres.ask(REPLICA_IDENTITY) == "f"
+        site.follow("chown")
         stack.callback(site.kill_service)
         site.start_service()
         yield site
@@ -161,7 +169,10 @@ def test_doctor_passes_a_login(site: Deployment, application: str) -> None:
 def test_a_page_is_live_until_tidings_is_removed(
     site: Deployment, application: str, tmp_path: Path
 ) -> None:
-    """It is last, because it ends the shared service."""
+    """It is last, because it ends the shared service.
+
+    The upgrade starts from the same build, or from the release (0.4 or later) in `TIDINGS_RELEASE`.
+    """
     browser = chromium.browser(tmp_path, "--ignore-certificate-errors")
     with site.nginx(application), browser as devtools:
         site.follow("tidings doctor --config")
@@ -173,11 +184,14 @@ def test_a_page_is_live_until_tidings_is_removed(
 
         site.kill_service()
         site.postgres.ask("update articles set title = 'Third'")
-        site.start_service()
+        if release := os.environ.get("TIDINGS_RELEASE"):
+            site.start_release(Path(release))
+        else:
+            site.start_service()
         wait_for_text(tab, "Third")
         wait_for_state(tab, "live")
 
-        site.replace_binary()
+        site.follow("install")
         site.stop_service()
         site.assert_site_works()
         site.postgres.ask("update articles set title = 'Fourth'")
