@@ -69,6 +69,8 @@ pub struct SubscribeOptions<'a> {
     pub observe: bool,
     /// True to receive small document bodies with their changes.
     pub inline: bool,
+    /// True to list all members in a roster, however many there are. Clients cannot ask for it.
+    pub complete_rosters: bool,
 }
 
 /// An event that a client publishes.

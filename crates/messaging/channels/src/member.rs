@@ -91,7 +91,7 @@ pub struct Delta {
 /// The members of a topic at one position: the deltas after it apply to it exactly, so that a
 /// total that is counted up and down stays true.
 pub struct Roster {
-    /// Those who are here for longest, at most [`ROSTER_MAX`](crate::limits::ROSTER_MAX).
+    /// The earliest first. Clients receive at most [`ROSTER_MAX`](crate::limits::ROSTER_MAX).
     pub members: Vec<Arc<Member>>,
     /// How many are here.
     pub total: usize,

@@ -193,7 +193,8 @@ impl Subscription for Membership {
         let mut snapshots = Vec::new();
         for (scope, roster) in entered.rosters.iter().enumerate() {
             let Some(roster) = roster else { continue };
-            for data in roster_frames(&self.connection.source.hub, &self.topics[scope], roster) {
+            let hub = &self.connection.source.hub;
+            for data in roster_frames(hub, &self.topics[scope], roster, &self.audience) {
                 let mut json = data.to_vec();
                 if !self.audience.is_observer {
                     add_member(&mut json, "self", socket.session());

@@ -205,6 +205,11 @@ impl Presence {
             .get_or_insert_with(|| Arc::new(Roster::new(members(), total, as_of)))
             .clone()
     }
+
+    pub(crate) fn complete_roster(&self) -> Roster {
+        let members = self.by_place.values().cloned().collect();
+        Roster::new(members, self.announced.len(), self.as_of)
+    }
 }
 
 #[cfg(test)]

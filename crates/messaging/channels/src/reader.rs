@@ -29,6 +29,8 @@ pub(crate) struct Audience {
     pub(crate) client: Option<Arc<str>>,
     /// Observers bypass the policy, so they receive no database records.
     pub(crate) is_observer: bool,
+    /// True if `ROSTER_MAX` does not apply.
+    pub(crate) has_complete_rosters: bool,
 }
 
 impl Audience {
@@ -147,7 +149,8 @@ impl Watch {
                 (_, Next::Idle) => break ReadStatus::Idle,
                 (scope, Next::Roster(roster)) => {
                     let cursor = Self::position(self);
-                    for data in roster_frames(&self.hub, &self.topics[scope], &roster) {
+                    let topic = &self.topics[scope];
+                    for data in roster_frames(&self.hub, topic, &roster, &self.audience) {
                         batch.push(Item {
                             kind: Kind::Frame(PRESENCE),
                             cursor: cursor.clone(),
@@ -212,15 +215,26 @@ fn conflation_key(event: &Event) -> Option<ConflationKey> {
 /// The `presence` objects that replace what a subscriber knows of the members of `topic`.
 ///
 /// A wildcard's own `roster` is empty, and clears those of all its topics. The topics that have
-/// members follow. Their rosters may include changes that are delivered next, which does no harm.
-pub(crate) fn roster_frames(hub: &Hub, topic: &Topic, roster: &Roster) -> Vec<Bytes> {
+/// members follow. Their rosters, and complete ones, may include changes that are delivered next,
+/// which does no harm.
+pub(crate) fn roster_frames(
+    hub: &Hub,
+    topic: &Topic,
+    roster: &Roster,
+    audience: &Audience,
+) -> Vec<Bytes> {
+    let encode = |topic: &Topic, roster: &Roster| {
+        let needs_more = audience.has_complete_rosters && roster.members.len() < roster.total;
+        let complete = needs_more.then(|| hub.rooms().complete_roster(topic));
+        complete.flatten().as_ref().unwrap_or(roster).to_json()
+    };
     if !topic.is_wildcard() {
-        return vec![roster.to_json()];
+        return vec![encode(topic, roster)];
     }
     let occupied = hub.rooms().rosters(topic);
     let named = occupied
         .iter()
-        .map(|(topic, roster)| with_topic(&roster.to_json(), topic));
+        .map(|(topic, roster)| with_topic(&encode(topic, roster), topic));
     let reset = with_topic(&roster.to_json(), topic);
     [reset].into_iter().chain(named).collect()
 }

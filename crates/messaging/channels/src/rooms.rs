@@ -287,6 +287,11 @@ impl Rooms {
         Some(self.topics.get_mut(topic)?.presence.roster())
     }
 
+    /// Like [`roster`](Self::roster), without a limit on its length.
+    pub(crate) fn complete_roster(&self, topic: &Topic) -> Option<Roster> {
+        Some(self.topics.get(topic)?.presence.complete_roster())
+    }
+
     /// The announced rosters of the topics that `wildcard` covers, except the empty ones.
     pub(crate) fn rosters(&mut self, wildcard: &Topic) -> Vec<(Topic, Arc<Roster>)> {
         let rooms = self.topics.iter_mut();

@@ -227,6 +227,7 @@ impl Source for ChannelSource {
             audience: Audience {
                 client: client_id,
                 is_observer: options.observe,
+                has_complete_rosters: options.complete_rosters,
             },
             last: options.last.try_into().unwrap_or(usize::MAX),
             min_gap,
