@@ -40,7 +40,7 @@ pub(super) async fn check(args: &CheckArgs) -> anyhow::Result<()> {
     {
         output.line(&json!({ "problems": crate::engine::problems(error) }), &[])?;
     }
-    let current = loaded?;
+    let (current, webhook_count) = loaded?;
     let breaking = old.map(|old| compare::breaking_changes(&old, &current));
     if args.json {
         let mut record = serde_json::to_value(&current)?;
@@ -58,15 +58,20 @@ pub(super) async fn check(args: &CheckArgs) -> anyhow::Result<()> {
         let failure = Failure::no(format!("changes that would break running clients: {count}"));
         bail!(failure.fix("keep the old declarations until those clients are updated"));
     }
-    let counts = current
+    let mut counts = current
         .sections()
-        .map(|(name, items)| format!("{name}: {}", items.len()));
+        .map(|(name, items)| format!("{name}: {}", items.len()))
+        .to_vec();
+    if webhook_count > 0 {
+        counts.push(format!("webhooks: {webhook_count}"));
+    }
     say!("The configuration is valid ({}).", counts.join(", "));
     Ok(())
 }
 
 pub(super) async fn types(flags: &DatabaseFlags) -> anyhow::Result<()> {
-    let module = typescript::module(&load(flags, false).await?);
+    let (interface, _) = load(flags, false).await?;
+    let module = typescript::module(&interface);
     Ok(Output::new(false).bytes(module.as_bytes())?)
 }
 
@@ -85,15 +90,18 @@ pub(crate) fn typescript(
     Ok(typescript::module(&Interface::new(manifest, settings)?))
 }
 
-async fn load(flags: &DatabaseFlags, diagnose: bool) -> anyhow::Result<Interface> {
+/// Also counts the webhooks, if it is to `diagnose` them.
+async fn load(flags: &DatabaseFlags, diagnose: bool) -> anyhow::Result<(Interface, usize)> {
     let settings = flags.settings()?;
     anyhow::ensure!(
         settings.file.is_some() || settings.uses_database(),
         ConfigError::NoFile
     );
     let checked = Checked::open(&settings).await?;
+    let mut webhook_count = 0;
     if diagnose {
         settings.check_webhooks(checked.as_ref().map(|checked| &checked.schema))?;
+        webhook_count = settings.webhooks()?.len();
     }
     if diagnose && let Some(checked) = &checked {
         checked.diagnose().await?;
@@ -101,7 +109,8 @@ async fn load(flags: &DatabaseFlags, diagnose: bool) -> anyhow::Result<Interface
             say!("warning: {}", printable(&warning));
         }
     }
-    Interface::new(checked.map(|checked| checked.schema.manifest()), &settings)
+    let manifest = checked.map(|checked| checked.schema.manifest());
+    Ok((Interface::new(manifest, &settings)?, webhook_count))
 }
 
 fn read(path: &Path) -> Result<Interface, Failure> {
