@@ -2,6 +2,8 @@
 
 import json
 import re
+import ssl
+import subprocess
 import threading
 import tomllib
 
@@ -27,6 +29,8 @@ events = ["message"]
 """
 AS_ADA = 'claims = { sub = "ada" }\n'
 OTHER_SECRET = "whsec_" + "QUJD" * 8
+SIGN = """openssl req -x509 -newkey rsa:2048 -nodes -keyout key -out cert -subj /CN=receiver
+    -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=critical,CA:FALSE"""
 
 sqlite = only("sqlite")
 
@@ -256,6 +260,66 @@ def test_responses_decide_the_next_attempt_and_no_report_has_a_secret(app, recei
 
 
 @sqlite
+def test_large_results_fit_a_receivers_limit_also_after_a_crash_between_parts(app, receiver):
+    def respond(request):
+        if len(request.body) > 100 << 10:
+            return 413, {}
+        return (503 if len(receiver.accepted) == accepted_max else 204), {}
+
+    def assert_copied(ids):
+        wait_for(lambda: rows_after(receiver.items("notes")) == [f"{id:0>900}" for id in ids])
+        assert "partial" not in receiver.items("notes")[-1]
+
+    app.expected_warnings.append(FAILING)
+    accepted_max = 2
+    receiver.respond = respond
+    server = Server(app, receiver.table("notes", "query:notes?below=999") + AS_ADA)
+    receiver.until("notes", op="snapshot")
+    rows = ", ".join(f"({id}, 'ada', printf('%0900d', {id}))" for id in range(400))
+    app.sql(f"insert into notes values {rows}")
+    server.failure("503")
+    app.stop()
+    accepted_max = None
+    app.start()
+    receiver.until("notes", op="gap")
+    assert_copied(range(400))
+    app.sql("update notes set id = -id where id >= 250")
+    assert_copied([*range(399, 249, -1), *range(250)])
+
+
+@sqlite
+def test_a_roster_has_more_members_than_a_client_gets(app, receiver):
+    server = Server(app, receiver.table("joins", "channel:room"))
+    users = {f"{number:0>200}" for number in range(300)}
+    clients = [Client(app, sub=user) for user in users]
+    for client in clients:
+        client.subscribe("channel:room?id=1")
+
+    def users_in(name):
+        return {member["actor"] for item in receiver.items(name) for member in item["members"]}
+
+    wait_for(lambda: users_in("joins") == users)
+    server.reload(receiver.table("one", "channel:room?id=1") + receiver.table("all", "channel:room"))
+    wait_for(lambda: users_in("one") == users_in("all") == users)
+    assert [item["kind"] for item in receiver.items("one")] == ["sync", "join"]
+
+
+@sqlite
+def test_a_receivers_certificate_is_verified(app):
+    app.expected_warnings.append(FAILING)
+    subprocess.run(SIGN.split(), cwd=app.folder, check=True, capture_output=True)
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain(app.folder / "cert", app.folder / "key")
+    with Receiver(tls) as receiver:
+        server = Server(app, receiver.table("docs", "/"))
+        server.write("/a.md")
+        assert "certificate" in server.failure("connection")["last_error"]["message"]
+        app.env["SSL_CERT_FILE"] = str(app.folder / "cert")
+        server.restart()
+        receiver.until("docs", name="/a.md")
+
+
+@sqlite
 def test_a_rejected_large_request_is_reported_with_its_size(app, receiver):
     app.expected_warnings.append(FAILING)
     server = Server(app, receiver.table("notes", "query:notes?below=9") + AS_ADA)
@@ -321,4 +385,5 @@ def test_check_names_each_mistake(app, receiver):
         assert (status, message in output, "hunter2" in output) == (2, True, False), output
     assert app.run("token", "add", "--console")[0] == 0
     app.env["TIDINGS_WEBHOOKS_MY_HOOK_SECRET"] = SECRET + "\r\n"
-    assert app.run("check")[0] == 0
+    status, output = app.run("check")
+    assert (status, "webhooks: 1" in output) == (0, True), output

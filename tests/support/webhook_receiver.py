@@ -24,9 +24,11 @@ class Request(NamedTuple):
 class Receiver(ThreadingHTTPServer):
     """`respond` returns the status and headers for a request, or None to hang up."""
 
-    def __init__(self):
+    def __init__(self, tls=None):
         super().__init__(("127.0.0.1", 0), Handler)
-        self.url = f"http://127.0.0.1:{self.server_port}/hook"
+        if tls:
+            self.socket = tls.wrap_socket(self.socket, server_side=True)
+        self.url = f"{'https' if tls else 'http'}://127.0.0.1:{self.server_port}/hook"
         self.secret = SECRET
         self.respond = lambda request: (204, {})
         self.attempts = []

@@ -12,7 +12,7 @@ use crate::error::Error;
 
 const FORMAT: u32 = 1;
 
-/// Twice the largest batch of channel events, and a quarter of the default `max_payload` of NATS.
+/// A quarter of the default `max_payload` of NATS. Only a very large row exceeds it.
 const STORED_BODY_BYTES_MAX: usize = 256 << 10;
 
 /// The content of a request, which is the same in every attempt.
@@ -26,9 +26,7 @@ pub(crate) struct Message {
 }
 
 impl Message {
-    /// `lines` has one item on each line.
-    pub(crate) fn new(webhook: &str, lines: &str, now: Timestamp) -> Self {
-        let items = Vec::from_iter(lines.lines());
+    pub(crate) fn new(webhook: &str, items: &[String], now: Timestamp) -> Self {
         let body = format!(
             r#"{{"type":{},"timestamp":"{now:.3}","data":[{}]}}"#,
             json!(webhook),
@@ -140,7 +138,8 @@ mod tests {
     }
 
     fn with_items(lines: &str) -> Checkpoint {
-        let mut message = Message::new("rooms", lines, "2027-01-02T10:00:00Z".parse().unwrap());
+        let items = Vec::from_iter(lines.lines().map(str::to_owned));
+        let mut message = Message::new("rooms", &items, "2027-01-02T10:00:00Z".parse().unwrap());
         message.id = "msg_1".to_owned();
         Checkpoint::At("c04e1b9a77d2:9".parse().unwrap(), Some(message))
     }

@@ -2,7 +2,8 @@
 //!
 //! Each webhook has a task (`sender`), which repeats three steps:
 //!
-//! 1. `subscriber` reads a batch of items from the source, as an NDJSON watch does.
+//! 1. `subscriber` reads a batch of items from the source, as an NDJSON watch does. `unsent` and
+//!    `split` divide what is too large for one request.
 //! 2. `store` saves them as one message, with the cursor after them (`checkpoint`).
 //! 3. `endpoint` signs and posts the message, until the receiver accepts it.
 //!
@@ -26,9 +27,11 @@ mod error;
 mod metrics;
 mod sender;
 mod service;
+mod split;
 mod status;
 mod store;
 mod subscriber;
+mod unsent;
 
 pub use endpoint::{Endpoint, InvalidEndpoint};
 pub use service::{Webhook, Webhooks};

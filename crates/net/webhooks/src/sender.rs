@@ -117,7 +117,10 @@ impl Sender {
             let items = subscriber.read()?;
             let message = (!items.lines.is_empty())
                 .then(|| Message::new(&self.name, &items.lines, Timestamp::now()));
-            let next = Checkpoint::At(items.cursor, message.clone());
+            let next = match items.cursor {
+                Some(cursor) => Checkpoint::At(cursor, message.clone()),
+                None => Checkpoint::Lost,
+            };
             if next != saved && (message.is_some() || is_stopping || Instant::now() >= save_due) {
                 self.store.save(&next).await?;
                 saved = next;

@@ -1,6 +1,5 @@
 //! Reads a scope as the lines of its NDJSON watch, without heartbeats.
 
-use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,14 +11,12 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 use source::{
     Access, Batch, Client, Code, Fault, Kind, Principal, ReadStatus, Reader, Recheck, ShareKey,
-    Snapshot, Sources, SubscribeOptions, Subscription,
+    Sources, SubscribeOptions, Subscription,
 };
 use wire::{Cursor, GapReason};
 
 use crate::checkpoint::Checkpoint;
-
-/// The size of a source's batch, which also divides the rosters of a whole channel.
-const SNAPSHOTS_BYTES_MAX: usize = 64 << 10;
+use crate::unsent::Unsent;
 
 /// What a webhook receives.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,12 +33,13 @@ impl Selection {
     }
 }
 
-/// The result of one read.
+/// The content of one request.
 pub(crate) struct Items {
-    /// One item on each line. It can be empty.
-    pub(crate) lines: String,
-    /// The position after them.
-    pub(crate) cursor: Cursor,
+    /// The JSON of each item. It can be empty.
+    pub(crate) lines: Vec<String>,
+    /// The position after them, if a subscription can resume there.
+    pub(crate) cursor: Option<Cursor>,
+    /// True once for each gap.
     pub(crate) has_gap: bool,
     /// True if the next read need not wait.
     pub(crate) has_more: bool,
@@ -53,11 +51,8 @@ pub(crate) struct Subscriber {
     reader: Box<dyn Reader>,
     outlet: Arc<Outlet>,
     access: Access,
-    /// The position after the items that have been returned.
-    cursor: Cursor,
-    /// What precedes the reader's first item.
-    opening_gap: Option<GapReason>,
-    snapshots: VecDeque<Snapshot>,
+    unsent: Unsent,
+    has_new_gap: bool,
     /// Why the reader has ended, which is reported after its last items.
     end: Option<Code>,
 }
@@ -82,6 +77,7 @@ impl Subscriber {
         let mut client = Client::new(&format!("webhook-{name}"), principal);
         let options = SubscribeOptions {
             observe: true,
+            complete_rosters: true,
             ..SubscribeOptions::default()
         };
         let decision = sources.authorize(&[&selection.scope], options, &mut client, &access)?;
@@ -91,17 +87,25 @@ impl Subscriber {
         // A channel without history ignores a cursor, and reports no gap of its own.
         let has_skipped = *checkpoint != Checkpoint::New && !start.is_resumed;
         let restart = has_skipped.then_some(GapReason::Restart);
-        Ok(Self {
+        let mut subscriber = Self {
             key: subscription.share_key(),
             subscription,
             reader,
             outlet,
             access,
-            cursor: start.cursor,
-            opening_gap: start.gap.or(restart),
-            snapshots: start.snapshots.into(),
+            unsent: Unsent::at(start.cursor.clone()),
+            has_new_gap: false,
             end: None,
-        })
+        };
+        let mut lines = Vec::new();
+        if let Some(reason) = start.gap.or(restart) {
+            subscriber.add_gap(reason, &start.cursor, &mut lines);
+        }
+        for snapshot in &start.snapshots {
+            Records::Ndjson.snapshot(&subscriber.key.scopes[0], snapshot, &mut lines);
+        }
+        subscriber.unsent.push(&lines, start.cursor);
+        Ok(subscriber)
     }
 
     /// The least time between two deliveries, as an `events:` scope sets it with `latency`.
@@ -114,61 +118,50 @@ impl Subscriber {
         poll_fn(|context| self.outlet.poll_ready(context)).await;
     }
 
-    /// Returns what is available, up to one batch. An error ends the subscription.
+    /// Returns what is available, up to one request. An error ends the subscription.
     pub(crate) fn read(&mut self) -> Result<Items, Fault> {
-        if let Some(code) = self.end {
+        if let Some(code) = self.end.filter(|_| self.unsent.is_empty()) {
             return Err(code.into());
         }
         if let Recheck::End(code) = self.subscription.reauthorize(&self.access) {
             return Err(code.into());
         }
-        if self.opening_gap.is_some() || !self.snapshots.is_empty() {
-            return Ok(self.read_opening());
-        }
+        let status = match self.unsent.is_empty() {
+            true => self.read_source(),
+            false => ReadStatus::More,
+        };
+        let (lines, cursor) = self.unsent.take();
+        Ok(Items {
+            lines,
+            cursor,
+            has_gap: std::mem::take(&mut self.has_new_gap),
+            has_more: status != ReadStatus::Idle || !self.unsent.is_empty(),
+        })
+    }
+
+    fn read_source(&mut self) -> ReadStatus {
         let mut batch = Batch::default();
         let status = self.reader.read(&self.access, &mut batch);
-        self.cursor = self.reader.position();
+        let position = self.reader.position();
         let mut lines = Vec::new();
         // A query's heartbeat is alone in its batch.
         if batch.iter().any(|item| item.kind != Kind::Frame("beat")) {
-            Records::Ndjson.batch(&self.key.scopes, &batch, &self.cursor, &mut lines);
+            Records::Ndjson.batch(&self.key.scopes, &batch, &position, &mut lines);
         }
         match &status {
             ReadStatus::Idle | ReadStatus::More => {}
-            ReadStatus::Gap(reason, cursor) => self.encode_gap(*reason, cursor, &mut lines),
+            ReadStatus::Gap(reason, cursor) => self.add_gap(*reason, cursor, &mut lines),
             ReadStatus::Denied(code) => self.end = Some(*code),
             ReadStatus::Closed | ReadStatus::Ended(_) | ReadStatus::Finished => {
                 self.end = Some(Code::Draining);
             }
         }
-        Ok(Items {
-            lines: String::from_utf8(lines).expect("JSON is UTF-8"),
-            cursor: self.cursor.clone(),
-            has_gap: matches!(status, ReadStatus::Gap(..)),
-            has_more: status != ReadStatus::Idle,
-        })
+        self.unsent.push(&lines, position);
+        status
     }
 
-    fn read_opening(&mut self) -> Items {
-        let mut lines = Vec::new();
-        let gap = self.opening_gap.take();
-        if let Some(reason) = gap {
-            self.encode_gap(reason, &self.cursor, &mut lines);
-        }
-        while lines.len() < SNAPSHOTS_BYTES_MAX
-            && let Some(snapshot) = self.snapshots.pop_front()
-        {
-            Records::Ndjson.snapshot(&self.key.scopes[0], &snapshot, &mut lines);
-        }
-        Items {
-            lines: String::from_utf8(lines).expect("JSON is UTF-8"),
-            cursor: self.cursor.clone(),
-            has_gap: gap.is_some(),
-            has_more: true,
-        }
-    }
-
-    fn encode_gap(&self, reason: GapReason, cursor: &Cursor, lines: &mut Vec<u8>) {
+    fn add_gap(&mut self, reason: GapReason, cursor: &Cursor, lines: &mut Vec<u8>) {
+        self.has_new_gap = true;
         let gap = Gap {
             reason,
             cursor,
