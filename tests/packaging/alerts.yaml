@@ -197,3 +197,11 @@ tests:
         exp_samples: [{labels: '{}', value: 1}]
       - {eval_time: 120m, expr: *repaired, exp_samples: []}
       - {eval_time: 150m, expr: *repaired, exp_samples: [{labels: '{}', value: 1}]}
+  # A webhook's receiver is down for ten minutes.
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="tidings"}', values: 1x15}
+      - {series: 'tidings_webhook_lag_seconds{job="tidings", webhook="rooms"}', values: 0+60x10 0x4}
+    promql_expr_test:
+      - {eval_time: 10m, expr: *firing, exp_samples: [{labels: '{alertname="TidingsWebhookLagging"}', value: 1}]}
+      - {eval_time: 15m, expr: *firing, exp_samples: []}

@@ -16,6 +16,7 @@ import yaml
 from postgres import Postgres
 from server_log import assert_quiet
 from waiting import PATIENCE_S, wait_for, wait_or_kill
+from webhook_receiver import Receiver
 
 DEPLOY = Path(__file__).parents[2] / "deploy"
 CHART = DEPLOY / "helm/tidings"
@@ -193,12 +194,14 @@ def test_the_release_workflow_passes_actionlint():
 
 @pytest.fixture(scope="module")
 def series(tmp_path_factory):
-    """The metrics of a server that has one query."""
+    """The metrics of a server that has one query and one webhook."""
     tmp_path = tmp_path_factory.mktemp("metrics")
     tidings, log = os.environ["TIDINGS_BIN"], tmp_path / "log"
     schema = "create table t (id integer primary key)"
     run(tidings, "sql", "--create", "--database", "app.db", schema, cwd=tmp_path)
-    (tmp_path / "tidings.toml").write_text('[queries.q]\nsql = "select id from t"\npolicy = "true"')
+    query = '[queries.q]\nsql = "select id from t"\npolicy = "true"\n'
+    receiver = Receiver()
+    (tmp_path / "tidings.toml").write_text(query + receiver.table("documents", "/"))
     flags = [f"--{name}=127.0.0.1:0" for name in ["admin", "http", "mark"]]
     with log.open("w") as output:
         command = [tidings, "serve", "--database", "app.db", *flags]
@@ -208,7 +211,8 @@ def series(tmp_path_factory):
         api = re.search(r"API +(http://[\d.:]+)", log.read_text())[1]
         # Some series appear with their first request or gap.
         run(tidings, "watch", "/", "--since=000000000000:1", "--until-caught-up", "--url", api)
-        return httpx.get(f"{admin}/metrics", timeout=PATIENCE_S).text
+        with receiver:
+            return httpx.get(f"{admin}/metrics", timeout=PATIENCE_S).text
     finally:
         server.kill()
         wait_or_kill(server)

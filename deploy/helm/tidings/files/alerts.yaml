@@ -291,6 +291,13 @@ groups:
           summary: Live pages can be out of date, because recorded statements are not followed.
           description: /console/pages and the log name the statements and the fix.
 
+      - alert: TidingsWebhookLagging
+        expr: max by (job, webhook) (tidings_webhook_lag_seconds{job="tidings"}) > 300
+        labels: {severity: warning}
+        annotations:
+          summary: "The webhook {{ $labels.webhook }} has been behind for five minutes."
+          description: The console and `tidings doctor` show its last error.
+
       - alert: TidingsCertificateExpiring
         expr: tidings_certificate_not_after_seconds{job="tidings"} - time() < 14 * 86400
         for: 1h
