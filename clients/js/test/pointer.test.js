@@ -88,7 +88,6 @@ describe("the pointer guard", {
       for (let action = 0; action < ACTIONS; action++) {
         await clock.fastForward(1000);
         await mouse.click(600, 600);
-        await clock.fastForward(5000);
         const index = random(ids.length);
         const aimed = ids[index];
         const point = await centreOf(index);
@@ -111,6 +110,8 @@ describe("the pointer guard", {
           tap: [() => update(400), () => page.touchscreen.tap(...point)],
         };
         const [gesture, steps] = Object.entries(gestures)[random(BROWSER === "chromium" ? 6 : 5)];
+        // The reader can aim at once after an earlier click.
+        await clock.fastForward(gesture === "tap" || action % 2 ? 5000 : 100);
         for (const step of steps) await step();
         const outcomes = await takeOutcomes();
         const what = `action ${action}: ${gesture} on ${aimed} with renderer ${renderer}`;

@@ -46,6 +46,8 @@ const refreshes = new Set<(() => void)[]>();
 let pointer: PointerEvent | undefined;
 let movedAt = -Infinity;
 let activatedAt = -Infinity;
+/** True if the pointer or the focus has gone to another element since then. */
+let hasNewAim = false;
 let isPressing = false;
 /** True for the remaining events of an ignored press. */
 let isIgnoring = false;
@@ -66,11 +68,13 @@ export function watchPointer(listener: () => void): void {
   });
   onEvents(["popstate"], () => {
     activatedAt = performance.now();
+    hasNewAim = false;
     guards.clear();
   });
-  onEvents(["focusin"], ({ target }) =>
-    removeGuards(({ kind, targets }) => kind === "focus" && targets[0]?.element !== target),
-  );
+  onEvents(["focusin"], ({ target }) => {
+    hasNewAim = true;
+    removeGuards(({ kind, targets }) => kind === "focus" && targets[0]?.element !== target);
+  });
   const onResponse = () => {
     [...refreshes].at(-1)?.push(guardUpdate());
   };
@@ -89,7 +93,7 @@ export function isAiming(): boolean {
 export function guardUpdate(): () => void {
   if (!onIgnored) return () => {};
   const describe = createDescriber();
-  const isOwn = performance.now() - activatedAt < OWN_UPDATE_MS;
+  const isOwn = !hasNewAim && performance.now() - activatedAt < OWN_UPDATE_MS;
   const add = (kind: Guard["kind"], elements: (Element | undefined)[]) => {
     const guard = { kind, isOwn, targets: elements.filter(isElement).map(describe) };
     if (guard.targets.length) guards.add(guard);
@@ -137,6 +141,7 @@ function lasts(guard: Guard): boolean {
 function noteMove(event: PointerEvent): void {
   // Browsers also report a move when the page has moved under the pointer.
   if (event.x === pointer?.x && event.y === pointer.y) return;
+  hasNewAim ||= event.target !== pointer?.target;
   pointer = event;
   // A native menu swallows the end of its press.
   isPressing &&= event.buttons > 0;
@@ -171,6 +176,7 @@ function filter(event: Event): void {
   if (!isIgnoring) {
     if (type !== "click") return;
     activatedAt = performance.now();
+    hasNewAim = false;
     movedAt = -Infinity;
     return;
   }
