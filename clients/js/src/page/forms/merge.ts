@@ -24,6 +24,12 @@ import { currentTrace } from "../trace.js";
 import { describeValue, fieldsOf, labelOf, valuesOf } from "./fields.js";
 import { enter, enteredIn } from "./stored.js";
 
+/**
+ * These are often new in every response, so alone they are no conflict. They keep their old value
+ * until a merge, since one can also be the version that the application checks.
+ */
+const TOKENS = "[type=hidden]:is([name$=token i], [name$=nonce i])";
+
 export class FormMerge {
   /** The fields that the server has changed, apart from hidden ones of no interest to the reader. */
   readonly fields: Conflict["fields"] = [];
@@ -55,7 +61,8 @@ export class FormMerge {
   }
 
   get hasConflict(): boolean {
-    return this.#changed.size > 0;
+    const isToken = (controls: Element[]) => controls[0]?.matches(TOKENS);
+    return ![...this.#changed.values()].every(isToken);
   }
 
   /** The whole of the new response. */
