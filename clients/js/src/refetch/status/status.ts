@@ -67,8 +67,7 @@ function publish(): void {
   if (state === "leaving") return;
   const hazards = [...status.reports.values()].flatMap((report) => report.hazard ?? []);
   const hazard = mostUrgent(hazards);
-  const conflict = hazard?.conflict;
-  const conflictKey = conflict && JSON.stringify([conflict.fields, !conflict.merge]);
+  const conflictKey = hazard?.conflict?.key;
   const hasOtherConflict = conflictKey !== status.conflictKey;
   status.conflictKey = conflictKey;
   if (hazard && hazard.message !== status.message) {
