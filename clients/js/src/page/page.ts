@@ -11,7 +11,7 @@ import { isPageUsed, pauseMs } from "../refetch/reader/use.js";
 import { Refetcher } from "../refetch/refetcher.js";
 import type { Reason } from "../refetch/scheduler.js";
 import { mayShowRefusal } from "../refetch/status/reload.js";
-import { Reloader } from "../refetch/status/reloader.js";
+import { LEAVING_MS, Reloader } from "../refetch/status/reloader.js";
 import { report } from "../refetch/status/status.js";
 import { onWrite } from "../refetch/write-guard.js";
 import { DataSources } from "./data/sources.js";
@@ -184,8 +184,10 @@ export class LivePage implements Host {
 
   #createRefetcher(): Refetcher {
     const refetcher: Refetcher = new Refetcher(this.#serverUrl, {
-      isBusy: () => {
-        if (this.#isBlocked || this.#reloader.isLeaving || isTurboVisiting()) return true;
+      isBusy: (waitedMs) => {
+        // Each download looks like a navigation, and a series of them must not stop the updates.
+        const isLeaving = this.#reloader.isLeaving && waitedMs < LEAVING_MS;
+        if (this.#isBlocked || isLeaving || isTurboVisiting()) return true;
         // Neither `connectPage` nor, in some browsers, `pushState` causes an event.
         this.#advance();
         return refetcher !== this.#refetcher || this.#opening !== undefined;
@@ -235,7 +237,10 @@ export class LivePage implements Host {
     if (this.#opening || isTurboVisiting()) return;
     const hazards = [...this.#views(), this.#data].flatMap((part) => part.hazards);
     hazards.push(...filledFormHazards(() => this.step()));
-    this.#reloader.consider(this.#oldToken ? [this.#oldToken, ...hazards] : hazards);
+    if (this.#oldToken) hazards.unshift(this.#oldToken);
+    const isManual =
+      hazards.some(({ cause }) => cause === "notify") || hazards.every((own) => own.isManual);
+    this.#reloader.consider(hazards, isManual);
     report(this, this.#refusal && "stale", this.#refusal);
   }
 

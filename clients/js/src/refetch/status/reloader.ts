@@ -10,7 +10,7 @@ import { AGE_MAX_MS, afterReload, nextReloadAt } from "./reload-pace.js";
 import { isOfferingText, mostUrgent, report } from "./status.js";
 
 /** How long a navigation is waited for. No event tells that it was cancelled, or a download. */
-const LEAVING_MS = 10_000;
+export const LEAVING_MS = 10_000;
 /** A reload follows a successful refetch within this time, so that it does not end in an error. */
 const FRESH_MS = 2000;
 /** How often a stale page checks whether it is still in use. */
@@ -50,16 +50,14 @@ export class Reloader {
     this.#hasTried = false;
   }
 
-  /** Reloads the page for its hazards now, or arranges to be asked again. */
-  consider(hazards: Hazard[]): void {
+  /** Reloads the page for its hazards now, or arranges to be asked again, unless `isManual`. */
+  consider(hazards: Hazard[], isManual = false): void {
     if (this.isLeaving) return;
     clearTimeout(this.#timer);
     let first = mostUrgent(hazards);
     if (first && !first.conflict && isReloadCached())
       first = hazard("cache", document.body, "was reloaded from a cache");
     this.#neededAt = first && (this.#neededAt ?? Date.now());
-    const isManual =
-      hazards.some(({ cause }) => cause === "notify") || hazards.every((own) => own.isManual);
     if (!first || isManual) {
       report(this, first && "stale", first);
       return;
