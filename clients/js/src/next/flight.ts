@@ -39,6 +39,11 @@ export function documentRows(): string {
   return [...document.scripts].map((script) => parseJson(chunkOf(script) ?? "")).join("");
 }
 
+/** Replaces references such as `"$L1a"`, whose numbers differ between a document and a refresh. */
+export function withoutReferences(rows: string): string {
+  return rows.replace(/"\$[@FLQWh]?[\da-f]+(:[^"\\]*)?"(?=[,\]}])/g, "{}");
+}
+
 export function hasDocumentFault(): boolean {
   return splitFaults(new TextEncoder().encode(documentRows())).faults.length > 0;
 }

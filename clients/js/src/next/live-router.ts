@@ -16,7 +16,7 @@ import { watchInput } from "../refetch/reader/input.js";
 import { Refetcher } from "../refetch/refetcher.js";
 import { checkCopies, watchCopies } from "../refetch/status/copies.js";
 import { warnNotLive } from "../refetch/warnings.js";
-import { documentRows, hasDocumentFault } from "./flight.js";
+import { documentRows, hasDocumentFault, withoutReferences } from "./flight.js";
 import { Refresh } from "./refresh.js";
 import { type Load, type Observer, observeRouter } from "./requests.js";
 
@@ -152,7 +152,7 @@ export class LiveRouter implements Observer {
       loads.flatMap(({ id, rows }) => (id && rows ? rows().replaceAll(id, "") : [])).join("");
     const before = rowsOf(earlier.filter(({ path }) => path === this.#path));
     const after = rowsOf(this.#loads);
-    if (!isFailed) checkCopies(refetcher, before, after);
+    if (!isFailed) checkCopies(refetcher, withoutReferences(before), withoutReferences(after));
     this.#prefetchesResumeAt = performance.now() + PREFETCH_PAUSE_MS;
     this.#follow(!after || before !== after);
     // What has failed is not on the screen, or is new and shows its Suspense fallback.

@@ -1,6 +1,6 @@
 /** Finds the members in which responses differ. It has no I/O. */
 
-import { parseJson } from "../refetch/texts.js";
+import { leavesOf, parseJson } from "../refetch/texts.js";
 
 /**
  * True if `after` differs from `before` in a member that `again`, a repetition of `after`, has
@@ -15,13 +15,7 @@ export function hasLastingChange(before: string, after: string, again = after): 
   );
 }
 
-/** The values without members of their own, by their path. Other text than JSON is one value. */
+/** Other text than JSON is one value. */
 function membersOf(body: string): Map<string, unknown> {
-  const members = new Map<string, unknown>();
-  const visit = (value: unknown, path: string) => {
-    if (!value || typeof value !== "object") members.set(path, value);
-    else for (const [name, member] of Object.entries(value)) visit(member, `${path}.${name}`);
-  };
-  visit(parseJson(body) ?? body, "");
-  return members;
+  return new Map(leavesOf(parseJson(body) ?? body));
 }

@@ -15,8 +15,8 @@ import { Follower } from "./follower.js";
 import { UNAVAILABLE } from "./headers.js";
 import { guardRefresh, isAiming, watchPointer } from "./pointer/guard.js";
 import { FOLLOW_UP_MS, QUIET_MAX_MS, RENDER_MS, sleep, TICK_MS } from "./quiet.js";
-import type { Draft } from "./reader/draft.js";
-import { findDraftOrDialog, isActing, watchForLoss } from "./reader/input.js";
+import { contentOf, type Draft } from "./reader/draft.js";
+import { endListeners, findDraftOrDialog, isActing, watchForLoss } from "./reader/input.js";
 import { forgetIdleActions } from "./reader/use.js";
 import { type Outcome, type Reason, Scheduler } from "./scheduler.js";
 import { type Mode, sharedSocket } from "./socket.js";
@@ -26,7 +26,7 @@ import { offerTexts, report, watchConnection } from "./status/status.js";
 import { commonMode, type Report, type Subscription } from "./subscription.js";
 import { takeTurn } from "./turns.js";
 import { type Reply, retryAfterMs, verdictOf } from "./verdict.js";
-import { onWrite } from "./write-guard.js";
+import { onWrite, WRITE_WAIT_MS } from "./write-guard.js";
 
 /** A refetch that has not ended after this time has failed. */
 export const REFETCH_TIMEOUT_MS = 60_000;
@@ -38,6 +38,10 @@ const UNRECORDED_MAX = 5;
 let wroteAt = -Infinity;
 onWrite((isOtherTab) => {
   if (!isOtherTab) wroteAt = performance.now();
+});
+// The write guard ignores a request without cookies, which can save a form too.
+endListeners.add(() => {
+  wroteAt = performance.now();
 });
 
 export interface FrontEnd {
@@ -58,6 +62,10 @@ export interface FrontEnd {
 }
 
 export class Refetcher {
+  /** That of the last refetch. */
+  reason: Reason = "unsure";
+  /** The page before a framework's last refresh, unless this tab's own write can have caused it. */
+  content: string | undefined;
   readonly #url: string;
   readonly #frontEnd: FrontEnd;
   readonly #scheduler = new Scheduler(Math.random);
@@ -75,6 +83,7 @@ export class Refetcher {
   /** Why a change is withheld, until it is shown. */
   #hazard: Hazard | undefined;
   #busySince: number | undefined;
+  #signalledAt = 0;
   #timer = 0;
 
   /** `url` is that of Tidings. */
@@ -147,6 +156,7 @@ export class Refetcher {
 
   /** Asks for a refetch, as the server does. */
   signal(reason: Reason): void {
+    this.#signalledAt = performance.now();
     this.#scheduler.signal(reason, performance.now());
     this.step();
   }
@@ -342,6 +352,10 @@ export class Refetcher {
       if (endGuard) setTimeout(endGuard, FOLLOW_UP_MS);
       if (takeLostTexts) setTimeout(() => offerTexts(takeLostTexts()), RENDER_MS);
     };
-    return this.#scheduler.start();
+    const isOthersChange = this.#signalledAt - wroteAt > WRITE_WAIT_MS;
+    const isCompared = isOthersChange && this.#frontEnd.waitsForDrafts?.();
+    this.content = isCompared ? contentOf(document.body) : undefined;
+    this.reason = this.#scheduler.start();
+    return this.reason;
   }
 }

@@ -26,20 +26,21 @@ export function normalize(text: string): string {
 export function textsOf(body = ""): Texts {
   const texts: Texts = new Map();
   let count = 0;
-  const visit = (value: unknown, path: string) => {
-    if (typeof value === "string") {
-      const parts = value.split(/<[^>]*>/).map(normalize);
-      for (const part of parts.filter((text) => text.length >= TEXT_CHARS_MIN)) {
-        if (count++ < TEXTS_MAX) texts.set(path, (texts.get(path) ?? new Set()).add(part));
-      }
-    } else if (value && typeof value === "object") {
-      for (const [name, member] of Object.entries(value)) {
-        visit(member, Array.isArray(value) ? path : `${path}.${name}`);
-      }
+  for (const [member, value] of leavesOf(decode(body) ?? body)) {
+    if (typeof value !== "string") continue;
+    const path = member.replace(/\.\d+/g, "");
+    const parts = value.split(/<[^>]*>/).map(normalize);
+    for (const part of parts.filter((text) => text.length >= TEXT_CHARS_MIN)) {
+      if (count++ < TEXTS_MAX) texts.set(path, (texts.get(path) ?? new Set()).add(part));
     }
-  };
-  visit(decode(body) ?? body, "");
+  }
   return texts;
+}
+
+/** The values without members of their own, each with a path such as `.tasks.0.title`. */
+export function leavesOf(value: unknown, path = ""): [path: string, value: unknown][] {
+  if (!isObject(value)) return [[path, value]];
+  return Object.entries(value).flatMap(([name, member]) => leavesOf(member, `${path}.${name}`));
 }
 
 /** The names and values in `data`, as text. */
@@ -50,10 +51,26 @@ export function valuesOf(data: unknown): Set<string> {
 
 /** The members of `data` that are empty, true or false, as `NAME=VALUE`. */
 export function flagsOf(data: unknown): string[] {
-  const members = partsOf(data).filter((part) => Array.isArray(part));
-  return members
+  return partsOf(data)
+    .filter(Array.isArray)
     .filter(([name, value]) => typeof name === "string" && [null, "", true, false].includes(value))
     .map(([name, value]) => `${name}=${value ?? ""}`);
+}
+
+/** The members of each object or array in `before` that differs from all those in `after`. */
+export function membersOfChanged(before: unknown, after: unknown): unknown[] {
+  const encode = (part: unknown) =>
+    JSON.stringify(part, (_name, value) => (typeof value === "bigint" ? `${value}` : value));
+  try {
+    const current = new Set(partsOf(after).map(encode));
+    return partsOf(before)
+      .filter(isObject)
+      .filter((part) => !current.has(encode(part)))
+      .flatMap(Object.values);
+  } catch {
+    // Data that refers to itself cannot be compared.
+    return [];
+  }
 }
 
 /** True if a response has an `error` or `errors` that is not empty, or a failure as its `status`. */
@@ -72,11 +89,15 @@ function partsOf(data: unknown): unknown[] {
       parts.add(/^[^\s"=]+=\S*$/.test(part) ? new URLSearchParams(part) : decode(part));
     } else if (part instanceof FormData || part instanceof URLSearchParams || Array.isArray(part)) {
       for (const member of part) parts.add(member);
-    } else if (part && typeof part === "object" && !ArrayBuffer.isView(part)) {
+    } else if (isObject(part) && !ArrayBuffer.isView(part)) {
       parts.add(Object.entries(part));
     }
   }
   return [...parts];
+}
+
+function isObject(value: unknown): value is object {
+  return typeof value === "object" && value !== null;
 }
 
 /** Routers stream a JSON value on each line, some with a prefix such as `P5:`. */

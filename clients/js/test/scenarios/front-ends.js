@@ -4,6 +4,7 @@
  * - `dataPath`, the path that its refresh requests;
  * - `morphs`, if it can update the page around a form, rather than only as a whole;
  * - `onlyReloads`, if it has no refresh, so that each change reloads the page;
+ * - `hasNoData`, if its refresh returns only markup;
  * - `hasVaryingResponses`, if the same data can give another response each time.
  */
 
@@ -56,6 +57,7 @@ const fragments = {
 const livewireScript = bundled("../src/livewire/main.ts");
 const livewire = {
   dataPath: "/update",
+  hasNoData: true,
   hasVaryingResponses: true,
   routes: {
     "/main.js": page("livewire.js"),

@@ -156,6 +156,37 @@ scenario(
   { settings: { copiesOnce: true } },
 );
 
+const WITH_COPIED_PRICE = {
+  settings: { copiesOnce: true, credentials: "omit" },
+  appliesTo: ({ morphs, onlyReloads, hasNoData }) => !morphs && !onlyReloads && !hasNoData,
+};
+
+scenario(
+  "a form that copied a value in another format becomes current",
+  async ({ app, tab }) => {
+    const comments = ["First comment", "Second comment"];
+    app.change({});
+    await tab.keeps(LIVE);
+    app.change({ comments });
+    await tab.keeps({ ...LIVE, comments, price: "$1" });
+    app.change({ count: 2 });
+    await tab.shows({ ...LIVE, price: "$2" });
+  },
+  WITH_COPIED_PRICE,
+);
+
+scenario(
+  "a form's own save does not make it outdated, but a later change does",
+  async ({ app, tab }) => {
+    await tab.type("Notes", DRAFT);
+    await tab.send("Save");
+    await tab.keeps({ ...LIVE, notes: DRAFT });
+    app.change({ count: 2 });
+    await tab.keeps({ ...STALE, price: "$1" });
+  },
+  WITH_COPIED_PRICE,
+);
+
 const ENDINGS = {
   saved: (tab) => tab.send("Save"),
   reset: (tab) => tab.press("Cancel"),

@@ -8,7 +8,8 @@ export async function readRecord() {
 
 export function post(path, values) {
   const headers = { "Content-Type": "application/json" };
-  return fetch(path, { method: "POST", headers, body: JSON.stringify(values) });
+  const { credentials } = globalThis.settings ?? {};
+  return fetch(path, { method: "POST", credentials, headers, body: JSON.stringify(values) });
 }
 
 export const save = (values) => post("/save", values);

@@ -48,6 +48,9 @@ function Forms({ record, copiesOnce }) {
       <form id="edit" onSubmit={submit} onReset={() => setValues(record)}>
         <input aria-label="Title" {...bind("title")} />
         <textarea aria-label="Notes" {...bind("notes")} />
+        {copiesOnce && (
+          <input aria-label="Price" name="price" value={`$${values.count}`} readOnly />
+        )}
         <button type="submit">Save</button>
         <button type="reset">Cancel</button>
       </form>
