@@ -114,7 +114,9 @@ def open_page(site, case, headers=None, **query):
 
 
 @pytest.mark.parametrize("headers", [{}, REFETCH], ids=["view", "refetch"])
-@pytest.mark.parametrize("case", ["exit", "shutdown function", "destructor", "buffers"])
+@pytest.mark.parametrize(
+    "case", ["exit", "shutdown function", "destructor", "buffers", "compression"]
+)
 def test_a_page_is_recorded_however_it_ends(site, case, headers):
     response, body = open_page(site, case, headers)
     assert f'content="{response.headers[HEADER]}"' in response.text

@@ -50,7 +50,8 @@ final class Shutdown
     /** @param Closure(): bool $end `ob_end_flush` or `ob_end_clean` */
     public static function endBuffers(Closure $end): void
     {
-        foreach (array_reverse(ob_get_status(true)) as $buffer) {
+        // Flushing a buffer can start the compression in the next, which is then not removable.
+        while ($buffer = ob_get_status()) {
             if (!($buffer['flags'] & PHP_OUTPUT_HANDLER_REMOVABLE) || !$end()) {
                 return;
             }
