@@ -371,6 +371,19 @@ def test_a_recorded_write_has_no_literals_whatever_its_database(site):
     assert "hunter2" not in json.dumps(body)
 
 
+def log_after_recording(site: Site, *arguments: object) -> str:
+    """Passes the arguments to `record` in a refetch, and returns the application's log."""
+    query = {"case": "record", "calls": json.dumps([arguments])}
+    site.http.get("/shop/sql.php", params=query, headers=REFETCH).raise_for_status()
+    return (site.folder / "application.log").read_text()
+
+
+def test_an_update_that_a_refetch_records_without_its_count_is_logged(site: Site) -> None:
+    update = "update visits set secret = ?"
+    assert "without a row count" not in log_after_recording(site, update, [1], 0)
+    assert "without a row count" in log_after_recording(site, update, [1])
+
+
 def test_an_own_layer_is_changed_only_by_a_setting_that_can_hide_a_write(site: Site) -> None:
     for assignments, is_changed in {
         "/* open */ group_concat_max_len = 262144, `sql_mode` = ''": False,

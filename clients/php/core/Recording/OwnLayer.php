@@ -21,6 +21,10 @@ final class OwnLayer
     /** An item of `connections`. Without members, it equals that of Tidings. */
     public array $connection = [];
 
+    public function __construct(private readonly Store $store)
+    {
+    }
+
     /** @param int|null $rows The count of a single write. */
     public function add(
         Recording $recording,
@@ -44,6 +48,13 @@ final class OwnLayer
             } elseif (!$sql->isControl()) {
                 $recording->hasWritten = true;
                 $count = count($parts) === 1 ? $sql->changedRows($rows) : null;
+                if ($recording->isRefetch && $rows === null && $sql->verb === 'update') {
+                    $this->store->warnOnce(
+                        'a refetch ran an UPDATE without a row count, so its page can keep '
+                        . 'refetching itself; pass the affected rows of a committed write as the '
+                        . 'third argument of record(), or skip the write if isRefetch() is true',
+                    );
+                }
                 if ($hasKnownStrings || !self::isAmbiguous($part)) {
                     $recording->statements->addWrite($sql, $count, $this->connection, null);
                 } elseif ($index === array_key_last($parts)) {

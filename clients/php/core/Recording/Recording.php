@@ -33,7 +33,7 @@ abstract class Recording
         public readonly bool $isRefetch,
     ) {
         $this->statements = new Statements();
-        $this->ownLayer = new OwnLayer();
+        $this->ownLayer = new OwnLayer($store);
     }
 
     /** True if statements are wanted. The recording has started by the time that it returns. */

@@ -73,7 +73,7 @@ $cases = [
         $db = new mysqli($url['host'], $url['user'], '', substr($url['path'], 1), $url['port']);
         $run = static function (string $sql, array $params = []) use ($db): mysqli_result|bool {
             $result = $db->execute_query($sql, $params);
-            Live::record($sql, $params, $result === true ? $db->affected_rows : null);
+            Live::record($sql, $params, $db->affected_rows);
             return $result;
         };
         $run('set @title = (select title from drafts)');
