@@ -145,6 +145,17 @@ scenario("a write in flight postpones the refetch", async ({ app, tab, frontEnd 
   await tab.shows({ ...LIVE, ...NEW });
 });
 
+scenario(
+  "a change appears during a series of downloads",
+  async ({ app, tab, page }) => {
+    await page.evaluate(() => setInterval(() => dispatchEvent(new Event("beforeunload")), 1000));
+    await tab.elapse(2000);
+    app.change();
+    await tab.shows(NEW);
+  },
+  { appliesTo: ({ morphs }) => morphs },
+);
+
 // Forms
 
 scenario(
