@@ -384,6 +384,11 @@ def test_an_update_that_a_refetch_records_without_its_count_is_logged(site: Site
     assert "without a row count" in log_after_recording(site, update, [1])
 
 
+def test_a_character_set_that_costs_precision_is_logged(site: Site) -> None:
+    assert "after `SET NAMES" not in log_after_recording(site, "SET NAMES utf8mb4")
+    assert "after `SET NAMES UTF8`" in log_after_recording(site, "SET NAMES UTF8")
+
+
 def test_an_own_layer_is_changed_only_by_a_setting_that_can_hide_a_write(site: Site) -> None:
     for assignments, is_changed in {
         "/* open */ group_concat_max_len = 262144, `sql_mode` = ''": False,

@@ -42,6 +42,7 @@ final class OwnLayer
             $sql = $isNumbered ? Sql::numbered($part, count($params)) : Sql::fromPdo($part, $lexer);
             if (Session::isChangedBy(self::withoutAssumedSettings($sql))) {
                 $this->connection['changed'] = true;
+                $this->warnOfCharacterSet($sql);
             }
             if ($sql->isRead()) {
                 $this->addRead($recording, $sql, $params, $dialect === null && !$isNumbered);
@@ -65,6 +66,18 @@ final class OwnLayer
                     return;
                 }
             }
+        }
+    }
+
+    /** Even `utf8` differs from utf8mb4, in its characters and in its default collation. */
+    private function warnOfCharacterSet(Sql $sql): void
+    {
+        $pattern = '~^\s*(set\s+(?:names|charset|character\s+set)\s[\w\s\'"`]+);?\s*$~i';
+        if ($sql->isMysql() && preg_match($pattern, $sql->text, $match)) {
+            $this->store->warnOnce(
+                "after `$match[1]`, results cannot be compared, so pages refetch more often than "
+                . 'needed; on MySQL or MariaDB, use `SET NAMES utf8mb4`, without COLLATE',
+            );
         }
     }
 

@@ -155,7 +155,15 @@ impl Planner<'_> {
         }
         if session.is_changed {
             let cause = "the application has changed a setting of its connection";
-            let fix = "set it for the role or in the connection's options, not with SET or PRAGMA";
+            let fix = match self.catalog.dialect {
+                Dialect::Mysql => {
+                    "set it for the server, not with SET; if you pass `SET NAMES` to the \
+                     recorder's `record`, make that `SET NAMES utf8mb4`"
+                }
+                Dialect::Postgres | Dialect::Sqlite => {
+                    "set it for the role or in the connection's options, not with SET or PRAGMA"
+                }
+            };
             self.review.note_touch(cause, fix);
             if let Some(table) = secured
                 && posted.is_none_or(|posted| posted.stated_role.is_none())
