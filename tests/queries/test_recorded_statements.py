@@ -4,13 +4,14 @@ No test waits for silence. It makes a later write to a marker, waits for that on
 looks at what its own page has received.
 """
 
+import time
 from datetime import UTC, datetime, timedelta
 from itertools import count
 from uuid import uuid4
 
 import pytest
-from live import only
-from recorder import Page, Recorder, add_token
+from live import App, only
+from recorder import Json, Page, Recorder, add_token
 from waiting import wait_for
 
 SCHEMA = """
@@ -140,9 +141,33 @@ def test_a_moving_bound_does_not_hide_newer_rows(site):
 def test_the_time_of_day_is_a_moving_bound(app):
     site = Site(app, schema="create table shifts (id int primary key, starts time)")
     sql = "select id from shifts where starts <= ?"
-    statement = site.statement(sql, f"{datetime.now(UTC):%H:%M:%S}")
+    statement = site.statement(sql, f"{datetime.now(UTC):%H:%M:%S.%f}")
     later = "insert into shifts values (1, '23:59:59.9')"
     assert_finding(site.check(statement, loud=later), "touch", "clock")
+
+
+@only("sqlite", "postgres", "mariadb")
+def test_a_clock_in_whole_seconds_refetches_once_more_after_a_recent_write(app: App) -> None:
+    site = Site(app, schema="create table events (id int primary key, team int, at bigint)")
+
+    def events(team: int) -> Json:
+        sql = "select count(*) from events where team = ? and at < ?"
+        return site.statement(sql, team, int(time.time()))
+
+    def view_after_write(team: int) -> Page | None:
+        """Returns `None` if the machine was so slow that the request has seen the row."""
+        written_at = time.time()
+        app.sql(f"insert into events values ({next(NUMBERS)}, {team}, {round(written_at)})")
+        site.settle()
+        recording_id = site.recorder.record(events(team), duration_ms=0)
+        return Page(app, recording_id) if time.time() - written_at < 1.9 else None
+
+    site.open(events(1))
+    assert wait_for(lambda: view_after_write(1)).reason() == "unsure"
+    refetched = Page(app, site.recorder.record(events(1), duration_ms=0))
+    # This signal is due later than one for `refetched` would be.
+    assert wait_for(lambda: view_after_write(2)).reason() == "unsure"
+    assert refetched.reasons() == []
 
 
 def test_a_session_signals_when_it_ends(app):

@@ -20,7 +20,7 @@ const LEGEND =
 const CAUSES = {
   write: "A write changed a result",
   "coarse-write": "A write may have changed a result",
-  clock: "The database's clock changed a result",
+  clock: "A clock changed a result, or may have",
   poll: "A poll found a result changed, or could not rule that out",
   interruption: "The change stream was interrupted, or the schema or the settings changed",
   "own-write": "A write to a table that the route itself writes",

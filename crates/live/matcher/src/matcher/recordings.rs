@@ -36,6 +36,14 @@ impl Matcher {
         }
     }
 
+    /// Moves `start` back, so that its window includes the commits received since `time`.
+    pub fn rewind(&self, mut start: StartPosition, time: Instant) -> StartPosition {
+        if let Some(first) = self.commit_log.first_since(time) {
+            start.seq = start.seq.min(first.saturating_sub(1));
+        }
+        start
+    }
+
     /// The position of the last commit, unless it is known to be visible.
     pub fn unconfirmed(&self) -> Option<u64> {
         let head = self.position();
@@ -107,14 +115,14 @@ impl Matcher {
     ///
     /// The running stream must have covered their tables, and then delivered every commit that the
     /// application can have seen. Its request began at `started_at`, or later.
-    pub fn watch(
+    pub fn watch<'a>(
         &mut self,
         start: StartPosition,
         started_at: Instant,
-        results: &[OutputGuard],
+        results: impl IntoIterator<Item = &'a OutputGuard>,
         writes: OwnWrites,
     ) -> WatchEvents {
-        let ids = BTreeSet::from_iter(results.iter().map(|output| output.id));
+        let ids = BTreeSet::from_iter(results.into_iter().map(|output| output.id));
         if let Some(first_view) = &writes.first_view {
             self.echoes.learn_columns(first_view);
         }

@@ -111,6 +111,15 @@ impl CommitLog {
         self.tables.get(&table)
     }
 
+    /// The position of the first kept commit that was received at `time` or later.
+    pub(crate) fn first_since(&self, time: Instant) -> Option<u64> {
+        let positions = self.tables.values().filter_map(|log| {
+            let first = log.entries.partition_point(|entry| entry.received < time);
+            Some(log.entries.get(first)?.seq)
+        });
+        positions.min()
+    }
+
     /// Takes the commit that follows the position `before`.
     pub(crate) fn push(&mut self, before: u64, commit: &Commit, received: Instant) {
         if commit.is_visible && self.visible.seq == before {

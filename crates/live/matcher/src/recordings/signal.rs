@@ -35,7 +35,7 @@ pub enum Trigger {
     Write,
     /// A write has touched a result whose rows cannot be compared.
     CoarseWrite,
-    /// A result that depends on the database's clock has changed without a write.
+    /// A result that depends on a clock has changed, or may have, without a further write.
     Clock,
     /// A poll has found a polled result changed, or cannot show that it is not.
     Poll,

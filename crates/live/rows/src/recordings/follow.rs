@@ -19,7 +19,7 @@ use super::id::RecordingId;
 use super::lifetime::{Limits, cache_wait, expiry};
 use super::page::{Page, Request, Subscriber};
 use super::request::RecordingRequest;
-use super::signals::{Started, with_replica_doubt};
+use super::signals::{Started, TRUNCATED_CLOCK_LAG, with_clock_doubt, with_replica_doubt};
 use super::statements::{self, Resolved};
 use super::stats::RouteStats;
 use super::subscribe::{PREFIX, Report, parse};
@@ -312,7 +312,7 @@ fn watch(
             |start, started_at| matcher.watch(start, started_at, &guards, writes.clone());
         // Polls have no positions, so they go by this time even if the replicas report theirs.
         let replayed_at = shared.recordings.replicas.replayed_at(started_at);
-        let events = match id.replayed {
+        let mut events = match id.replayed {
             _ if !resolved.reads_replica => watch(id.start, started_at).boxed(),
             Some(replayed) => {
                 let mut start = id.start;
@@ -324,6 +324,14 @@ fn watch(
                 with_replica_doubt(watch(id.start, started_at), watch(earlier, replayed_at))
             }
         };
+        if !resolved.clock_bounded.is_empty()
+            && let Some(since) = started_at.checked_sub(TRUNCATED_CLOCK_LAG)
+        {
+            let bounded = resolved.clock_bounded.iter().map(|index| &guards[*index]);
+            let start = matcher.rewind(id.start, since);
+            let earlier = matcher.watch(start, since, bounded, writes.clone());
+            events = with_clock_doubt(events, earlier, started_at);
+        }
         Ok((guards, events))
     })
 }

@@ -5,10 +5,10 @@ use std::sync::Weak;
 use std::time::{Duration, Instant};
 
 use database::Catalog;
-use futures_util::stream::{self, BoxStream};
+use futures_util::stream::{self, BoxStream, PollNext};
 use futures_util::{StreamExt, future};
 use matcher::{Reason, Signal, Trigger, WatchEvent, WatchEvents};
-use tokio::time::timeout;
+use tokio::time::{sleep_until, timeout};
 
 use super::follower::{Follower, Stop};
 use super::lifetime::expiry;
@@ -19,6 +19,10 @@ use crate::shared::Shared;
 
 /// How long a signal waits for the replicas before the page receives `unsure`.
 const REPLICA_WAIT: Duration = Duration::from_secs(5);
+
+/// How long a clock in whole seconds can take to pass the time of a new row: a second, half a
+/// second by which a column can round up, and a margin for a clock that the request has read early.
+pub(super) const TRUNCATED_CLOCK_LAG: Duration = Duration::from_secs(2);
 
 /// A recording that the matcher follows.
 pub(super) struct Started {
@@ -96,6 +100,35 @@ pub(super) fn with_replica_doubt(
         future::ready(is_in_window.then_some(WatchEvent::Refetch(doubt)))
     });
     stream::select(events, doubts).boxed()
+}
+
+/// The same for an `earlier` watch that starts [`TRUNCATED_CLOCK_LAG`] before the request. Its
+/// `unsure` waits equally long, so that the same commit cannot cause another:
+///
+/// ```text
+/// 12:00:03.1   a commit adds a row with the time 12:00:03
+/// 12:00:03.2   a request reads `at < '12:00:03'`, and lacks the row
+/// 12:00:05.2   its page refetches, and the new window begins at 12:00:03.2
+/// ```
+pub(super) fn with_clock_doubt(
+    events: BoxStream<'static, WatchEvent>,
+    earlier: WatchEvents,
+    started_at: Instant,
+) -> BoxStream<'static, WatchEvent> {
+    let delayed = earlier.filter_map(move |event| async move {
+        // Any signal counts, since a commit of the window can also arrive as a changed result.
+        let WatchEvent::Refetch(signal) = event else {
+            return None;
+        };
+        sleep_until((started_at + TRUNCATED_CLOCK_LAG).into()).await;
+        Some(WatchEvent::Refetch(Signal {
+            reason: Reason::Unsure,
+            trigger: Trigger::Clock,
+            ..signal
+        }))
+    });
+    // If both watches find a commit, `events` has the better reason.
+    stream::select_with_strategy(events, delayed, |(): &mut ()| PollNext::Left).boxed()
 }
 
 /// Completes once a refetch would see the present commits on every replica.

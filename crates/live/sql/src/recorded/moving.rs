@@ -70,7 +70,7 @@ impl MovingBounds {
         duration: Duration,
     ) -> Vec<usize> {
         let started_s = started_at.as_duration().as_secs_f64();
-        let slack_s = SKEW_MAX_S + duration.min(DURATION_MAX).as_secs_f64();
+        let slack_s = slack_s(duration);
         let mut moving = Vec::new();
         for &index in &outline.possible_bounds {
             let Some(unix_s) = params
@@ -93,6 +93,17 @@ impl MovingBounds {
         moving
     }
 
+    /// True if `value` can be the time of its request, in any zone, truncated to whole seconds.
+    pub fn is_truncated_clock(value: &Json, started_at: Timestamp, duration: Duration) -> bool {
+        let started_s = started_at.as_duration().as_secs_f64();
+        unix_time(value, started_s).is_some_and(|unix_s| {
+            let distance_s = unix_s - started_s;
+            unix_s.fract() == 0.0
+                && distance_s.abs() <= ZONE_OFFSET_MAX_S
+                && is_in_step(distance_s, slack_s(duration))
+        })
+    }
+
     /// True if an earlier value of the parameter was another, but as far from its request.
     fn has_kept_distance(&mut self, parameter: u64, sample: Sample, slack_s: f64) -> bool {
         if self.samples.len() >= PARAMETERS_MAX {
@@ -110,12 +121,20 @@ impl MovingBounds {
 
 impl Sample {
     fn is_clock_reading(self, slack_s: f64) -> bool {
-        let is_in_step =
-            (self.distance_s + SKEW_MAX_S).rem_euclid(QUARTER_HOUR_S) <= SKEW_MAX_S + slack_s;
         // A whole minute is more likely the start of a period, such as this week.
         let is_period = self.unix_s % 60.0 == 0.0 && self.distance_s.abs() > ZONE_OFFSET_MAX_S;
-        self.distance_s.abs() < QUARTER_HOUR_S || is_in_step && !is_period
+        self.distance_s.abs() < QUARTER_HOUR_S || is_in_step(self.distance_s, slack_s) && !is_period
     }
+}
+
+/// How long after the start of a request of this `duration` a reading of its clock can be.
+fn slack_s(duration: Duration) -> f64 {
+    SKEW_MAX_S + duration.min(DURATION_MAX).as_secs_f64()
+}
+
+/// True if a value differs from the time of its request by whole quarters of an hour.
+fn is_in_step(distance_s: f64, slack_s: f64) -> bool {
+    (distance_s + SKEW_MAX_S).rem_euclid(QUARTER_HOUR_S) <= SKEW_MAX_S + slack_s
 }
 
 /// True if one of `params` is a word such as `now`, which the database may read as a time.

@@ -7,7 +7,7 @@ use database::{Catalog, Dialect};
 use jiff::Timestamp;
 use mutex::lock;
 use serde_json::Value as Json;
-use sql::{Advice, Form, Outline, RelationName, StatementKind, has_clock_word};
+use sql::{Advice, Form, MovingBounds, Outline, RelationName, StatementKind, has_clock_word};
 
 use super::scope::{Relations, Scope};
 use super::session::{Session, Target};
@@ -28,6 +28,8 @@ pub(super) struct Group {
     pub(super) outline: Arc<Outline>,
     pub(super) session: Arc<Session>,
     pub(super) source: Source,
+    /// True if one of its bounds is the current time in whole seconds.
+    pub(super) has_truncated_clock: bool,
 }
 
 #[derive(Debug)]
@@ -41,6 +43,15 @@ pub(super) enum Source {
 }
 
 impl Group {
+    const fn new(outline: Arc<Outline>, session: Arc<Session>, source: Source) -> Self {
+        Self {
+            outline,
+            session,
+            source,
+            has_truncated_clock: false,
+        }
+    }
+
     pub(super) fn reads(&self, scope: &Scope) -> Relations {
         let search_path = self.session.search_path();
         match &self.source {
@@ -94,11 +105,7 @@ pub(super) fn of(
             Ok(form) => form,
             Err(advice) => {
                 let source = Source::Unplannable(advice);
-                groups.push(Group {
-                    outline,
-                    session,
-                    source,
-                });
+                groups.push(Group::new(outline, session, source));
                 continue;
             }
         };
@@ -107,6 +114,9 @@ pub(super) fn of(
         let has_values = recorded.params.is_some() || form.numbers.is_empty() && is_intact();
         let params = std::mem::take(&mut form.params);
         let moving = lock(&cache.moving_bounds).find(&outline, &params, started_at, duration);
+        let has_truncated_clock = moving
+            .iter()
+            .any(|index| MovingBounds::is_truncated_clock(&params[*index], started_at, duration));
         let reads_clock = has_clock_word(&params, catalog.dialect);
         // Leaving out the other columns lets routes share a plan.
         let is_read = |column: &&&str| outline.reads.iter().any(|table| belongs_to(column, table));
@@ -116,13 +126,10 @@ pub(super) fn of(
         let key = (statement.name(), connection, has_values);
         let position = *positions.entry(key).or_insert_with(|| {
             let source = Source::Form(statement.into(), Vec::new());
-            groups.push(Group {
-                outline,
-                session,
-                source,
-            });
+            groups.push(Group::new(outline, session, source));
             groups.len() - 1
         });
+        groups[position].has_truncated_clock |= has_truncated_clock;
         if let Source::Form(_, executions) = &mut groups[position].source {
             executions.extend(has_values.then_some(params));
         }
@@ -214,9 +221,5 @@ fn named(name: &str, session: &Arc<Session>) -> Group {
     let name = String::from_iter(name.chars().take(NAME_LEN_MAX));
     let mut outline = Outline::default();
     outline.redacted = format!("tables: {name}");
-    Group {
-        outline: outline.into(),
-        session: session.clone(),
-        source: Source::Named(name),
-    }
+    Group::new(outline.into(), session.clone(), Source::Named(name))
 }

@@ -77,6 +77,8 @@ pub(super) struct StatementCache {
 pub(super) struct Resolved {
     /// Each query, whose tables the stream covers, and its inputs.
     pub(super) results: Vec<(Arc<Query>, Vec<Row>)>,
+    /// The indexes of the results that are bounded by the current time in whole seconds.
+    pub(super) clock_bounded: Vec<usize>,
     pub(super) writes: Writes,
     pub(super) reads_replica: bool,
     pub(super) findings: Vec<Finding>,
@@ -165,17 +167,20 @@ pub(super) async fn resolve(
     let mut whole = Vec::new();
     for (group, outcome) in groups.iter().zip(outcomes) {
         resolved.reads_replica |= group.session.target == Target::Replica;
-        resolved.results.extend(outcome.results);
+        for (query, inputs) in outcome.results {
+            resolved.add_result(&scope, group, query, inputs);
+        }
         whole.extend(outcome.whole.into_iter().map(|id| (id, group)));
         for (precision, advice) in outcome.findings {
             resolved.report(precision, group, advice);
         }
     }
-    whole.sort_by_key(|(id, _)| *id);
+    // Of the groups that share a table, one with a truncated clock must remain.
+    whole.sort_by_key(|(id, group)| (*id, !group.has_truncated_clock));
     whole.dedup_by_key(|(id, _)| *id);
     for (id, group) in whole {
         match follow_relation(shared, &scope, id).await? {
-            Ok(query) => resolved.results.push((query, Vec::new())),
+            Ok(query) => resolved.add_result(&scope, group, query, Vec::new()),
             Err(advice) => resolved.report(Precision::Unfollowed, group, advice),
         }
     }
@@ -263,6 +268,14 @@ impl Resolved {
             shared.sync_in_task().await?;
         }
         Ok(guards)
+    }
+
+    fn add_result(&mut self, scope: &Scope, group: &Group, query: Arc<Query>, inputs: Vec<Row>) {
+        // A session's lookup would cost a refetch after every sign-in.
+        if group.has_truncated_clock && !query.plan.tables().any(|id| scope.is_session(id)) {
+            self.clock_bounded.push(self.results.len());
+        }
+        self.results.push((query, inputs));
     }
 
     /// Adds the recorder's warnings, and one for a replica whose position is unknown.
