@@ -114,9 +114,7 @@ def open_page(site, case, headers=None, **query):
 
 
 @pytest.mark.parametrize("headers", [{}, REFETCH], ids=["view", "refetch"])
-@pytest.mark.parametrize(
-    "case", ["exit", "shutdown function", "destructor", "buffers", "compression"]
-)
+@pytest.mark.parametrize("case", ["exit", "shutdown function", "destructor", "buffers"])
 def test_a_page_is_recorded_however_it_ends(site, case, headers):
     response, body = open_page(site, case, headers)
     assert f'content="{response.headers[HEADER]}"' in response.text
@@ -135,6 +133,13 @@ def test_an_earlier_header_callback_still_runs(site, case, headers):
     response, body = open_page(site, case, headers, callback=1)
     assert {"x-own", HEADER.lower()} <= response.headers.keys()
     assert "warnings" not in body
+
+
+def test_a_large_compressed_page_gets_no_notice(site: Site) -> None:
+    for headers in [REFETCH, {}, REFETCH]:
+        response, _ = site.record("/shop/compressed.php", headers)
+        assert response.headers["Content-Encoding"] == "gzip"
+        assert response.text.endswith("end")
 
 
 def test_requests_that_are_not_recorded_keep_the_header_callback_too(site):

@@ -66,14 +66,6 @@ switch ($case) {
         ob_start('ob_gzhandler');
         $show();
         break;
-    case 'compression':
-        ini_set('display_errors', '1');
-        ini_set('zlib.output_compression', '1');
-        ob_start();
-        // Once it has received 16 KiB, the compressing buffer can no longer be removed.
-        echo str_repeat(' ', 40000);
-        $show();
-        break;
     case 'own callback':
         require __DIR__ . '/../../callback.php';
         $show();
