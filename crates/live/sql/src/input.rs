@@ -62,6 +62,8 @@ pub(crate) struct Input {
     /// What the author of a posted statement wrote in its place. A list that is written out has a
     /// value for each item, but does not set `is_list`, because each is a parameter of its own.
     pub(crate) substitution: Substitution,
+    /// True for a literal that means the same as a parameter, and is cheaper to run as one.
+    pub(crate) is_bindable_literal: bool,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -344,6 +346,7 @@ impl Inputs {
                 is_numeric_claim: false,
                 class: None,
                 substitution: Substitution::default(),
+                is_bindable_literal: false,
             });
             self.all.len() - 1
         })

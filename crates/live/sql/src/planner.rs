@@ -302,6 +302,7 @@ impl<'a> Planner<'a> {
             Dialect::Mysql => {
                 let shares_time_zone = !self.has_foreign_settings();
                 mysql::type_inputs(&tree, self.catalog, &mut self.inputs, shares_time_zone);
+                mysql::mark_bindable_literals(&tree, self.catalog, &mut self.inputs);
             }
             Dialect::Postgres | Dialect::Sqlite => self.adopt_types(&template, &description),
         }

@@ -9,7 +9,8 @@
 //! if it is compared with something, or is a row count. This works on tokens, and needs no schema.
 //!
 //! Only our analysis sees the form. The database runs the author's literals and lists, which
-//! `restore` puts back, so that it can use a partial index on `org = 7`, for example.
+//! `restore` puts back, so that it can use a partial index on `org = 7`, for example. MySQL has
+//! no such indexes, and gets some integers as parameters; see `mysql::drivers`.
 //!
 //! What is not recognised stays as it is, and only costs a further plan.
 

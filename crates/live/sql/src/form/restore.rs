@@ -10,6 +10,10 @@ use super::{ListSyntax, Literal};
 use crate::input::Inputs;
 use crate::text::{Text, hex, string_literal};
 
+/// Further literals stay in the text. MySQL allows 65,535 parameters, and a long list rarely has
+/// the same length twice.
+const BOUND_LITERALS_MAX: usize = 200;
+
 /// A statement as the database runs it, with gaps for the values.
 #[derive(Debug)]
 pub(crate) struct Original(Vec<Piece>);
@@ -153,7 +157,10 @@ impl Printer<'_> {
     }
 
     fn print_input(&mut self, input: usize, element: usize) {
-        if let Some(literal) = self.inputs.substitution(input).literal {
+        if let Some(literal) = self.inputs.substitution(input).literal
+            && (!self.inputs.all[input].is_bindable_literal
+                || self.params.len() >= BOUND_LITERALS_MAX)
+        {
             self.sql += &spell(literal, &self.bound[input][element], self.inputs.dialect);
             return;
         }

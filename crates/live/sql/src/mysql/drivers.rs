@@ -14,6 +14,7 @@ use database::{Catalog, Type};
 use super::comparisons::is_comparison;
 use super::functions::is_among;
 use crate::bind::{Expr, Op, Tree};
+use crate::form::Literal;
 use crate::input::{Input, Inputs};
 use crate::posted::ParamClass;
 
@@ -46,6 +47,28 @@ pub(crate) fn depends_on_driver(tree: &Tree, catalog: &Catalog, inputs: &Inputs)
             param(other).is_some_and(|param| !is_typed_alike(parent, operand, param, catalog))
         })
     })
+}
+
+/// Marks the literals in conditions such as `id = 7` and `id in (7, 8)`, which compare an integer
+/// column only with integers. As parameters, they let all pages share one prepared statement.
+pub(crate) fn mark_bindable_literals(tree: &Tree, catalog: &Catalog, inputs: &mut Inputs) {
+    let tests = tree.exprs.iter();
+    for test in tests.filter(|expr| is_comparison(expr) && !unifies(expr)) {
+        let operand = &test.args[0];
+        let column = operand.ty.stored_column(catalog);
+        if operand.column().is_none() || column.is_none_or(|column| column.kind != Type::Int) {
+            continue;
+        }
+        let is_integer = |index: &usize| {
+            let literal = inputs.substitution(*index).literal;
+            matches!(literal, Some(Literal::Integer | Literal::BigInteger))
+        };
+        let values = test.args[1..].iter();
+        let integers: Option<Vec<_>> = values.map(|arg| arg.input().filter(is_integer)).collect();
+        for index in integers.unwrap_or_default() {
+            inputs.all[index].is_bindable_literal = true;
+        }
+    }
 }
 
 fn unifies(expr: &Expr) -> bool {

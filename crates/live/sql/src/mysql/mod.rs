@@ -16,7 +16,7 @@ mod tests;
 mod tokens;
 
 pub(crate) use self::comparisons::{converted_column, to_value, type_inputs};
-pub(crate) use self::drivers::depends_on_driver;
+pub(crate) use self::drivers::{depends_on_driver, mark_bindable_literals};
 pub(crate) use self::functions::{
     AGGREGATES, calls, check_select, counts_found_rows, result_kind, uses_time_zone,
 };

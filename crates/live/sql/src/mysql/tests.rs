@@ -85,6 +85,24 @@ async fn the_server_runs_the_values_that_the_application_sent() {
 }
 
 #[tokio::test]
+async fn only_integers_next_to_an_integer_column_become_parameters() {
+    let teams = Vec::from_iter((0..300).map(|team| team.to_string()));
+    let long_list = format!("team in ({})", teams.join(", "));
+    for (condition, param_count) in [
+        ("team = 7 order by id limit 5", 1),
+        ("team in (7, 8) and owner between 1 and 2", 4),
+        ("team in (7, '8')", 0),
+        ("team between 7 and 8.5", 0),
+        ("team + 1 = 7", 0),
+        ("era = 20 or slot = 1 or price = 1", 0),
+        (&long_list, 200),
+    ] {
+        let statement = tasks(condition, json!([])).await.statement();
+        assert_eq!(statement.params.len(), param_count, "{condition}");
+    }
+}
+
+#[tokio::test]
 async fn a_comparison_of_mixed_types_is_not_routed() {
     for condition in ["title = 0", "state in (1, 2)", "title = x'61'", "token = 0"] {
         let planned = tasks(condition, json!([])).await;
