@@ -24,11 +24,11 @@ async function bundle(entry, format) {
 }
 
 /**
- * For the scripts that every reader downloads. Terser's output is smaller than esbuild's.
+ * For the scripts that every reader downloads. Terser chooses names that compress better.
  * @param {string} code
  */
-async function minified(code) {
-  return `${(await minify(code)).code}\n`;
+async function renamed(code) {
+  return `${(await minify(code, { compress: false })).code}\n`;
 }
 
 /** Returns the JSON of an object with one regular expression for each of the recorders' rules. */
@@ -44,10 +44,10 @@ export async function bundles() {
   // A declaration file consists of re-exports, so it also serves as the entry.
   const client = await bundle("crates/content/library/assets/client.d.ts", "esm");
   const morph = await bundle("crates/content/library/assets/morph.d.ts", "esm");
-  const page = await minified(await bundle("clients/js/src/page/main.ts", "iife"));
+  const page = await renamed(await bundle("clients/js/src/page/main.ts", "iife"));
   const connectPage = await bundle("clients/js/src/page.ts", "esm");
   const loader = await bundle("clients/js/src/page/loader.ts", "iife");
-  const livewire = await minified(await bundle("clients/js/src/livewire/main.ts", "iife"));
+  const livewire = await renamed(await bundle("clients/js/src/livewire/main.ts", "iife"));
   const loaderModule = `export const LOADER: string = ${JSON.stringify(loader)};\n`;
   const rules = await ruleSources();
   return {

@@ -237,10 +237,7 @@ export class LivePage implements Host {
     if (this.#opening || isTurboVisiting()) return;
     const hazards = [...this.#views(), this.#data].flatMap((part) => part.hazards);
     hazards.push(...filledFormHazards(() => this.step()));
-    if (this.#oldToken) hazards.unshift(this.#oldToken);
-    const isManual =
-      hazards.some(({ cause }) => cause === "notify") || hazards.every((own) => own.isManual);
-    this.#reloader.consider(hazards, isManual);
+    this.#reloader.consider(this.#oldToken ? [this.#oldToken, ...hazards] : hazards);
     report(this, this.#refusal && "stale", this.#refusal);
   }
 

@@ -2,7 +2,7 @@
 
 import type { Conflict } from "../../refetch/status/hazard.js";
 import { translationOf } from "../../refetch/status/messages.js";
-import { addButton, create, createBox, DETAILS_STYLE } from "../../refetch/status/notice.js";
+import { create, DETAILS_STYLE } from "../../refetch/status/notice.js";
 import { type Hazard, hazard } from "../hazard.js";
 
 export function conflictHazard(
@@ -10,22 +10,7 @@ export function conflictHazard(
   fields: Conflict["fields"],
   merge: Conflict["merge"],
 ): Hazard {
-  const render: Conflict["render"] = (returnFocus) => {
-    const message = translationOf("conflict") ?? "This form was changed while you were editing it.";
-    const box = createBox("conflict", message);
-    box.append(listFields(fields));
-    if (!merge) return box;
-    const button = addButton(box, translationOf("merge") ?? "Update, and keep my edits");
-    button.setAttribute("data-tidings-merge", "");
-    button.onclick = (event) => {
-      // Any other button of the notice reloads.
-      event.stopPropagation();
-      returnFocus();
-      merge();
-    };
-    return box;
-  };
-  const conflict = { fields, merge, render, key: JSON.stringify([fields, !merge]) };
+  const conflict = { fields, merge, render: () => listFields(fields) };
   return { ...hazard("edited", form, "has changed, and is edited"), notice: "conflict", conflict };
 }
 

@@ -35,10 +35,8 @@ export interface Conflict {
   fields: { label: string; value: string; isEdited: boolean }[];
   /** Takes the new values of the fields that the reader has not edited. Unset if it cannot. */
   merge: (() => void) | undefined;
-  /** The same for two conflicts that the notice would show alike. */
-  key: string;
-  /** Creates the notice's box, with the fields and the button that merges. */
-  render: (returnFocus: () => void) => HTMLElement;
+  /** Lists the fields for the notice. */
+  render: () => HTMLElement;
 }
 
 /** The text for the browser's console. */

@@ -2,16 +2,17 @@
 
 import { selectAll } from "../dom.js";
 
-/** The texts of a conflict are in `page/forms/conflict.ts`. */
 const ENGLISH = {
   changed: "This page has changed.",
   unsure: "This page may have changed.",
   gone: "This page is gone, or your sign-in has changed.",
   moved: "This page now leads to another one.",
+  conflict: "This form was changed while you were editing it.",
   lost: "An update has removed what you typed:",
   ignored: "The page has just changed, so nothing was done. Check, and try again.",
   reload: "Reload",
   continue: "Continue",
+  merge: "Update, and keep my edits",
   dismiss: "Dismiss",
   confirm: "Reload, and discard what you have typed?",
 };

@@ -18,6 +18,7 @@ export interface Notice {
 
 const NOTICE = "data-tidings-notice";
 const DISMISS = "data-tidings-dismiss";
+const MERGE = "data-tidings-merge";
 /** Long enough to read two sentences. */
 const IGNORED_MS = 4000;
 const AT_TOP = "16px 0 auto";
@@ -43,7 +44,7 @@ export function showNotice(content: Notice): void {
     notice.remove();
     return;
   }
-  const returnFocus = handleInput(notice, content);
+  handleInput(notice, content);
   const template = noticeTemplate()?.content;
   // A page with its own notice need not be in English.
   const needsDetails = texts.length > 0 || (conflict && translationOf("conflict"));
@@ -52,7 +53,7 @@ export function showNotice(content: Notice): void {
   // Screen readers announce what enters a live region, but not what it starts with.
   setTimeout(() => {
     if (isCustom) notice.append(template.cloneNode(true));
-    else uncoverFocus(notice.appendChild(defaultContent(content, returnFocus)));
+    else uncoverFocus(notice.appendChild(defaultContent(content)));
   });
 }
 
@@ -78,8 +79,7 @@ function replaceRegion(name: string, role: string): HTMLElement {
   return (modal ?? root).appendChild(region);
 }
 
-/** Returns a function that moves the focus back to where the reader had it. */
-function handleInput(notice: HTMLElement, content: Notice): () => void {
+function handleInput(notice: HTMLElement, content: Notice): void {
   let previousFocus: HTMLElement | null = null;
   const returnFocus = () => notice.contains(document.activeElement) && previousFocus?.focus();
   const close = () => {
@@ -103,7 +103,10 @@ function handleInput(notice: HTMLElement, content: Notice): () => void {
   };
   notice.onclick = ({ target }) => {
     if (!isElement(target)) return;
-    if (target.closest(`[${DISMISS}]`)) {
+    if (target.closest(`[${MERGE}]`)) {
+      returnFocus();
+      content.conflict?.merge?.();
+    } else if (target.closest(`[${DISMISS}]`)) {
       close();
     } else if (target.closest("button")) {
       const losesInput = findDraft() !== undefined || content.texts.length > 0;
@@ -118,35 +121,35 @@ function handleInput(notice: HTMLElement, content: Notice): () => void {
   };
   listeners = new AbortController();
   addEventListener("keydown", focusOnF6, { signal: listeners.signal });
-  return returnFocus;
 }
 
-function defaultContent({ kind, conflict, texts }: Notice, returnFocus: () => void): HTMLElement {
-  const box =
-    kind && !texts.length ? (conflict?.render(returnFocus) ?? createBox(kind)) : createBox("lost");
+function defaultContent({ kind, conflict, texts }: Notice): HTMLElement {
+  const box = createBox(kind && !texts.length ? kind : "lost");
+  const addButton = (text: string, attribute?: string) => {
+    const button = box.appendChild(create("button", BUTTON_STYLE, text));
+    button.setAttribute("type", "button");
+    if (attribute) button.setAttribute(attribute, "");
+    return button;
+  };
   if (texts.length) {
     const field = create("textarea", DETAILS_STYLE, texts.join("\n\n"));
     box.append(Object.assign(field, { readOnly: true, ariaLabel: translate("lost") }));
+  } else if (conflict) {
+    box.append(conflict.render());
+    if (conflict.merge) addButton(translate("merge"), MERGE);
   }
-  if (kind) addButton(box, translate(kind === "moved" ? "continue" : "reload"));
-  const dismiss = addButton(box, "×");
-  dismiss.setAttribute(DISMISS, "");
-  dismiss.ariaLabel = translate("dismiss");
+  if (kind) addButton(translate(kind === "moved" ? "continue" : "reload"));
+  const dismiss = addButton("×", DISMISS);
+  dismiss.setAttribute("aria-label", translate("dismiss"));
   dismiss.style.fontSize = "20px";
   return box;
 }
 
-export function addButton(box: HTMLElement, text: string): HTMLElement {
-  const button = create("button", BUTTON_STYLE, text);
-  button.setAttribute("type", "button");
-  return box.appendChild(button);
-}
-
-export function createBox(name: string, text = translate(name as TextName)): HTMLElement {
+function createBox(message: TextName): HTMLElement {
   const box = create("div", BOX_STYLE);
-  box.append(create("div", "flex: 1 1 120px; margin: 12px", text));
+  box.append(create("div", "flex: 1 1 120px; margin: 12px", translate(message)));
   box.dir = "auto";
-  if (!translationOf(name)) box.lang = "en";
+  if (!translationOf(message)) box.lang = "en";
   return box;
 }
 

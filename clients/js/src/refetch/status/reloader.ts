@@ -50,14 +50,16 @@ export class Reloader {
     this.#hasTried = false;
   }
 
-  /** Reloads the page for its hazards now, or arranges to be asked again, unless `isManual`. */
-  consider(hazards: Hazard[], isManual = false): void {
+  /** Reloads the page for its hazards now, or arranges to be asked again. */
+  consider(hazards: Hazard[]): void {
     if (this.isLeaving) return;
     clearTimeout(this.#timer);
     let first = mostUrgent(hazards);
     if (first && !first.conflict && isReloadCached())
       first = hazard("cache", document.body, "was reloaded from a cache");
     this.#neededAt = first && (this.#neededAt ?? Date.now());
+    const isManual =
+      hazards.some(({ cause }) => cause === "notify") || hazards.every((own) => own.isManual);
     if (!first || isManual) {
       report(this, first && "stale", first);
       return;

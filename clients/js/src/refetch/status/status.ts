@@ -67,7 +67,8 @@ function publish(): void {
   if (state === "leaving") return;
   const hazards = [...status.reports.values()].flatMap((report) => report.hazard ?? []);
   const hazard = mostUrgent(hazards);
-  const conflictKey = hazard?.conflict?.key;
+  const conflict = hazard?.conflict;
+  const conflictKey = conflict && JSON.stringify([conflict.fields, !conflict.merge]);
   const hasOtherConflict = conflictKey !== status.conflictKey;
   status.conflictKey = conflictKey;
   if (hazard && hazard.message !== status.message) {
