@@ -19,7 +19,9 @@ const TEXT_TYPE = /^(text|textarea|email|url|tel|password|number|date.*|time|mon
 
 /** Returns the form that an event's path is in, unless input there is no draft. */
 export function formOf(path: Element[]): Element | undefined {
-  if (path.some((element) => element.matches(`${SEARCH}, ${OFF}`))) return undefined;
+  // The search field of a combo box chooses a value for its form.
+  const excluded = `:is(${SEARCH}):not([role=combobox]), ${OFF}`;
+  if (path.some((element) => element.matches(excluded))) return undefined;
   for (const element of path) {
     const owner = element.matches(CONTROLS) && (element as HTMLInputElement).form;
     if (owner && !owner.contains(element)) return owner;

@@ -3,8 +3,8 @@
  * behind it, as in a table whose rows are keyed by position, and Delete would then remove that one.
  */
 
-import { selectAll } from "../dom.js";
-import { CONTROLS, DIALOGS, OFF } from "./controls.js";
+import { ancestorsOf, isElement, selectAll } from "../dom.js";
+import { CONTROLS, DIALOGS, formOf, OFF } from "./controls.js";
 import { isClosed } from "./draft.js";
 
 /** Those that the page had opened by itself, such as a cookie banner. Unset before any action. */
@@ -20,6 +20,13 @@ export function findOpenedDialog(): Element | undefined {
   return selectAll(document, DIALOGS).find(
     (dialog) => !unprompted?.includes(dialog) && canAct(dialog) && !isClosed(dialog),
   );
+}
+
+/** The form of the combo box whose options the reader has opened. These can be anywhere. */
+export function formWithOpenList(): Element | undefined {
+  const combobox = document.activeElement?.closest("[role=combobox][aria-expanded=true]");
+  const form = combobox ? formOf(ancestorsOf(combobox).filter(isElement)) : undefined;
+  return form === combobox ? undefined : form;
 }
 
 /** A single button only closes it. */

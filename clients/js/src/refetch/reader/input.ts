@@ -18,7 +18,7 @@ import {
   statesIn,
   TICKS,
 } from "./controls.js";
-import { findOpenedDialog, noteOpenDialogs } from "./dialogs.js";
+import { findOpenedDialog, formWithOpenList, noteOpenDialogs } from "./dialogs.js";
 import { contentOf, Draft } from "./draft.js";
 import { findReordered, forgetOrder, forgetPress, watchReordering } from "./reordering.js";
 import { isRead, observeSave } from "./saves.js";
@@ -117,9 +117,9 @@ export function findDraft(): Draft | undefined {
   return allDrafts().find((draft) => !draft.isClosed) ?? (list && new Draft(list));
 }
 
-/** A refresh also waits for a dialog in which nothing is entered yet. */
+/** A refresh also waits for a dialog or a list of options in which nothing is entered yet. */
 export function findDraftOrDialog(): Draft | undefined {
-  const dialog = findOpenedDialog();
+  const dialog = findOpenedDialog() ?? formWithOpenList();
   return findDraft() ?? (dialog && new Draft(dialog));
 }
 
@@ -216,11 +216,13 @@ function startActions(form: Element | undefined, path: Element[], isPress: boole
     element.matches(`${DIALOGS}, [role=listbox], [role=menu]`),
   );
   const opener = isPopup || lastForm?.contains(document.activeElement) ? lastForm : undefined;
-  for (const own of new Set([form, opener])) {
+  const choosing = isPress ? formWithOpenList() : undefined;
+  for (const own of new Set([form, opener, choosing])) {
     if (!own?.isConnected) continue;
     const draft = draftOf(own, own === form ? path : undefined);
     const action: Action = { draft, states: statesIn(own) };
-    if (isOnWidget && (own === form || isPopup)) action.content = contentOf(own);
+    const mayChange = own === choosing || (isOnWidget && (own === form || isPopup));
+    if (mayChange) action.content = contentOf(own);
     if (isOnWidget && own === form) {
       const hasPointer = getComputedStyle(path[0] ?? own).cursor === "pointer";
       action.widget = pressed ?? (hasPointer ? path[0] : undefined);
