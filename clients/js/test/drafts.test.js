@@ -69,6 +69,13 @@ const slSelect = (owner = "Ann") => `<sl-select name="owner" value="${owner}">
   ${["Ann", "Bob", "Cyd"].map((name) => `<sl-option value="${name}">${name}</sl-option>`).join("")}
   </sl-select>`;
 
+/** Its field only searches, and its options are outside the form and have no role. */
+const COMBOBOX = `${form(`<span id="owner">Ann</span>
+  <input id="chooser" type="search" role="combobox" onclick="ariaExpanded = true"
+    onkeydown="option.click(); return false">`)}
+  <div id="option" onmousedown="return false"
+    onclick="owner.textContent = 'Bob'; chooser.ariaExpanded = false">Bob</div>`;
+
 /** A draft that a button outside its form does not end. */
 function outlasting(code) {
   return {
@@ -113,6 +120,27 @@ const DRAFTS = {
     page: react("select"),
     begin: pickBob("[role=combobox]"),
     kept: { owner: "Bob" },
+    end: [send("Save")],
+  },
+  "the open list of a combo box": {
+    page: markup(COMBOBOX),
+    begin: [click("#chooser")],
+    end: [click("h1")],
+  },
+  "an option without a role": {
+    page: markup(COMBOBOX),
+    begin: [click("#chooser"), click("#option")],
+    end: [send("Save")],
+  },
+  "an option that Enter has chosen": {
+    page: markup(COMBOBOX),
+    begin: [click("#chooser"), enter],
+    end: [send("Save")],
+  },
+  "a checkbox that is saved at a path with its name": {
+    page: markup(`<form onsubmit="api.post('/unrelated', true); return false">
+      <input value="Euro"><input type="checkbox" name="unrelated"><button>Save</button></form>`),
+    begin: [click("[type=checkbox]")],
     end: [send("Save")],
   },
   "a Radix checkbox": {

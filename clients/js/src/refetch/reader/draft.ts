@@ -132,8 +132,11 @@ export class Draft {
     const action = this.form.getAttribute("action");
     if (this.isSubmitted && action && new URL(action, document.baseURI).href === url) return true;
     const filled = [...statesIn(this.form).keys()].filter((control) => textsIn(control).length);
-    const isNamed = (control: Element) =>
-      !isTextField(control) && values.has(control.getAttribute("name") || control.id || "\0");
+    const isNamed = (control: Element) => {
+      const name = control.getAttribute("name") || control.id || "\0";
+      const isInPath = this.isSubmitted && new URL(url).pathname.split("/").includes(name);
+      return !isTextField(control) && (values.has(name) || isInPath);
+    };
     return (
       filled.some((control) => carries(values, control, textsIn(control))) ||
       [...this.edits.keys()].some(isNamed) ||
