@@ -16,6 +16,7 @@ import { UNAVAILABLE } from "./headers.js";
 import { guardRefresh, isAiming, watchPointer } from "./pointer/guard.js";
 import { FOLLOW_UP_MS, QUIET_MAX_MS, RENDER_MS, sleep, TICK_MS } from "./quiet.js";
 import { contentOf, type Draft } from "./reader/draft.js";
+import { keepFocus } from "./reader/focus.js";
 import { endListeners, findDraftOrDialog, isActing, watchForLoss } from "./reader/input.js";
 import { forgetIdleActions } from "./reader/use.js";
 import { type Outcome, type Reason, Scheduler } from "./scheduler.js";
@@ -65,7 +66,7 @@ export class Refetcher {
   /** That of the last refetch. */
   reason: Reason = "unsure";
   /** The page before a framework's last refresh, unless this tab's own write can have caused it. */
-  content: string | undefined;
+  contentBefore: string | undefined;
   readonly #url: string;
   readonly #frontEnd: FrontEnd;
   readonly #scheduler = new Scheduler(Math.random);
@@ -157,7 +158,7 @@ export class Refetcher {
   /** Asks for a refetch, as the server does. */
   signal(reason: Reason): void {
     this.#signalledAt = performance.now();
-    this.#scheduler.signal(reason, performance.now());
+    this.#scheduler.signal(reason, this.#signalledAt);
     this.step();
   }
 
@@ -345,16 +346,18 @@ export class Refetcher {
     // The page's script guards its own updates, whose moment it knows.
     const isMorphed = !this.#frontEnd.waitsForDrafts && endTurn !== undefined;
     const endGuard = isMorphed ? undefined : guardRefresh();
+    const protectsForms = this.#frontEnd.waitsForDrafts?.() && document.documentElement;
+    const releaseFocus = protectsForms ? keepFocus() : undefined;
     this.#busySince = undefined;
     this.#timer = setTimeout(() => this.fail(), REFETCH_TIMEOUT_MS);
     this.#end = () => {
       endTurn?.();
       if (endGuard) setTimeout(endGuard, FOLLOW_UP_MS);
+      if (releaseFocus) setTimeout(releaseFocus, RENDER_MS);
       if (takeLostTexts) setTimeout(() => offerTexts(takeLostTexts()), RENDER_MS);
     };
     const isOthersChange = this.#signalledAt - wroteAt > WRITE_WAIT_MS;
-    const isCompared = isOthersChange && this.#frontEnd.waitsForDrafts?.();
-    this.content = isCompared ? contentOf(document.body) : undefined;
+    this.contentBefore = protectsForms && isOthersChange ? contentOf(document.body) : undefined;
     this.reason = this.#scheduler.start();
     return this.reason;
   }

@@ -28,7 +28,7 @@ export function textsOf(body = ""): Texts {
   let count = 0;
   for (const [member, value] of leavesOf(decode(body) ?? body)) {
     if (typeof value !== "string") continue;
-    const path = member.replace(/\.\d+/g, "");
+    const path = member.replace(/\[\d+\]/g, "");
     const parts = value.split(/<[^>]*>/).map(normalize);
     for (const part of parts.filter((text) => text.length >= TEXT_CHARS_MIN)) {
       if (count++ < TEXTS_MAX) texts.set(path, (texts.get(path) ?? new Set()).add(part));
@@ -37,10 +37,12 @@ export function textsOf(body = ""): Texts {
   return texts;
 }
 
-/** The values without members of their own, each with a path such as `.tasks.0.title`. */
+/** The values without members of their own, each with a path such as `.tasks[0].title`. */
 export function leavesOf(value: unknown, path = ""): [path: string, value: unknown][] {
   if (!isObject(value)) return [[path, value]];
-  return Object.entries(value).flatMap(([name, member]) => leavesOf(member, `${path}.${name}`));
+  return Object.entries(value).flatMap(([name, member]) =>
+    leavesOf(member, Array.isArray(value) ? `${path}[${name}]` : `${path}.${name}`),
+  );
 }
 
 /** The names and values in `data`, as text. */
@@ -57,20 +59,9 @@ export function flagsOf(data: unknown): string[] {
     .map(([name, value]) => `${name}=${value ?? ""}`);
 }
 
-/** The members of each object or array in `before` that differs from all those in `after`. */
-export function membersOfChanged(before: unknown, after: unknown): unknown[] {
-  const encode = (part: unknown) =>
-    JSON.stringify(part, (_name, value) => (typeof value === "bigint" ? `${value}` : value));
-  try {
-    const current = new Set(partsOf(after).map(encode));
-    return partsOf(before)
-      .filter(isObject)
-      .filter((part) => !current.has(encode(part)))
-      .flatMap(Object.values);
-  } catch {
-    // Data that refers to itself cannot be compared.
-    return [];
-  }
+/** The objects and arrays at any depth of `data`. */
+export function recordsOf(data: unknown): object[] {
+  return partsOf(data).filter(isObject);
 }
 
 /** True if a response has an `error` or `errors` that is not empty, or a failure as its `status`. */

@@ -163,6 +163,39 @@ export const READS = [
     },
   })),
   {
+    name: "a form is outdated if only another row still has its value",
+    frontEnd: withWidget,
+    settings: { widget: '<form><input value="Tea"><input value="2"></form>' },
+    async run({ app, tab }) {
+      const rows = (...counts) => counts.map((count, index) => ({ name: index || "Tea", count }));
+      app.change({ title: "First", rows: rows(2, 2, 2) });
+      await tab.shows({ heading: "First" });
+      app.change({ title: "Second", rows: rows(2, 2, 3) });
+      await tab.keeps({ ...LIVE, heading: "Second" });
+      app.change({ title: "Third", rows: rows(3, 2, 3) });
+      await tab.shows({ isReloaded: true });
+    },
+  },
+  {
+    name: "a field that a refresh replaces keeps the focus and the caret",
+    frontEnd: pageWith(({ connectPage, url, drafts, readRecord }) => {
+      const refresh = async () => {
+        const { title } = await readRecord();
+        document.body.innerHTML = `<h1>${title}</h1><form><input name="notes" value="ac"></form>`;
+      };
+      connectPage({ url, refresh, drafts });
+      refresh();
+    }),
+    async run({ app, tab, page }) {
+      await page.click("input");
+      await page.keyboard.press("ArrowLeft");
+      app.change();
+      await tab.shows(NEW);
+      await page.keyboard.type("b");
+      await tab.shows({ notes: "abc" });
+    },
+  },
+  {
     name: "a repeated request to another origin has its cookies",
     frontEnd: pageWith(async ({ connectPage, withFallback, url, otherOrigin, show }) => {
       connectPage(withFallback({ url, isRead: (request) => request.url.startsWith(otherOrigin) }));

@@ -3,7 +3,7 @@
  * Saving such a form would undo the other user's change. A form shows "Taxi" and "30.00":
  *
  *     {"title": "Taxi", "cents": 3000}    what it has copied
- *     {"title": "Bus", "cents": 3000}     a field still has "Taxi", which the data has lost
+ *     {"title": "Bus", "cents": 3000}     a field still has "Taxi", which the data or the record has lost
  *     {"title": "Taxi", "cents": 4500}    the record with "Taxi" has changed, but the page has not
  *
  * The last rule needs no knowledge of formats or widgets. It errs towards outdated, since the page
@@ -16,12 +16,26 @@ import { FORMS, isTextField, OFF, SEARCH, stateOf } from "../reader/controls.js"
 import { contentOf } from "../reader/draft.js";
 import { isEntered } from "../reader/input.js";
 import type { Refetcher } from "../refetcher.js";
-import { flagsOf, membersOfChanged, valuesOf } from "../texts.js";
+import { flagsOf, recordsOf, valuesOf } from "../texts.js";
 import { hazard } from "./hazard.js";
+import { compareRecord } from "./records.js";
 import { Reloader } from "./reloader.js";
 
-/** Each outdated form, or field with its value, and the refetcher of its data. */
-const copies = new Map<Element, { value?: string; refetcher: Refetcher }>();
+interface Copy {
+  /** That of its data. */
+  refetcher: Refetcher;
+  /** False once the page has updated it. */
+  isOutdated: () => boolean;
+}
+
+interface Refresh {
+  refetcher: Refetcher;
+  before: unknown;
+  after: unknown;
+}
+
+/** By field or form. */
+const copies = new Map<Element, Copy>();
 let reloader: Reloader | undefined;
 
 /** Call before the reader can have used the page. */
@@ -38,38 +52,70 @@ export async function checkCopies(
   isLoading?: () => boolean,
 ): Promise<void> {
   if (!reloader) return;
-  const { reason, content } = refetcher;
+  const { reason, contentBefore } = refetcher;
   // A framework can render its responses together.
   await waitForQuiet(isLoading);
   reloader.noteRefetch(before === after ? "unsure" : reason);
   await sleep(RENDER_MS);
-  // Outside a form, a choice or the reader's own text is a filter.
-  const mayBeCopy = (field: Element) =>
-    field.closest(FORMS) && !field.closest(`${OFF}, ${SEARCH}`)
-      ? isTextField(field) || field.matches("select, [type=checkbox]")
-      : hasText(field) && !isEntered(field);
-  // A form can show its values as text until the reader presses Edit.
-  const texts = selectAll(document, "form :is(p, dd, output)");
-  const fields = [...selectAll(document, FIELDS).filter(mayBeCopy), ...texts].filter(isVisible);
-  if (!fields.length) return recheck();
-  const old = new Set([...valuesOf(before), ...flagsOf(before)]);
-  const current = new Set([...valuesOf(after), ...flagsOf(after)]);
-  const changed = content === contentOf(document.body) ? membersOfChanged(before, after) : [];
-  for (const field of fields) {
-    const value = valueIn(field);
-    if (old.has(value) && !current.has(value)) copies.set(field, { value, refetcher });
-    if (current.has(value) && !old.has(value)) copies.delete(field);
-    const form = hasText(field) && field.closest(FORMS);
-    if (form && changed.includes(value) && current.has(value)) copies.set(form, { refetcher });
+  const fields = fieldsWithData();
+  if (fields.length) {
+    noteOldFields(fields, { refetcher, before, after });
+    noteOldForms(fields, { refetcher, before, after }, contentBefore);
   }
   recheck();
 }
 
-function recheck(): void {
-  for (const [element, { value }] of copies) {
-    if (!isVisible(element) || (value && valueIn(element) !== value)) copies.delete(element);
+function fieldsWithData(): Element[] {
+  // Outside a form, a choice or the reader's own text is a filter.
+  const mayBeCopy = (field: Element) =>
+    formAround(field)
+      ? isTextField(field) || field.matches("select, [type=checkbox]")
+      : hasText(field) && !isEntered(field);
+  // A form can show its values as text until the reader presses Edit.
+  const texts = selectAll(document, "form :is(p, dd, output)");
+  return [...selectAll(document, FIELDS).filter(mayBeCopy), ...texts].filter(isVisible);
+}
+
+function noteOldFields(fields: Element[], { refetcher, before, after }: Refresh): void {
+  const old = new Set([...valuesOf(before), ...flagsOf(before)]);
+  const current = new Set([...valuesOf(after), ...flagsOf(after)]);
+  for (const field of fields) {
+    const value = valueIn(field);
+    const isOutdated = () => valueIn(field) === value;
+    if (old.has(value) && !current.has(value)) copies.set(field, { refetcher, isOutdated });
+    if (current.has(value) && !old.has(value)) copies.delete(field);
   }
-  reloader?.consider([...copies.keys()].map((field) => hazard("copy", field, "has an old value")));
+}
+
+function noteOldForms(
+  fields: Element[],
+  { refetcher, before, after }: Refresh,
+  contentBefore: string | undefined,
+): void {
+  const oldRecords = recordsOf(before);
+  const newRecords = recordsOf(after);
+  const isPageSame = contentBefore === contentOf(document.body);
+  for (const form of new Set(fields.flatMap((field) => formAround(field) ?? []))) {
+    const own = fields.filter((field) => form.contains(field));
+    if (own.some((field) => copies.has(field))) continue;
+    const values = { texts: own.filter(hasText).map(valueIn), all: own.map(valueIn) };
+    const outcome = compareRecord(values, oldRecords, newRecords);
+    if (outcome === "same" || (outcome === "changed" && !isPageSame)) continue;
+    const isOutdated = () =>
+      own.every((field, index) => isEntered(field) || valueIn(field) === values.all[index]);
+    copies.set(form, { refetcher, isOutdated });
+  }
+}
+
+function recheck(): void {
+  for (const [element, { isOutdated }] of copies) {
+    if (!isVisible(element) || !isOutdated()) copies.delete(element);
+  }
+  reloader?.consider([...copies.keys()].map((copy) => hazard("copy", copy, "has an old value")));
+}
+
+function formAround(field: Element): Element | null {
+  return field.closest(`${OFF}, ${SEARCH}`) ? null : field.closest(FORMS);
 }
 
 /** A number is in much data by chance. */
