@@ -1,7 +1,7 @@
 /** Components that fetch into their own state. */
 
 import { connectPage } from "@tidings/client/page";
-import { useEffect, useState } from "react";
+import { useCallback, useEffect, useRef, useState } from "react";
 import { Page, render } from "./page.jsx";
 
 const url = globalThis.TIDINGS_URL;
@@ -10,17 +10,23 @@ const loaders = new Set();
 const refresh = () => Promise.all([...loaders].map((load) => load()));
 connectPage({ url, refresh, drafts: "wait" });
 
-function useEntry(kind, id) {
-  const [entry, setEntry] = useState({ isLoading: true });
+function useRefresh(load) {
   useEffect(() => {
-    const load = async () => {
-      const data = await (await fetch(`/api/${kind}/${id}`)).json();
-      if (loaders.has(load)) setEntry({ data });
-    };
-    load();
     loaders.add(load);
     return () => loaders.delete(load);
+  }, [load]);
+}
+
+function useEntry(kind, id) {
+  const [entry, setEntry] = useState({ isLoading: true });
+  const latest = useRef();
+  const load = useCallback(async () => {
+    latest.current = id;
+    const data = await (await fetch(`/api/${kind}/${id}`)).json();
+    if (latest.current === id) setEntry({ data });
   }, [kind, id]);
+  useEffect(() => void load(), [load]);
+  useRefresh(load);
   return entry;
 }
 
