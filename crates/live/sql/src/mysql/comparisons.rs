@@ -27,13 +27,18 @@ pub(crate) fn type_inputs(
     for input in inputs.all.iter_mut().filter(|input| input.max.is_none()) {
         input.kind = own_kind(input);
     }
-    let mixed = among_numbers(tree, inputs);
-    for (column, index) in compared_inputs(tree, catalog) {
+    let compared = compared_inputs(tree, catalog);
+    let mut inexact = compared_as_floats(tree, inputs);
+    inexact.retain(|input| {
+        let mut pairs = compared.iter();
+        pairs.any(|(column, index)| index == input && column.type_name == "bigint")
+    });
+    for (column, index) in compared {
         let input = &mut inputs.all[index];
         let fits = match (input.kind, column.kind) {
             _ if column.comparison == Comparison::None => false,
             (Type::Text, Type::Time) => shares_time_zone || column.type_name != "timestamp",
-            (Type::Text, Type::Int) => column.type_name != "bigint" || !mixed.contains(&index),
+            (Type::Text, Type::Int) => !inexact.contains(&index),
             (Type::Text, _) => true,
             _ => input.class == Some(ParamClass::Null),
         };
@@ -43,16 +48,28 @@ pub(crate) fn type_inputs(
     }
 }
 
-/// The inputs of the lists and ranges that have a number. MySQL compares `id in (1, '2')` as
-/// floats, which makes neighbours above 2^53 equal.
-fn among_numbers(tree: &Tree, inputs: &Inputs) -> Vec<usize> {
+/// The inputs that the server may compare with an integer as floats, if they are strings. That
+/// makes neighbours above 2^53 equal. `id = '2'` and `id in ('1', '2')` are exact, but not
+/// `id in (1, '2')`, `'2' in (id, parent)`, `(id, rank) > ('2', 1)` or `case id when '2'`.
+fn compared_as_floats(tree: &Tree, inputs: &Inputs) -> Vec<usize> {
+    let is_string = |index: usize| {
+        let input = &inputs.all[index];
+        input.kind == Type::Text || input.class == Some(ParamClass::Null)
+    };
+    let is_exact = |test: &Expr| match test.op {
+        _ if test.args.iter().any(|arg| matches!(arg.op, Op::Row)) => false,
+        // One that the binder has made up for CASE has no text.
+        Op::Compare(..) => !test.sql.is_empty(),
+        Op::Is(_) => true,
+        _ => {
+            let mut values = test.args[1..].iter();
+            values.all(|value| value.input().is_some_and(is_string))
+        }
+    };
     let tests = tree.exprs.iter().filter(|expr| is_comparison(expr));
-    let lists = tests.map(|test| Vec::from_iter(test.args.iter().filter_map(|arg| arg.input())));
-    let is_number = |index: &usize| inputs.all[*index].kind == Type::Int;
-    lists
-        .filter(|list| list.iter().any(is_number))
-        .flatten()
-        .collect()
+    let inexact = tests.filter(|test| !is_exact(test));
+    let fields = inexact.flat_map(|test| &test.args).flat_map(Expr::fields);
+    fields.filter_map(|field| field.input()).collect()
 }
 
 fn own_kind(input: &Input) -> Type {

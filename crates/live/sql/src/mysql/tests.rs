@@ -121,6 +121,25 @@ async fn a_comparison_of_mixed_types_is_not_routed() {
 }
 
 #[tokio::test]
+async fn digits_stand_for_a_bigint_only_where_the_server_compares_them_exactly() {
+    let neighbour = 1_i64 << 53;
+    let digits = (neighbour + 1).to_string();
+    for (condition, is_exact) in [
+        ("big = ? or ? = big", true),
+        ("big in (?, ?)", true),
+        ("big between ? and ?", true),
+        ("(big, 1) in ((?, 1), (?, 1))", false),
+        ("(big, team) = (?, ?)", false),
+        ("? in (big, id) or ? between id and big", false),
+        ("case big when ? then 1 when ? then 1 end", false),
+    ] {
+        let planned = tasks(condition, json!([digits, digits])).await;
+        assert_eq!(planned.is_run(), is_exact, "{condition}");
+        assert_eq!(planned.may_read("big", neighbour), !is_exact, "{condition}");
+    }
+}
+
+#[tokio::test]
 async fn text_differs_only_beyond_case_and_trailing_spaces() {
     let equal = tasks("title = ?", json!(["Ab"])).await;
     let unequal = tasks("title <> ?", json!(["Ab"])).await;

@@ -17,7 +17,8 @@ use crate::{
 };
 
 const TASKS: &str = "id int, team int, owner int, done int, author varchar, title varchar, \
-    state enum, token binary, due datetime, seen timestamp, price decimal, slot time, era year";
+    state enum, token binary, due datetime, seen timestamp, price decimal, slot time, era year, \
+    big bigint";
 
 const OVERDUE: &str = "select `app`.`tasks`.`id` AS `id` from `app`.`tasks` \
     where (`app`.`tasks`.`due` < now())";
@@ -111,7 +112,7 @@ fn table(name: &str, columns: &str, view: Option<&str>) -> Arc<Table> {
     let column = |definition: &str| {
         let (name, type_name) = definition.split_once(' ').unwrap();
         let (kind, comparison) = match type_name {
-            "int" => (Type::Int, Comparison::Order),
+            "int" | "bigint" => (Type::Int, Comparison::Order),
             "varchar" => (Type::Text, Comparison::Folded),
             "enum" => (Type::Enum, Comparison::Folded),
             "binary" => (Type::Other, Comparison::Equality),
