@@ -35,5 +35,5 @@ const OFFSET_BITS: u32 = 39;
 pub(crate) fn position(file: &str, offset: u64) -> Option<u64> {
     let number: i64 = file.rsplit_once('.')?.1.parse().ok()?;
     let start = u64::try_from(number.checked_mul(1 << OFFSET_BITS)?).ok()?;
-    (offset < 1 << OFFSET_BITS).then_some(start + offset)
+    (offset < 1 << OFFSET_BITS).then_some(start | offset)
 }

@@ -407,6 +407,11 @@ fn no_damaged_byte_causes_a_panic() {
 }
 
 #[test]
+fn an_offset_beyond_any_file_has_no_position() {
+    assert_eq!(position("binlog.000001", u64::MAX), None);
+}
+
+#[test]
 fn a_record_summarizes_the_rows_beyond_its_limit() {
     let mut events = vec![map("projects"), delete(1)];
     events.extend((0..1000).flat_map(|id| [map("projects"), insert(id)]));
