@@ -15,10 +15,10 @@ import { Follower } from "./follower.js";
 import { UNAVAILABLE } from "./headers.js";
 import { guardRefresh, isAiming, watchPointer } from "./pointer/guard.js";
 import { FOLLOW_UP_MS, QUIET_MAX_MS, RENDER_MS, sleep, TICK_MS } from "./quiet.js";
-import { contentOf, type Draft } from "./reader/draft.js";
+import type { Draft } from "./reader/draft.js";
 import { keepFocus } from "./reader/focus.js";
 import { endListeners, findDraftOrDialog, isActing, watchForLoss } from "./reader/input.js";
-import { forgetIdleActions } from "./reader/use.js";
+import { forgetIdleActions, measureText } from "./reader/use.js";
 import { type Outcome, type Reason, Scheduler } from "./scheduler.js";
 import { type Mode, sharedSocket } from "./socket.js";
 import { type Cause, type Hazard, hazard } from "./status/hazard.js";
@@ -65,8 +65,8 @@ export interface FrontEnd {
 export class Refetcher {
   /** That of the last refetch. */
   reason: Reason = "unsure";
-  /** The page before a framework's last refresh, unless this tab's own write can have caused it. */
-  contentBefore: string | undefined;
+  /** Of the page before its last refresh, unless this tab's own write can have caused that. */
+  checksumBefore: number | undefined;
   readonly #url: string;
   readonly #frontEnd: FrontEnd;
   readonly #scheduler = new Scheduler(Math.random);
@@ -357,7 +357,7 @@ export class Refetcher {
       if (takeLostTexts) setTimeout(() => offerTexts(takeLostTexts()), RENDER_MS);
     };
     const isOthersChange = this.#signalledAt - wroteAt > WRITE_WAIT_MS;
-    this.contentBefore = protectsForms && isOthersChange ? contentOf(document.body) : undefined;
+    this.checksumBefore = protectsForms && isOthersChange ? measureText() : undefined;
     this.reason = this.#scheduler.start();
     return this.reason;
   }

@@ -115,7 +115,8 @@ function noteOriginal(...measures: (() => number)[]): void {
   for (const measure of measures) if (!expected.has(measure)) expected.set(measure, measure());
 }
 
-function measureText(): number {
+/** A checksum of the visible text and the values of the visible controls. */
+export function measureText(): number {
   const controls = [...statesIn(document.body)];
   const shown = controls.filter(([control]) => isVisible(control) && !control.closest(OFF));
   // WebKit leaves options out of the text.

@@ -13,8 +13,8 @@
 import { FIELDS, isVisible, selectAll, textOf } from "../dom.js";
 import { RENDER_MS, sleep, waitForQuiet } from "../quiet.js";
 import { FORMS, isTextField, OFF, SEARCH, stateOf } from "../reader/controls.js";
-import { contentOf } from "../reader/draft.js";
 import { isEntered } from "../reader/input.js";
+import { measureText } from "../reader/use.js";
 import type { Refetcher } from "../refetcher.js";
 import { flagsOf, recordsOf, valuesOf } from "../texts.js";
 import { hazard } from "./hazard.js";
@@ -52,7 +52,7 @@ export async function checkCopies(
   isLoading?: () => boolean,
 ): Promise<void> {
   if (!reloader) return;
-  const { reason, contentBefore } = refetcher;
+  const { reason, checksumBefore } = refetcher;
   // A framework can render its responses together.
   await waitForQuiet(isLoading);
   reloader.noteRefetch(before === after ? "unsure" : reason);
@@ -60,7 +60,7 @@ export async function checkCopies(
   const fields = fieldsWithData();
   if (fields.length) {
     noteOldFields(fields, { refetcher, before, after });
-    noteOldForms(fields, { refetcher, before, after }, contentBefore);
+    noteOldForms(fields, { refetcher, before, after }, checksumBefore);
   }
   recheck();
 }
@@ -90,11 +90,11 @@ function noteOldFields(fields: Element[], { refetcher, before, after }: Refresh)
 function noteOldForms(
   fields: Element[],
   { refetcher, before, after }: Refresh,
-  contentBefore: string | undefined,
+  checksumBefore: number | undefined,
 ): void {
   const oldRecords = recordsOf(before);
   const newRecords = recordsOf(after);
-  const isPageSame = contentBefore === contentOf(document.body);
+  const isPageSame = checksumBefore === measureText();
   for (const form of new Set(fields.flatMap((field) => formAround(field) ?? []))) {
     const own = fields.filter((field) => form.contains(field));
     if (own.some((field) => copies.has(field))) continue;
