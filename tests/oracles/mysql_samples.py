@@ -17,6 +17,9 @@ ODD_TIMES = ["2020-01-02", "2020-1-5", 20200105, "2020-01-01 23:00:00+00:00"]
 COLUMNS: dict[str, tuple[str, list[Value], list[Value]]] = {
     "number": ("int", [0, 1, 7], ["7", "1.4", "7th"]),
     "big": ("bigint", [1, 2**53, 2**53 + 1], [str(2**53), str(2**53 + 1)]),
+    "small": ("tinyint unsigned", [0, 1, 255], [-1, 256, 2**32]),
+    # Not -1, which MySQL finds equal to 2^64 - 1 in `? in (huge, id)`; see docs/known-defects.md.
+    "huge": ("bigint unsigned", [0, 2**63 - 1, str(2**64 - 1)], [1]),
     "price": ("decimal(7, 2)", ["1.10", "7.00", "0.33"], [7, "1.1", "1.104"]),
     "weight": ("float(7, 2)", ["1.10", "7.00", "0.33"], [7, "1.1"]),
     "ratio": ("double", ["0.1", "7", "1e3"], [7, 1000]),
@@ -53,15 +56,18 @@ CONDITIONS = [
     "{} not in (?, ?)",
     "{} between ? and ?",
     "({}, 1) in ((?, 1), (?, 1))",
+    "({}, 1) > (?, 1)",
+    "? in ({}, id)",
+    "? between id and {}",
     "coalesce({}, ?) = ?",
     "nullif({}, ?) is null",
     "case {} when ? then 1 end",
     "{} + ? > 8",
 ]
 SELECTS = [
-    "select id from samples where {} order by id",
-    "select count(*) from samples where {}",
-    "select id, seen from samples where {} order by seen, id limit 2",
+    "select id from {} where {} order by id",
+    "select count(*) from {} where {}",
+    "select id, seen from {} where {} order by seen, id limit 2",
 ]
 # A connection that has run this is not described.
 DEFAULT_SESSION = "do 0"
@@ -81,14 +87,17 @@ SETTINGS = [
     "lc_time_names",
 ]
 DEFINITIONS = ", ".join(f"{name} {column[0]} null" for name, column in COLUMNS.items())
-SCHEMA = f"create table samples (id int primary key, {DEFINITIONS})"
+# The results of closed pages are still followed for 15 seconds. If the tables did not take turns,
+# most reads of a long run would be theirs.
+TABLES = [f"samples_{number}" for number in range(32)]
+SCHEMA = ";".join(f"create table {name} (id int primary key, {DEFINITIONS})" for name in TABLES)
 OPERANDS = {name: [*held, *others] for name, (_, held, others) in COLUMNS.items()} | EXPRESSIONS
 
 
-def statement(rng: random.Random, count: int) -> tuple[str, list[list[Value]]]:
+def statement(rng: random.Random, table: str, count: int) -> tuple[str, list[list[Value]]]:
     """One text, with `count` lists of values."""
     operand, values = rng.choice(list(OPERANDS.items()))
-    sql = rng.choice(SELECTS).format(rng.choice(CONDITIONS).format(operand))
+    sql = rng.choice(SELECTS).format(table, rng.choice(CONDITIONS).format(operand))
     return sql, [rng.choices(values, k=sql.count("?")) for _ in range(count)]
 
 

@@ -11,6 +11,7 @@ import os
 import time
 from collections import Counter
 from dataclasses import dataclass
+from typing import Literal
 
 import mysql_samples as samples
 from live import App
@@ -26,7 +27,7 @@ class Tab:
     sql: str
     params: list[samples.Value]
     session: str = samples.DEFAULT_SESSION
-    is_prepared: bool = False
+    driver: Literal["prepared", "emulated", "literals"] = "emulated"
     scope: str | None = None
     rows: tuple = ()
     has_had_rows: bool = False
@@ -92,10 +93,13 @@ class Browser:
             assert time.monotonic() < deadline, f"{tab} should show {rows}\n{self.app.log()}"
             assert (frame := self.socket.receive())["t"] != "error", frame
 
-    def compare(self) -> None:
-        """Requires a signal for each page that differs from the database."""
+    def compare(self) -> list[Tab]:
+        """Requires a signal for each page that differs from the database, and returns those."""
+        changed = []
         for tab, rows in zip(self.tabs, self.query(self.tabs), strict=True):
-            self.counts.update(compared=1, changed=int(tab.rows != rows))
             if tab.rows != rows:
                 self.await_signal(tab, rows)
+                changed.append(tab)
+        self.counts.update(compared=len(self.tabs), changed=len(changed))
         self.socket.received.clear()
+        return changed

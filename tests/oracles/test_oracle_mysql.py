@@ -9,6 +9,7 @@ A second test generates the statements, with their types, values, sessions and d
 import random
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
+from itertools import cycle
 from pathlib import Path
 
 import mysql_samples as samples
@@ -122,19 +123,20 @@ class PdoBrowser(Browser):
         self.connections = [pdo.describe(session) for session in samples.SESSIONS]
 
     def query(self, tabs: list[Tab]) -> list:
-        return self.pdo.run([(tab.session, tab.is_prepared, tab.sql, tab.params) for tab in tabs])
+        calls = [(tab.session, tab.driver == "prepared", tab.sql, tab.params) for tab in tabs]
+        return self.pdo.run(calls)
 
-    def open_generated(self, rng: random.Random) -> None:
+    def open_generated(self, rng: random.Random, table: str) -> None:
         """Each text is prepared, sent as text, and recorded with literals, in any session."""
         tabs = []
         for _ in range(TEXTS_PER_GENERATION):
-            sql, [prepared, emulated, literals] = samples.statement(rng, 3)
+            sql, [prepared, emulated, literals] = samples.statement(rng, table, 3)
             text = self.app.db.cursor().mogrify(sql.replace("?", "%s"), literals)
             sessions = rng.choices(samples.SESSIONS, k=3)
             tabs += [
-                Tab(sql, prepared, sessions[0], is_prepared=True),
-                Tab(sql, emulated, sessions[1]),
-                Tab(text, [], sessions[2]),
+                Tab(sql, prepared, sessions[0], "prepared"),
+                Tab(sql, emulated, sessions[1], "emulated"),
+                Tab(text, [], sessions[2], "literals"),
             ]
         results = zip(tabs, self.query(tabs), strict=True)
         self.open([tab for tab, rows in results if rows is not None])
@@ -226,18 +228,22 @@ def test_no_page_is_left_stale(app):
 
 def test_no_type_session_or_driver_hides_a_change(app: App) -> None:
     app.env["TIDINGS_LIMITS_QUERIES_STATEMENTS"] = "100000"
+    # Each connection then serves more sessions and types in turn, and prepares less.
+    app.env["TIDINGS_DATABASE_CONNECTIONS"] = "2"
     app.sql(samples.SCHEMA)
+    tables = cycle(samples.TABLES)
     rng = random.Random(SEED)
     with closing(samples.Pdo(app)) as pdo:
         browser = PdoBrowser(app, pdo)
         counts = browser.counts
         while counts["compared"] < COMPARISONS:
-            browser.open_generated(rng)
+            table = next(tables)
+            browser.open_generated(rng, table)
             for _ in range(WRITES_PER_GENERATION):
                 row = [rng.randint(1, 3), *samples.row(rng)]
-                app.db.cursor().execute("replace samples values %s", [row])
-                browser.compare()
+                app.db.cursor().execute(f"replace {table} values %s", [row])
+                counts.update(tab.driver for tab in browser.compare())
                 browser.refetch_signalled()
-    print(f"{app.mysql.flavor}: {dict(counts)} with the seed {SEED}")
+            print(f"{app.mysql.flavor}: {dict(counts)} with the seed {SEED}")
     assert counts["changed"] > counts["compared"] * 0.1
     assert_no_repairs(app)
