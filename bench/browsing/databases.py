@@ -2,6 +2,7 @@
 
 import asyncio
 from contextlib import closing
+from copy import copy
 from itertools import cycle
 from math import ceil
 from time import monotonic
@@ -45,9 +46,13 @@ async def measure(run: Run) -> None:
         figures.database = name
         async with visit(database, run.binary) as visitors:
             async with visit(database, None) as without_tidings:
-                plain, live = await view_costs(run, [without_tidings, visitors], VIEWS_PER_TURN)
+                repeating = copy(without_tidings)
+                repeating.query_string = "?twice"
+                sides = [without_tidings, repeating, visitors]
+                plain, twice, live = await view_costs(run, sides, VIEWS_PER_TURN)
             figures.add("view, database CPU", "ms", live.database)
-            figures.add("view, database CPU ratio", "×", live.database / plain.database, aim=2)
+            figures.add("view, database CPU ratio", "×", live.database / plain.database, aim=1.7)
+            figures.add("statements run twice, CPU ratio", "×", twice.database / plain.database)
             await other_tenants(visitors, figures)
             pages = await visitors.open_all(map(own_page, range(1, PAGES + 1)))
             await latency(run, visitors, pages, figures)

@@ -53,13 +53,15 @@ class Visitors:
         self.deployment = deployment
         self.app = deployment.app
         self.followers: dict[Page, asyncio.Task[None]] = {}
+        # It is added to every path.
+        self.query_string = ""
         self._tasks = tasks
         self._revisions = count(1)
         self._openings = asyncio.Semaphore(2 * WORKERS)
 
     async def open(self, path: str, user: int | None, loading_s: float = 0) -> Page:
         """Loads a page. With Tidings, it subscribes after `loading_s`, and awaits the reply."""
-        page = Page(self.deployment.port, path, user)
+        page = Page(self.deployment.port, path + self.query_string, user)
         async with self._openings, asyncio.timeout(PATIENCE_S):
             await page.load()
             if self.app.process:

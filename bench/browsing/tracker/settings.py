@@ -51,6 +51,8 @@ MIDDLEWARE = [
 ]
 if "TIDINGS_URL" in os.environ:
     MIDDLEWARE.insert(0, "tidings.django.LiveMiddleware")
+else:
+    MIDDLEWARE.insert(0, "tracker.repeating.middleware")
 # Creating the tables from the models is faster.
 MIGRATION_MODULES = dict.fromkeys(["auth", "contenttypes", "sessions"])
 ROOT_URLCONF = "tracker.views"
