@@ -18,8 +18,7 @@ COLUMNS: dict[str, tuple[str, list[Value], list[Value]]] = {
     "number": ("int", [0, 1, 7], ["7", "1.4", "7th"]),
     "big": ("bigint", [1, 2**53, 2**53 + 1], [str(2**53), str(2**53 + 1)]),
     "small": ("tinyint unsigned", [0, 1, 255], [-1, 256, 2**32]),
-    # Not -1, which MySQL finds equal to 2^64 - 1 in `? in (huge, id)`; see docs/known-defects.md.
-    "huge": ("bigint unsigned", [0, 2**63 - 1, str(2**64 - 1)], [1]),
+    "huge": ("bigint unsigned", [0, 2**63 - 1, str(2**64 - 1)], [-1, 1]),
     "price": ("decimal(7, 2)", ["1.10", "7.00", "0.33"], [7, "1.1", "1.104"]),
     "weight": ("float(7, 2)", ["1.10", "7.00", "0.33"], [7, "1.1"]),
     "ratio": ("double", ["0.1", "7", "1e3"], [7, 1000]),
@@ -58,6 +57,7 @@ CONDITIONS = [
     "({}, 1) in ((?, 1), (?, 1))",
     "({}, 1) > (?, 1)",
     "? in ({}, id)",
+    "{} in (?, id)",
     "? between id and {}",
     "coalesce({}, ?) = ?",
     "nullif({}, ?) is null",
