@@ -299,7 +299,9 @@ def test_a_roster_has_more_members_than_a_client_gets(app, receiver):
         return {member["actor"] for item in receiver.items(name) for member in item["members"]}
 
     wait_for(lambda: users_in("joins") == users)
-    server.reload(receiver.table("one", "channel:room?id=1") + receiver.table("all", "channel:room"))
+    server.reload(
+        receiver.table("one", "channel:room?id=1") + receiver.table("all", "channel:room")
+    )
     wait_for(lambda: users_in("one") == users_in("all") == users)
     assert [item["kind"] for item in receiver.items("one")] == ["sync", "join"]
 
