@@ -63,9 +63,9 @@ export interface FrontEnd {
 }
 
 export class Refetcher {
-  /** That of the last refetch. */
+  /** The reason for the last refetch. */
   reason: Reason = "unsure";
-  /** Of the page before its last refresh, unless this tab's own write can have caused that. */
+  /** The page's checksum before the last refresh. Unset if this tab's write may have caused it. */
   checksumBefore: number | undefined;
   readonly #url: string;
   readonly #frontEnd: FrontEnd;
@@ -346,6 +346,7 @@ export class Refetcher {
     // The page's script guards its own updates, whose moment it knows.
     const isMorphed = !this.#frontEnd.waitsForDrafts && endTurn !== undefined;
     const endGuard = isMorphed ? undefined : guardRefresh();
+    // An application's tests can mock a document without elements.
     const protectsForms = this.#frontEnd.waitsForDrafts?.() && document.documentElement;
     const releaseFocus = protectsForms ? keepFocus() : undefined;
     this.#busySince = undefined;

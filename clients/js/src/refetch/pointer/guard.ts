@@ -46,7 +46,7 @@ const refreshes = new Set<(() => void)[]>();
 let pointer: PointerEvent | undefined;
 let movedAt = -Infinity;
 let activatedAt = -Infinity;
-/** True if the pointer or the focus has gone to another element since then. */
+/** True if the pointer or the focus has gone to another element since the last click or Back. */
 let hasNewAim = false;
 let isPressing = false;
 /** True for the remaining events of an ignored press. */

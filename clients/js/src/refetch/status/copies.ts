@@ -3,7 +3,7 @@
  * Saving such a form would undo the other user's change. A form shows "Taxi" and "30.00":
  *
  *     {"title": "Taxi", "cents": 3000}    what it has copied
- *     {"title": "Bus", "cents": 3000}     a field still has "Taxi", which the data or the record has lost
+ *     {"title": "Bus", "cents": 3000}     a field still has "Taxi", which the record has lost
  *     {"title": "Taxi", "cents": 4500}    the record with "Taxi" has changed, but the page has not
  *
  * The last rule needs no knowledge of formats or widgets. It errs towards outdated, since the page
@@ -22,7 +22,7 @@ import { compareRecord } from "./records.js";
 import { Reloader } from "./reloader.js";
 
 interface Copy {
-  /** That of its data. */
+  /** Refreshes the data that it has copied. */
   refetcher: Refetcher;
   /** False once the page has updated it. */
   isOutdated: () => boolean;
@@ -34,7 +34,7 @@ interface Refresh {
   after: unknown;
 }
 
-/** By field or form. */
+/** The outdated fields and forms. */
 const copies = new Map<Element, Copy>();
 let reloader: Reloader | undefined;
 
@@ -96,13 +96,13 @@ function noteOldForms(
   const newRecords = recordsOf(after);
   const isPageSame = checksumBefore === measureText();
   for (const form of new Set(fields.flatMap((field) => formAround(field) ?? []))) {
-    const own = fields.filter((field) => form.contains(field));
-    if (own.some((field) => copies.has(field))) continue;
-    const values = { texts: own.filter(hasText).map(valueIn), all: own.map(valueIn) };
+    const formFields = fields.filter((field) => form.contains(field));
+    if (formFields.some((field) => copies.has(field))) continue;
+    const values = { texts: formFields.filter(hasText).map(valueIn), all: formFields.map(valueIn) };
     const outcome = compareRecord(values, oldRecords, newRecords);
     if (outcome === "same" || (outcome === "changed" && !isPageSame)) continue;
     const isOutdated = () =>
-      own.every((field, index) => isEntered(field) || valueIn(field) === values.all[index]);
+      formFields.every((field, index) => isEntered(field) || valueIn(field) === values.all[index]);
     copies.set(form, { refetcher, isOutdated });
   }
 }
@@ -118,7 +118,7 @@ function formAround(field: Element): Element | null {
   return field.closest(`${OFF}, ${SEARCH}`) ? null : field.closest(FORMS);
 }
 
-/** A number is in much data by chance. */
+/** Numbers do not count, since unrelated data often contains the same ones. */
 function hasText(field: Element): boolean {
   return isTextField(field) && Number.isNaN(Number(stateOf(field)));
 }

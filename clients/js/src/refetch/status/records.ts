@@ -1,7 +1,7 @@
 /** Compares the record that a form shows in two versions of its data. It has no I/O. */
 
 export interface FormValues {
-  /** Those of its text fields, one of which its record must have. */
+  /** The values of its text fields. Its record must have at least one. */
   texts: string[];
   all: string[];
 }
