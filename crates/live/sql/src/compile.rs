@@ -89,6 +89,7 @@ impl<'a> Compiler<'a> {
             {
                 self.row_list(operand, item)?.negated(*is_negated)
             }
+            (Op::In(_), [_, items @ ..]) if self.may_ignore_sign(items) => return None,
             (Op::In(is_negated), [operand, items @ ..]) => {
                 let nodes = items
                     .iter()
@@ -165,6 +166,16 @@ impl<'a> Compiler<'a> {
             }
             _ => None,
         }
+    }
+
+    /// MySQL finds `-1 IN (big, id)` true if `big` is an unsigned `bigint` of 2^64 - 1.
+    fn may_ignore_sign(&self, items: &[Arc<Expr>]) -> bool {
+        let fields = items.iter().flat_map(Expr::fields);
+        let mut columns = fields
+            .filter(|field| field.column().is_some())
+            .filter_map(|field| field.ty.stored_column(self.catalog));
+        self.catalog.dialect.converts_operands()
+            && columns.any(|column| column.type_name == "bigint")
     }
 
     /// True if `expr` stands for all items of a list that a posted statement has written out.

@@ -46,29 +46,6 @@ pub(crate) fn type_inputs(
             input.kind = column.kind;
         }
     }
-    for index in compared_without_sign(tree, catalog) {
-        if inputs.all[index].kind == Type::Int {
-            inputs.all[index].kind = Type::Any;
-        }
-    }
-}
-
-/// The inputs of each `IN` that has a `bigint`, and a column in its list. MySQL compares
-/// the bits there, so `-1 in (big, id)` is true if an unsigned `big` is 2^64 - 1.
-fn compared_without_sign(tree: &Tree, catalog: &Catalog) -> Vec<usize> {
-    let mut found = Vec::new();
-    let lists = tree.exprs.iter();
-    for list in lists.filter(|expr| matches!(expr.op, Op::In(_))) {
-        let fields = || list.args.iter().flat_map(Expr::fields);
-        let mut columns = fields().filter_map(|field| field.ty.stored_column(catalog));
-        let mut members = list.args[1..].iter().flat_map(Expr::fields);
-        if members.any(|member| member.contains(&|op| matches!(op, Op::Column(_))))
-            && columns.any(|column| column.type_name == "bigint")
-        {
-            found.extend(fields().filter_map(|field| field.input()));
-        }
-    }
-    found
 }
 
 /// The inputs that the server may compare with an integer as floats, if they are strings. That

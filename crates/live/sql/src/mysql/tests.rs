@@ -141,7 +141,11 @@ async fn digits_stand_for_a_bigint_only_where_the_server_compares_them_exactly()
 
 #[tokio::test]
 async fn only_the_server_compares_a_bigint_in_a_list_with_columns() {
-    for (condition, is_routed) in [("big in (?, 1)", true), ("? in (big, big)", false)] {
+    for (condition, is_routed) in [
+        ("big in (?, 1)", true),
+        ("? in (big, big)", false),
+        ("-1 in (big, big) and team = ?", false),
+    ] {
         let planned = tasks(condition, json!([-1])).await;
         assert!(planned.is_run(), "{condition}");
         assert_eq!(planned.may_read("big", 7), !is_routed, "{condition}");
