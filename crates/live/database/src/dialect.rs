@@ -129,6 +129,14 @@ impl Dialect {
         }
     }
 
+    /// True if `-1 IN (big, id)` can be true where `big` is an unsigned `bigint` of 2^64 - 1.
+    pub const fn ignores_sign_in_lists(self) -> bool {
+        match self {
+            Self::Mysql => true,
+            Self::Postgres | Self::Sqlite => false,
+        }
+    }
+
     /// True if an operand of another type is converted, as in `1 || 2`, instead of selecting
     /// another overload or causing an error.
     pub const fn converts_operands(self) -> bool {

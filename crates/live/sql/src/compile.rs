@@ -168,13 +168,13 @@ impl<'a> Compiler<'a> {
         }
     }
 
-    /// MySQL finds `-1 IN (big, id)` true if `big` is an unsigned `bigint` of 2^64 - 1.
+    /// The catalog does not say whether a `bigint` is unsigned, so each one counts.
     fn may_ignore_sign(&self, items: &[Arc<Expr>]) -> bool {
         let fields = items.iter().flat_map(Expr::fields);
         let mut columns = fields
             .filter(|field| field.column().is_some())
             .filter_map(|field| field.ty.stored_column(self.catalog));
-        self.catalog.dialect.converts_operands()
+        self.catalog.dialect.ignores_sign_in_lists()
             && columns.any(|column| column.type_name == "bigint")
     }
 
