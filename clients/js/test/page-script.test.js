@@ -432,7 +432,9 @@ describe("the page's script", { skip }, () => {
       const outdated = site.requests.filter((request) => request.path === path).map(({ id }) => id);
       await until(async () => {
         for (const id of outdated) if (tidings.subscribed.has(id)) await tidings.signal(id);
-        return page.getByText(text || "denied", { exact: true }).isVisible();
+        // The notice of a conflict, which is outside the body, quotes the same text.
+        const body = page.locator("body");
+        return body.getByText(text || "denied", { exact: true }).isVisible();
       }, `${path} is updated`);
     };
     const shown = () => page.locator("p, li").allTextContents();
