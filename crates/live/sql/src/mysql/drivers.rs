@@ -92,7 +92,8 @@ fn is_typed_alike(parent: &Expr, operand: &Expr, param: &Input, catalog: &Catalo
         |op: &Op| matches!(op, Op::Call(name) | Op::Cast(name) if is_among(name, TIMES_OF_DAY));
     let is_json = operand.ty.kind == Type::Json
         || matches!(&operand.op, Op::Call(name) if name == "json_extract");
-    let has_two_sides = matches!(parent.op, Op::Compare(..) | Op::Is(_));
+    let has_row = parent.args.iter().any(|arg| matches!(arg.op, Op::Row));
+    let has_two_sides = matches!(parent.op, Op::Compare(..) | Op::Is(_)) && !has_row;
     let is_string = param.class == Some(ParamClass::Text);
     match operand.ty.kind {
         Type::Bool => true,

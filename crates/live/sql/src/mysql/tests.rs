@@ -153,6 +153,14 @@ async fn only_the_server_compares_a_bigint_in_a_list_with_columns() {
 }
 
 #[tokio::test]
+async fn a_time_of_day_in_a_row_depends_on_the_driver() {
+    for (condition, is_run) in [("slot > ?", true), ("(slot, 1) > (?, 1)", false)] {
+        let planned = tasks(condition, json!(["10:00"])).await;
+        assert_eq!(planned.is_run(), is_run, "{condition}");
+    }
+}
+
+#[tokio::test]
 async fn text_differs_only_beyond_case_and_trailing_spaces() {
     let equal = tasks("title = ?", json!(["Ab"])).await;
     let unequal = tasks("title <> ?", json!(["Ab"])).await;
