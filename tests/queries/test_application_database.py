@@ -257,12 +257,19 @@ def test_a_variable_is_compared_with_rails_settings(tmp_path, setting, variable,
         assert cause in output if cause else "database.yml" not in output
 
 
-def test_a_sqlite_file_that_rails_does_not_name_is_not_chosen(tmp_path):
+def test_a_sqlite_file_that_rails_does_not_name_is_not_suggested(tmp_path):
     settings = "development:\n  database: db/<%= Rails.env %>.db\ntest:\n  database: old.db\n"
     create(tmp_path, {"config/database.yml": settings, "db/development.db": None, "old.db": None})
     assert suggestions(banner(tmp_path)) == ["sqlite:db/development.db"]
     result = tidings(tmp_path, "init")
-    assert result.returncode == 2 and "does not name old.db; pass the URL" in result.stderr
+    assert "warning: config/database.yml does not name old.db; pass the URL" in result.stderr
+
+
+def test_init_accepts_a_sqlite_file_whose_name_rails_computes(tmp_path):
+    settings = "development:\n  database: <%= ENV.fetch('NAME', 'shop') %>.db\n"
+    create(tmp_path, {"config/database.yml": settings, "shop.db": None})
+    assert tidings(tmp_path, "init").returncode == 0
+    assert "shop.db" in (tmp_path / "tidings.toml").read_text()
 
 
 def test_an_empty_file_does_not_hide_the_database(tmp_path):

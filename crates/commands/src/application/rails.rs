@@ -1,7 +1,7 @@
 //! Compares a database with `config/database.yml`, which decides in a Rails application.
 //!
 //! That file is a Ruby template, so only its text is searched. A setting that Ruby computes counts
-//! as another database.
+//! as another database. A mismatch is therefore only a doubt, and must not stop a command.
 
 use std::fs;
 use std::path::Path;

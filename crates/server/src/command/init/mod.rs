@@ -55,10 +55,13 @@ pub(super) async fn run(args: &InitArgs) -> anyhow::Result<()> {
     if let Some(site) = &args.site {
         return Box::pin(site::run(site, &path, &settings, args.json)).await;
     }
+    let mut warnings = Vec::new();
     let database = if settings.uses_database() {
         engine::open(&settings)?
     } else {
-        settings.use_sqlite(&find_sqlite()?);
+        let sqlite_file = find_sqlite()?;
+        warnings.extend(check_rails_file(&sqlite_file).err());
+        settings.use_sqlite(&sqlite_file);
         engine::create(&settings)?
     };
     let url = settings.database()?;
@@ -69,15 +72,10 @@ pub(super) async fn run(args: &InitArgs) -> anyhow::Result<()> {
     for problem in &schema.problems {
         template.reject(&problem.name, &problem.message);
     }
-    let mut warnings = database.diagnose(&schema.capture).await?;
+    warnings.extend(database.diagnose(&schema.capture).await?);
     warnings.extend(database.warnings().await?);
     warnings.extend(row_security_warning(&catalog));
-    if matches!(url, DatabaseUrl::Postgres(full) if full != url.to_string()) {
-        warnings.push("the password was not saved; set PGPASSWORD or TIDINGS_DATABASE_URL".into());
-    }
-    if matches!(url, DatabaseUrl::Mysql(full) if full != url.to_string()) {
-        warnings.push("the password was not saved; set MYSQL_PWD or TIDINGS_DATABASE_URL".into());
-    }
+    warnings.extend(password_warning(url));
     let must_poll = !engine::reasons_to_poll(&settings).await?.is_empty();
     warnings.extend(must_poll.then(|| POLLING.to_owned()));
     File::create_new(&path)
@@ -110,6 +108,17 @@ pub(super) async fn run(args: &InitArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Says where to put the password, which the file omits.
+fn password_warning(url: DatabaseUrl<'_>) -> Option<String> {
+    let (full, variable) = match url {
+        DatabaseUrl::Postgres(full) => (full, "PGPASSWORD"),
+        DatabaseUrl::Mysql(full) => (full, "MYSQL_PWD"),
+        DatabaseUrl::Sqlite(_) => return None,
+    };
+    (full != url.to_string())
+        .then(|| format!("the password was not saved; set {variable} or TIDINGS_DATABASE_URL"))
+}
+
 /// Names the tables that got no query because a public one would bypass their row policies.
 fn row_security_warning(catalog: &Catalog) -> Option<String> {
     let tables = catalog.tables.iter();
@@ -134,7 +143,5 @@ fn find_sqlite() -> Result<PathBuf, Failure> {
         let failure = Failure::usage(format!("found several SQLite databases: {found:?}"));
         return Err(failure.fix("choose one with --database"));
     }
-    let path = found.pop().unwrap_or_else(|| "app.db".into());
-    check_rails_file(&path).map_err(Failure::usage)?;
-    Ok(path)
+    Ok(found.pop().unwrap_or_else(|| "app.db".into()))
 }
