@@ -133,21 +133,23 @@ describe("conflicts", { skip, concurrency: 3 }, () => {
     await submits({ notes: "Mine" });
   });
 
-  test("a new token is no conflict, and only a merge takes it", async (t) => {
-    const render = (record) =>
-      form(record, `<input type=hidden name=edit_token value=${record.rows}>`);
-    const { page, type, save, names, submits } = await open(t, render);
-    await type("Mine");
-    await save({ rows: 2, version: 1 });
-    await page.waitForSelector("html[data-tidings=stale]");
-    assert.equal(await page.locator(NOTICE).count(), 0);
-    assert.equal(await page.inputValue("[name=edit_token]"), "1");
+  for (const token of ["edit_token", "task[_token]"]) {
+    test(`a new ${token} is no conflict, and only a merge takes it`, async (t) => {
+      const render = (record) =>
+        form(record, `<input type=hidden name=${token} value=${record.rows}>`);
+      const { page, type, save, names, submits } = await open(t, render);
+      await type("Mine");
+      await save({ rows: 2, version: 1 });
+      await page.waitForSelector("html[data-tidings=stale]");
+      assert.equal(await page.locator(NOTICE).count(), 0);
+      assert.equal(await page.inputValue(`[name="${token}"]`), "1");
 
-    await save({ title: "Coffee" });
-    await names("Title", "Coffee");
-    await page.click(MERGE);
-    await submits({ notes: "Mine", edit_token: "2" });
-  });
+      await save({ title: "Coffee" });
+      await names("Title", "Coffee");
+      await page.click(MERGE);
+      await submits({ notes: "Mine", [token]: "2" });
+    });
+  }
 
   test("a list that needs a reload does not interrupt, and hides no later conflict", async (t) => {
     const setup = "for (const row of document.querySelectorAll('li')) row.onclick = () => {}";

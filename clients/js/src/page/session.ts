@@ -4,8 +4,8 @@
  */
 
 import { selectAll } from "../refetch/dom.js";
+import { isToken } from "../refetch/tokens.js";
 import { append } from "./lists.js";
-import { isToken } from "./morph/digest.js";
 import { acceptState } from "./reader/input.js";
 
 /** Copies the CSRF tokens of `next` into the page, also into edited forms and outside regions. */

@@ -3,8 +3,8 @@
 import { FIELDS, selectAll, textOf } from "../../refetch/dom.js";
 import { controlsOf, defaultOptions, TICKS } from "../../refetch/reader/controls.js";
 import { translationOf } from "../../refetch/status/messages.js";
+import { isToken } from "../../refetch/tokens.js";
 import { append } from "../lists.js";
-import { isToken } from "../morph/digest.js";
 import { inertCopy } from "../morph/links.js";
 import { parse } from "../response.js";
 

@@ -21,9 +21,9 @@ import {
 } from "../../refetch/reader/controls.js";
 import type { Draft } from "../../refetch/reader/draft.js";
 import { allDrafts, endListeners, inputListeners } from "../../refetch/reader/input.js";
+import { isToken } from "../../refetch/tokens.js";
 import { type Hazard, hazard } from "../hazard.js";
 import type { Change } from "../morph/diff.js";
-import { isToken } from "../morph/digest.js";
 import { baseOf } from "../morph/links.js";
 import { draftIn } from "../reader/input.js";
 import { isInlineScript } from "../safety/document.js";

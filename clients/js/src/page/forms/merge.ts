@@ -14,6 +14,7 @@
 import { ancestorsOf, FIELDS, isVisible, KEPT, selectAll, untraced } from "../../refetch/dom.js";
 import { defaultOf, isTextField, reset, stateOf, unitOf } from "../../refetch/reader/controls.js";
 import type { Conflict } from "../../refetch/status/hazard.js";
+import { mayBeToken } from "../../refetch/tokens.js";
 import { apply } from "../morph/apply.js";
 import { type Change, flatten, isResized } from "../morph/diff.js";
 import { changedAttributes } from "../morph/digest.js";
@@ -23,12 +24,6 @@ import { findConflict, hasForeignNeighbour } from "../safety/conflicts.js";
 import { currentTrace } from "../trace.js";
 import { describeValue, fieldsOf, labelOf, valuesOf } from "./fields.js";
 import { enter, enteredIn } from "./stored.js";
-
-/**
- * These are often new in every response, so alone they are no conflict. They keep their old value
- * until a merge, since one can also be the version that the application checks.
- */
-const TOKENS = "[type=hidden]:is([name$=token i], [name$=nonce i])";
 
 export class FormMerge {
   /** The fields that the server has changed, apart from hidden ones of no interest to the reader. */
@@ -60,9 +55,9 @@ export class FormMerge {
     }
   }
 
+  /** Tokens alone are none. They keep their old values until a merge, since one can be a version. */
   get hasConflict(): boolean {
-    const isToken = (controls: Element[]) => controls[0]?.matches(TOKENS);
-    return ![...this.#changed.values()].every(isToken);
+    return ![...this.#changed.values()].every(([control]) => control && mayBeToken(control));
   }
 
   /** The whole of the new response. */

@@ -1,9 +1,9 @@
 /** Compares markup, apart from what differs in every response, such as nonces and tokens. */
 
 import { childrenOf, isElement } from "../../refetch/dom.js";
+import { isToken, TOKEN_NAME } from "../../refetch/tokens.js";
 import { renamedCode } from "./random-ids.js";
 
-const TOKEN_NAME = /csrf|xsrf|authenticity_token|^_token$|verificationtoken|^tidings-recording$/i;
 /** In code, the value that follows the name of a token, or of a monitoring agent's measurement. */
 const NAMED_TOKEN =
   /((?:csrf|xsrf|token|nonce|(?:request|trace|span)_?id)[\w-]*\W{1,8})[\w+/=.:-]{8,}/gi;
@@ -68,11 +68,6 @@ export function stableValue(element: Element, name: string): string | null {
   if (name === "name" && element.localName === "form") return value.replace(RANDOM_SUFFIX, "");
   if (TOKEN_NAME.test(name)) return "";
   return name.includes("-") && TOKEN_NAME.test(value) ? value.replace(NAMED_TOKEN, "$1") : value;
-}
-
-export function isToken(element: Element): boolean {
-  const name = element.getAttribute("name") ?? "";
-  return TOKEN_NAME.test(name) && element.matches("meta, [type=hidden]");
 }
 
 export function stableCode(script: Element): string {

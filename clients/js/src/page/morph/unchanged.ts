@@ -7,7 +7,7 @@
  */
 
 import { ancestorsOf, childrenOf, isElement, selectAll } from "../../refetch/dom.js";
-import { isToken } from "./digest.js";
+import { isToken } from "../../refetch/tokens.js";
 
 /** Returns a digest for each such element. It is negative, and only its twin has it too. */
 export function findUnchanged(roots: { base: Element; next: Element }[]): Map<Node, number> {

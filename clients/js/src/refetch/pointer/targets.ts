@@ -12,14 +12,15 @@
 
 import { ancestorsOf, FIELDS, isElement, selectAll, textOf } from "../dom.js";
 import { isTextField, SUBMIT } from "../reader/controls.js";
+import { mayBeToken } from "../tokens.js";
 
 const ROWS = "tr, li, article, [role=row]";
 const CONTROLS = `${FIELDS}, a, button, label, summary, [onclick], :is(${ROWS})[tabindex],
   [role=button], [role=checkbox], [role=switch], [role=option], [role^=menuitem]`;
 /** A script can make a whole row clickable. */
 export const TARGETS = `${CONTROLS}, ${ROWS}`;
-/** Omits the fields of a list's rows, and tokens, which differ in every response. */
-const PARAMETERS = `[type=hidden]:not(form :is(${ROWS}) *, [name*=csrf i], [name*=token i])`;
+/** Omits the fields of a list's rows. */
+const PARAMETERS = `[type=hidden]:not(form :is(${ROWS}) *)`;
 
 /** What the reader has seen at one place. Without its element, it can be stored as JSON. */
 export interface Target {
@@ -103,7 +104,8 @@ function isEditable(element: Element): boolean {
 function requestOf(element: Element): string {
   const { form } = element as HTMLButtonElement;
   if (!form || !element.matches(SUBMIT)) return "";
-  const values = selectAll(form, PARAMETERS).map((field) => field.getAttribute("value"));
+  const fields = selectAll(form, PARAMETERS).filter((field) => !mayBeToken(field));
+  const values = fields.map((field) => field.getAttribute("value"));
   return [form.getAttribute("action"), ...values].join();
 }
 
