@@ -4,6 +4,7 @@ import { Connection } from "./reads/connection.js";
 import { observeRead } from "./reads/observe.js";
 import type { ConnectOptions, PageOptions } from "./reads/options.js";
 import { checkOptions, type PageRequest } from "./refetch/options.js";
+import { ownWriteListeners } from "./refetch/own-writes.js";
 import { FOLLOW_UP_MS, noteActivity, QUIET_MAX_MS } from "./refetch/quiet.js";
 import { watchInput } from "./refetch/reader/input.js";
 import {
@@ -24,6 +25,9 @@ let hasMissedRequest = false;
 // HTTP clients capture `fetch` when they are created, which can precede `connectPage`.
 observeRequests({ stage: "reads", observe });
 watchInput();
+ownWriteListeners.add(() => {
+  for (const { fallback } of connections) fallback?.scheduleCheck();
+});
 
 /**
  * Calls `refresh` when a write changes something that the page's requests have read, or else
@@ -55,11 +59,5 @@ function observe(request: SentRequest): Observation {
     const observation = observeRead(connection, request);
     if (observation) return observation;
   }
-  const ends = candidates.map(({ fallback }) => fallback?.noteRequest(request));
-  return {
-    onResponse(reply) {
-      noteActivity(request, FOLLOW_UP_MS);
-      for (const end of ends) end?.(reply);
-    },
-  };
+  return { onResponse: () => noteActivity(request, FOLLOW_UP_MS) };
 }

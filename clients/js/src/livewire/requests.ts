@@ -1,6 +1,7 @@
 /** Asks for a recording of each request of a live component, and marks our own as refetches. */
 
 import { headersFor } from "../refetch/headers.js";
+import { noteOwnWrite } from "../refetch/own-writes.js";
 import { FOLLOW_UP_MS, noteActivity, QUIET_MAX_MS } from "../refetch/quiet.js";
 import { observeRequests, type Send } from "../refetch/requests.js";
 import { replyOf } from "../refetch/verdict.js";
@@ -86,8 +87,10 @@ function observe({ url, options, respond, fail }: Request, components: Component
 
   // The guard of cookies takes a request with `Tidings-Record` for a read.
   const endWrite = isRefetch ? undefined : startWrite();
+  if (!isRefetch) noteOwnWrite();
   const end = () => {
     endWrite?.();
+    if (!isRefetch) noteOwnWrite();
     noteActivity(options, FOLLOW_UP_MS);
     for (const live of ours) live.isRefreshing = false;
   };

@@ -12,10 +12,10 @@
 
 import { selectAll, visibleText } from "../refetch/dom.js";
 import { headersFor } from "../refetch/headers.js";
+import { isReaderWriting, msSinceOwnWrite } from "../refetch/own-writes.js";
 import { RENDER_MS } from "../refetch/quiet.js";
 import { stateOf } from "../refetch/reader/controls.js";
-import { currentRoute, pauseMs } from "../refetch/reader/use.js";
-import { REFETCH_TIMEOUT_MS } from "../refetch/refetcher.js";
+import { currentRoute } from "../refetch/reader/use.js";
 import { isData, repeat, type SentRequest } from "../refetch/requests.js";
 import type { Reason } from "../refetch/scheduler.js";
 import { watchCopies } from "../refetch/status/copies.js";
@@ -24,7 +24,6 @@ import { finishReload } from "../refetch/status/reload.js";
 import { Reloader } from "../refetch/status/reloader.js";
 import { allOf, normalize, showsOlder, textsOf } from "../refetch/texts.js";
 import { type Reply, replyOf, verdictOf } from "../refetch/verdict.js";
-import { removeExpired } from "../refetch/write-guard.js";
 import type { Connection } from "./connection.js";
 import { type Read, shownReads } from "./followed.js";
 import { hasLastingChange } from "./members.js";
@@ -38,15 +37,10 @@ export class Fallback {
     recheck: () => this.#check(),
     refetch: () => this.#outdated && this.#connection.signal(this.#outdated, "unsure"),
     isBusy: () =>
-      this.#isWriting ||
+      isReaderWriting() ||
       !this.shown().every(mayRepeat) ||
       Boolean(this.#connection.options.isBusy?.()),
   });
-  /** Until when a signal can be the effect of each write of this page. */
-  readonly #writes = new Map<SentRequest, number>();
-  /** The route on which each path was last written. */
-  readonly #written = new Map<string, string>();
-  #pendingWrites = 0;
   #outdated: Read | undefined;
   #linesBeforeClick: string[] = [];
   #timer = 0;
@@ -56,31 +50,9 @@ export class Fallback {
     watchCopies();
   }
 
-  /** If the request is a write of the application, returns a function that takes its response. */
-  noteRequest(request: SentRequest): ((reply: Reply) => void) | undefined {
-    const { origin, pathname } = new URL(request.url);
-    const isOwn = [...this.#connection.reads].some((read) => read.request?.url.startsWith(origin));
-    const isPrompted = pauseMs() > 0;
-    // A heartbeat or a long poll would excuse every change.
-    const isRepetition = !isPrompted && this.#written.get(pathname) === currentRoute();
-    if (request.method === "GET" || !isOwn || isRepetition) return undefined;
-    this.#written.set(pathname, currentRoute());
-    this.#writes.set(
-      request,
-      performance.now() + (isPrompted ? REFETCH_TIMEOUT_MS : SIGNAL_LAG_MS),
-    );
-    if (isPrompted) this.#pendingWrites++;
-    return ({ status, header }) => {
-      const mayHaveWritten = status < 400 && header?.("Tidings-Wrote") !== "0";
-      this.#writes.set(request, mayHaveWritten ? performance.now() + SIGNAL_LAG_MS : 0);
-      if (isPrompted) this.#pendingWrites--;
-      this.scheduleCheck();
-    };
-  }
-
   noteSignal(read: Read): void {
     const wasChanged = read.hasOthersChange && (read.signal === "changed" || read.idle);
-    read.hasOthersChange = Boolean(wasChanged) || !removeExpired(this.#writes).size;
+    read.hasOthersChange = Boolean(wasChanged) || msSinceOwnWrite() > SIGNAL_LAG_MS;
   }
 
   /** Call before each click, and when the page is quiet. */
@@ -140,11 +112,6 @@ export class Fallback {
     }, RENDER_MS);
   }
 
-  /** True while a write of the reader awaits its response, without which the page cannot show it. */
-  get #isWriting(): boolean {
-    return this.#pendingWrites > 0 && removeExpired(this.#writes).size > 0;
-  }
-
   #check(): void {
     if (!this.#reloader.isLeaving) finishReload();
     const outdated = this.#findOutdated();
@@ -155,7 +122,7 @@ export class Fallback {
   /** Also notes which responses the page has caught up with. */
   #findOutdated(): Read | undefined {
     const { reads } = this.#connection;
-    const hasRendered = this.#connection.isSettled && !this.#timer && !this.#isWriting;
+    const hasRendered = this.#connection.isSettled && !this.#timer && !isReaderWriting();
     const mayBeOutdated = (read: Read) =>
       read.isOutdated || (read.body !== read.shownBody && (hasRendered || read === this.#outdated));
     if (![...reads].some(mayBeOutdated)) return undefined;

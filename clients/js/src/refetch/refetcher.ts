@@ -11,13 +11,16 @@
  * of b, so that its response includes it, or the server signals it for b.
  */
 
+import { selectAll } from "./dom.js";
 import { Follower } from "./follower.js";
 import { UNAVAILABLE } from "./headers.js";
+import { msSinceOwnWrite, watchOwnWrites } from "./own-writes.js";
 import { guardRefresh, isAiming, watchPointer } from "./pointer/guard.js";
 import { FOLLOW_UP_MS, QUIET_MAX_MS, RENDER_MS, sleep, TICK_MS } from "./quiet.js";
+import { FORMS } from "./reader/controls.js";
 import type { Draft } from "./reader/draft.js";
 import { keepFocus } from "./reader/focus.js";
-import { endListeners, findDraftOrDialog, isActing, watchForLoss } from "./reader/input.js";
+import { findDraftOrDialog, isActing, watchForLoss } from "./reader/input.js";
 import { forgetIdleActions, measureText } from "./reader/use.js";
 import { type Outcome, type Reason, Scheduler } from "./scheduler.js";
 import { type Mode, sharedSocket } from "./socket.js";
@@ -27,7 +30,7 @@ import { offerTexts, report, watchConnection } from "./status/status.js";
 import { commonMode, type Report, type Subscription } from "./subscription.js";
 import { takeTurn } from "./turns.js";
 import { type Reply, retryAfterMs, verdictOf } from "./verdict.js";
-import { onWrite, WRITE_WAIT_MS } from "./write-guard.js";
+import { WRITE_WAIT_MS } from "./write-guard.js";
 
 /** A refetch that has not ended after this time has failed. */
 export const REFETCH_TIMEOUT_MS = 60_000;
@@ -35,15 +38,6 @@ export const REFETCH_TIMEOUT_MS = 60_000;
 const POLL_MS = 200;
 /** After this many successes without a recording, in about 15 s, the recorder has been removed. */
 const UNRECORDED_MAX = 5;
-
-let wroteAt = -Infinity;
-onWrite((isOtherTab) => {
-  if (!isOtherTab) wroteAt = performance.now();
-});
-// The write guard ignores a request without cookies, which can save a form too.
-endListeners.add(() => {
-  wroteAt = performance.now();
-});
 
 export interface FrontEnd {
   /** Starts a refetch, which ends with `follow`, `finish` or `fail`, or if this rejects. */
@@ -65,7 +59,7 @@ export interface FrontEnd {
 export class Refetcher {
   /** The reason for the last refetch. */
   reason: Reason = "unsure";
-  /** The page's checksum before the last refresh. Unset if this tab's write may have caused it. */
+  /** The checksum of a page with a form, before a refresh for another user's change. */
   checksumBefore: number | undefined;
   readonly #url: string;
   readonly #frontEnd: FrontEnd;
@@ -92,6 +86,7 @@ export class Refetcher {
     this.#url = url;
     this.#frontEnd = frontEnd;
     this.#follower = new Follower(url, (reason) => this.signal(reason), this.step);
+    if (frontEnd.waitsForDrafts) watchOwnWrites();
   }
 
   /** The followed recordings that the server has signalled. */
@@ -252,7 +247,7 @@ export class Refetcher {
 
   #noteDraft({ form, hasInput, isSending }: Draft): Hazard | undefined {
     // The signal of the reader's own write can precede its response, and the closing of its dialog.
-    if (isSending || performance.now() - wroteAt < RENDER_MS) return this.#hazard;
+    if (isSending || msSinceOwnWrite() < RENDER_MS) return this.#hazard;
     const notice = this.#scheduler.reason === "changed" ? "changed" : "unsure";
     const finding = `${hasInput ? "has unsaved input" : "is in use"}, so the refresh waits`;
     this.#hazard = { ...hazard("draft", form, finding), notice };
@@ -357,8 +352,9 @@ export class Refetcher {
       if (releaseFocus) setTimeout(releaseFocus, RENDER_MS);
       if (takeLostTexts) setTimeout(() => offerTexts(takeLostTexts()), RENDER_MS);
     };
-    const isOthersChange = this.#signalledAt - wroteAt > WRITE_WAIT_MS;
-    this.checksumBefore = protectsForms && isOthersChange ? measureText() : undefined;
+    const isOthersChange = msSinceOwnWrite(this.#signalledAt) > WRITE_WAIT_MS;
+    const hasForm = protectsForms && selectAll(document, FORMS).length > 0;
+    this.checksumBefore = hasForm && isOthersChange ? measureText() : undefined;
     this.reason = this.#scheduler.start();
     return this.reason;
   }

@@ -198,6 +198,18 @@ scenario(
   WITH_COPIED_PRICE,
 );
 
+scenario(
+  "a request that has written nothing does not hide another user's change to a form",
+  async ({ app, tab, page }) => {
+    await tab.pauseClock();
+    const body = JSON.stringify({ notes: INVALID.with200 });
+    await page.evaluate((body) => fetch("/save", { method: "POST", body }).then(Boolean), body);
+    app.change({ count: 2 });
+    await tab.shows({ ...LIVE, price: "$2" });
+  },
+  WITH_COPIED_PRICE,
+);
+
 const ENDINGS = {
   saved: (tab) => tab.send("Save"),
   reset: (tab) => tab.press("Cancel"),

@@ -1,0 +1,74 @@
+/**
+ * Knows when this tab last wrote to the application. A change that follows soon may be its own,
+ * which the page shows already. A request that has failed or written nothing does not count.
+ */
+
+import { allDrafts } from "./reader/input.js";
+import { currentRoute, pauseMs } from "./reader/use.js";
+import {
+  hasHeader,
+  isLocal,
+  type Observation,
+  observeRequests,
+  type SentRequest,
+} from "./requests.js";
+import { removeExpired } from "./write-guard.js";
+
+/** A write without a response stops counting after this time. */
+const PENDING_MAX_MS = 60_000;
+/** The same for one that the reader has not caused, which can be a long poll. */
+const BACKGROUND_MAX_MS = 1000;
+
+/** Called when a write has its response. */
+export const ownWriteListeners = new Set<() => void>();
+
+/** The writes in flight, with their deadlines. */
+const readersWrites = new Map<SentRequest, number>();
+const backgroundWrites = new Map<SentRequest, number>();
+/** The origins of the application's reads. A request to any other one is for a third party. */
+const origins = new Set<string>();
+/** The route on which each path was last written. */
+const routes = new Map<string, string>();
+let wroteAt = -Infinity;
+let isWatching = false;
+
+export function watchOwnWrites(): void {
+  if (!isWatching) observeRequests({ stage: "listeners", observe });
+  isWatching = true;
+}
+
+/** Call for a write that asks for a recording, and so looks like a read. */
+export function noteOwnWrite(): void {
+  wroteAt = performance.now();
+}
+
+/** True while a write of the reader awaits its response, without which the page cannot show it. */
+export function isReaderWriting(): boolean {
+  return removeExpired(readersWrites).size > 0;
+}
+
+/** The time from the last write until `time`. It is at most 0 while a write is in flight. */
+export function msSinceOwnWrite(time = performance.now()): number {
+  return isReaderWriting() || removeExpired(backgroundWrites).size ? 0 : time - wroteAt;
+}
+
+function observe(request: SentRequest): Observation | undefined {
+  const { origin, pathname } = new URL(request.url);
+  const isRead = hasHeader(request, "Tidings-Record") || hasHeader(request, "Tidings-Refetch");
+  if (isRead || isLocal(request.url)) origins.add(origin);
+  if (isRead || request.method === "GET" || !origins.has(origin)) return undefined;
+  // An autosave can come long after the last key.
+  const isByReader = pauseMs() > 0 || allDrafts().some((draft) => draft.isSending);
+  // A heartbeat or a long poll would excuse every change.
+  if (!isByReader && routes.get(pathname) === currentRoute()) return undefined;
+  routes.set(pathname, currentRoute());
+  const pending = isByReader ? readersWrites : backgroundWrites;
+  pending.set(request, performance.now() + (isByReader ? PENDING_MAX_MS : BACKGROUND_MAX_MS));
+  return {
+    onResponse({ status, header }) {
+      pending.delete(request);
+      if (status < 400 && header?.("Tidings-Wrote") !== "0") noteOwnWrite();
+      for (const listener of ownWriteListeners) listener();
+    },
+  };
+}
