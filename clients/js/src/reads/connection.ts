@@ -130,6 +130,10 @@ export class Connection {
 
   signal(read: Read, reason: Reason): void {
     this.fallback?.noteSignal(read);
+    if (read.request && read.subscription?.mode === "notify") {
+      const cause = "its mode is notify, which stops this page's refreshes";
+      warnNotLive(read.request.method, read.request.url, cause);
+    }
     // Nothing would repeat it, so it is no reason for the notice.
     if (!this.hasRefresh && this.refetcher.draft && !this.fallback?.shown().includes(read)) {
       read.idle = "unused";

@@ -140,6 +140,15 @@ export const READS = [
     },
   },
   {
+    name: "the console names the read whose mode stops the refreshes",
+    frontEnd: partialRefresh,
+    async run({ app, tab }) {
+      app.tidings.setMode("notify");
+      app.change();
+      await tab.until(() => tab.warnings.some((text) => /\/count is not live.*notify/.test(text)));
+    },
+  },
+  {
     name: "the prefetched data of a link does not count",
     frontEnd: withWidget,
     settings: { widget: '<a href="/count" onmouseover="fetch(href)">Count</a>' },
