@@ -60,6 +60,8 @@ let actions: Action[] = [];
 /** The states after the last action. A native menu or picker changes its field much later. */
 let lastStates = new Map<Element, string>();
 let lastForm: Element | undefined;
+/** The last action, if it was the first press on something that opens, such as a select. */
+let opening: Action | undefined;
 let timer = 0;
 let pressCount = 0;
 let isWatching = false;
@@ -179,7 +181,11 @@ function noteEvent(event: Event & { key?: string }, targets: EventTarget[]): voi
   const findAction = () => actions.find(({ draft }) => draft.form === form);
   const isFirstEvent = /pointerdown|keydown|blur/.test(type) || (form && !findAction());
   const isPress = key === "Enter" || key === " " || /pointerdown|click|drop|blur/.test(type);
-  if (isFirstEvent) startActions(form, path, isPress);
+  if (isFirstEvent) {
+    startActions(form, path, isPress);
+    // While a modal popup is open, a press beside it reaches only the root.
+    undoOpening(key === "Escape" || (isPress && target.matches("html, body")));
+  }
   const states = findAction()?.states;
   if (control && isFirstEvent && type === "input") {
     states?.set(control, lastStates.get(control) ?? UNKNOWN);
@@ -232,6 +238,16 @@ function startActions(form: Element | undefined, path: Element[], isPress: boole
   // A calendar can be a dialog itself, and take several presses.
   const isOwnForm = !isPopup || !opener?.isConnected || form?.matches("form");
   if (isOwnForm) lastForm = form ?? opener;
+}
+
+/** A widget that is opened and then closed at once has no input. Call when an action has started. */
+function undoOpening(isDismissal: boolean): void {
+  const press = actions.find(({ widget }) => widget?.hasAttribute("aria-expanded"));
+  if (opening?.widget && (isDismissal || press?.widget === opening.widget)) {
+    opening.draft.widgets.delete(opening.widget);
+    if (press) press.widget = undefined;
+  }
+  opening = press?.widget && !press.draft.widgets.has(press.widget) ? press : undefined;
 }
 
 export function draftOf(form: Element, path?: Element[]): Draft {
