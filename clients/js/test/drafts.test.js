@@ -38,7 +38,11 @@ const click =
   (selector) =>
   ({ page }) =>
     page.locator(selector).first().click();
-const enter = ({ page }) => page.keyboard.press("Enter");
+const key =
+  (name) =>
+  ({ page }) =>
+    page.keyboard.press(name);
+const enter = key("Enter");
 const pickBob = (opener) => [click(opener), press("Bob", "option")];
 
 async function typeInFrame({ page }) {
@@ -75,6 +79,10 @@ const COMBOBOX = `${form(`<span id="owner">Ann</span>
     onkeydown="option.click(); return false">`)}
   <div id="option" onmousedown="return false"
     onclick="owner.textContent = 'Bob'; chooser.ariaExpanded = false">Bob</div>`;
+
+/** Its choice shows only as a colour. */
+const PALETTE = `${form('<button id="colour" type="button" aria-expanded="false">Colour</button>')}
+  ${button("Red", "colour.style.color = 'red'")}`;
 
 /** A draft that a button outside its form does not end. */
 function outlasting(code) {
@@ -126,6 +134,11 @@ const DRAFTS = {
     page: markup(COMBOBOX),
     begin: [click("#chooser")],
     end: [click("h1")],
+  },
+  "a colour, although its palette is opened and closed again": {
+    page: markup(PALETTE),
+    begin: [press("Colour"), press("Red"), key("Escape"), press("Colour"), key("Escape")],
+    end: [send("Save")],
   },
   "an option without a role": {
     page: markup(COMBOBOX),
@@ -274,6 +287,17 @@ const NOT_DRAFTS = {
     markup(`<dialog open>${button("Accept", "")}${button("Decline", "")}</dialog>`),
     click("h1"),
   ],
+  "a Radix select that Escape has closed": [
+    react("select"),
+    click("[role=combobox]"),
+    key("Escape"),
+  ],
+  "a Radix select that a click beside it has closed": [
+    react("select"),
+    click("[role=combobox]"),
+    ({ page }) => page.mouse.click(600, 500),
+  ],
+  "a widget that a second press has closed": [markup(PALETTE), press("Colour"), press("Colour")],
   "a link in a form": [markup(form('<a href="#help">Help</a>')), press("Help", "link")],
   "a Radix tab in a form": [react("tabs"), press("History", "tab")],
   "input in data-tidings-draft=off": [
@@ -387,6 +411,26 @@ describe("refreshes", { skip, concurrency: 3 }, () => {
       const { tab } = await changeAfter(t, page, steps);
       await tab.shows({ ...LIVE, ...NEW, isReloaded: false });
     });
+  }
+});
+
+describe("the notice beside a dialog", { skip, concurrency: 3 }, () => {
+  const dialogs = { Radix: react("dialog"), Vuetify: vuetify("dialog") };
+  const dismissals = {
+    Escape: [key("F6"), key("Escape")],
+    Enter: [key("F6"), key("Tab"), enter],
+    "a click": [click("[data-tidings-dismiss]")],
+  };
+  for (const [library, dialog] of Object.entries(dialogs)) {
+    for (const [name, steps] of Object.entries(dismissals)) {
+      test(`${library}: ${name} dismisses only the notice`, async (t) => {
+        const context = await changeAfter(t, dialog, [press("Open"), type("Comment")]);
+        await context.tab.shows(STALE);
+        await perform(context, steps);
+        await context.tab.keeps({ ...STALE, ...OLD, hasNotice: false });
+        assert.equal(await context.page.evaluate(() => document.activeElement.value), DRAFT);
+      });
+    }
   }
 });
 

@@ -1,10 +1,10 @@
 /** The notice: it offers a reload, names a conflict, or has the text that a refresh has removed. */
 
-import { childrenOf, isContent, isElement, selectAll } from "../dom.js";
+import { childrenOf, isContent, selectAll } from "../dom.js";
 import { findDraft } from "../reader/input.js";
 import type { Conflict } from "./hazard.js";
 import { noticeTemplate, type TextName, translate, translationOf } from "./messages.js";
-import { reload } from "./reload.js";
+import { DISMISS, handleInput, MERGE } from "./notice-input.js";
 
 /** By precedence. */
 export const NOTICE_KINDS = ["gone", "moved", "conflict", "changed", "unsure"] as const;
@@ -17,8 +17,6 @@ export interface Notice {
 }
 
 const NOTICE = "data-tidings-notice";
-const DISMISS = "data-tidings-dismiss";
-const MERGE = "data-tidings-merge";
 /** Long enough to read two sentences. */
 const IGNORED_MS = 4000;
 const AT_TOP = "16px 0 auto";
@@ -44,11 +42,12 @@ export function showNotice(content: Notice): void {
     notice.remove();
     return;
   }
-  handleInput(notice, content);
   const template = noticeTemplate()?.content;
   // A page with its own notice need not be in English.
   const needsDetails = texts.length > 0 || (conflict && translationOf("conflict"));
   const isCustom = template && childrenOf(template).some(isContent) && !needsDetails;
+  listeners = new AbortController();
+  handleInput(notice, content, Boolean(isCustom), listeners.signal);
   if (isCustom) notice.style.font = getComputedStyle(document.body).font;
   // Screen readers announce what enters a live region, but not what it starts with.
   setTimeout(() => {
@@ -77,50 +76,6 @@ function replaceRegion(name: string, role: string): HTMLElement {
   const modal = selectAll(document, "dialog:is(:modal)").at(-1);
   modal?.addEventListener("close", () => region.parentNode && root.append(region), { once: true });
   return (modal ?? root).appendChild(region);
-}
-
-function handleInput(notice: HTMLElement, content: Notice): void {
-  let previousFocus: HTMLElement | null = null;
-  const returnFocus = () => notice.contains(document.activeElement) && previousFocus?.focus();
-  const close = () => {
-    returnFocus();
-    content.texts.length = 0;
-    notice.remove();
-  };
-  // A click must neither take the focus from the reader's field, nor close their dialog.
-  notice.onmousedown = ({ target }) => isElement(target) && !!target.closest("textarea, dl");
-  notice.onpointerdown = (event) => event.stopPropagation();
-  notice.addEventListener("focusin", (event) => {
-    const from = event.relatedTarget as HTMLElement | null;
-    if (!notice.contains(from)) previousFocus = from;
-    // A dialog's focus trap would take it back.
-    event.stopPropagation();
-  });
-  notice.onkeydown = (event) => {
-    event.stopPropagation();
-    if (event.key === "Escape") close();
-    return event.key !== "Escape";
-  };
-  notice.onclick = ({ target }) => {
-    if (!isElement(target)) return;
-    if (target.closest(`[${MERGE}]`)) {
-      returnFocus();
-      content.conflict?.merge?.();
-    } else if (target.closest(`[${DISMISS}]`)) {
-      close();
-    } else if (target.closest("button")) {
-      const losesInput = findDraft() !== undefined || content.texts.length > 0;
-      if (!losesInput || confirm(translate("confirm"))) reload();
-    }
-  };
-  // It is last in the order of Tab. F6 is the usual key between the regions of a window.
-  const focusOnF6 = (event: KeyboardEvent) => {
-    if (event.key !== "F6" || !notice.isConnected) return;
-    selectAll<HTMLElement>(notice, "textarea, button")[0]?.focus();
-    event.preventDefault();
-  };
-  listeners = new AbortController();
-  addEventListener("keydown", focusOnF6, { signal: listeners.signal });
 }
 
 function defaultContent({ kind, conflict, texts }: Notice): HTMLElement {
