@@ -160,6 +160,21 @@ def test_doctor_names_a_harmful_setting_of_the_site(
     assert fix in output and output.count("fix:") == 1, output
 
 
+@pytest.mark.parametrize(
+    ("mode", "finding"), [("notify", "shows a notice"), ("off", "does not update")]
+)
+def test_doctor_names_a_page_that_may_not_refetch(
+    site: Deployment, application: str, mode: str, finding: str
+) -> None:
+    reload = "sudo tidings reload --config /etc/tidings/tidings.toml"
+    route = f'[[recordings.routes]]\nname = "*"\nmode = "{mode}"'
+    with site.edited("tidings.toml", "# This turns.*", route), site.nginx(application):
+        site.run(reload).check_returncode()
+        output = site.follow(CHECK_PAGE)
+    site.run(reload).check_returncode()
+    assert finding in output and output.count("fix:") == 1, output
+
+
 def test_doctor_passes_a_login(site: Deployment, application: str) -> None:
     with site.nginx(application, "if ($cookie_user != ann) { return 403; }"):
         assert "--cookie" in site.follow(CHECK_PAGE, status=1)

@@ -3,4 +3,5 @@
 mod csp;
 pub mod finding;
 mod http;
+mod mode;
 pub mod page;

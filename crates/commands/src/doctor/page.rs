@@ -6,6 +6,7 @@
 //! GET the loader that the page names     names the script, and so the public URL of Tidings
 //! GET /tidings/v1/recordings/script.js
 //! GET /tidings/v1/socket                 must be upgraded
+//! GET /tidings/v1/watch                  has the mode, unless that is `live`
 //! ```
 //!
 //! A check returns `Err` if the later ones would only repeat its failure.
@@ -19,6 +20,7 @@ use url::Url;
 use super::csp::Policies;
 use super::finding::Finding;
 use super::http::{Response, send};
+use super::mode::check_mode;
 use crate::application::Variables;
 use crate::production::parse_site_url;
 
@@ -150,6 +152,11 @@ impl Visit<'_> {
         found.push(check_policies(&policies.fixes(&scripts, &socket)));
         found.push(self.check_script(&script).await?);
         found.push(self.check_socket(&socket).await?);
+        // A view can write what a refetch skips.
+        let id = recording(&second_view).or_else(|| recording(&refetch));
+        if let Some(id) = id.filter(|id| id != UNAVAILABLE) {
+            found.push(check_mode(&socket, &id).await);
+        }
         Ok(())
     }
 
