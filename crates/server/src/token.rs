@@ -120,7 +120,7 @@ fn keyring(settings: &Settings) -> anyhow::Result<Keyring> {
     if !settings.private_dir().exists() {
         say!(
             "warning: no server uses {} yet, so it becomes a new data directory; to change an \
-             existing server's tokens, pass its --data",
+             existing server's tokens, pass its --config or --data",
             std::path::absolute(&settings.data)?.display()
         );
     }
