@@ -20,7 +20,7 @@ import { FOLLOW_UP_MS, QUIET_MAX_MS, RENDER_MS, sleep, TICK_MS } from "./quiet.j
 import { FORMS } from "./reader/controls.js";
 import type { Draft } from "./reader/draft.js";
 import { keepFocus } from "./reader/focus.js";
-import { findDraftOrDialog, isActing, watchForLoss } from "./reader/input.js";
+import { findDraft, findDraftOrDialog, isActing, watchForLoss } from "./reader/input.js";
 import { forgetIdleActions, measureText } from "./reader/use.js";
 import { type Outcome, type Reason, Scheduler } from "./scheduler.js";
 import { type Mode, sharedSocket } from "./socket.js";
@@ -298,6 +298,9 @@ export class Refetcher {
   /** The time until a refetch may start. Undefined if only an event can make one due. */
   #delayMs(): number | undefined {
     if (this.#frontEnd.isNeeded?.() === false) this.#cancel();
+    // The page's script refetches during a draft, to find a conflict before the form is saved.
+    const findsConflicts = !this.#frontEnd.waitsForDrafts;
+    if (findsConflicts && findDraft()) this.#scheduler.endSlowdown();
     const { dueAt } = this.#scheduler;
     if (dueAt === undefined && !this.draft) this.#hazard = undefined;
     if (dueAt === undefined || this.#isStopped) return undefined;
@@ -312,7 +315,7 @@ export class Refetcher {
       return POLL_MS;
     }
     const startAt = Math.max(dueAt, ...this.#retries.values());
-    if (startAt > now) return startAt - now;
+    if (startAt > now) return Math.min(startAt - now, findsConflicts ? POLL_MS : Infinity);
 
     this.#busySince ??= now;
     const waitedMs = now - this.#busySince;

@@ -75,6 +75,12 @@ export class Scheduler {
     this.#retryAt = -Infinity;
   }
 
+  /** Returns to the shortest interval, although the content has stayed the same. */
+  endSlowdown() {
+    this.#unchanged = 0;
+    this.#paidUntil = Math.min(this.#paidUntil, this.#finishedAt + INTERVAL_MIN_MS + BURST_MS);
+  }
+
   /** Returns the reason for the refetch. */
   start() {
     this.#running = this.reason;

@@ -99,6 +99,21 @@ scenario(
   },
 );
 
+scenario(
+  "a draft ends that slowdown, so that a conflict is found in time",
+  async ({ app, tab, frontEnd }) => {
+    await tab.pauseClock();
+    app.tidings.isAlwaysSignalling = true;
+    app.change({});
+    await tab.elapse(120_000, 4000);
+    const requests = app.count(frontEnd.dataPath);
+    await tab.type("Notes", DRAFT);
+    // At one in 30 s, these would take longer than `until` advances the clock.
+    await tab.until(() => requests() >= 5);
+  },
+  { appliesTo: ({ morphs }) => morphs },
+);
+
 scenario("an outage of the application keeps the content, and ends", async ({ app, tab }) => {
   app.fail({ status: 502 });
   await tab.keeps({ ...OLD, state: "offline", announced: "offline" });
