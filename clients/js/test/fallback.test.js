@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-
+import { shownReads } from "../dist/reads/followed.js";
 import { hasLastingChange } from "../dist/reads/members.js";
 import { allOf, normalize, showsOlder, textsOf } from "../dist/refetch/texts.js";
 
@@ -48,4 +48,13 @@ test("a member that differs in every response is no change", () => {
   assert.equal(hasLastingChange(response(1, false), response(2, true), response(3, true)), true);
   assert.equal(hasLastingChange('{"rows": [1]}', '{"rows":[]}'), true);
   assert.equal(hasLastingChange('{"rows": [1]}', '{"rows":[1]}'), false);
+});
+
+test("an earlier page of a list is not shown just because a later text contains its text", () => {
+  const request = { url: "http://app.test/tasks", body: "" };
+  const reads = new Set(
+    ["Task 1", "Task 19"].map((title, batch) => ({ request, batch, shownBody: `["${title}"]` })),
+  );
+  assert.equal(shownReads(reads, "/", "task 19").length, 1);
+  assert.equal(shownReads(reads, "/", "task 1 task 19").length, 2);
 });

@@ -126,10 +126,18 @@ export function shownReads(reads: Reads, route: string, text: string): Read[] {
     if (!latest.has(endpoint)) latest.set(endpoint, batchOf(read));
     const isLatest = (read.route ?? route) === route && latest.get(endpoint) === batchOf(read);
     const texts = allOf(textsOf(text && read.shownBody)).filter((own) => text.includes(own));
-    const isOnlySource = texts.some((own) => !explained.has(own));
+    const isOnlySource = texts.some(
+      (own) => !explained.has(own) && occursOutside(text, own, explained),
+    );
     for (const own of texts) explained.add(own);
     return isOnlySource || (isLatest && (!read.isClosed || texts.length > 0));
   });
+}
+
+/** False if `text` has `part` only within the `others`, as "task 1" is in "task 19". */
+function occursOutside(text: string, part: string, others: Set<string>): boolean {
+  const longer = [...others].filter((other) => other.includes(part));
+  return longer.reduce((rest, other) => rest.replaceAll(other, "\n"), text).includes(part);
 }
 
 /** GraphQL has one path for all its queries. */
