@@ -153,7 +153,17 @@ export function watchForLoss(): (() => string[]) | undefined {
   const collect = (texts: string[], { isSubmitted }: Draft) =>
     pressCount === earlierPresses && !isSubmitted && lost.push(...texts);
   lossListeners.add(collect);
+  // A search is no draft, so no refresh waits for it.
+  const focused = document.activeElement;
+  const isTyped = focused?.matches(`input:not(${TICKS})`) && isEntered(focused);
+  let search = isTyped && focused?.closest(SEARCH) ? stateOf(focused) : "";
+  const forgetSearch = () => {
+    search = "";
+  };
+  inputListeners.add(forgetSearch);
   return () => {
+    inputListeners.delete(forgetSearch);
+    if (search) lost.push(search);
     allDrafts();
     lossListeners.delete(collect);
     return lost.filter((text) => ![...statesIn(document.body).values()].includes(text));
