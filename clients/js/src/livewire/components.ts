@@ -78,13 +78,14 @@ export class Components {
   constructor(serverUrl: string) {
     this.#serverUrl = serverUrl;
     const due = () => [...this.#all.values()].filter((live) => live.isSignalled);
+    const followed = () => [...this.#all.values()].filter((live) => live.recording);
+    const dueOrAll = () => (due().length ? due() : followed());
     this.refetcher = new Refetcher(serverUrl, {
-      refetch: () => this.#refresh(due()),
+      refetch: () => this.#refresh(dueOrAll()),
       isNeeded: () => due().length > 0,
       isBusy: (waitedMs) => !isQuiet(waitedMs),
       waitsForDrafts,
-      subscriptions: () =>
-        (due().length ? due() : [...this.#all.values()]).flatMap((live) => live.follower.current),
+      subscriptions: () => dueOrAll().flatMap((live) => live.follower.current),
     });
   }
 

@@ -67,6 +67,7 @@ export class Refetcher {
   readonly #follower: Follower;
   #isStopped = true;
   #isAwaitingTurn = false;
+  #isForced = false;
   /** Set while a refetch runs. */
   #end: (() => void) | undefined;
   #hasFailed = false;
@@ -155,6 +156,12 @@ export class Refetcher {
     this.#signalledAt = performance.now();
     this.#scheduler.signal(reason, this.#signalledAt);
     this.step();
+  }
+
+  /** Asks for a refetch although nothing is signalled, to see whether the application responds. */
+  force(): void {
+    this.#isForced = true;
+    this.signal("unsure");
   }
 
   /** Unsubscribes and stops refetching, until the next `follow`. */
@@ -297,7 +304,7 @@ export class Refetcher {
 
   /** The time until a refetch may start. Undefined if only an event can make one due. */
   #delayMs(): number | undefined {
-    if (this.#frontEnd.isNeeded?.() === false) this.#cancel();
+    if (!this.#isForced && this.#frontEnd.isNeeded?.() === false) this.#cancel();
     // The page's script refetches during a draft, to find a conflict before the form is saved.
     const findsConflicts = !this.#frontEnd.waitsForDrafts;
     if (findsConflicts && findDraft()) this.#scheduler.endSlowdown();
@@ -358,6 +365,7 @@ export class Refetcher {
     const isOthersChange = msSinceOwnWrite(this.#signalledAt) > WRITE_WAIT_MS;
     const hasForm = protectsForms && selectAll(document, FORMS).length > 0;
     this.checksumBefore = hasForm && isOthersChange ? measureText() : undefined;
+    this.#isForced = false;
     this.reason = this.#scheduler.start();
     return this.reason;
   }

@@ -186,6 +186,43 @@ export const READS = [
     },
   },
   {
+    name: "a page whose reload the reader has stopped shows the notice at once",
+    frontEnd: withWidget,
+    settings: { widget: '<form><input value="Old title"></form>' },
+    async run({ app, tab, page }) {
+      // A test's input cannot reach a page that is navigating, so the page sends its own.
+      await page.evaluate(() => {
+        navigation.onnavigate = (event) => {
+          if (event.navigationType !== "reload") return;
+          event.preventDefault();
+          dispatchEvent(new Event("beforeunload"));
+          queueMicrotask(() => dispatchEvent(new Event("keydown")));
+          globalThis.wasStopped = true;
+        };
+      });
+      await tab.pauseClock();
+      app.change();
+      await tab.until(() => page.evaluate(() => globalThis.wasStopped));
+      assert.equal((await tab.screen()).state, STALE.state);
+    },
+  },
+  {
+    name: "the notice offers a search that a refresh has erased",
+    frontEnd: pageWith(({ connectPage, url, drafts, readRecord }) => {
+      const refresh = async () => {
+        const { title } = await readRecord();
+        document.body.innerHTML = `<h1>${title}</h1><input type="search" aria-label="Search">`;
+      };
+      connectPage({ url, refresh, drafts });
+      refresh();
+    }),
+    async run({ app, tab }) {
+      await tab.type("Search", "Tea");
+      app.change();
+      await tab.keeps({ ...NEW, offered: "Tea" });
+    },
+  },
+  {
     name: "a field that a refresh replaces keeps the focus and the caret",
     frontEnd: pageWith(({ connectPage, url, drafts, readRecord }) => {
       const refresh = async () => {

@@ -182,6 +182,18 @@ scenario(
   { settings: { copiesOnce: true } },
 );
 
+scenario(
+  "such a form also becomes current if its reload has to wait",
+  async ({ app, tab }) => {
+    app.change();
+    await tab.shows({ ...LIVE, ...NEW, title: "New title" });
+    await tab.elapse(1000, 250);
+    app.change({ title: "Third title" });
+    await tab.shows({ ...LIVE, title: "Third title" });
+  },
+  { settings: { copiesOnce: true } },
+);
+
 const WITH_COPIED_PRICE = {
   settings: { copiesOnce: true, credentials: "omit" },
   appliesTo: ({ morphs, onlyReloads, hasNoData }) => !morphs && !onlyReloads && !hasNoData,

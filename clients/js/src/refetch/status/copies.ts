@@ -40,7 +40,7 @@ let reloader: Reloader | undefined;
 
 /** Call before the reader can have used the page. */
 export function watchCopies(): void {
-  const refetch = () => [...copies.values()][0]?.refetcher.signal("unsure");
+  const refetch = () => [...copies.values()][0]?.refetcher.force();
   if (document.documentElement) reloader ??= new Reloader({ recheck, refetch });
 }
 

@@ -15,6 +15,8 @@ export const LEAVING_MS = 10_000;
 const FRESH_MS = 2000;
 /** How often a stale page checks whether it is still in use. */
 const RECHECK_MS = 5000;
+/** A page can have several reloaders, also in other bundles, and all have seen it start to leave. */
+const INTERRUPTED = "tidings.interrupted";
 
 interface Page {
   /** Leads to another call of `consider`. */
@@ -41,6 +43,7 @@ export class Reloader {
     this.#page = page;
     addEventListener("beforeunload", () => this.#leave());
     addEventListener("pageshow", ({ persisted }) => persisted && this.#stay());
+    addEventListener(INTERRUPTED, () => this.#stay());
   }
 
   noteRefetch(reason: Reason): void {
@@ -66,8 +69,10 @@ export class Reloader {
     }
     const delayMs = this.delayMs();
     report(this, "stale", this.#reloadsSoon(delayMs) ? { ...first, notice: "none" } : first);
-    if (delayMs > 0) this.#timer = setTimeout(this.#page.recheck, Math.min(delayMs, RECHECK_MS));
-    else if (performance.now() - this.#fetchedAt < FRESH_MS) this.#reload(first);
+    // A refetch that fails or is never sent must not leave the page without its notice.
+    this.#timer = setTimeout(this.#page.recheck, Math.min(delayMs || RECHECK_MS, RECHECK_MS));
+    if (delayMs > 0) return;
+    if (performance.now() - this.#fetchedAt < FRESH_MS) this.#reload(first);
     else this.#page.refetch();
   }
 
@@ -96,7 +101,7 @@ export class Reloader {
     const pace = afterReload(storedPace(), Date.now(), this.#isConfirmed);
     const onInterrupt = (isByReader: boolean) => {
       this.#hasTried &&= isByReader;
-      this.#stay();
+      dispatchEvent(new Event(INTERRUPTED));
     };
     if (reloadAsRefetch(pace, explain(cause), onInterrupt)) this.#leave();
   }
