@@ -16,11 +16,24 @@ export const MERGE = "data-tidings-merge";
 const CLICK_EVENTS = ["mousedown", "touchstart", "pointerup", "mouseup", "touchend", "click"];
 const EVENTS = [...CLICK_EVENTS, "pointerdown", "focusin", "focusout", "keydown"];
 
+/** Those of the latest notice. */
+let handlers: ((event: Event) => void)[] = [];
+
+// Some libraries also capture events at the window, so these listeners are added before theirs.
+for (const type of globalThis.document?.documentElement ? EVENTS : []) {
+  addEventListener(
+    type,
+    (event) => {
+      for (const handle of handlers) handle(event);
+    },
+    true,
+  );
+}
+
 export function handleInput(
   notice: HTMLElement,
   content: { conflict?: Conflict | undefined; texts: string[] },
   isCustom: boolean,
-  signal: AbortSignal,
 ): void {
   let previousFocus: HTMLElement | null = null;
   const returnFocus = () => notice.contains(document.activeElement) && previousFocus?.focus();
@@ -40,26 +53,30 @@ export function handleInput(
       if (!losesInput || confirm(translate("confirm"))) reload();
     }
   };
+  let isPressed = false;
   const handle = (event: Event) => {
-    if (!event.composedPath().includes(notice)) return;
+    const isInside = event.composedPath().includes(notice);
+    if (event.type === "pointerdown") isPressed = isInside;
+    // The page must see the end of its own drag.
+    if (!isInside || (event.type.endsWith("up") && !isPressed)) return;
     const target = event.target as Element;
     const from = (event as FocusEvent).relatedTarget as HTMLElement | null;
-    if (!isCustom || !CLICK_EVENTS.includes(event.type)) event.stopPropagation();
+    if (!isCustom || !CLICK_EVENTS.includes(event.type)) event.stopImmediatePropagation();
     if (event.type === "focusin" && !notice.contains(from)) previousFocus = from;
     // A click must not take the focus from the reader's field.
     if (event.type === "mousedown" && !target.closest("textarea, dl")) event.preventDefault();
     if (event.type === "click") activate(target);
   };
-  // Libraries capture events at the document, so only the window precedes them.
-  const source: EventTarget = isCustom ? notice : globalThis;
-  for (const type of EVENTS) source.addEventListener(type, handle, { capture: !isCustom, signal });
-  handleKeys(notice, close, signal);
+  handlers = [createKeyHandler(notice, close)];
+  if (isCustom) for (const type of EVENTS) notice.addEventListener(type, handle);
+  else handlers.push(handle);
 }
 
 /** The notice is last in the order of Tab. F6 is the usual key between the regions of a window. */
-function handleKeys(notice: HTMLElement, close: () => void, signal: AbortSignal): void {
+function createKeyHandler(notice: HTMLElement, close: () => void): (event: Event) => void {
   let previousKey = "";
-  const handle = (event: KeyboardEvent) => {
+  return (event) => {
+    if (!(event instanceof KeyboardEvent)) return;
     // A dialog's focus trap can have taken the focus back.
     const isForNotice = previousKey === "F6" || event.composedPath().includes(notice);
     previousKey = event.key;
@@ -68,9 +85,8 @@ function handleKeys(notice: HTMLElement, close: () => void, signal: AbortSignal)
     else if (event.key === "Escape" && isForNotice) close();
     else return;
     event.preventDefault();
-    event.stopPropagation();
+    event.stopImmediatePropagation();
   };
-  addEventListener("keydown", handle, { capture: true, signal });
 }
 
 function takeFocus(notice: HTMLElement): void {

@@ -31,12 +31,9 @@ const BUTTON_STYLE = `min-width: 44px; min-height: 44px; padding: 0 7px; border:
 export const DETAILS_STYLE = `flex: 100%; margin: 0 12px; max-height: 30vh; overflow: auto; font: inherit;
   white-space: pre-wrap; overflow-wrap: anywhere`;
 
-let listeners: AbortController | undefined;
-
 /** Replaces the notice, or removes it if it has no content. */
 export function showNotice(content: Notice): void {
   const { kind, conflict, texts } = content;
-  listeners?.abort();
   const notice = replaceRegion("", conflict ? "alert" : "status");
   if (!kind && !texts.length) {
     notice.remove();
@@ -46,8 +43,7 @@ export function showNotice(content: Notice): void {
   // A page with its own notice need not be in English.
   const needsDetails = texts.length > 0 || (conflict && translationOf("conflict"));
   const isCustom = template && childrenOf(template).some(isContent) && !needsDetails;
-  listeners = new AbortController();
-  handleInput(notice, content, Boolean(isCustom), listeners.signal);
+  handleInput(notice, content, Boolean(isCustom));
   if (isCustom) notice.style.font = getComputedStyle(document.body).font;
   // Screen readers announce what enters a live region, but not what it starts with.
   setTimeout(() => {
