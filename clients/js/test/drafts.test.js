@@ -298,6 +298,10 @@ const NOT_DRAFTS = {
     ({ page }) => page.mouse.click(600, 500),
   ],
   "a widget that a second press has closed": [markup(PALETTE), press("Colour"), press("Colour")],
+  "an unfolded section of a form": [
+    markup(form('<button type="button" aria-expanded="false" aria-controls="more">More</button>')),
+    press("More"),
+  ],
   "a link in a form": [markup(form('<a href="#help">Help</a>')), press("Help", "link")],
   "a Radix tab in a form": [react("tabs"), press("History", "tab")],
   "input in data-tidings-draft=off": [
@@ -415,7 +419,16 @@ describe("refreshes", { skip, concurrency: 3 }, () => {
 });
 
 describe("the notice beside a dialog", { skip, concurrency: 3 }, () => {
-  const dialogs = { Radix: react("dialog"), Vuetify: vuetify("dialog") };
+  const open = `box.show(); for (const type of ['keydown', 'click']) window.addEventListener(type,
+    ({ key, target }) => (key === 'Escape' || !box.contains(target)) && box.remove(), true)`;
+  const capturing = markup(
+    `${button("Open", open)}<dialog id="box"><input aria-label="Comment"></dialog>`,
+  );
+  const dialogs = {
+    Radix: react("dialog"),
+    Vuetify: vuetify("dialog"),
+    "a dialog that listens at the window": capturing,
+  };
   const dismissals = {
     Escape: [key("F6"), key("Escape")],
     Enter: [key("F6"), key("Tab"), enter],

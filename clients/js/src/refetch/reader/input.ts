@@ -30,9 +30,11 @@ const KEY_MS = 50;
 const HOLD_MAX_MS = 2000;
 
 const ACTIONS = ["pointerdown", "click", "keydown", "beforeinput", "paste", "drop"];
+/** Unfolds a section, as `<summary>` does. */
+const DISCLOSURE = "button[aria-expanded][aria-controls]:not([aria-haspopup], [role])";
 /** A press on these counts only if it changes the value of a control. */
 const PASSIVE = `:is(${CONTROLS}):not([readonly], [type=button]), label, a[href], summary,
-  [role=tab], [type=reset], ${SUBMIT}`;
+  ${DISCLOSURE}, [role=tab], [type=reset], ${SUBMIT}`;
 const PRESSABLE = "button, canvas, input, iframe, [role=button], [role=option], [role=slider]";
 /** Differs from the state of any control. */
 const UNKNOWN = "\0";
