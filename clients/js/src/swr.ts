@@ -73,6 +73,12 @@ export function liveSWR(options: LiveOptions): Middleware {
     const response = useNext(key, fetcher && (observed as typeof fetcher), {
       ...config,
       onErrorRetry,
+      get revalidateOnFocus() {
+        return merged.revalidateOnFocus && !entry?.key.isPending;
+      },
+      get revalidateOnReconnect() {
+        return merged.revalidateOnReconnect && !entry?.key.isPending;
+      },
     } as typeof config);
     // The middleware also runs for `useSWRMutation` and `useSWRSubscription`.
     isQuery = "mutate" in response;

@@ -146,9 +146,14 @@ class LiveQuery {
     });
     before(query, "fetch", () => this.#cancel());
     before(query, "cancel", () => this.#cancel());
-    // They resume a fetch that has paused.
-    before(query, "onFocus", () => this.#copy?.onFocus());
-    before(query, "onOnline", () => this.#copy?.onOnline());
+    for (const name of ["onFocus", "onOnline"] as const) {
+      // Each resumes a fetch that has paused, and can start another.
+      const original = query[name];
+      query[name] = () => {
+        this.#copy?.[name]();
+        if (query.state.fetchStatus !== "idle" || !this.key.isPending) original.call(query);
+      };
+    }
     query.setOptions = (options) => {
       setOptions.call(query, options);
       this.#wrapQueryFunction();
@@ -277,11 +282,7 @@ function allowsRetry({ retry = 3 }: QueryOptions, failures: number, error: unkno
 }
 
 /** Calls `listener` before each call of a method. */
-function before(
-  query: Query,
-  name: "fetch" | "cancel" | "onFocus" | "onOnline",
-  listener: () => void,
-): void {
+function before(query: Query, name: "fetch" | "cancel", listener: () => void): void {
   const original: (...args: unknown[]) => unknown = query[name];
   query[name] = (...args: unknown[]) => {
     listener();

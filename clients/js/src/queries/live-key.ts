@@ -56,17 +56,25 @@ export class LiveKey {
   /** True if it may follow the requests of other keys, so that it is refetched alone. */
   #isAmbiguous = false;
   #isActive = false;
+  readonly #waitsForDrafts: boolean;
 
   constructor({ url, drafts }: LiveOptions, source: Source) {
     this.#source = source;
+    this.#waitsForDrafts = drafts === "wait";
     // Writes can follow each other without a pause.
     const waitsForWrite = (waitedMs: number) =>
       waitedMs < WRITE_WAIT_MS && (isWriting() || isAnyTabWriting());
     this.#refetcher = new Refetcher(url, {
       refetch: () => this.#refetch(),
       isBusy: (waitedMs) => source.isBusy() || waitsForWrite(waitedMs) || this.#waitsForTurn(),
-      waitsForDrafts: () => drafts === "wait",
+      waitsForDrafts: () => this.#waitsForDrafts,
     });
+  }
+
+  /** True if we are going to refetch it. The library's own refetch would not wait for a draft. */
+  get isPending(): boolean {
+    const { signalled, mode, isFailing } = this.#refetcher;
+    return this.#waitsForDrafts && signalled.length > 0 && mode === "live" && !isFailing;
   }
 
   /** True if its last call was refused for good. After a 401, a retry can have a new token. */
@@ -117,7 +125,9 @@ export class LiveKey {
     const isSame = (call: Call | undefined, index: number) => call === this.#calls[index];
     if (calls.length === this.#calls.length && calls.every(isSame)) return;
     const isChanged = data !== this.#data;
-    if (calls.some((call) => call?.isRefetch)) checkCopies(this.#refetcher, this.#data, data);
+    // The application's own fetch can bring the signalled change.
+    const isRefreshed = this.isPending || calls.some((call) => call?.isRefetch);
+    if (isRefreshed) checkCopies(this.#refetcher, this.#data, data);
     this.#calls = calls;
     this.#data = data;
     if (calls.length) this.#refusal = undefined;

@@ -168,7 +168,7 @@ class ObservedRead implements Observation {
     read.body = isOutage && previous ? previous.body : id && isData(reply) ? body : "";
     // A component can ignore the response to a refresh.
     read.shownBody = this.#isInRefresh && previous ? previous.shownBody : read.body;
-    if (this.#isInRefresh) {
+    if (this.#isInRefresh || previous?.signal) {
       checkCopies(refetcher, previous?.body, read.body, () => !this.#connection.isSettled);
     }
     // A refresh that was overtaken while it was held can now store its other, older responses.

@@ -36,6 +36,8 @@ import { WRITE_WAIT_MS } from "./write-guard.js";
 export const REFETCH_TIMEOUT_MS = 60_000;
 /** How often a long wait checks whether it is over. */
 const POLL_MS = 200;
+/** The time for a saved dialog to close, which can first load its data again. */
+const CLOSING_MS = 2000;
 /** After this many successes without a recording, in about 15 s, the recorder has been removed. */
 const UNRECORDED_MAX = 5;
 
@@ -59,7 +61,7 @@ export interface FrontEnd {
 export class Refetcher {
   /** The reason for the last refetch. */
   reason: Reason = "unsure";
-  /** The checksum of a page with a form, before a refresh for another user's change. */
+  /** The checksum of a page with a form before the running refresh, if another user caused that. */
   checksumBefore: number | undefined;
   readonly #url: string;
   readonly #frontEnd: FrontEnd;
@@ -254,7 +256,7 @@ export class Refetcher {
 
   #noteDraft({ form, hasInput, isSending }: Draft): Hazard | undefined {
     // The signal of the reader's own write can precede its response, and the closing of its dialog.
-    if (isSending || msSinceOwnWrite() < RENDER_MS) return this.#hazard;
+    if (isSending || msSinceOwnWrite() < CLOSING_MS) return this.#hazard;
     const notice = this.#scheduler.reason === "changed" ? "changed" : "unsure";
     const finding = `${hasInput ? "has unsaved input" : "is in use"}, so the refresh waits`;
     this.#hazard = { ...hazard("draft", form, finding), notice };
@@ -358,6 +360,7 @@ export class Refetcher {
     this.#timer = setTimeout(() => this.fail(), REFETCH_TIMEOUT_MS);
     this.#end = () => {
       endTurn?.();
+      this.checksumBefore = undefined;
       if (endGuard) setTimeout(endGuard, FOLLOW_UP_MS);
       if (releaseFocus) setTimeout(releaseFocus, RENDER_MS);
       if (takeLostTexts) setTimeout(() => offerTexts(takeLostTexts()), RENDER_MS);

@@ -186,6 +186,19 @@ export const READS = [
     },
   },
   {
+    name: "a form stays outdated if the page's own read has brought the change",
+    frontEnd: withWidget,
+    settings: { widget: '<form><input value="Old title"><input aria-label="Notes"></form>' },
+    async run({ app, tab, page }) {
+      await tab.type("Notes", "Mine");
+      app.change();
+      await tab.shows(STALE);
+      await page.evaluate(() => fetch("/record").then((response) => response.text()));
+      await tab.elapse(2000, 250);
+      await tab.keeps(STALE);
+    },
+  },
+  {
     name: "a page whose reload the reader has stopped shows the notice at once",
     frontEnd: withWidget,
     settings: { widget: '<form><input value="Old title"></form>' },

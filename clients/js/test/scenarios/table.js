@@ -292,6 +292,17 @@ scenario(
   },
 );
 
+scenario("a draft outlasts the reader's return to the tab", async (context) => {
+  const { tab, page } = context;
+  await tab.type("Notes", DRAFT);
+  await expectChangeToWait(context);
+  await page.evaluate(() => {
+    for (const type of ["visibilitychange", "focus", "offline", "online"])
+      dispatchEvent(new Event(type));
+  });
+  await tab.keeps({ ...STALE, notes: DRAFT });
+});
+
 scenario("a draft outlasts a like, and the saving of another form", async (context) => {
   const { tab } = context;
   await tab.type("Notes", DRAFT);
