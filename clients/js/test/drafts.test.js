@@ -17,9 +17,11 @@ import {
   vuetify,
 } from "./front-ends/drafts/pages.js";
 import { LIVE, NEW, OLD, openTab, STALE } from "./scenarios/tab.js";
-import { launch, skip } from "./support/browser.js";
+import { BROWSER, launch, skip } from "./support/browser.js";
 
 const DRAFT = "My draft";
+/** Firefox sends focus events to only one window, and a menu closes when another one opens. */
+const FOCUSED_TABS = BROWSER === "firefox" ? 1 : 3;
 
 // The reader's steps
 const type =
@@ -418,7 +420,7 @@ describe("refreshes", { skip, concurrency: 3 }, () => {
   }
 });
 
-describe("the notice beside a dialog", { skip, concurrency: 3 }, () => {
+describe("the notice beside a dialog", { skip, concurrency: FOCUSED_TABS }, () => {
   const open = `box.show(); for (const type of ['keydown', 'click']) window.addEventListener(type,
     ({ key, target }) => (key === 'Escape' || !box.contains(target)) && box.remove(), true)`;
   const capturing = markup(
@@ -450,7 +452,7 @@ describe("the notice beside a dialog", { skip, concurrency: 3 }, () => {
 describe("interactions that only read", { skip }, () => {
   const waiting = [];
 
-  describe("each", { concurrency: 3 }, () => {
+  describe("each", { concurrency: FOCUSED_TABS }, () => {
     for (const [name, [page, ...steps]] of Object.entries(READING)) {
       test(`reading: ${name}`, async (t) => {
         const { tab } = await changeAfter(t, page, steps);
