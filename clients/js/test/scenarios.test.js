@@ -21,8 +21,10 @@ describe("scenarios", { skip, concurrency: 3 }, () => {
     for (const frontEnd of Object.values(FRONT_ENDS)) await frontEnd.stop?.();
   });
 
-  function add(prefix, frontEnd, { name, settings, run }) {
-    test(`${prefix}: ${name}`, async (t) => run(await openTab(browser, t, frontEnd, settings)));
+  function add(prefix, frontEnd, { name, settings, run, skip }) {
+    test(`${prefix}: ${name}`, { skip }, async (t) =>
+      run(await openTab(browser, t, frontEnd, settings)),
+    );
   }
 
   for (const [prefix, frontEnd] of Object.entries(FRONT_ENDS)) {

@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 
+import { BROWSER } from "../support/browser.js";
 import { html, json, script } from "./application.js";
 import { bundled, singlePage } from "./documents.js";
 import { LIVE, NEW, OLD, STALE } from "./tab.js";
@@ -200,6 +201,7 @@ export const READS = [
   },
   {
     name: "a page whose reload the reader has stopped shows the notice at once",
+    skip: BROWSER !== "chromium" && "the test needs the Navigation API",
     frontEnd: withWidget,
     settings: { widget: '<form><input value="Old title"></form>' },
     async run({ app, tab, page }) {
