@@ -58,8 +58,8 @@ fn install(tool: &Tool) -> anyhow::Result<()> {
         Source::Go(module) => {
             missing([&catalog::GO]);
             let mut go = Command::new(catalog::GO.find().map_err(Error::msg)?);
-            // Inlining and debug information only lengthen the build.
-            go.args(["install", "-gcflags=all=-l -dwarf=false", module])
+            // Debug information only lengthens the build. The benchmarks need the optimisations.
+            go.args(["install", "-gcflags=all=-dwarf=false", module])
                 .env("CGO_ENABLED", "0");
             go.env("GOBIN", tool.directory().join("bin"));
             download::run(go)
