@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use anyhow::anyhow;
 use client::http::HttpClient;
 use serde_json::Value;
 use tokio::time::timeout;
@@ -41,13 +42,18 @@ async fn read_mode(socket: &Url, recording: &str) -> anyhow::Result<String> {
     let scopes = [format!("recording:{recording}")];
     let mut lines = client.lines(&scopes, None).await?;
     let first_mode = async {
-        loop {
-            let item: Value = serde_json::from_slice(&lines.next().await?).ok()?;
+        while let Some(line) = lines.next().await {
+            let item: Value = serde_json::from_slice(&line)?;
             if let Some(mode) = item.get("mode").and_then(Value::as_str) {
-                return Some(mode.to_owned());
+                return Ok(mode.to_owned());
+            }
+            // A mode precedes any signal.
+            if item["op"] == "refetch" {
+                return Ok("live".to_owned());
             }
         }
+        Err(anyhow!("the subscription ended early"))
     };
-    let mode = timeout(MODE_WAIT, first_mode).await.unwrap_or_default();
-    Ok(mode.unwrap_or_else(|| "live".into()))
+    let mode = timeout(MODE_WAIT, first_mode).await;
+    mode.unwrap_or_else(|_elapsed| Ok("live".to_owned()))
 }
