@@ -23,7 +23,7 @@ import {
   type Received,
   type SentRequest,
 } from "../refetch/requests.js";
-import { checkCopies } from "../refetch/status/copies.js";
+import { checkCopies, noteData } from "../refetch/status/copies.js";
 import { FAULT_RETRIES, hasGraphQLErrors, verdictOf } from "../refetch/verdict.js";
 import { warnNotLive, whyUnrecorded } from "../refetch/warnings.js";
 import type { Connection } from "./connection.js";
@@ -168,7 +168,9 @@ class ObservedRead implements Observation {
     read.body = isOutage && previous ? previous.body : id && isData(reply) ? body : "";
     // A component can ignore the response to a refresh.
     read.shownBody = this.#isInRefresh && previous ? previous.shownBody : read.body;
-    if (this.#isInRefresh || previous?.signal) {
+    const isRefreshed = this.#isInRefresh || previous?.signal;
+    noteData(previous?.body, read.body, isRefreshed ? refetcher : undefined);
+    if (isRefreshed) {
       checkCopies(refetcher, previous?.body, read.body, () => !this.#connection.isSettled);
     }
     // A refresh that was overtaken while it was held can now store its other, older responses.

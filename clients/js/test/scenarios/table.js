@@ -237,6 +237,34 @@ scenario(
   WITH_COPIED_PRICE,
 );
 
+scenario(
+  "a dialog that opens with data from before a refresh shows the notice until it is closed",
+  async ({ app, tab }) => {
+    for (const title of ["Second title", "Third title"]) {
+      app.change({ title });
+      await tab.keeps({ ...LIVE, heading: title });
+    }
+    await tab.press("Rename");
+    await tab.keeps(STALE);
+    await tab.press("Rename");
+    await tab.shows(LIVE);
+  },
+  { ...WITH_COPIED_PRICE, settings: { dialog: "copy" } },
+);
+
+scenario(
+  "a dialog that opens with current data shows no notice, also if a change was undone",
+  async ({ app, tab }) => {
+    for (const title of ["New title", "Old title"]) {
+      app.change({ title });
+      await tab.keeps({ ...LIVE, heading: title });
+    }
+    await tab.press("Rename");
+    await tab.keeps(LIVE);
+  },
+  { ...WITH_COPIED_PRICE, settings: { dialog: "current" } },
+);
+
 const ENDINGS = {
   saved: (tab) => tab.send("Save"),
   reset: (tab) => tab.press("Cancel"),

@@ -8,18 +8,22 @@
  *
  * The last rule needs no knowledge of formats or widgets. It errs towards outdated, since the page
  * may not show that member at all.
+ *
+ * The form of a closed dialog may not exist during the refresh. So each form that the reader opens
+ * is compared with the earlier versions of the data, and is outdated if one of those fits it better.
  */
 
 import { FIELDS, isVisible, selectAll, textOf } from "../dom.js";
 import { RENDER_MS, sleep, waitForQuiet } from "../quiet.js";
 import { FORMS, isTextField, OFF, SEARCH, stateOf } from "../reader/controls.js";
-import { isEntered } from "../reader/input.js";
-import { measureText } from "../reader/use.js";
+import { inputListeners, isEntered } from "../reader/input.js";
+import { currentRoute, measureText } from "../reader/use.js";
 import type { Refetcher } from "../refetcher.js";
 import { flagsOf, recordsOf, valuesOf } from "../texts.js";
 import { hazard } from "./hazard.js";
-import { compareRecord } from "./records.js";
+import { compareRecord, type FormValues } from "./records.js";
 import { Reloader } from "./reloader.js";
+import { Versions } from "./versions.js";
 
 interface Copy {
   /** Refreshes the data that it has copied. */
@@ -36,12 +40,24 @@ interface Refresh {
 
 /** The outdated fields and forms. */
 const copies = new Map<Element, Copy>();
+const versions = new Versions();
+/** The last refresh, whose route is that of all replaced `versions`. */
+let lastRefresh: { refetcher: Refetcher; route: string } | undefined;
 let reloader: Reloader | undefined;
 
 /** Call before the reader can have used the page. */
 export function watchCopies(): void {
   const refetch = () => [...copies.values()][0]?.refetcher.force();
   if (document.documentElement) reloader ??= new Reloader({ recheck, refetch });
+  inputListeners.add(checkOpenedForms);
+}
+
+/** Call whenever the page receives data, also by a read of its own, which has no `refetcher`. */
+export function noteData(before: unknown, after: unknown, refetcher?: Refetcher): void {
+  if (!reloader) return;
+  if (lastRefresh?.route !== currentRoute()) versions.forgetReplaced();
+  if (refetcher) lastRefresh = { refetcher, route: currentRoute() };
+  versions.replace(before, after, refetcher !== undefined);
 }
 
 /** Call when a refresh has replaced the data `before`, which is an object or a response's text. */
@@ -61,6 +77,24 @@ export async function checkCopies(
   if (fields.length) {
     noteOldFields(fields, { refetcher, before, after });
     noteOldForms(fields, { refetcher, before, after }, checksumBefore);
+  }
+  recheck();
+}
+
+/** Called before each action of the reader takes effect. */
+async function checkOpenedForms([target]: Element[]): Promise<void> {
+  const isTyping = target !== undefined && isTextField(target);
+  if (isTyping || lastRefresh?.route !== currentRoute()) return;
+  const shown = new Set(fieldsWithData());
+  await waitForQuiet();
+  await sleep(RENDER_MS);
+  const opened = fieldsWithData().filter((field) => !shown.has(field) && !isEntered(field));
+  if (!opened.length || lastRefresh.route !== currentRoute()) return;
+  const oldRecords = recordsOf(versions.replaced);
+  const newRecords = recordsOf(versions.current);
+  for (const [form, fields] of groupByForm(opened)) {
+    if (compareRecord(valuesIn(fields), oldRecords, newRecords) === "lost")
+      noteOldForm(form, fields, lastRefresh.refetcher);
   }
   recheck();
 }
@@ -95,16 +129,19 @@ function noteOldForms(
   const oldRecords = recordsOf(before);
   const newRecords = recordsOf(after);
   const isPageSame = checksumBefore === measureText();
-  for (const form of new Set(fields.flatMap((field) => formAround(field) ?? []))) {
-    const formFields = fields.filter((field) => form.contains(field));
+  for (const [form, formFields] of groupByForm(fields)) {
     if (formFields.some((field) => copies.has(field))) continue;
-    const values = { texts: formFields.filter(hasText).map(valueIn), all: formFields.map(valueIn) };
-    const outcome = compareRecord(values, oldRecords, newRecords);
-    if (outcome === "same" || (outcome === "changed" && !isPageSame)) continue;
-    const isOutdated = () =>
-      formFields.every((field, index) => isEntered(field) || valueIn(field) === values.all[index]);
-    copies.set(form, { refetcher, isOutdated });
+    const outcome = compareRecord(valuesIn(formFields), oldRecords, newRecords);
+    if (outcome === "lost" || (outcome === "changed" && isPageSame))
+      noteOldForm(form, formFields, refetcher);
   }
+}
+
+function noteOldForm(form: Element, fields: Element[], refetcher: Refetcher): void {
+  const values = fields.map(valueIn);
+  const isOutdated = () =>
+    fields.every((field, index) => isEntered(field) || valueIn(field) === values[index]);
+  copies.set(form, { refetcher, isOutdated });
 }
 
 function recheck(): void {
@@ -112,6 +149,15 @@ function recheck(): void {
     if (!isVisible(element) || !isOutdated()) copies.delete(element);
   }
   reloader?.consider([...copies.keys()].map((copy) => hazard("copy", copy, "has an old value")));
+}
+
+function groupByForm(fields: Element[]): [form: Element, fields: Element[]][] {
+  const forms = new Set(fields.flatMap((field) => formAround(field) ?? []));
+  return [...forms].map((form) => [form, fields.filter((field) => form.contains(field))]);
+}
+
+function valuesIn(fields: Element[]): FormValues {
+  return { texts: fields.filter(hasText).map(valueIn), all: fields.map(valueIn) };
 }
 
 function formAround(field: Element): Element | null {

@@ -28,7 +28,26 @@ export function View({ record, settings = globalThis.settings }) {
         Like
       </button>
       {!record.isLocked && <Forms record={record} copiesOnce={settings.copiesOnce} />}
+      {settings.dialog && <Rename record={record} copiesOnce={settings.dialog === "copy"} />}
     </main>
+  );
+}
+
+/** Its field exists only while it is open. */
+function Rename({ record, copiesOnce }) {
+  const [first] = useState(record);
+  const [isOpen, setOpen] = useState(false);
+  return (
+    <>
+      <button type="button" onClick={() => setOpen(!isOpen)}>
+        Rename
+      </button>
+      {isOpen && (
+        <div role="dialog">
+          <input aria-label="Name" defaultValue={(copiesOnce ? first : record).title} />
+        </div>
+      )}
+    </>
   );
 }
 
