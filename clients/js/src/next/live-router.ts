@@ -14,7 +14,7 @@
 import type { CommonOptions } from "../refetch/options.js";
 import { watchInput } from "../refetch/reader/input.js";
 import { Refetcher } from "../refetch/refetcher.js";
-import { checkCopies, noteData, watchCopies } from "../refetch/status/copies.js";
+import { noteData, watchCopies } from "../refetch/status/copies.js";
 import { warnNotLive } from "../refetch/warnings.js";
 import { documentRows, hasDocumentFault, withoutReferences } from "./flight.js";
 import { Refresh } from "./refresh.js";
@@ -152,12 +152,7 @@ export class LiveRouter implements Observer {
       loads.flatMap(({ id, rows }) => (id && rows ? rows().replaceAll(id, "") : [])).join("");
     const before = rowsOf(earlier.filter(({ path }) => path === this.#path));
     const after = rowsOf(this.#loads);
-    if (!isFailed) {
-      const oldData = withoutReferences(before);
-      const newData = withoutReferences(after);
-      noteData(oldData, newData, refetcher);
-      checkCopies(refetcher, oldData, newData);
-    }
+    if (!isFailed) noteData(refetcher, withoutReferences(before), withoutReferences(after));
     this.#prefetchesResumeAt = performance.now() + PREFETCH_PAUSE_MS;
     this.#follow(!after || before !== after);
     // What has failed is not on the screen, or is new and shows its Suspense fallback.

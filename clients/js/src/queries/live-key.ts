@@ -2,7 +2,7 @@
 
 import { type CommonOptions, checkOptions, type PageRequest } from "../refetch/options.js";
 import { Refetcher } from "../refetch/refetcher.js";
-import { checkCopies, noteData, watchCopies } from "../refetch/status/copies.js";
+import { noteData, watchCopies } from "../refetch/status/copies.js";
 import { TURN_MAX_MS } from "../refetch/turns.js";
 import { FAULT_RETRIES, retryAfterMs } from "../refetch/verdict.js";
 import { isAnyTabWriting, WRITE_WAIT_MS } from "../refetch/write-guard.js";
@@ -127,8 +127,7 @@ export class LiveKey {
     const isChanged = data !== this.#data;
     // The application's own fetch can bring the signalled change.
     const isRefreshed = this.isPending || calls.some((call) => call?.isRefetch);
-    noteData(this.#data, data, isRefreshed ? this.#refetcher : undefined);
-    if (isRefreshed) checkCopies(this.#refetcher, this.#data, data);
+    noteData(isRefreshed ? this.#refetcher : undefined, this.#data, data);
     this.#calls = calls;
     this.#data = data;
     if (calls.length) this.#refusal = undefined;

@@ -23,7 +23,7 @@ import {
   type Received,
   type SentRequest,
 } from "../refetch/requests.js";
-import { checkCopies, noteData } from "../refetch/status/copies.js";
+import { noteData } from "../refetch/status/copies.js";
 import { FAULT_RETRIES, hasGraphQLErrors, verdictOf } from "../refetch/verdict.js";
 import { warnNotLive, whyUnrecorded } from "../refetch/warnings.js";
 import type { Connection } from "./connection.js";
@@ -169,10 +169,8 @@ class ObservedRead implements Observation {
     // A component can ignore the response to a refresh.
     read.shownBody = this.#isInRefresh && previous ? previous.shownBody : read.body;
     const isRefreshed = this.#isInRefresh || previous?.signal;
-    noteData(previous?.body, read.body, isRefreshed ? refetcher : undefined);
-    if (isRefreshed) {
-      checkCopies(refetcher, previous?.body, read.body, () => !this.#connection.isSettled);
-    }
+    const isLoading = () => !this.#connection.isSettled;
+    noteData(isRefreshed ? refetcher : undefined, previous?.body, read.body, isLoading);
     // A refresh that was overtaken while it was held can now store its other, older responses.
     const isOvertaken = this.#responses > 1 && !reads.has(previous as Read);
     this.#connection.follow(

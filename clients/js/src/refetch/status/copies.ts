@@ -43,6 +43,8 @@ const copies = new Map<Element, Copy>();
 const versions = new Versions();
 /** The last refresh, whose route is that of all replaced `versions`. */
 let lastRefresh: { refetcher: Refetcher; route: string } | undefined;
+/** The opened fields that were checked since the last action. One press has several events. */
+let checked = new WeakSet<Element>();
 let reloader: Reloader | undefined;
 
 /** Call before the reader can have used the page. */
@@ -53,14 +55,21 @@ export function watchCopies(): void {
 }
 
 /** Call whenever the page receives data, also by a read of its own, which has no `refetcher`. */
-export function noteData(before: unknown, after: unknown, refetcher?: Refetcher): void {
+export function noteData(
+  refetcher: Refetcher | undefined,
+  before: unknown,
+  after: unknown,
+  isLoading?: () => boolean,
+): void {
   if (!reloader) return;
   if (lastRefresh?.route !== currentRoute()) versions.forgetReplaced();
-  if (refetcher) lastRefresh = { refetcher, route: currentRoute() };
   versions.replace(before, after, refetcher !== undefined);
+  if (!refetcher) return;
+  lastRefresh = { refetcher, route: currentRoute() };
+  checkCopies(refetcher, before, after, isLoading);
 }
 
-/** Call when a refresh has replaced the data `before`, which is an object or a response's text. */
+/** Checks the open forms after a refresh has replaced `before`, an object or a response's text. */
 export async function checkCopies(
   refetcher: Refetcher,
   before: unknown,
@@ -86,10 +95,12 @@ async function checkOpenedForms([target]: Element[]): Promise<void> {
   const isTyping = target !== undefined && isTextField(target);
   if (isTyping || lastRefresh?.route !== currentRoute()) return;
   const shown = new Set(fieldsWithData());
+  checked = new WeakSet();
   await waitForQuiet();
   await sleep(RENDER_MS);
   const opened = fieldsWithData().filter((field) => !shown.has(field) && !isEntered(field));
-  if (!opened.length || lastRefresh.route !== currentRoute()) return;
+  if (opened.every((field) => checked.has(field)) || lastRefresh.route !== currentRoute()) return;
+  checked = new WeakSet(opened);
   const oldRecords = recordsOf(versions.replaced);
   const newRecords = recordsOf(versions.current);
   for (const [form, fields] of groupByForm(opened)) {
