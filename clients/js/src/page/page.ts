@@ -172,7 +172,7 @@ export class LivePage implements Host {
     let timer = 0;
     onEvents(["change", "reset", "submit"], () => setTimeout(catchUp));
     endListeners.add(() => setTimeout(catchUp));
-    onEvents(["click", "keyup", "focusout", "close", "ended", ...RESPONSE_EVENTS], () => {
+    onEvents(["click", "keyup", "input", "focusout", "close", "ended", ...RESPONSE_EVENTS], () => {
       clearTimeout(timer);
       timer = setTimeout(catchUp, CATCH_UP_MS);
     });

@@ -67,9 +67,10 @@ class Tab {
     });
   }
 
-  async type(label, text) {
+  async type(label, text, { delayMs = 0 } = {}) {
     const field = this.#page.getByLabel(label, { exact: true });
     await field.click();
+    await this.elapse(delayMs);
     if (BROWSER !== "firefox") return field.fill(text);
     // There, `fill` sends events that are not trusted.
     await field.selectText();

@@ -268,7 +268,8 @@ scenario(
 const ENDINGS = {
   saved: (tab) => tab.send("Save"),
   reset: (tab) => tab.press("Cancel"),
-  undone: (tab) => tab.type("Notes", "Old notes"),
+  // As with a context menu, the text changes long after the click, and without a key.
+  undone: (tab) => tab.type("Notes", "Old notes", { delayMs: 2000 }),
 };
 for (const [ending, end] of Object.entries(ENDINGS)) {
   scenario(`a change waits until the draft is ${ending}`, async (context) => {
