@@ -1,11 +1,14 @@
 //! Limits concurrent TLS handshakes, and queues the connections beyond the limit.
 //!
-//! Connections start their handshakes in order of arrival. One network can use half of the limit,
-//! so that clients that never finish cannot block everyone else. A queued connection costs a file
-//! descriptor and a task, and counts against the connection limits.
+//! Connections start their handshakes in order of arrival, except that the newest goes first while
+//! the oldest has used up half of its time. One network can use half of the limit, so that clients
+//! that never finish cannot block everyone else. A queued connection costs a file descriptor and a
+//! task, and counts against the connection limits.
 //!
 //! Leaving the excess in the kernel's backlog was rejected: a network that has used up its half
 //! would then delay the connections of all others.
+
+mod semaphore;
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -18,8 +21,9 @@ use tidings_http::connection::Client;
 use tidings_http::limits::Limit;
 use tokio::io::Interest;
 use tokio::net::TcpStream;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
+
+use self::semaphore::{Permit, Semaphore};
 
 /// The handshakes of all TLS listeners of a server.
 #[derive(Debug)]
@@ -35,14 +39,13 @@ pub(crate) struct HandshakeQueue {
 struct HandshakePermit {
     queue: Arc<HandshakeQueue>,
     network: Option<Network>,
-    permits: [Option<OwnedSemaphorePermit>; 2],
+    permits: [Option<Permit>; 2],
 }
 
 impl HandshakeQueue {
     pub(crate) fn new(limit: usize) -> Arc<Self> {
-        let limit = limit.min(Semaphore::MAX_PERMITS);
         Arc::new(Self {
-            total: Arc::new(Semaphore::new(limit)),
+            total: Semaphore::new(limit),
             per_network: (limit / 2).max(1),
             networks: Mutex::default(),
         })
@@ -57,7 +60,8 @@ impl HandshakeQueue {
         client: &mut Client,
     ) -> bool {
         let context = &client.context;
-        let mut acquire = pin!(self.acquire(network));
+        let overdue_at = Instant::now() + context.limits.handshake_timeout / 2;
+        let mut acquire = pin!(self.acquire(network, overdue_at));
         let permit = match poll_now(acquire.as_mut()) {
             Some(permit) => Some(permit),
             None => tokio::select! {
@@ -76,10 +80,14 @@ impl HandshakeQueue {
         true
     }
 
-    async fn acquire(self: Arc<Self>, network: Option<Network>) -> HandshakePermit {
+    async fn acquire(
+        self: Arc<Self>,
+        network: Option<Network>,
+        overdue_at: Instant,
+    ) -> HandshakePermit {
         let share = network.map(|network| {
             let mut networks = self.networks();
-            let unused = || (Arc::new(Semaphore::new(self.per_network)), 0);
+            let unused = || (Semaphore::new(self.per_network), 0);
             let (share, users) = networks.entry(network).or_insert_with(unused);
             *users += 1;
             share.clone()
@@ -89,11 +97,10 @@ impl HandshakeQueue {
             network,
             permits: [None, None],
         };
-        // The semaphores are never closed.
         if let Some(share) = share {
-            permit.permits[0] = share.acquire_owned().await.ok();
+            permit.permits[0] = Some(share.acquire(overdue_at).await);
         }
-        permit.permits[1] = permit.queue.total.clone().acquire_owned().await.ok();
+        permit.permits[1] = Some(permit.queue.total.acquire(overdue_at).await);
         permit
     }
 
@@ -135,7 +142,7 @@ mod tests {
     fn a_stalled_network_leaves_half_of_the_handshakes_to_others() {
         let queue = HandshakeQueue::new(4);
         let network = |last| Some(Network::of([192, 0, 2, last].into()));
-        let acquire = |network| Box::pin(queue.clone().acquire(network));
+        let acquire = |network| Box::pin(queue.clone().acquire(network, Instant::now()));
         let start = |network| poll_now(acquire(network).as_mut()).unwrap();
 
         let stalled = [start(network(1)), start(network(1))];
