@@ -150,6 +150,7 @@ def test_doctor_names_a_wrong_snippet(
         ("proxy_cache pages; proxy_cache_key other$uri;", 0, "cache it in the application"),
         ('proxy_set_header Tidings-Refetch "";', 0, "forward the Tidings-* headers"),
         ("sub_filter tidings-recording other;", 0, "render it in the layout"),
+        ("if ($uri ~ /v1/watch) { return 200; }", 0, "the subscription ended early"),
     ],
 )
 def test_doctor_names_a_harmful_setting_of_the_site(
