@@ -152,7 +152,7 @@ export class LiveRouter implements Observer {
       loads.flatMap(({ id, rows }) => (id && rows ? rows().replaceAll(id, "") : [])).join("");
     const before = rowsOf(earlier.filter(({ path }) => path === this.#path));
     const after = rowsOf(this.#loads);
-    if (!isFailed) noteData(refetcher, withoutReferences(before), withoutReferences(after));
+    if (!isFailed) this.#noteData(refetcher, withoutReferences(before), withoutReferences(after));
     this.#prefetchesResumeAt = performance.now() + PREFETCH_PAUSE_MS;
     this.#follow(!after || before !== after);
     // What has failed is not on the screen, or is new and shows its Suspense fallback.
@@ -160,6 +160,11 @@ export class LiveRouter implements Observer {
     this.#shownRetries = isFailed ? retries - 1 : SHOWN_RETRIES_MAX;
     if (isFailed && retries > 0) this.#refetcher?.signal("unsure");
     else for (const release of this.#withheld.splice(0)) release();
+  }
+
+  #noteData(refetcher: Refetcher, before: unknown, after: unknown): void {
+    const [id] = this.#ids();
+    noteData(refetcher, { before, after, isFollowed: () => this.#ids()[0] === id });
   }
 
   #startRefresh(refetcher: Refetcher): void {

@@ -127,7 +127,8 @@ export class LiveKey {
     const isChanged = data !== this.#data;
     // The application's own fetch can bring the signalled change.
     const isRefreshed = this.isPending || calls.some((call) => call?.isRefetch);
-    noteData(isRefreshed ? this.#refetcher : undefined, this.#data, data);
+    const update = { before: this.#data, after: data, isFollowed: () => this.#isActive };
+    noteData(isRefreshed ? this.#refetcher : undefined, update);
     this.#calls = calls;
     this.#data = data;
     if (calls.length) this.#refusal = undefined;

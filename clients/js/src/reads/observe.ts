@@ -170,7 +170,9 @@ class ObservedRead implements Observation {
     read.shownBody = this.#isInRefresh && previous ? previous.shownBody : read.body;
     const isRefreshed = this.#isInRefresh || previous?.signal;
     const isLoading = () => !this.#connection.isSettled;
-    noteData(isRefreshed ? refetcher : undefined, previous?.body, read.body, isLoading);
+    const isFollowed = () => reads.has(read) && !read.idle && !read.signal;
+    const update = { before: previous?.body, after: read.body, isFollowed };
+    noteData(isRefreshed ? refetcher : undefined, update, isLoading);
     // A refresh that was overtaken while it was held can now store its other, older responses.
     const isOvertaken = this.#responses > 1 && !reads.has(previous as Read);
     this.#connection.follow(

@@ -89,7 +89,14 @@ class Tidings extends ScriptedTidings {
 }
 
 export class Application {
-  record = { title: "Old title", notes: "Old notes", comments: ["First comment"], count: 1 };
+  record = {
+    title: "Old title",
+    notes: "Old notes",
+    comments: ["First comment"],
+    count: 1,
+    isPublic: false,
+    tags: ["red"],
+  };
   tidings = new Tidings();
   /** Each has `method`, `url`, `path`, `headers`, `body`, and the `id` of its recording, if any. */
   requests = [];

@@ -253,6 +253,22 @@ scenario(
 );
 
 scenario(
+  "a dialog that opens with an old checkbox or old tags shows the notice",
+  async ({ app, tab }) => {
+    for (const change of [{ isPublic: true }, { isPublic: false, tags: ["red", "blue"] }]) {
+      const comments = [JSON.stringify(change)];
+      app.change({ ...change, comments });
+      await tab.keeps({ ...LIVE, comments });
+      await tab.press("Rename");
+      await tab.keeps(STALE);
+      await tab.press("Rename");
+      await tab.shows(LIVE);
+    }
+  },
+  { ...WITH_COPIED_PRICE, settings: { dialog: "copy" } },
+);
+
+scenario(
   "a dialog that opens with current data shows no notice, also if a change was undone",
   async ({ app, tab }) => {
     for (const title of ["New title", "Old title"]) {

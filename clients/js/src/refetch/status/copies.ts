@@ -13,7 +13,7 @@
  * is compared with the earlier versions of the data, and is outdated if one of those fits it better.
  */
 
-import { FIELDS, isVisible, selectAll, textOf } from "../dom.js";
+import { childrenOf, FIELDS, isVisible, selectAll, textOf } from "../dom.js";
 import { RENDER_MS, sleep, waitForQuiet } from "../quiet.js";
 import { FORMS, isTextField, OFF, SEARCH, stateOf } from "../reader/controls.js";
 import { inputListeners, isEntered } from "../reader/input.js";
@@ -21,9 +21,9 @@ import { currentRoute, measureText } from "../reader/use.js";
 import type { Refetcher } from "../refetcher.js";
 import { flagsOf, recordsOf, valuesOf } from "../texts.js";
 import { hazard } from "./hazard.js";
-import { compareRecord, type FormValues } from "./records.js";
+import { compareRecord, type FormValues, fitsEarlierVersion } from "./records.js";
 import { Reloader } from "./reloader.js";
-import { Versions } from "./versions.js";
+import { type Update, Versions } from "./versions.js";
 
 interface Copy {
   /** Refreshes the data that it has copied. */
@@ -57,16 +57,15 @@ export function watchCopies(): void {
 /** Call whenever the page receives data, also by a read of its own, which has no `refetcher`. */
 export function noteData(
   refetcher: Refetcher | undefined,
-  before: unknown,
-  after: unknown,
+  update: Update,
   isLoading?: () => boolean,
 ): void {
   if (!reloader) return;
   if (lastRefresh?.route !== currentRoute()) versions.forgetReplaced();
-  versions.replace(before, after, refetcher !== undefined);
+  versions.replace(update, refetcher !== undefined);
   if (!refetcher) return;
   lastRefresh = { refetcher, route: currentRoute() };
-  checkCopies(refetcher, before, after, isLoading);
+  checkCopies(refetcher, update.before, update.after, isLoading);
 }
 
 /** Checks the open forms after a refresh has replaced `before`, an object or a response's text. */
@@ -101,10 +100,9 @@ async function checkOpenedForms([target]: Element[]): Promise<void> {
   const opened = fieldsWithData().filter((field) => !shown.has(field) && !isEntered(field));
   if (opened.every((field) => checked.has(field)) || lastRefresh.route !== currentRoute()) return;
   checked = new WeakSet(opened);
-  const oldRecords = recordsOf(versions.replaced);
-  const newRecords = recordsOf(versions.current);
+  const histories = versions.histories();
   for (const [form, fields] of groupByForm(opened)) {
-    if (compareRecord(valuesIn(fields), oldRecords, newRecords) === "lost")
+    if (fitsEarlierVersion(valuesWithChoices(form, fields), histories))
       noteOldForm(form, fields, lastRefresh.refetcher);
   }
   recheck();
@@ -169,6 +167,18 @@ function groupByForm(fields: Element[]): [form: Element, fields: Element[]][] {
 
 function valuesIn(fields: Element[]): FormValues {
   return { texts: fields.filter(hasText).map(valueIn), all: fields.map(valueIn) };
+}
+
+/** Choices can match by chance. In an opened form that only costs a notice, and never a reload. */
+function valuesWithChoices(form: Element, fields: Element[]): FormValues {
+  const { texts, all } = valuesIn(fields);
+  const checkboxes = fields.filter((field) => field.matches("[type=checkbox]"));
+  // Labels and options also name what is not chosen.
+  const items = selectAll(form, "*")
+    .filter((element) => isVisible(element) && !element.closest("label, option, [role=option]"))
+    .flatMap(childrenOf)
+    .flatMap((node) => (node instanceof Text && node.data.trim()) || []);
+  return { texts, all: [...all, ...checkboxes.map(stateOf)], items };
 }
 
 function formAround(field: Element): Element | null {

@@ -1,9 +1,25 @@
-/** Compares the record that a form shows in two versions of its data. It has no I/O. */
+/** Compares the record that a form shows in the versions of its data. It has no I/O. */
 
 export interface FormValues {
   /** The values of its text fields. Its record must have at least one. */
   texts: string[];
   all: string[];
+  /** Its other texts, among which are the chosen items of a widget. */
+  items?: string[];
+}
+
+/** The records in each version of one response. */
+export interface History {
+  earlier: object[][];
+  latest: object[];
+  /** If false, `latest` can be out of date too. */
+  isFollowed: boolean;
+}
+
+/** The distinct records that have the most of a form's values, and the `count` of those values. */
+interface Matches {
+  count: number;
+  records: Set<string>;
 }
 
 /**
@@ -18,25 +34,58 @@ export function compareRecord(
   const old = bestMatches(form, before);
   const current = bestMatches(form, after);
   if (current.count < old.count) return "lost";
-  const encoded = new Set(current.records.map(encode));
-  return old.records.every((record) => encoded.has(encode(record))) ? "same" : "changed";
+  return [...old.records].every((record) => current.records.has(record)) ? "same" : "changed";
 }
 
-function bestMatches(
-  { texts, all }: FormValues,
-  records: object[],
-): { count: number; records: object[] } {
-  let best = { count: 0, records: [] as object[] };
-  for (const record of texts.length ? records : []) {
-    const members = Object.values(record).map((member) =>
-      typeof member === "number" ? `${member}` : member,
-    );
-    if (!texts.some((text) => members.includes(text))) continue;
-    const count = all.filter((value) => members.includes(value)).length;
-    if (count > best.count) best = { count, records: [] };
-    if (count === best.count) best.records.push(record);
+/**
+ * True if an earlier version of a response fits the form better than the current data does. If two
+ * records fitted equally and one has changed, the form is assumed to show that one.
+ */
+export function fitsEarlierVersion(form: FormValues, histories: History[]): boolean {
+  const responses = histories.map(({ earlier, latest, isFollowed }) => ({
+    earlier: earlier.map((records) => bestMatches(form, records)),
+    latest: bestMatches(form, latest),
+    isFollowed,
+  }));
+  // The record can have moved to another response.
+  const followed = responses.filter(({ isFollowed }) => isFollowed).map(({ latest }) => latest);
+  return responses.some(({ earlier, latest }) =>
+    earlier.some((old) => [latest, ...followed].every((current) => isBetter(old, current))),
+  );
+}
+
+function isBetter(first: Matches, second: Matches): boolean {
+  if (first.count !== second.count) return first.count > second.count;
+  return first.records.size > second.records.size;
+}
+
+function bestMatches(form: FormValues, records: object[]): Matches {
+  let best: Matches = { count: 0, records: new Set() };
+  for (const record of form.texts.length ? records : []) {
+    const members = Object.values(record);
+    if (!form.texts.some((text) => members.includes(text))) continue;
+    const count = countShown(form, members);
+    if (count > best.count) best = { count, records: new Set() };
+    if (count === best.count) best.records.add(encode(record));
   }
   return best;
+}
+
+/** A field matches at most one member. A list counts by its length, if all its items are shown. */
+function countShown({ all, items = [] }: FormValues, members: unknown[]): number {
+  const unmatched = [...all];
+  const isShown = (item: unknown) => {
+    const parts = typeof item === "string" ? [item] : Object.values(Object(item));
+    return items.some((text) => parts.includes(text));
+  };
+  let itemCount = 0;
+  for (const member of members) {
+    if (Array.isArray(member) && member.every(isShown)) itemCount += member.length;
+    const isScalar = /string|number|boolean/.test(typeof member);
+    const index = isScalar ? unmatched.indexOf(`${member}`) : -1;
+    if (index >= 0) unmatched.splice(index, 1);
+  }
+  return all.length - unmatched.length + itemCount;
 }
 
 function encode(record: object): string {

@@ -1,34 +1,48 @@
 /** Remembers the page's data, and the versions of it that refreshes have replaced. It has no I/O. */
 
+import { recordsOf } from "../texts.js";
+import type { History } from "./records.js";
+
 /** Older responses are forgotten. A view with more requests than this is rare. */
 const RESPONSES_MAX = 200;
 /** Each version is a whole response, so only a few are kept. */
 const VERSIONS_MAX = 8;
 
+/** Two versions of a response, each as an object or as text. */
+export interface Update {
+  before: unknown;
+  after: unknown;
+  /** False while changes do not reach `after`, as when the reader has sorted the list another way. */
+  isFollowed: () => boolean;
+}
+
 export class Versions {
-  /** The earlier versions of each current response, oldest first. */
-  readonly #earlier = new Map<unknown, unknown[]>();
+  /** By the latest version of each response. The earlier ones are oldest first. */
+  readonly #responses = new Map<unknown, { earlier: unknown[]; isFollowed: () => boolean }>();
 
-  get current(): unknown[] {
-    return [...this.#earlier.keys()];
-  }
-
-  get replaced(): unknown[] {
-    return [...this.#earlier.values()].flat();
+  histories(): History[] {
+    return [...this.#responses]
+      .filter(([, { earlier, isFollowed }]) => earlier.length > 0 || isFollowed())
+      .map(([latest, { earlier, isFollowed }]) => ({
+        earlier: earlier.map(recordsOf),
+        latest: recordsOf(latest),
+        isFollowed: isFollowed(),
+      }));
   }
 
   /** `before` is kept only after a refresh, since the application expects its own reads. */
-  replace(before: unknown, after: unknown, isRefresh: boolean): void {
-    const earlier = this.#earlier.get(before) ?? this.#earlier.get(after) ?? [];
+  replace({ before, after, isFollowed }: Update, isRefresh: boolean): void {
+    const responses = this.#responses;
+    const earlier = (responses.get(before) ?? responses.get(after))?.earlier ?? [];
     if (isRefresh && before && before !== after) earlier.push(before);
     // The first version stays, because most components copy their data when the page opens.
     if (earlier.length > VERSIONS_MAX) earlier.splice(1, 1);
-    this.#earlier.delete(before);
-    this.#earlier.set(after, earlier);
-    if (this.#earlier.size > RESPONSES_MAX) this.#earlier.delete(this.current[0]);
+    responses.delete(before);
+    responses.set(after, { earlier, isFollowed });
+    if (responses.size > RESPONSES_MAX) responses.delete(responses.keys().next().value);
   }
 
   forgetReplaced(): void {
-    for (const data of this.current) this.#earlier.set(data, []);
+    for (const response of this.#responses.values()) response.earlier = [];
   }
 }

@@ -33,10 +33,11 @@ export function View({ record, settings = globalThis.settings }) {
   );
 }
 
-/** Its field exists only while it is open. */
+/** Its fields exist only while it is open. */
 function Rename({ record, copiesOnce }) {
   const [first] = useState(record);
   const [isOpen, setOpen] = useState(false);
+  const { title, isPublic, tags } = copiesOnce ? first : record;
   return (
     <>
       <button type="button" onClick={() => setOpen(!isOpen)}>
@@ -44,7 +45,11 @@ function Rename({ record, copiesOnce }) {
       </button>
       {isOpen && (
         <div role="dialog">
-          <input aria-label="Name" defaultValue={(copiesOnce ? first : record).title} />
+          <input aria-label="Name" defaultValue={title} />
+          <input aria-label="Public" type="checkbox" defaultChecked={isPublic} />
+          {tags.map((tag) => (
+            <span key={tag}>{tag}</span>
+          ))}
         </div>
       )}
     </>
