@@ -19,10 +19,12 @@ use hyper::upgrade::OnUpgrade;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use serde_json::{Value, json};
+use tidings_http::limits::Limits;
+use tidings_http::semaphore::Semaphore;
 use tidings_http::tls::{self, TlsStream};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpSocket;
-use tokio::sync::Semaphore;
+use tokio::time::{Instant, timeout};
 use wire::websocket::{self, Decoder, Message};
 use wire::{Cursor, Epoch, Seq};
 
@@ -36,7 +38,7 @@ const MESSAGE_BYTES_MAX: usize = 256;
 
 /// As many as Tidings allows one address. Without a limit, the handshakes of a burst would all
 /// advance together, and on a slow machine all reach their clients' deadline together.
-static HANDSHAKES: Semaphore = Semaphore::const_new(512);
+const HANDSHAKES_MAX: usize = 512;
 
 static SUBSCRIBERS: Mutex<Vec<UnboundedSender<Event>>> = Mutex::new(Vec::new());
 
@@ -54,11 +56,15 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<()> {
     socket.set_reuseaddr(true)?;
     socket.bind(options.address)?;
     let listener = socket.listen(BACKLOG)?;
+    let handshakes = Semaphore::new(HANDSHAKES_MAX);
+    let wait_max = Limits::default().handshake_timeout;
     loop {
         let (socket, config) = (listener.accept().await?.0, config.clone());
         socket.set_nodelay(true)?;
+        let handshakes = handshakes.clone();
         tokio::spawn(async move {
-            let _permit = HANDSHAKES.acquire().await?;
+            let overdue_at = Instant::now() + wait_max / 2;
+            let _permit = timeout(wait_max, handshakes.acquire(overdue_at)).await?;
             let stream = TlsStream::accept(socket, config).await?;
             let (is_http2, stream) = (stream.is_http2(), TokioIo::new(stream));
             let service = service_fn(respond);

@@ -8,8 +8,6 @@
 //! Leaving the excess in the kernel's backlog was rejected: a network that has used up its half
 //! would then delay the connections of all others.
 
-mod semaphore;
-
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::pin::{Pin, pin};
@@ -19,11 +17,10 @@ use std::task::{Context, Poll, Waker};
 use gate::Network;
 use tidings_http::connection::Client;
 use tidings_http::limits::Limit;
+use tidings_http::semaphore::{Permit, Semaphore};
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
-
-use self::semaphore::{Permit, Semaphore};
 
 /// The handshakes of all TLS listeners of a server.
 #[derive(Debug)]

@@ -25,6 +25,7 @@ pub mod refusal;
 mod request_body;
 pub mod route;
 pub mod router;
+pub mod semaphore;
 pub mod tls;
 pub mod upload;
 pub mod websocket;

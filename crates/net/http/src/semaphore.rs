@@ -6,17 +6,21 @@
 //! returns, so the server is busy and connects nobody. The newest client has the most time left.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
+use mutex::lock;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+/// Limits how many tasks hold a [`Permit`].
 #[derive(Debug)]
-pub(super) struct Semaphore(Mutex<State>);
+pub struct Semaphore {
+    state: Mutex<State>,
+}
 
 /// Passes to the next waiter when it is dropped.
 #[derive(Debug)]
-pub(super) struct Permit(Arc<Semaphore>);
+pub struct Permit(Arc<Semaphore>);
 
 #[derive(Debug)]
 struct State {
@@ -32,17 +36,19 @@ struct Waiter {
 }
 
 impl Semaphore {
-    pub(super) fn new(permits: usize) -> Arc<Self> {
-        Arc::new(Self(Mutex::new(State {
+    /// All its permits are available.
+    pub fn new(permits: usize) -> Arc<Self> {
+        let state = Mutex::new(State {
             available: permits,
             waiters: VecDeque::new(),
-        })))
+        });
+        Arc::new(Self { state })
     }
 
-    /// Cancel-safe.
-    pub(super) async fn acquire(self: &Arc<Self>, overdue_at: Instant) -> Permit {
+    /// Waits for a permit. From `overdue_at` on, newer waiters go first. Cancel-safe.
+    pub async fn acquire(self: &Arc<Self>, overdue_at: Instant) -> Permit {
         let receiver = {
-            let mut state = self.state();
+            let mut state = lock(&self.state);
             if state.available > 0 {
                 state.available -= 1;
                 return Permit(self.clone());
@@ -55,13 +61,9 @@ impl Semaphore {
         receiver.await.expect("only cancelled waiters are removed")
     }
 
-    #[cfg(test)]
-    pub(super) fn available_permits(&self) -> usize {
-        self.state().available
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    /// The number of permits that nobody holds.
+    pub fn available_permits(&self) -> usize {
+        lock(&self.state).available
     }
 }
 
@@ -92,7 +94,7 @@ impl State {
 
 impl Drop for Permit {
     fn drop(&mut self) {
-        let next = self.0.state().release(Instant::now());
+        let next = lock(&self.0.state).release(Instant::now());
         if let Some(waiter) = next {
             // If it was cancelled just now, the new permit is dropped, and so passes on.
             let _ = waiter.sender.send(Self(self.0.clone()));
@@ -104,17 +106,18 @@ impl Drop for Permit {
 mod tests {
     use std::time::Duration;
 
+    use futures_util::FutureExt;
+
     use super::*;
-    use crate::handshake_queue::poll_now;
 
     /// Queues five waiters for one permit, cancels the second, and returns who gets it in turn.
     fn order_of_service(overdue_at: Instant) -> Vec<usize> {
         let semaphore = Semaphore::new(1);
         let acquire = || Box::pin(semaphore.acquire(overdue_at));
-        let permit = poll_now(acquire().as_mut()).unwrap();
+        let permit = acquire().now_or_never().unwrap();
         let mut waiters = Vec::from_iter((0..5).map(|number| (number, acquire())));
         for (_, waiter) in &mut waiters {
-            assert!(poll_now(waiter.as_mut()).is_none());
+            assert!(waiter.as_mut().now_or_never().is_none());
         }
         drop(waiters.remove(1));
         drop(permit);
@@ -122,7 +125,7 @@ mod tests {
         let mut order = Vec::new();
         while let Some(index) = waiters
             .iter_mut()
-            .position(|(_, waiter)| poll_now(waiter.as_mut()).is_some())
+            .position(|(_, waiter)| waiter.as_mut().now_or_never().is_some())
         {
             order.push(waiters.remove(index).0);
         }
@@ -142,9 +145,9 @@ mod tests {
     fn a_waiter_that_is_cancelled_after_its_turn_returns_the_permit() {
         let semaphore = Semaphore::new(1);
         let acquire = || Box::pin(semaphore.acquire(Instant::now()));
-        let permit = poll_now(acquire().as_mut()).unwrap();
+        let permit = acquire().now_or_never().unwrap();
         let mut waiter = acquire();
-        assert!(poll_now(waiter.as_mut()).is_none());
+        assert!(waiter.as_mut().now_or_never().is_none());
         drop(permit);
         assert_eq!(semaphore.available_permits(), 0);
         drop(waiter);
