@@ -174,6 +174,12 @@ const DRAFTS = {
     begin: [press("Open")],
     end: [press("Cancel")],
   },
+  "a row's menu, until it is closed": {
+    page: markup(`<table><td><button aria-haspopup="menu"
+      onclick="ariaExpanded = ariaExpanded !== 'true'">Actions</button></table>`),
+    begin: [press("Actions")],
+    end: [press("Actions")],
+  },
   "text on an inactive Radix tab": {
     page: react("tabs"),
     begin: [type("Notes"), press("History", "tab")],

@@ -113,6 +113,7 @@ export class LiveKey {
         this.isRefetching = false;
         await refetcher.waitForDraft();
       } else {
+        if (!call.isRefetch) refetcher.noteOwnRead();
         this.#failure = isFailed ? call : undefined;
         onEnd(isFailed ? undefined : call);
         return outcome;

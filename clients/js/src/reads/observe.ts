@@ -97,6 +97,10 @@ class ObservedRead implements Observation {
     else connection.hasRead = true;
   }
 
+  onResponse(): void {
+    if (this.#previous?.signal && !this.#isInRefresh) this.#connection.refetcher.noteOwnRead();
+  }
+
   onBody(reply: Received, body: string, canRepeat: boolean): Promise<void> | undefined {
     const { refetcher, held, isClosed, options, fallback } = this.#connection;
     const { target } = this.#read;

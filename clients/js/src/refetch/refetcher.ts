@@ -21,7 +21,7 @@ import { FORMS } from "./reader/controls.js";
 import type { Draft } from "./reader/draft.js";
 import { keepFocus } from "./reader/focus.js";
 import { findDraft, findDraftOrDialog, isActing, watchForLoss } from "./reader/input.js";
-import { forgetIdleActions, measureText } from "./reader/use.js";
+import { currentRoute, forgetIdleActions, measureText } from "./reader/use.js";
 import { type Outcome, type Reason, Scheduler } from "./scheduler.js";
 import { type Mode, sharedSocket } from "./socket.js";
 import { type Cause, type Hazard, hazard } from "./status/hazard.js";
@@ -208,6 +208,20 @@ export class Refetcher {
     }
     report(find, undefined);
     this.step();
+  }
+
+  /**
+   * Call before the application gets a response to a read of its own, as after a rejected save.
+   * That can bring the change that waits for a draft, so the notice offers any text that it removes.
+   */
+  noteOwnRead(): void {
+    if (this.#hazard?.cause !== "draft") return;
+    const route = currentRoute();
+    const takeLostTexts = watchForLoss();
+    setTimeout(() => {
+      const texts = takeLostTexts?.() ?? [];
+      if (route === currentRoute()) offerTexts(texts);
+    }, RENDER_MS);
   }
 
   #subscriptions(): Subscription[] {

@@ -4,6 +4,7 @@
  * - `dataPath`, the path that its refresh requests;
  * - `morphs`, if it can update the page around a form, rather than only as a whole;
  * - `onlyReloads`, if it has no refresh, so that each change reloads the page;
+ * - `canReadAgain`, if its page has `readAgain()`, which is a read by the application itself;
  * - `hasNoData`, if its refresh returns only markup;
  * - `hasVaryingResponses`, if the same data can give another response each time.
  */
@@ -86,10 +87,10 @@ const livewire = {
 export const FRONT_ENDS = {
   "page script": pageScript,
   fragments,
-  connectPage: singlePage(page("connect-page.js")),
+  connectPage: { ...singlePage(page("connect-page.js")), canReadAgain: true },
   withFallback: { ...singlePage(page("with-fallback.js")), onlyReloads: true },
-  "TanStack Query": singlePage(page("tanstack-query.jsx")),
-  SWR: singlePage(page("swr.jsx")),
+  "TanStack Query": { ...singlePage(page("tanstack-query.jsx")), canReadAgain: true },
+  SWR: { ...singlePage(page("swr.jsx")), canReadAgain: true },
   "Next.js": next,
   Livewire: livewire,
 };

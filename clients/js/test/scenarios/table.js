@@ -371,6 +371,25 @@ for (const [name, notes] of Object.entries(REFUSALS)) {
 }
 
 scenario(
+  "the notice offers rejected text that the application's own read has removed",
+  async ({ app, tab, page }) => {
+    await tab.type("Notes", INVALID.with422);
+    app.change({ title: "New title", isLocked: true });
+    await tab.shows(STALE);
+    await tab.send("Save");
+    await tab.pauseClock();
+    await page.evaluate(() => void globalThis.readAgain());
+    // The framework must render before the clock passes the time allowed for that.
+    await until(async () => {
+      await tab.elapse(1, 1);
+      return (await tab.screen()).heading === NEW.heading;
+    });
+    await tab.keeps({ ...NEW, notes: undefined, offered: INVALID.with422 });
+  },
+  { appliesTo: ({ canReadAgain }) => canReadAgain },
+);
+
+scenario(
   "without `drafts`, the notice offers text that a refresh removed",
   async ({ app, tab }) => {
     await tab.type("Notes", DRAFT);

@@ -1,11 +1,15 @@
 /**
- * Finds a dialog that the reader has opened to act on something. A refresh could put another record
- * behind it, as in a table whose rows are keyed by position, and Delete would then remove that one.
+ * Finds a dialog or a menu that the reader has opened to act on something. A refresh could put
+ * another record behind it, as in a table whose rows are keyed by position, and Delete would then
+ * remove that one.
  */
 
-import { ancestorsOf, isElement, selectAll } from "../dom.js";
+import { ancestorsOf, isElement, isShown, selectAll } from "../dom.js";
 import { CONTROLS, DIALOGS, formOf, OFF } from "./controls.js";
 import { isClosed } from "./draft.js";
+
+/** The button of a row's open menu. The menu itself can be anywhere. */
+const ROW_MENU = ":is(td, [role$=cell]) [aria-haspopup][aria-expanded=true]";
 
 /** Those that the page had opened by itself, such as a cookie banner. Unset before any action. */
 let unprompted: Element[] | undefined;
@@ -20,6 +24,11 @@ export function findOpenedDialog(): Element | undefined {
   return selectAll(document, DIALOGS).find(
     (dialog) => !unprompted?.includes(dialog) && canAct(dialog) && !isClosed(dialog),
   );
+}
+
+export function findOpenRowMenu(): Element | undefined {
+  if (!unprompted) return undefined;
+  return selectAll(document, ROW_MENU).find((button) => isShown(button) && !button.closest(OFF));
 }
 
 /** The form of the combo box whose options the reader has opened. These can be anywhere. */

@@ -18,7 +18,7 @@ import {
   statesIn,
   TICKS,
 } from "./controls.js";
-import { findOpenedDialog, formWithOpenList, noteOpenDialogs } from "./dialogs.js";
+import { findOpenedDialog, findOpenRowMenu, formWithOpenList, noteOpenDialogs } from "./dialogs.js";
 import { contentOf, Draft } from "./draft.js";
 import { findReordered, forgetOrder, forgetPress, watchReordering } from "./reordering.js";
 import { isRead, observeSave } from "./saves.js";
@@ -121,9 +121,9 @@ export function findDraft(): Draft | undefined {
   return allDrafts().find((draft) => !draft.isClosed) ?? (list && new Draft(list));
 }
 
-/** A refresh also waits for a dialog or a list of options in which nothing is entered yet. */
+/** A refresh also waits for a dialog, a list of options or a row's menu that has no input yet. */
 export function findDraftOrDialog(): Draft | undefined {
-  const dialog = findOpenedDialog() ?? formWithOpenList();
+  const dialog = findOpenedDialog() ?? formWithOpenList() ?? findOpenRowMenu();
   return findDraft() ?? (dialog && new Draft(dialog));
 }
 

@@ -3,4 +3,5 @@ import { load } from "./load.jsx";
 
 const { url, drafts } = globalThis.settings;
 connectPage({ url, refresh: load, drafts });
+globalThis.readAgain = load;
 load();

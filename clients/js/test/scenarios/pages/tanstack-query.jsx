@@ -7,6 +7,7 @@ import { View } from "./view.jsx";
 const { url, drafts } = globalThis.settings;
 const client = new QueryClient();
 connectQueryClient(client, { url, drafts });
+globalThis.readAgain = () => client.invalidateQueries();
 
 function Page() {
   return <View record={useQuery({ queryKey: ["record"], queryFn: readRecord }).data} />;
