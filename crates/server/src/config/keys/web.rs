@@ -89,8 +89,9 @@ pub(super) const KEYS: &[Key] = &[
         "limits.web",
         "handshakes",
         Kind::Count(1, MANY, |s| &mut s.web_limits.handshakes),
-        "Concurrent TLS handshakes. Further ones wait in order, for up to `handshake_timeout_ms`. \
-         One address may use half, unless it is a trusted proxy.",
+        "Concurrent TLS handshakes. Further ones wait for up to `handshake_timeout_ms`: in order, \
+         or newest first while one has waited for half of that. One address may use half, unless \
+         it is a trusted proxy.",
     ),
     key(
         "limits.web",
