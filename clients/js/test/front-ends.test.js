@@ -319,8 +319,7 @@ describe("withFallback", { skip, concurrency: true }, () => {
 
     test(`a page ${kind} is left alone after its own write`, async () => {
       const { tab, page, loads, notice } = await openPage(team + 2, hasReload);
-      // A signal that comes a second after the response would count as another user's change.
-      await tab.withClockStopped(() => tab.signalledBy(() => page.getByText("Add").click()));
+      await tab.signalledBy(() => page.getByText("Add").click());
       await tab.shows("first,added");
       await tab.rest();
       assert.deepEqual([await loads(), await notice.count(), tab.problems], [1, 0, []]);

@@ -28,8 +28,10 @@ import type { Connection } from "./connection.js";
 import { type Read, shownReads } from "./followed.js";
 import { hasLastingChange } from "./members.js";
 
-/** The signal of a write follows its response within this time. */
+/** The signal of a write usually follows its response within this time. */
 const SIGNAL_LAG_MS = 1000;
+/** The same on a busy server, which paces its signals. */
+const SIGNAL_LAG_MAX_MS = 5000;
 
 export class Fallback {
   readonly #connection: Connection;
@@ -43,6 +45,7 @@ export class Fallback {
   });
   #outdated: Read | undefined;
   #linesBeforeClick: string[] = [];
+  #lastClick = { route: "", time: 0 };
   #timer = 0;
 
   constructor(connection: Connection) {
@@ -51,8 +54,10 @@ export class Fallback {
   }
 
   noteSignal(read: Read): void {
-    const wasChanged = read.hasOthersChange && (read.signal === "changed" || read.idle);
-    read.hasOthersChange = Boolean(wasChanged) || msSinceOwnWrite() > SIGNAL_LAG_MS;
+    const isSentAfterWrite = msSinceOwnWrite(read.sentAt) > 0;
+    const lagMs = isSentAfterWrite ? Infinity : msSinceOwnWrite();
+    const wasChanged = read.signal === "changed" || read.idle;
+    read.signalLagMs = wasChanged ? Math.max(lagMs, read.signalLagMs ?? 0) : lagMs;
   }
 
   /** Call before each click, and when the page is quiet. */
@@ -61,11 +66,22 @@ export class Fallback {
     const lines = new Set(visibleText().split("\n"));
     const removed = this.#linesBeforeClick.filter((line) => !lines.has(line));
     const closedText = normalize(removed.join(" "));
+    const hasClickWritten = msSinceOwnWrite(this.#lastClick.time) <= 0;
     for (const read of closedText ? this.#connection.reads : []) {
-      if (read.route !== currentRoute()) continue;
+      // A list is still shown after the reader has deleted its last row.
+      if (read.route !== currentRoute() || (hasClickWritten && read.isInitial)) continue;
       read.isClosed ||= allOf(textsOf(read.shownBody)).some((text) => closedText.includes(text));
     }
     this.#linesBeforeClick = isClick ? [...lines] : [];
+    if (isClick) this.#noteClick();
+  }
+
+  #noteClick(): void {
+    const route = currentRoute();
+    if (route !== this.#lastClick.route) {
+      for (const read of this.#connection.reads) read.isInitial = true;
+    }
+    this.#lastClick = { route, time: performance.now() };
   }
 
   shown(text = shownText()): Read[] {
@@ -86,20 +102,22 @@ export class Fallback {
   }
 
   async #repeat(read: Read): Promise<Reply> {
-    const { body: before = "", hasOthersChange, signal } = read;
+    const { body: before = "", signalLagMs = 0, signal } = read;
+    const sentAt = performance.now();
     const [reply, body] = await send(read);
     if (verdictOf(reply) === "retried") return reply;
+    const hasOthersChange = !isOwnChange(signalLagMs, before, body);
     let { isOutdated = false } = read;
     if (hasOthersChange && !isOutdated && before && hasLastingChange(before, body)) {
       const [, again] = await send({ ...read, id: undefined });
       isOutdated = hasLastingChange(before, body, again || body);
     }
     // Only data is kept for a comparison.
-    isOutdated ||= Boolean(hasOthersChange) && !before && signal === "changed";
+    isOutdated ||= hasOthersChange && !before && signal === "changed";
     // Further responses could not be shown, and a request alone can mark a message as read.
     const id = isOutdated ? undefined : reply.id;
     const { idle, stop, subscription, ...kept } = read;
-    const next = { ...kept, id, body, isOutdated, signal: undefined, hasOthersChange: false };
+    const next = { ...kept, id, body, sentAt, isOutdated, signal: undefined, signalLagMs: 0 };
     if (this.#connection.reads.has(read)) this.#connection.follow(next, undefined, read);
     return reply;
   }
@@ -136,6 +154,15 @@ export class Fallback {
     }
     return undefined;
   }
+}
+
+/** A late signal is taken for the page's own write only if the page has the new text already. */
+function isOwnChange(signalLagMs: number, before: string, after: string): boolean {
+  if (signalLagMs <= SIGNAL_LAG_MS) return true;
+  if (signalLagMs > SIGNAL_LAG_MAX_MS) return false;
+  const earlier = new Set(allOf(textsOf(before)));
+  const shown = shownText();
+  return allOf(textsOf(after)).some((text) => !earlier.has(text) && shown.includes(text));
 }
 
 function mayRepeat({ subscription }: Read): boolean {

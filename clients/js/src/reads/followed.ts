@@ -43,10 +43,13 @@ export interface Read {
   body?: string | undefined;
   shownBody?: string | undefined;
   signal?: Reason | undefined;
-  /** True if it was signalled while the page had no write of its own. */
-  hasOthersChange?: boolean;
-  /** True if only the fallback has received such a change. */
+  sentAt?: number;
+  /** The time from the page's own write to the signal. Infinite if it was sent after that write. */
+  signalLagMs?: number;
+  /** True if only the fallback has received another user's change. */
   isOutdated?: boolean;
+  /** True if it has preceded the first click on its route, unlike the read of a dialog. */
+  isInitial?: boolean;
   /** True if a click has removed one of its texts from the page. */
   isClosed?: boolean;
   /** True while the page is requesting it again. */

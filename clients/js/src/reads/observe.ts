@@ -79,7 +79,7 @@ class ObservedRead implements Observation {
     this.#previous = previous;
     this.#departures = connection.departures;
     this.#isInRefresh = refresh !== undefined;
-    this.#read = { target, key, headers: `${[...request.headers]}` };
+    this.#read = { target, key, headers: `${[...request.headers]}`, sentAt: performance.now() };
     // Routers prefetch the data of the link under the pointer, also during a refresh.
     const link =
       refresh && previous ? null : document.querySelector<HTMLAnchorElement>("a[href]:hover");

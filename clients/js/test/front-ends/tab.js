@@ -114,16 +114,6 @@ export class Tab {
     await until(async () => (await count()) > before, "the page is signalled");
   }
 
-  /** For the page, `work` takes no time, however busy the machine is. Its timers still run. */
-  async withClockStopped(work) {
-    await this.page.evaluate(() => {
-      const stoppedAt = performance.now();
-      performance.now = () => stoppedAt;
-    });
-    await work();
-    await this.page.evaluate(() => delete performance.now);
-  }
-
   /** Waits until `count` more of the page's timers have run, or it is at rest. */
   async runTimers(count) {
     const end = count + (await this.page.evaluate(() => timerCount));

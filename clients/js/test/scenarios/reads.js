@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 
 import { BROWSER } from "../support/browser.js";
+import { until } from "../support/clock.js";
 import { html, json, script } from "./application.js";
 import { bundled, singlePage } from "./documents.js";
 import { LIVE, NEW, OLD, STALE } from "./tab.js";
@@ -43,6 +44,25 @@ const withWidget = pageWith(async ({ connectPage, url, drafts, readRecord, show,
 });
 const PANEL = `<details ontoggle="if (open) fetch('/panel').then((response) => response.json())
   .then(({ notes, count }) => this.append(notes, count))"><summary>More</summary></details>`;
+
+/** It shows its own change without reading it. The tests choose when that write is signalled. */
+const withOwnWrite = pageWith(async ({ connectPage, url, drafts, post, readRecord, show }) => {
+  connectPage({ url, drafts });
+  show("button", "Rename");
+  document.querySelector("button").onclick = async () => {
+    await post("/unrelated", {});
+    show("h1", "New title");
+  };
+  show("h1", (await readRecord()).title);
+});
+
+const OWN_CHANGE = { title: "New title" };
+/** By name: the time until the changes are signalled one by one, and the resulting state. */
+const AFTER_OWN_WRITE = {
+  "its late signal shows no notice": [2000, [OWN_CHANGE], LIVE],
+  "a late signal of another change shows the notice": [2000, [{ count: 2 }], STALE],
+  "a second signal shows the notice": [0, [OWN_CHANGE, { count: 2 }], STALE],
+};
 
 /** By name: a field, and its member's old and new value. */
 const COPIES = {
@@ -124,6 +144,22 @@ export const READS = [
       if (!isOpen) await page.click("summary");
       app.change({ title: "New title", count: 2 });
       await tab.keeps({ ...NEW, ...(isOpen ? STALE : LIVE) });
+    },
+  })),
+  ...Object.entries(AFTER_OWN_WRITE).map(([name, [lagMs, changes, state]]) => ({
+    name: `after the page's own write, ${name}`,
+    frontEnd: withOwnWrite,
+    async run({ app, tab, page }) {
+      await tab.pauseClock();
+      await tab.press("Rename");
+      await page.getByText(NEW.heading).waitFor();
+      await tab.elapse(lagMs, 250);
+      for (const change of changes) {
+        const requests = app.count("/record");
+        app.change(change);
+        await until(() => tab.elapse(10, 10).then(requests), "the read is repeated");
+      }
+      await tab.keeps(state);
     },
   })),
   {
