@@ -277,3 +277,12 @@ def test_only_a_development_server_names_what_it_does_not_follow(app, is_dev):
     frames = [frame for frame in page.socket.received if json.loads(frame)["t"] == "warnings"]
     assert len(frames) == is_dev
     assert all("missing" in frame and SECRET not in frame for frame in frames)
+
+
+@pytest.mark.parametrize("first_statements", [[], ["select * from tasks"]])
+def test_the_log_reports_a_recorder_that_sees_no_statement(app, recorder, first_statements):
+    recorder.record(*map(recorder.statement, first_statements))
+    for _ in range(20):
+        recorder.record()
+    app.stop()
+    assert app.log().count("call `record`") == (0 if first_statements else 1)

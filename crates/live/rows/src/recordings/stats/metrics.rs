@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 use std::sync::Mutex;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use database::Error;
@@ -21,10 +21,14 @@ use crate::diagnosis::old_values::explain_unlisted;
 use crate::diagnosis::stats::{title_by_tables, warn_of_repair};
 use crate::fault;
 use crate::recordings::pacing::Outcome;
+use crate::recordings::request::RecordingRequest;
 use crate::recordings::statements::Finding;
 
 /// A backend can send any number of distinct statements.
 const LOGGED_STATEMENTS_MAX: usize = 1_000;
+
+/// A few requests without a statement are normal, such as those for a login page.
+const EMPTY_RECORDINGS_MAX: u64 = 10;
 
 /// One error can end thousands of results.
 const FAILURE_LOG_INTERVAL: Duration = Duration::from_secs(60);
@@ -69,7 +73,8 @@ trigger_labels! {
 
 #[derive(Debug)]
 pub(super) struct Totals {
-    pub(super) requests: Counter,
+    requests: Counter,
+    has_seen_statement: AtomicBool,
     pub(super) followed: Gauge,
     pub(super) open_pages: Gauge,
     pub(super) unfollowed: Counter,
@@ -110,6 +115,7 @@ impl Totals {
             refused: add(registry, "refused", "Calls without a token that can record"),
             outcomes: add(registry, "outcomes", "What became of signals and retries"),
             requests: add(registry, "requests", "Recordings received"),
+            has_seen_statement: AtomicBool::new(false),
             followed: add(
                 registry,
                 "followed",
@@ -157,6 +163,20 @@ impl Totals {
     pub(super) fn outcome(&self, outcome: Outcome) -> Counter {
         let labels = [("outcome", outcome.as_str())];
         self.outcomes.get_or_create(&labels).clone()
+    }
+
+    /// Also logs once if the first recordings are all empty, since no write would update a page.
+    pub(super) fn count_request(&self, request: &RecordingRequest) {
+        if !request.statements.is_empty() || !request.tables.is_empty() {
+            self.has_seen_statement.store(true, Ordering::Relaxed);
+        }
+        let count = self.requests.inc() + 1;
+        if count == EMPTY_RECORDINGS_MAX && !self.has_seen_statement.load(Ordering::Relaxed) {
+            info!(
+                "none of the first {count} recordings has a statement, so no write updates their \
+                 pages; if their requests read the database, call `record` in your database layer"
+            );
+        }
     }
 
     /// Logs the advice on a route's writes, unless that was done before.

@@ -200,7 +200,7 @@ impl RouteStats {
 
     /// Counts a PUT.
     pub(crate) fn record_request(&self, request: &RecordingRequest, duration: Duration) {
-        self.totals.requests.inc();
+        self.totals.count_request(request);
         self.update(|state, minute| {
             state.requests.add(1, minute);
             state.duration_sum = state.duration_sum.saturating_add(duration);
