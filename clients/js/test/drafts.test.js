@@ -100,6 +100,15 @@ function endedBy(code, widget = NOTES) {
   return { page: markup(widget + button("Go", code)), begin: [type("Notes")], end: [press("Go")] };
 }
 
+const CODE = codeMirror(
+  button("Open", "editor.setOption('lineNumbers', true); editor.setValue('Old rule')") +
+    button("Go", "api.save({ notes: editor.getValue() })"),
+);
+
+function editingCode(...steps) {
+  return { page: CODE, begin: [press("Open"), click(".CodeMirror"), ...steps], end: [send("Go")] };
+}
+
 /** After `begin`, a refresh waits, and the page still shows `kept`. After `end`, it catches up. */
 const DRAFTS = {
   "React Hook Form, until it is saved": {
@@ -222,6 +231,13 @@ const DRAFTS = {
     begin: [click(".CodeMirror"), ({ page }) => page.keyboard.press("x")],
     end: [send("Go")],
   },
+  "a deletion in CodeMirror": editingCode(key("Backspace")),
+  "a longer word in CodeMirror, after its cursor has moved": editingCode(key("s"), key("Home")),
+  "a tag that Backspace has removed": {
+    page: markup(form('<b id="tag">urgent</b><input onkeydown="tag.remove()">')),
+    begin: [click("input"), key("Backspace")],
+    end: [send("Save")],
+  },
   "a checkbox in data-tidings-draft, until that is removed": {
     page: markup(
       `<div id="picks" data-tidings-draft>${DONE}</div>${button("Go", "picks.remove()")}`,
@@ -277,6 +293,7 @@ const DRAFTS = {
 /** A page, and steps after which a refresh must not wait. */
 const NOT_DRAFTS = {
   "a click into a field": [markup(form(NOTES)), click("textarea")],
+  "a selection in CodeMirror": [CODE, ...editingCode(key("Shift+Home")).begin],
   "a field of the type search": [markup(form(search("type=search"))), type("Search")],
   "a field with the role searchbox": [markup(search("role=searchbox")), type("Search")],
   "a form with the role search": [markup(`<form role="search">${search()}</form>`), type("Search")],

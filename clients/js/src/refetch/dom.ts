@@ -69,9 +69,9 @@ export function isShown(element: Element): boolean {
   return element.checkVisibility?.({ checkVisibilityCSS: true }) ?? isVisible(element);
 }
 
-export function visibleText(): string {
+export function visibleText(root: HTMLElement | null = document.body): string {
   // biome-ignore lint/performance/useDomNodeTextContent: hidden text must not count.
-  return untraced(() => document.body?.innerText ?? "");
+  return untraced(() => root?.innerText ?? "");
 }
 
 export function textOf(node: Node): string {

@@ -1,6 +1,7 @@
 /** The values of controls, and the forms that they belong to. */
 
 import { childrenOf, FIELDS, selectAll, selectWithin, untraced } from "../dom.js";
+import { codeEditorOf, codeIn, withoutLineNumbers } from "./code-editors.js";
 
 export const CONTROLS = `${FIELDS}, [contenteditable]`;
 export const TICKS = "[type=checkbox], [type=radio]";
@@ -31,17 +32,7 @@ export function formOf(path: Element[]): Element | undefined {
     return root instanceof ShadowRoot && selectAll(element, "slot").length ? root.host : element;
   }
   const field = path.find((element) => isTextField(element) && !element.matches("[readonly]"));
-  if (!field || !isKeyboardProxy(field)) return field;
-  return path.find((element) => element !== field && element.clientHeight > 1);
-}
-
-/** Code editors take keys in a `<textarea>` that has no room, and keep only the last ones in it. */
-export function isKeyboardProxy(field: Element): boolean {
-  const hasNoRoom = (element: Element | null) => {
-    const box = element?.getClientRects()[0];
-    return box !== undefined && Math.min(box.width, box.height) <= 1;
-  };
-  return field.matches("textarea") && [field, field.parentElement].some(hasNoRoom);
+  return field && (codeEditorOf(field) ?? field);
 }
 
 /** A *unit* is what is updated whole or not at all: a form, or a control that has none. */
@@ -62,6 +53,8 @@ export function stateOf(control: Element): string {
   }
   const input = control as HTMLInputElement;
   if (control.matches(TICKS)) return String(input.checked);
+  const codeEditor = codeEditorOf(control);
+  if (codeEditor) return codeIn(codeEditor);
   if (control.matches(FIELDS)) return untraced(() => input.value);
   const editor = editorOf(control);
   // An emptied editor keeps a line break.
@@ -90,6 +83,7 @@ export function isTextField(control: Element): boolean {
 
 /** The text of a field, or the pieces of text in an editor. Other controls have none. */
 export function textsIn(control: Element): string[] {
+  if (codeEditorOf(control)) return [withoutLineNumbers(stateOf(control))].filter(Boolean);
   const piecesOf = (node: Node): string[] =>
     node.nodeType === Node.TEXT_NODE ? [node.nodeValue ?? ""] : childrenOf(node).flatMap(piecesOf);
   const editor = editorOf(control);

@@ -9,7 +9,8 @@
  */
 
 import { ancestorsOf, isElement, isShown, selectAll, textOf } from "../dom.js";
-import { DIALOGS, isKeyboardProxy, isTextField, stateOf, statesIn, textsIn } from "./controls.js";
+import { codeEditorOf } from "./code-editors.js";
+import { DIALOGS, isTextField, stateOf, statesIn, textsIn } from "./controls.js";
 
 interface Edit {
   original: string;
@@ -147,15 +148,12 @@ export class Draft {
 
 /** A field's text must be a whole value. That of an editor is sent with markup around its parts. */
 export function carries(values: Set<string>, control: Element, texts: string[]): boolean {
-  if (control.matches("input, textarea") && !isKeyboardProxy(control)) {
+  if (control.matches("input, textarea") && !codeEditorOf(control)) {
     return texts.every((text) => values.has(text) || values.has(`${Number(text)}`));
   }
-  // A code editor's first key can continue a word.
   const sent = new Set([...values].flatMap(wordsOf));
   const words = texts.flatMap(wordsOf);
-  return (
-    words.length > 0 && words.every((word, index) => sent.has(word) || (!index && words.length > 1))
-  );
+  return words.length > 0 && words.every((word) => sent.has(word));
 }
 
 /** Editors can encode other letters as entities. */

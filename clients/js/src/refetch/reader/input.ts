@@ -5,6 +5,7 @@
 
 import { ancestorsOf, isElement, onEvents, selectAll, untraced } from "../dom.js";
 import { hasHeader, type Observation, observeRequests, type SentRequest } from "../requests.js";
+import { codeEditorOf, detectCodeEditor } from "./code-editors.js";
 import {
   CONTROLS,
   DIALOGS,
@@ -17,6 +18,7 @@ import {
   stateOf,
   statesIn,
   TICKS,
+  textsIn,
 } from "./controls.js";
 import { findOpenedDialog, findOpenRowMenu, formWithOpenList, noteOpenDialogs } from "./dialogs.js";
 import { contentOf, Draft } from "./draft.js";
@@ -29,7 +31,7 @@ const KEY_MS = 50;
 /** A native menu can swallow the end of a press. */
 const HOLD_MAX_MS = 2000;
 
-const ACTIONS = ["pointerdown", "click", "keydown", "beforeinput", "paste", "drop"];
+const ACTIONS = ["pointerdown", "click", "keydown", "beforeinput", "cut", "paste", "drop"];
 /** Unfolds a section, as `<summary>` does. */
 const DISCLOSURE = "button[aria-expanded][aria-controls]:not([aria-haspopup], [role])";
 /** A press on these counts only if it changes the value of a control. */
@@ -180,6 +182,7 @@ function noteEvent(event: Event & { key?: string }, targets: EventTarget[]): voi
   // Scripts dispatch `input` when they fill a form, but so do password managers.
   const mayBeReaders = type === "input" && target.matches(":focus, select, [type=file]");
   if (!isTrusted && !mayBeReaders && type !== "blur") return;
+  detectCodeEditor(target);
   for (const listener of inputListeners) listener(path, event);
 
   const control = path.find((element) => element.matches(`${CONTROLS}, iframe`));
@@ -194,7 +197,9 @@ function noteEvent(event: Event & { key?: string }, targets: EventTarget[]): voi
   const isFirstEvent = /pointerdown|keydown|blur/.test(type) || (form && !findAction());
   const isPress = key === "Enter" || key === " " || /pointerdown|click|drop|blur/.test(type);
   if (isFirstEvent) {
-    startActions(form, path, isPress);
+    // Where there is no text to delete, these keys can remove a tag or a chosen item.
+    const isRemoval = (key === "Backspace" || key === "Delete") && !textsIn(target).length;
+    startActions(form, path, isPress, isRemoval);
     // While a modal popup is open, a press beside it reaches only the root.
     undoOpening(key === "Escape" || (isPress && target.matches("html, body")));
   }
@@ -206,7 +211,10 @@ function noteEvent(event: Event & { key?: string }, targets: EventTarget[]): voi
     states?.set(control, stateOf(control));
   }
 
-  if (type === "input") {
+  if (codeEditorOf(target)) {
+    // It can draw its text in a later frame.
+    endActionsAfter(PRESS_MS);
+  } else if (type === "input") {
     noteEffects();
     // An input mask changes the text after this event.
     endActionsAfter(0);
@@ -223,7 +231,12 @@ function isPassive(element: Element | undefined): boolean {
   return element?.matches(PASSIVE) ?? false;
 }
 
-function startActions(form: Element | undefined, path: Element[], isPress: boolean): void {
+function startActions(
+  form: Element | undefined,
+  path: Element[],
+  isPress: boolean,
+  isRemoval: boolean,
+): void {
   endActions();
   allDrafts();
   noteOpenDialogs();
@@ -239,7 +252,7 @@ function startActions(form: Element | undefined, path: Element[], isPress: boole
     if (!own?.isConnected) continue;
     const draft = draftOf(own, own === form ? path : undefined);
     const action: Action = { draft, states: statesIn(own) };
-    const mayChange = own === choosing || (isOnWidget && (own === form || isPopup));
+    const mayChange = isRemoval || own === choosing || (isOnWidget && (own === form || isPopup));
     if (mayChange) action.content = contentOf(own);
     if (isOnWidget && own === form) {
       const hasPointer = getComputedStyle(path[0] ?? own).cursor === "pointer";
