@@ -15,7 +15,7 @@ import { selectAll } from "./dom.js";
 import { Follower } from "./follower.js";
 import { UNAVAILABLE } from "./headers.js";
 import { msSinceOwnWrite, watchOwnWrites } from "./own-writes.js";
-import { guardRefresh, isAiming, watchPointer } from "./pointer/guard.js";
+import { guardRefresh, isAiming, suspendRefreshGuards, watchPointer } from "./pointer/guard.js";
 import { FOLLOW_UP_MS, QUIET_MAX_MS, RENDER_MS, sleep, TICK_MS } from "./quiet.js";
 import { FORMS } from "./reader/controls.js";
 import type { Draft } from "./reader/draft.js";
@@ -202,6 +202,7 @@ export class Refetcher {
 
   /** Call if a draft has begun while a refetch was in flight, and repeat the request afterwards. */
   async waitForDraft(find = () => this.draft): Promise<void> {
+    if (find()) suspendRefreshGuards();
     for (let draft = find(); draft; draft = find()) {
       report(find, "stale", this.#noteDraft(draft));
       await sleep(POLL_MS);

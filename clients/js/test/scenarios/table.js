@@ -442,6 +442,35 @@ scenario(
   },
 );
 
+const QUESTION = `<li style="position: fixed; inset: 0">
+  <button onclick="question.showModal()">Ask</button></li>
+  <dialog id="question"><button>Yes</button><button onclick="question.close()">No</button>`;
+
+scenario(
+  "a click in a dialog acts while a response waits for that dialog",
+  async ({ app, tab, page, frontEnd }) => {
+    await page.evaluate((markup) => {
+      document.body.insertAdjacentHTML("beforeend", markup);
+      // On a touch screen, each response guards all controls.
+      Object.defineProperty(navigator, "maxTouchPoints", { value: 1 });
+    }, QUESTION);
+    const requests = app.count(frontEnd.dataPath);
+    const release = app.hold(frontEnd.dataPath);
+    app.change();
+    await tab.until(requests, "a refetch");
+    await tab.press("Ask");
+    release();
+    await tab.keeps(STALE);
+    // An animation moves a dialog after it has opened.
+    await page.evaluate(() =>
+      document.querySelector("#question").style.setProperty("top", "200px"),
+    );
+    await tab.press("No");
+    await tab.shows({ ...LIVE, ...NEW });
+  },
+  { appliesTo: ({ morphs, onlyReloads }) => !morphs && !onlyReloads },
+);
+
 scenario(
   "a refetch waits for a pressed button, but not for ever",
   async ({ app, tab, page, frontEnd }) => {

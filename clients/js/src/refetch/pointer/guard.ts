@@ -40,9 +40,12 @@ interface Guard {
   isOwn?: boolean;
 }
 
+/** By default, the guards stay until the reader can have seen the update. */
+type EndGuards = (delayMs?: number) => void;
+
 const guards = new Set<Guard>();
 /** For each refresh in flight, the functions that end its guards. */
-const refreshes = new Set<(() => void)[]>();
+const refreshes = new Set<EndGuards[]>();
 let pointer: PointerEvent | undefined;
 let movedAt = -Infinity;
 let activatedAt = -Infinity;
@@ -90,7 +93,7 @@ export function isAiming(): boolean {
 }
 
 /** Call just before the page changes. Returns a function to call afterwards. */
-export function guardUpdate(): () => void {
+export function guardUpdate(): EndGuards {
   if (!onIgnored) return () => {};
   const describe = createDescriber();
   const isOwn = !hasNewAim && performance.now() - activatedAt < OWN_UPDATE_MS;
@@ -106,7 +109,7 @@ export function guardUpdate(): () => void {
     add("screen", mayLandAnywhere ? selectAll(document.body, TARGETS).filter(isOnScreen) : []),
   ];
   const expire = () => removeGuards((guard) => added.some((own) => own === guard && !lasts(own)));
-  return () => void setTimeout(expire, REACTION_MS);
+  return (delayMs = REACTION_MS) => void setTimeout(expire, delayMs);
 }
 
 /** Like `guardUpdate`, for a framework, which changes the page after each of its responses. */
@@ -117,6 +120,11 @@ export function guardRefresh(): () => void {
     refreshes.delete(ends);
     for (const end of ends) end();
   };
+}
+
+/** Call when a response waits for a draft. The page then changes only by what the reader does. */
+export function suspendRefreshGuards(): void {
+  for (const ends of refreshes) for (const end of ends.splice(0)) end(0);
 }
 
 /** What the pointer rests on, for `guardAfterReload` in the next document. */
