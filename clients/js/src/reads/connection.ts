@@ -32,6 +32,14 @@ const NAVIGATION_MS = 400;
 /** The server acknowledges a subscription within this time. */
 const ACK_MAX_MS = 5000;
 
+export interface Refresh {
+  /** Those of its reads. */
+  keys: unknown[];
+  hasSentRequest: boolean;
+  /** True if a read has got a 4xx response that a repetition would get too. */
+  hasClientError?: boolean;
+}
+
 export class Connection {
   readonly options: ConnectOptions;
   readonly reads: Reads = new Set();
@@ -41,7 +49,7 @@ export class Connection {
   /** The latest request for each target that waits to be repeated. */
   readonly held = new Map<string, PageRequest>();
   /** The running refresh. Unset once the reader can have caused requests. */
-  refresh: { keys: unknown[]; hasSentRequest: boolean } | undefined;
+  refresh: Refresh | undefined;
   /** True if the page has sent a read of its own since the last click, Back or pause. */
   hasRead = false;
   /** Counts the clicks and history steps, each of which can lead to another route. */
@@ -276,8 +284,8 @@ export class Connection {
     this.#settle();
   }
 
-  /** Lasts until its promise has settled, and its reads have ended or are held. False if it throws. */
-  async #callRefresh(refresh: Connection["refresh"], keys: string[] | undefined): Promise<boolean> {
+  /** Lasts until its promise has settled, and its reads have ended or are held. False if it failed. */
+  async #callRefresh(refresh: Refresh, keys: string[] | undefined): Promise<boolean> {
     let hasWorked: boolean | undefined;
     const call = async () => {
       try {
@@ -285,8 +293,9 @@ export class Connection {
         hasWorked = true;
       } catch (error) {
         console.warn("Tidings:", error);
-        hasWorked = false;
-        this.refresh = undefined;
+        // HTTP clients throw for a 404. The fallback covers any reads that this has prevented.
+        hasWorked = Boolean(this.fallback && refresh.hasClientError);
+        if (!hasWorked) this.refresh = undefined;
       }
     };
     this.refresh = refresh;

@@ -26,7 +26,7 @@ import {
 import { noteData } from "../refetch/status/copies.js";
 import { FAULT_RETRIES, hasGraphQLErrors, verdictOf } from "../refetch/verdict.js";
 import { warnNotLive, whyUnrecorded } from "../refetch/warnings.js";
-import type { Connection } from "./connection.js";
+import type { Connection, Refresh } from "./connection.js";
 import type { Read } from "./followed.js";
 import type { ConnectOptions } from "./options.js";
 
@@ -59,7 +59,8 @@ class ObservedRead implements Observation {
   readonly #request: SentRequest;
   readonly #read: Read;
   readonly #previous: Read | undefined;
-  readonly #isInRefresh: boolean;
+  /** Unset for a read that the application sends by itself. */
+  readonly #refresh: Refresh | undefined;
   readonly #href = location.href;
   readonly #route = currentRoute();
   readonly #departures: number;
@@ -78,7 +79,7 @@ class ObservedRead implements Observation {
     this.#request = request;
     this.#previous = previous;
     this.#departures = connection.departures;
-    this.#isInRefresh = refresh !== undefined;
+    this.#refresh = refresh;
     this.#read = { target, key, headers: `${[...request.headers]}`, sentAt: performance.now() };
     // Routers prefetch the data of the link under the pointer, also during a refresh.
     const link =
@@ -97,8 +98,9 @@ class ObservedRead implements Observation {
     else connection.hasRead = true;
   }
 
-  onResponse(): void {
-    if (this.#previous?.signal && !this.#isInRefresh) this.#connection.refetcher.noteOwnRead();
+  onResponse(reply: Received): void {
+    if (this.#refresh && verdictOf(reply) === "refused") this.#refresh.hasClientError = true;
+    if (this.#previous?.signal && !this.#refresh) this.#connection.refetcher.noteOwnRead();
   }
 
   onBody(reply: Received, body: string, canRepeat: boolean): Promise<void> | undefined {
@@ -162,17 +164,17 @@ class ObservedRead implements Observation {
       );
     }
     const read: Read = { ...this.#read, id, isMoved: isUnrecorded && isUnmarked };
-    if (this.#isInRefresh || this.#departures !== this.#connection.departures)
+    if (this.#refresh || this.#departures !== this.#connection.departures)
       read.route ??= this.#route;
-    const newFault = isUnmarked || this.#isInRefresh || previous ? "new" : "old";
+    const newFault = isUnmarked || this.#refresh || previous ? "new" : "old";
     if (hasFailed) read.fault = previous?.fault ?? newFault;
     if (isUnrecorded) read.unrecordedCount = (previous?.unrecordedCount ?? 0) + 1;
     if (!id && !previous?.request) read.request = undefined;
     const isOutage = hasFailed && verdictOf(reply) !== "refused";
     read.body = isOutage && previous ? previous.body : id && isData(reply) ? body : "";
     // A component can ignore the response to a refresh.
-    read.shownBody = this.#isInRefresh && previous ? previous.shownBody : read.body;
-    const isRefreshed = this.#isInRefresh || previous?.signal;
+    read.shownBody = this.#refresh && previous ? previous.shownBody : read.body;
+    const isRefreshed = this.#refresh || previous?.signal;
     const isLoading = () => !this.#connection.isSettled;
     const isFollowed = () => reads.has(read) && !read.idle && !read.signal;
     const update = { before: previous?.body, after: read.body, isFollowed };

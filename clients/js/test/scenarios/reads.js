@@ -177,6 +177,24 @@ export const READS = [
     },
   },
   {
+    name: "a refresh that throws for a 4xx response is not repeated",
+    frontEnd: pageWith(async ({ connectPage, url, drafts, readRecord, show }) => {
+      const loadPrivate = async () => {
+        if (!(await fetch("/private")).ok) throw new Error("Not allowed");
+      };
+      const loadTitle = async () => show("h1", (await readRecord()).title);
+      connectPage({ url, drafts, refresh: () => Promise.all([loadPrivate(), loadTitle()]) });
+      show("output", (await (await fetch("/count")).json()).count);
+      loadTitle();
+    }),
+    async run({ app, tab }) {
+      const requests = app.count("/private");
+      app.change();
+      await tab.keeps({ ...LIVE, ...NEW });
+      assert.equal(requests(), 1);
+    },
+  },
+  {
     name: "the console names the read whose mode stops the refreshes",
     frontEnd: partialRefresh,
     async run({ app, tab }) {
