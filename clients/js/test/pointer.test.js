@@ -145,6 +145,26 @@ describe("the pointer guard", {
     assert.deepEqual(await takeOutcomes(), [1]);
   });
 
+  test("a drawn checkbox is guarded, but not for a new age in its row", async (t) => {
+    const { page, show, centreOf, takeOutcomes } = await open(
+      t,
+      "<li><input type=checkbox hidden><div class=act></div>ID <time datetime=2020>now</time>",
+    );
+    await show([1, 2]);
+    const point = await centreOf(0);
+    await page.mouse.move(...point);
+    await page.evaluate(() => document.querySelector("time").append(" or earlier"));
+    for (const ids of [
+      [1, 2],
+      [2, 1],
+    ]) {
+      await show(ids);
+      await page.mouse.click(...point);
+      await page.clock.fastForward(5000);
+    }
+    assert.deepEqual(await takeOutcomes(), [1, "ignored"]);
+  });
+
   test("Back ends the guard", async (t) => {
     const { page, show, centreOf, takeOutcomes } = await open(t, ROWS.links);
     await show([1, 2]);

@@ -11,10 +11,12 @@
  */
 
 import { ancestorsOf, FIELDS, isElement, selectAll, textOf } from "../dom.js";
-import { isTextField, SUBMIT } from "../reader/controls.js";
+import { isTextField, SUBMIT, TICKS } from "../reader/controls.js";
 import { mayBeToken } from "../tokens.js";
 
 const ROWS = "tr, li, article, [role=row]";
+/** Widget libraries hide the real checkbox, and draw theirs after it, without text. */
+const DRAWN_TICKS = `:is(${TICKS}) + *`;
 const CONTROLS = `${FIELDS}, a, button, label, summary, [onclick], :is(${ROWS})[tabindex],
   [role=button], [role=checkbox], [role=switch], [role=option], [role^=menuitem]`;
 /** A script can make a whole row clickable. */
@@ -36,7 +38,9 @@ export interface Target {
 export function activatedBy(element: Element | undefined): Element | undefined {
   const control = element?.closest(CONTROLS);
   if (control || !element) return control ?? undefined;
-  const isClickable = getComputedStyle(element).cursor === "pointer";
+  const drawn = element.closest(DRAWN_TICKS);
+  const isCheckbox = drawn !== null && !textOf(drawn).trim();
+  const isClickable = isCheckbox || getComputedStyle(element).cursor === "pointer";
   return isClickable ? (element.closest(ROWS) ?? element) : undefined;
 }
 
@@ -93,7 +97,7 @@ function labelOf(element: Element): string {
   const name = element.getAttribute("name")?.replace(/\d+/g, "");
   // React writes what the reader types into the markup.
   if (isEditable(element)) return `${name}`;
-  return [element.localName, name, ...attributes, textOf(element), requestOf(element)].join();
+  return [element.localName, name, ...attributes, stableText(element), requestOf(element)].join();
 }
 
 function isEditable(element: Element): boolean {
@@ -113,7 +117,16 @@ function requestOf(element: Element): string {
 function contextOf(scope: Node | undefined): string {
   if (!isElement(scope) || scope.matches(FIELDS)) return "";
   const images = selectAll(scope, "img").map((image) => image.getAttribute("src"));
-  return textOf(scope) + images;
+  return stableText(scope) + images;
+}
+
+/** An age, such as "1 minute ago", counts by its date. */
+function stableText(element: Element): string {
+  let text = textOf(element);
+  for (const time of selectAll<HTMLTimeElement>(element, "time[datetime]")) {
+    text = text.replace(textOf(time), time.dateTime);
+  }
+  return text;
 }
 
 function memoize<K, V>(compute: (key: K) => V): (key: K) => V {
