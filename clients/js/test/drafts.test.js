@@ -282,6 +282,15 @@ const DRAFTS = {
   "text, after a change of the query string": outlasting("history.pushState(0, '', '?step=2')"),
   "text, after a change of the path": outlasting("history.pushState(0, '', '/step/2')"),
   "text without a form, until a request carries it": endedBy("api.save({ notes: notes.value })"),
+  "an emptied field without a form, until a write has an empty value": {
+    page: markup(
+      '<input id="notes" aria-label="Notes" value="x">' +
+        button("Like", "api.post('/unrelated', { id: 1 })") +
+        button("Go", "api.save({ notes: notes.value })"),
+    ),
+    begin: [click("#notes"), key("Backspace"), send("Like")],
+    end: [send("Go")],
+  },
   "text without a form, until the page empties it": endedBy("notes.value = ''"),
   "text, until its form is removed": endedBy("notes.form.remove()", form(NOTES)),
   "editable HTML, until the page empties it": endedBy(
@@ -301,6 +310,11 @@ const NOT_DRAFTS = {
   "text that a query string has carried": [
     markup(search(`oninput="fetch('/unrelated?' + new URLSearchParams({ q: value }))"`)),
     type("Search"),
+  ],
+  "a filter that is emptied again": [
+    markup(search(`oninput="if (value) fetch('/unrelated?q=' + value)"`)),
+    ({ page, tab }) => Promise.all([page.waitForResponse(/unrelated/), tab.type("Search", "x")]),
+    key("Backspace"),
   ],
   "a dialog that can only be closed": [
     markup(

@@ -23,6 +23,15 @@ export function normalize(text: string): string {
   return text.trim().replace(/\s+/g, " ").toLowerCase();
 }
 
+export function withoutTags(text: string): string {
+  return text.replace(/<[^<>]*>/g, " ");
+}
+
+/** Editors can encode other letters as entities. */
+export function wordsOf(text: string): string[] {
+  return text.match(/[a-z\d]+/gi) ?? text.match(/\p{L}+/gu) ?? [];
+}
+
 export function textsOf(body = ""): Texts {
   const texts: Texts = new Map();
   let count = 0;

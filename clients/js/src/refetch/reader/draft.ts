@@ -9,6 +9,7 @@
  */
 
 import { ancestorsOf, isElement, isShown, selectAll, textOf } from "../dom.js";
+import { withoutTags, wordsOf } from "../texts.js";
 import { codeEditorOf } from "./code-editors.js";
 import { DIALOGS, isTextField, stateOf, statesIn, textsIn } from "./controls.js";
 
@@ -108,7 +109,9 @@ export class Draft {
     const isWhole =
       typed.length && !this.isSubmitted
         ? carried.length === typed.length && kind === "write"
-        : carried.length > 0 || this.#isSentBy(url, values);
+        : carried.length > 0 ||
+          this.#isSentBy(url, values) ||
+          (kind === "write" && this.#isEmptiedBy(values));
     this.isSent ||= carried.length > 0;
     if (kind === "lookup" || (!isWhole && !carried.length)) return undefined;
     const sent = isWhole ? [...this.edits] : carried;
@@ -126,6 +129,14 @@ export class Draft {
       }
       if (isWhole && !this.edits.size && presses === this.presses) this.clear();
     };
+  }
+
+  /** A field without a form has no other text by which its request could be recognised. */
+  #isEmptiedBy(values: Set<string>): boolean {
+    const isEmptied = [...this.edits].some(
+      ([control, { texts }]) => !texts.length && (codeEditorOf(control) ?? control) === this.form,
+    );
+    return isEmptied && [...values].some((value) => !withoutTags(value).trim());
   }
 
   /** For input that a request has in another form, such as a checked box or a date. */
@@ -154,11 +165,6 @@ export function carries(values: Set<string>, control: Element, texts: string[]):
   const sent = new Set([...values].flatMap(wordsOf));
   const words = texts.flatMap(wordsOf);
   return words.length > 0 && words.every((word) => sent.has(word));
-}
-
-/** Editors can encode other letters as entities. */
-function wordsOf(text: string): string[] {
-  return text.match(/[a-z\d]+/gi) ?? text.match(/\p{L}+/gu) ?? [];
 }
 
 /** The form's text and the states of its controls. */

@@ -58,6 +58,8 @@ export const lossListeners = new Set<(texts: string[], draft: Draft) => void>();
 
 const drafts = new Map<Element, Draft>();
 const entered = new WeakSet<Element>();
+/** The kind of request that has last sent the input of each form. That of a filter is a read. */
+const sentBy = new WeakMap<Element, "read" | "write">();
 const watchedFrames = new WeakSet<Document>();
 /** One for the form that has the target, and one for the form whose popup may have it. */
 let actions: Action[] = [];
@@ -137,6 +139,10 @@ export function isActing(): boolean {
 /** True if the reader has ever changed this control. */
 export function isEntered(control: Element): boolean {
   return entered.has(control);
+}
+
+export function wasSavedByWrite(form: Element): boolean {
+  return sentBy.get(form) === "write";
 }
 
 export function endDraft(form: Element): void {
@@ -287,6 +293,8 @@ function noteEffects(): void {
     for (const [control, before] of states) {
       if (stateOf(control) === before || control.closest(`${SEARCH}, ${OFF}`)) continue;
       draft.noteEdit(control, before);
+      // No request carries an emptied filter.
+      if (sentBy.get(draft.form) === "read" && !stateOf(control)) draft.edits.delete(control);
       states.set(control, stateOf(control));
       entered.add(control);
     }
@@ -332,6 +340,7 @@ function observe(request: SentRequest): Observation | undefined {
   }
   if (!drafts.size) return undefined;
   return observeSave(request, allDrafts(), (form) => {
+    sentBy.set(form, isRead(request) ? "read" : "write");
     // The reader can have gone on typing.
     if (allDrafts().some((draft) => draft.form === form)) return;
     for (const listener of endListeners) listener(form);
