@@ -1,6 +1,7 @@
 /** One key of a query library: it follows the calls whose results it shows, while it is in use. */
 
 import { type CommonOptions, checkOptions, type PageRequest } from "../refetch/options.js";
+import { QUIET_MAX_MS } from "../refetch/quiet.js";
 import { Refetcher } from "../refetch/refetcher.js";
 import { noteData, watchCopies } from "../refetch/status/copies.js";
 import { TURN_MAX_MS } from "../refetch/turns.js";
@@ -30,6 +31,8 @@ export interface Source {
 
 /** The keys that are being refetched, with the end of their turns. */
 const turns = new Map<LiveKey, number>();
+/** The keys that are in use. */
+const activeKeys = new Set<LiveKey>();
 
 /** Prepares the page for keys with these options. */
 export function configure(options: LiveOptions): void {
@@ -55,7 +58,6 @@ export class LiveKey {
   #refusal: Call | undefined;
   /** True if it may follow the requests of other keys, so that it is refetched alone. */
   #isAmbiguous = false;
-  #isActive = false;
   readonly #waitsForDrafts: boolean;
 
   constructor({ url, drafts }: LiveOptions, source: Source) {
@@ -128,8 +130,12 @@ export class LiveKey {
     const isChanged = data !== this.#data;
     // The application's own fetch can bring the signalled change.
     const isRefreshed = this.isPending || calls.some((call) => call?.isRefetch);
-    const update = { before: this.#data, after: data, isFollowed: () => this.#isActive };
-    noteData(isRefreshed ? this.#refetcher : undefined, update);
+    const update = { before: this.#data, after: data, isFollowed: () => activeKeys.has(this) };
+    // A form can follow another key that has the same record.
+    const deadline = performance.now() + QUIET_MAX_MS;
+    const isLoading = () =>
+      performance.now() < deadline && [...activeKeys].some((key) => key.isPending);
+    noteData(isRefreshed ? this.#refetcher : undefined, update, isLoading);
     this.#calls = calls;
     this.#data = data;
     if (calls.length) this.#refusal = undefined;
@@ -158,14 +164,18 @@ export class LiveKey {
 
   /** A key that is not in use has no subscription. A new one reports what it has missed. */
   setActive(isActive: boolean): void {
-    if (isActive === this.#isActive) return;
-    this.#isActive = isActive;
-    if (isActive) this.#follow();
-    else this.#refetcher.stop();
+    if (isActive === activeKeys.has(this)) return;
+    if (isActive) {
+      activeKeys.add(this);
+      this.#follow();
+    } else {
+      activeKeys.delete(this);
+      this.#refetcher.stop();
+    }
   }
 
   #follow(isChanged = true): void {
-    if (!this.#isActive) return;
+    if (!activeKeys.has(this)) return;
     const ids = [...this.#calls, this.#refusal].flatMap((call) => call?.ids ?? []);
     this.#refetcher.follow(ids, isChanged);
     if (this.#calls.includes(undefined)) this.#refetcher.signal("unsure");

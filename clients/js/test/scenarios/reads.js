@@ -68,6 +68,7 @@ const AFTER_OWN_WRITE = {
 const COPIES = {
   "an empty field": ['<input name="member">', null, "Filled in"],
   "a form's text": ["<p>Ann</p>", "Ann", "Anna"],
+  "an editor": ["<div contenteditable><b>Buy</b> tea</div>", "**Buy** tea", "**Buy** tea now"],
   "a checkbox": ['<input name="member" type="checkbox">', false, true],
 };
 
@@ -238,6 +239,42 @@ export const READS = [
       await tab.keeps({ ...LIVE, heading: "Second" });
       app.change({ title: "Third", rows: rows(3, 2, 3) });
       await tab.shows({ isReloaded: true });
+    },
+  },
+  {
+    name: "a field without a form that ignores a refresh is outdated, also after its own save",
+    frontEnd: withWidget,
+    settings: {
+      widget: `<input id="notes" aria-label="Notes">
+        <button onclick="tools.post('/save', { notes: notes.value })">Save</button>`,
+    },
+    async run({ app, tab }) {
+      // The comparison of the page's texts would find a longer one.
+      await tab.type("Notes", "Me");
+      await tab.send("Save");
+      app.change();
+      await tab.keeps({ ...LIVE, ...NEW });
+      app.change({ notes: "Theirs" });
+      await tab.keeps(STALE);
+    },
+  },
+  {
+    name: "a form is not outdated because another key's response comes first",
+    frontEnd: singlePage(bundled("scenarios/pages/tanstack-query.jsx"), { reads }),
+    settings: { hasSecondKey: true },
+    async run({ app, tab }) {
+      await tab.pauseClock();
+      const requests = app.count("/title");
+      const release = app.hold("/record");
+      app.change();
+      await tab.until(requests, "a refetch");
+      await tab.elapse(2000, 100);
+      release();
+      await until(async () => {
+        await tab.elapse(1, 1);
+        return (await tab.screen()).title === NEW.heading;
+      });
+      await tab.keeps({ ...LIVE, ...NEW });
     },
   },
   {

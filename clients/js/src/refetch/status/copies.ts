@@ -15,11 +15,11 @@
 
 import { childrenOf, FIELDS, isVisible, selectAll, textOf } from "../dom.js";
 import { RENDER_MS, sleep, waitForQuiet } from "../quiet.js";
-import { FORMS, isTextField, OFF, SEARCH, stateOf } from "../reader/controls.js";
-import { inputListeners, isEntered } from "../reader/input.js";
+import { CONTROLS, FORMS, isTextField, OFF, SEARCH, stateOf, textsIn } from "../reader/controls.js";
+import { inputListeners, isEntered, wasSavedByWrite } from "../reader/input.js";
 import { currentRoute, measureText } from "../reader/use.js";
 import type { Refetcher } from "../refetcher.js";
-import { flagsOf, recordsOf, valuesOf } from "../texts.js";
+import { flagsOf, recordsOf, valuesOf, withoutTags, wordsOf } from "../texts.js";
 import { hazard } from "./hazard.js";
 import { compareRecord, type FormValues, fitsEarlierVersion } from "./records.js";
 import { Reloader } from "./reloader.js";
@@ -81,6 +81,11 @@ export async function checkCopies(
   await waitForQuiet(isLoading);
   reloader.noteRefetch(before === after ? "unsure" : reason);
   await sleep(RENDER_MS);
+  if (isLoading?.()) {
+    // The signals of one write can come apart, and the form can follow a later response.
+    await waitForQuiet(isLoading);
+    await sleep(RENDER_MS);
+  }
   const fields = fieldsWithData();
   if (fields.length) {
     noteOldFields(fields, { refetcher, before, after });
@@ -109,14 +114,14 @@ async function checkOpenedForms([target]: Element[]): Promise<void> {
 }
 
 function fieldsWithData(): Element[] {
-  // Outside a form, a choice or the reader's own text is a filter.
+  // Outside a form, a choice or the reader's unsaved text is a filter.
   const mayBeCopy = (field: Element) =>
     formAround(field)
       ? isTextField(field) || field.matches("select, [type=checkbox]")
-      : hasText(field) && !isEntered(field);
+      : hasText(field) && (!isEntered(field) || wasSavedByWrite(field));
   // A form can show its values as text until the reader presses Edit.
   const texts = selectAll(document, "form :is(p, dd, output)");
-  return [...selectAll(document, FIELDS).filter(mayBeCopy), ...texts].filter(isVisible);
+  return [...selectAll(document, CONTROLS).filter(mayBeCopy), ...texts].filter(isVisible);
 }
 
 function noteOldFields(fields: Element[], { refetcher, before, after }: Refresh): void {
@@ -125,9 +130,18 @@ function noteOldFields(fields: Element[], { refetcher, before, after }: Refresh)
   for (const field of fields) {
     const value = valueIn(field);
     const isOutdated = () => valueIn(field) === value;
-    if (old.has(value) && !current.has(value)) copies.set(field, { refetcher, isOutdated });
-    if (current.has(value) && !old.has(value)) copies.delete(field);
+    const isOld = hasValueOf(old, field);
+    const isCurrent = hasValueOf(current, field);
+    if (isOld && !isCurrent) copies.set(field, { refetcher, isOutdated });
+    if (isCurrent && !isOld) copies.delete(field);
   }
+}
+
+/** The text of an editor is stored as HTML or Markdown, so only its words are compared. */
+function hasValueOf(values: Set<string>, field: Element): boolean {
+  if (!field.matches("[contenteditable]")) return values.has(valueIn(field));
+  const words = wordsOf(textsIn(field).join(" ")).join();
+  return words !== "" && [...values].some((value) => wordsOf(withoutTags(value)).join() === words);
 }
 
 function noteOldForms(

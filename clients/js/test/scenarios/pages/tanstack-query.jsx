@@ -4,12 +4,15 @@ import { createRoot } from "react-dom/client";
 import { readRecord } from "./api.js";
 import { View } from "./view.jsx";
 
-const { url, drafts } = globalThis.settings;
+const { url, drafts, hasSecondKey = false } = globalThis.settings;
 const client = new QueryClient();
 connectQueryClient(client, { url, drafts });
 globalThis.readAgain = () => client.invalidateQueries();
 
+const readTitle = async () => (await fetch("/title")).json();
+
 function Page() {
+  useQuery({ queryKey: ["title"], queryFn: readTitle, enabled: hasSecondKey });
   return <View record={useQuery({ queryKey: ["record"], queryFn: readRecord }).data} />;
 }
 
