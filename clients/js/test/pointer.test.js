@@ -165,6 +165,19 @@ describe("the pointer guard", {
     assert.deepEqual(await takeOutcomes(), [1, "ignored"]);
   });
 
+  test("a click acts in a dialog that has opened over the updated rows", async (t) => {
+    const { page, show, takeOutcomes } = await open(t, ROWS.links);
+    await show([1, 2]);
+    await page.mouse.move(400, 90);
+    await show([1, 2], 2);
+    await page.evaluate(() => {
+      const dialog = `<dialog open style="top: 0"><button onclick="outcomes.push('yes')">Yes`;
+      document.body.insertAdjacentHTML("beforeend", dialog);
+    });
+    await page.getByText("Yes").click();
+    assert.deepEqual(await takeOutcomes(), ["yes"]);
+  });
+
   test("Back ends the guard", async (t) => {
     const { page, show, centreOf, takeOutcomes } = await open(t, ROWS.links);
     await show([1, 2]);

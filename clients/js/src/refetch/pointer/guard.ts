@@ -11,7 +11,7 @@
  */
 
 import { isElement, matches, onEvents, selectAll } from "../dom.js";
-import { isTextField, SEARCH } from "../reader/controls.js";
+import { DIALOGS, isTextField, SEARCH } from "../reader/controls.js";
 import { hasHeader, observeRequests } from "../requests.js";
 import {
   activatedBy,
@@ -201,10 +201,15 @@ function isMisdirected(event: Event): boolean {
   const control = activatedBy(element);
   const isKey = type === "keydown" || (type === "click" && detail === 0);
   const isTap = type === "pointerdown" && pointerType === "touch";
+  // A dialog that was still opening during an update covers what was at its place.
+  const dialog = element.closest(DIALOGS);
+  const isCovered = ({ element }: Target) =>
+    element?.isConnected && dialog?.contains(element) === false;
   return [...guards].some(({ kind, targets, isOwn }) => {
     if ((kind === "focus") !== isKey || (kind === "pointer" && isTap)) return false;
     const seen = isKey ? targets : innermostAt(targets, event as MouseEvent);
     if (!control) return kind === "pointer" && seen.length > 0 && !isOwn;
+    if (kind === "screen" && seen.every(isCovered)) return false;
     const isExpected = (target: Target) =>
       isSameTarget(target, control) || (isOwn && !hasMoved(target, control));
     return seen.length > 0 && !seen.some(isExpected);
