@@ -137,7 +137,7 @@ export class Connection {
   }
 
   signal(read: Read, reason: Reason): void {
-    this.fallback?.noteSignal(read);
+    this.fallback?.noteSignal(read, reason);
     if (read.request && read.subscription?.mode === "notify") {
       const cause = "its mode is notify, which stops this page's refreshes";
       warnNotLive(read.request.method, read.request.url, cause);

@@ -53,9 +53,10 @@ export class Fallback {
     watchCopies();
   }
 
-  noteSignal(read: Read): void {
-    const isSentAfterWrite = msSinceOwnWrite(read.sentAt) > 0;
-    const lagMs = isSentAfterWrite ? Infinity : msSinceOwnWrite();
+  noteSignal(read: Read, reason: Reason): void {
+    // Any other reason can come from a write just before the read.
+    const isLaterChange = reason === "changed" && msSinceOwnWrite(read.sentAt) > 0;
+    const lagMs = isLaterChange ? Infinity : msSinceOwnWrite();
     const wasChanged = read.signal === "changed" || read.idle;
     read.signalLagMs = wasChanged ? Math.max(lagMs, read.signalLagMs ?? 0) : lagMs;
   }
