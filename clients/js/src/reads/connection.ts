@@ -294,7 +294,7 @@ export class Connection {
       } catch (error) {
         console.warn("Tidings:", error);
         // HTTP clients throw for a 404. The fallback covers any reads that this has prevented.
-        hasWorked = Boolean(this.fallback && refresh.hasClientError);
+        hasWorked = Boolean(this.options.drafts && refresh.hasClientError);
         if (!hasWorked) this.refresh = undefined;
       }
     };
