@@ -1,20 +1,21 @@
-/** Keeps the focus in a field that a refresh replaces. Otherwise the reader's next keys are lost. */
+/** Keeps the focus on a control that a refresh replaces. Otherwise the reader's next keys are lost. */
 
 import { FIELDS, selectAll } from "../dom.js";
+import { activatedBy, createDescriber, isSameTarget, type Target } from "../pointer/targets.js";
 import { currentRoute } from "./use.js";
 
 /** Call before a refresh. Returns a function to call once it has been shown. */
 export function keepFocus(): () => void {
   const route = currentRoute();
-  let focused = document.activeElement;
+  let focused = describeFocused();
   const noteFocus = () => {
-    focused = document.activeElement;
+    focused = describeFocused();
   };
   const observer = new MutationObserver(() => {
-    const isLost = !focused?.isConnected && document.activeElement === document.body;
-    if (isLost && focused?.matches(FIELDS) && route === currentRoute()) {
-      focusReplacement(focused as HTMLInputElement);
-    }
+    if (!focused?.element || focused.element.isConnected) return;
+    if (document.activeElement !== document.body || route !== currentRoute()) return;
+    if (focused.element.matches(FIELDS)) focusSameField(focused.element as HTMLInputElement);
+    else focusSameControl(focused, focused.element.localName);
   });
   addEventListener("focusin", noteFocus);
   observer.observe(document.body, { childList: true, subtree: true });
@@ -24,13 +25,18 @@ export function keepFocus(): () => void {
   };
 }
 
-function focusReplacement({
-  id,
-  name,
-  value,
-  selectionStart,
-  selectionEnd,
-}: HTMLInputElement): void {
+function describeFocused(): Target | undefined {
+  const focused = document.activeElement;
+  return focused && activatedBy(focused) === focused ? createDescriber()(focused) : undefined;
+}
+
+function focusSameControl(target: Target, tag: string): void {
+  const controls = selectAll<HTMLElement>(document.body, CSS.escape(tag));
+  const candidates = controls.filter((control) => isSameTarget(target, control));
+  if (candidates.length === 1) candidates[0]?.focus({ preventScroll: true });
+}
+
+function focusSameField({ id, name, value, selectionStart, selectionEnd }: HTMLInputElement): void {
   const candidates = selectAll<HTMLInputElement>(document, FIELDS).filter(
     (field) => field.id === id && field.name === name,
   );
