@@ -4,8 +4,8 @@ import { warnNotLive, whyUnrecorded } from "../refetch/warnings.js";
 import { activity, type Call } from "./calls.js";
 
 const CAPTURED =
-  "its `fetch` was captured before Tidings was imported, so it is polled; import Tidings first, " +
-  "or give your client `(...args) => fetch(...args)`";
+  "its `fetch` was captured before Tidings was imported, so it is polled; import Tidings in the " +
+  "file that creates its client, or give that `(...args) => fetch(...args)`";
 const FOREIGN = "if this is your API, add its origin to the option `origins`";
 const UNDECLARED = "if a query function reads with it, accept it in the option `isRead`";
 const NO_REQUEST = "its function has sent no request through `fetch` or `XMLHttpRequest`";
@@ -14,7 +14,8 @@ const NO_REQUEST = "its function has sent no request through `fetch` or `XMLHttp
 export function explain({ key, exchanges, ignored, ids, urls, isRefetch }: Call): void {
   for (const { url, id, status, header } of exchanges) {
     // A first call can read a response that was requested before Tidings was imported.
-    if (!header && isRefetch) warn(url, CAPTURED);
+    // A response does not tell the method of its request.
+    if (!header && isRefetch) warnNotLive("the request to", url.split(" ")[1] ?? "", CAPTURED);
     if (id || status < 200 || status >= 300) continue;
     warn(url, isForeign(url) ? FOREIGN : whyUnrecorded(header?.("Tidings-Skipped")));
   }
