@@ -11,17 +11,15 @@
  * of b, so that its response includes it, or the server signals it for b.
  */
 
-import { selectAll } from "./dom.js";
 import { Follower } from "./follower.js";
 import { UNAVAILABLE } from "./headers.js";
 import { msSinceOwnWrite, watchOwnWrites } from "./own-writes.js";
 import { guardRefresh, isAiming, suspendRefreshGuards, watchPointer } from "./pointer/guard.js";
 import { FOLLOW_UP_MS, QUIET_MAX_MS, RENDER_MS, sleep, TICK_MS } from "./quiet.js";
-import { FORMS } from "./reader/controls.js";
 import type { Draft } from "./reader/draft.js";
 import { keepFocus } from "./reader/focus.js";
 import { findDraft, findDraftOrDialog, isActing, watchForLoss } from "./reader/input.js";
-import { currentRoute, forgetIdleActions, measureText } from "./reader/use.js";
+import { currentRoute, forgetIdleActions, measureForms } from "./reader/use.js";
 import { type Outcome, type Reason, Scheduler } from "./scheduler.js";
 import { type Mode, sharedSocket } from "./socket.js";
 import { type Cause, type Hazard, hazard } from "./status/hazard.js";
@@ -61,8 +59,8 @@ export interface FrontEnd {
 export class Refetcher {
   /** The reason for the last refetch. */
   reason: Reason = "unsure";
-  /** The checksum of a page with a form before the running refresh, if another user caused that. */
-  checksumBefore: number | undefined;
+  /** Those of the page and its forms before the running refresh, if another user caused that. */
+  checksumsBefore: Map<Element, number> | undefined;
   readonly #url: string;
   readonly #frontEnd: FrontEnd;
   readonly #scheduler = new Scheduler(Math.random);
@@ -375,14 +373,13 @@ export class Refetcher {
     this.#timer = setTimeout(() => this.fail(), REFETCH_TIMEOUT_MS);
     this.#end = () => {
       endTurn?.();
-      this.checksumBefore = undefined;
+      this.checksumsBefore = undefined;
       if (endGuard) setTimeout(endGuard, FOLLOW_UP_MS);
       if (releaseFocus) setTimeout(releaseFocus, RENDER_MS);
       if (takeLostTexts) setTimeout(() => offerTexts(takeLostTexts()), RENDER_MS);
     };
     const isOthersChange = msSinceOwnWrite(this.#signalledAt) > WRITE_WAIT_MS;
-    const hasForm = protectsForms && selectAll(document, FORMS).length > 0;
-    this.checksumBefore = hasForm && isOthersChange ? measureText() : undefined;
+    this.checksumsBefore = protectsForms && isOthersChange ? measureForms() : undefined;
     this.#isForced = false;
     this.reason = this.#scheduler.start();
     return this.reason;

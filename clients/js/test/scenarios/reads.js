@@ -72,6 +72,26 @@ const COPIES = {
   "a checkbox": ['<input name="member" type="checkbox">', false, true],
 };
 
+/** By name: a second control, and whether it can be showing the record's amount. */
+const BESIDE_NAME = {
+  "a formatted amount": ['<input value="30.00">', true],
+  "a widget": ['<button role="combobox">Thirty</button>', true],
+  "plain fields": ['<input value="Ann">', false],
+};
+
+/** Its refresh also requests something that the reader may not see. */
+const throwingRefresh = pageWith(async (tools) => {
+  const { connectPage, withFallback, url, drafts, readRecord, show } = tools;
+  const loadPrivate = async () => {
+    if (!(await fetch("/private")).ok) throw new Error("Not allowed");
+  };
+  const loadTitle = async () => show("h1", (await readRecord()).title);
+  const options = { url, drafts, refresh: () => Promise.all([loadPrivate(), loadTitle()]) };
+  connectPage(drafts ? options : withFallback(options));
+  show("output", (await (await fetch("/count")).json()).count);
+  loadTitle();
+});
+
 const graphql = pageWith(async ({ connectPage, url, drafts, post, show, query, mutation }) => {
   connectPage({ url, drafts });
   if (mutation) await post("/graphql?write", mutation);
@@ -178,16 +198,18 @@ export const READS = [
     },
   },
   {
+    name: "without `drafts`, a refresh that throws for a 4xx response is repeated",
+    frontEnd: throwingRefresh,
+    settings: { drafts: undefined },
+    async run({ app, tab }) {
+      const requests = app.count("/private");
+      app.change();
+      await tab.until(() => requests() > 2);
+    },
+  },
+  {
     name: "a refresh that throws for a 4xx response is not repeated",
-    frontEnd: pageWith(async ({ connectPage, url, drafts, readRecord, show }) => {
-      const loadPrivate = async () => {
-        if (!(await fetch("/private")).ok) throw new Error("Not allowed");
-      };
-      const loadTitle = async () => show("h1", (await readRecord()).title);
-      connectPage({ url, drafts, refresh: () => Promise.all([loadPrivate(), loadTitle()]) });
-      show("output", (await (await fetch("/count")).json()).count);
-      loadTitle();
-    }),
+    frontEnd: throwingRefresh,
     async run({ app, tab }) {
       const requests = app.count("/private");
       app.change();
@@ -225,6 +247,18 @@ export const READS = [
       await tab.keeps({ ...LIVE, ...NEW });
       app.change({ member: after });
       await tab.shows({ isReloaded: true });
+    },
+  })),
+  ...Object.entries(BESIDE_NAME).map(([name, [field, isOutdated]]) => ({
+    name: `a form with ${name} is ${isOutdated ? "outdated" : "current"} if only the page changes`,
+    frontEnd: withWidget,
+    settings: { widget: `<form><input value="Taxi">${field}</form>` },
+    async run({ app, tab }) {
+      const expense = { name: "Taxi", payer: "Ann", cents: 3000 };
+      app.change({ title: "First", expense });
+      await tab.keeps({ ...LIVE, heading: "First" });
+      app.change({ title: "New title", expense: { ...expense, cents: 4500 } });
+      await (isOutdated ? tab.shows({ isReloaded: true }) : tab.keeps({ ...LIVE, ...NEW }));
     },
   })),
   {
@@ -345,6 +379,28 @@ export const READS = [
       await tab.shows(NEW);
       await page.keyboard.type("b");
       await tab.shows({ notes: "abc" });
+    },
+  },
+  {
+    name: "a button that a refresh replaces keeps the focus, unless its row is gone",
+    frontEnd: pageWith(({ connectPage, url, drafts, readRecord }) => {
+      const refresh = async () => {
+        const { title, rows = ["Tea", "Jam"] } = await readRecord();
+        const items = rows.map((row) => `<li><button title="${row}">Delete</button>${row}</li>`);
+        document.body.innerHTML = `<h1>${title}</h1>${items.join("")}`;
+      };
+      connectPage({ url, refresh, drafts });
+      refresh();
+    }),
+    async run({ app, tab, page }) {
+      const focusedRow = () => page.evaluate(() => document.activeElement.title);
+      await page.getByTitle("Jam").focus();
+      app.change({ title: "Added", rows: ["Oil", "Tea", "Jam"] });
+      await tab.shows({ heading: "Added" });
+      assert.equal(await focusedRow(), "Jam");
+      app.change({ title: "Removed", rows: ["Oil", "Tea", "Rye"] });
+      await tab.shows({ heading: "Removed" });
+      assert.equal(await focusedRow(), "");
     },
   },
   {

@@ -461,10 +461,8 @@ scenario(
     await tab.press("Ask");
     release();
     await tab.keeps(STALE);
-    // An animation moves a dialog after it has opened.
-    await page.evaluate(() =>
-      document.querySelector("#question").style.setProperty("top", "200px"),
-    );
+    // The content of a dialog can move, as when the reader unfolds a part of it.
+    await page.getByRole("dialog").evaluate((dialog) => dialog.prepend(dialog.lastChild));
     await tab.press("No");
     await tab.shows({ ...LIVE, ...NEW });
   },

@@ -6,7 +6,7 @@
 
 import { isShown, isVisible, onEvents, selectAll, selectWithin, visibleText } from "../dom.js";
 import { onWrite } from "../write-guard.js";
-import { DIALOGS, isTextField, OFF, statesIn } from "./controls.js";
+import { DIALOGS, FORMS, isTextField, OFF, statesIn } from "./controls.js";
 import { isClosed } from "./draft.js";
 import { endActions, findDraft, inputListeners, lossListeners, watchInput } from "./input.js";
 
@@ -116,13 +116,21 @@ function noteOriginal(...measures: (() => number)[]): void {
 }
 
 /** A checksum of the visible text and the values of the visible controls. */
-export function measureText(): number {
-  const controls = [...statesIn(document.body)];
+export function measureText(root = document.body): number {
+  const controls = [...statesIn(root)];
   const shown = controls.filter(([control]) => isVisible(control) && !control.closest(OFF));
   // WebKit leaves options out of the text.
-  const lists = selectAll<HTMLSelectElement>(document.body, "select[multiple], select[size]");
+  const lists = selectAll<HTMLSelectElement>(root, "select[multiple], select[size]");
   const options = lists.map((list) => Array.from(list.options, (option) => option.value).join());
-  return checksum([...visibleText().split("\n"), ...shown.map(([, state]) => state), ...options]);
+  const lines = visibleText(root).split("\n");
+  return checksum([...lines, ...shown.map(([, state]) => state), ...options]);
+}
+
+/** The result of `measureText` for each form, and for the body if it has any. */
+export function measureForms(): Map<Element, number> {
+  const forms = selectAll<HTMLElement>(document, FORMS);
+  const roots = forms.length ? [document.body, ...forms] : [];
+  return new Map(roots.map((root) => [root, measureText(root)]));
 }
 
 /** A selected row often differs only in a class. */

@@ -4,10 +4,11 @@
  *
  *     {"title": "Taxi", "cents": 3000}    what it has copied
  *     {"title": "Bus", "cents": 3000}     a field still has "Taxi", which the record has lost
- *     {"title": "Taxi", "cents": 4500}    the record with "Taxi" has changed, but the page has not
+ *     {"title": "Taxi", "cents": 4500}    the record with "Taxi" has changed, but the form has not
  *
- * The last rule needs no knowledge of formats or widgets. It errs towards outdated, since the page
- * may not show that member at all.
+ * The last rule needs no knowledge of formats or widgets. It errs towards outdated, since the form
+ * may not show that member at all. For a form that seems to convert nothing, a change anywhere in the
+ * page is enough.
  *
  * The form of a closed dialog may not exist during the refresh. So each form that the reader opens
  * is compared with the earlier versions of the data, and is outdated if one of those fits it better.
@@ -24,6 +25,9 @@ import { hazard } from "./hazard.js";
 import { compareRecord, type FormValues, fitsEarlierVersion } from "./records.js";
 import { Reloader } from "./reloader.js";
 import { type Update, Versions } from "./versions.js";
+
+const WIDGETS = `[role=combobox], [aria-haspopup], [aria-checked], [aria-valuenow], [type=radio],
+  [type=range], [type=color], [type=checkbox]:not([name])`;
 
 interface Copy {
   /** Refreshes the data that it has copied. */
@@ -76,7 +80,7 @@ export async function checkCopies(
   isLoading?: () => boolean,
 ): Promise<void> {
   if (!reloader) return;
-  const { reason, checksumBefore } = refetcher;
+  const { reason, checksumsBefore } = refetcher;
   // A framework can render its responses together.
   await waitForQuiet(isLoading);
   reloader.noteRefetch(before === after ? "unsure" : reason);
@@ -89,7 +93,7 @@ export async function checkCopies(
   const fields = fieldsWithData();
   if (fields.length) {
     noteOldFields(fields, { refetcher, before, after });
-    noteOldForms(fields, { refetcher, before, after }, checksumBefore);
+    noteOldForms(fields, { refetcher, before, after }, checksumsBefore);
   }
   recheck();
 }
@@ -147,17 +151,26 @@ function hasValueOf(values: Set<string>, field: Element): boolean {
 function noteOldForms(
   fields: Element[],
   { refetcher, before, after }: Refresh,
-  checksumBefore: number | undefined,
+  checksumsBefore: Map<Element, number> | undefined,
 ): void {
   const oldRecords = recordsOf(before);
   const newRecords = recordsOf(after);
-  const isPageSame = checksumBefore === measureText();
+  const isSame = (root: Element) => checksumsBefore?.get(root) === measureText(root as HTMLElement);
+  const isPageSame = isSame(document.body);
   for (const [form, formFields] of groupByForm(fields)) {
     if (formFields.some((field) => copies.has(field))) continue;
     const outcome = compareRecord(valuesIn(formFields), oldRecords, newRecords);
-    if (outcome === "lost" || (outcome === "changed" && isPageSame))
-      noteOldForm(form, formFields, refetcher);
+    if (outcome === "same") continue;
+    const mayHideChange = isPageSame || (isSame(form) && convertsData(form, formFields, after));
+    if (outcome === "lost" || mayHideChange) noteOldForm(form, formFields, refetcher);
   }
+}
+
+/** True if the form has a widget, or a field whose value is not in the data as it is. */
+function convertsData(form: Element, fields: Element[], data: unknown): boolean {
+  const values = valuesOf(data);
+  const isConverted = (field: Element) => textsIn(field).length > 0 && !hasValueOf(values, field);
+  return selectAll(form, WIDGETS).some(isVisible) || fields.some(isConverted);
 }
 
 function noteOldForm(form: Element, fields: Element[], refetcher: Refetcher): void {

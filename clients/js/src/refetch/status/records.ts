@@ -34,6 +34,8 @@ export function compareRecord(
   const old = bestMatches(form, before);
   const current = bestMatches(form, after);
   if (current.count < old.count) return "lost";
+  // It has got the change from another response.
+  if (current.count > old.count) return "same";
   return [...old.records].every((record) => current.records.has(record)) ? "same" : "changed";
 }
 
