@@ -462,7 +462,7 @@ scenario(
     release();
     await tab.keeps(STALE);
     // The content of a dialog can move, as when the reader unfolds a part of it.
-    await page.getByRole("dialog").evaluate((dialog) => dialog.prepend(dialog.lastChild));
+    await page.getByRole("dialog").evaluate((dialog) => dialog.prepend(dialog.children[1]));
     await tab.press("No");
     await tab.shows({ ...LIVE, ...NEW });
   },
