@@ -1,5 +1,7 @@
 /** Subscriptions to recordings on a WebSocket that a document shares, and that reconnects. */
 
+import { setBackgroundTimeout } from "./timers.js";
+
 const SCOPE = "recording:";
 const RECONNECT_MIN_MS = 500;
 const RECONNECT_MAX_MS = 30_000;
@@ -203,7 +205,7 @@ class RecordingSocket {
 
   #reconnect(delayMs = this.#backOff(), code = 1000) {
     this.#disconnect(code);
-    this.#timer = setTimeout(() => this.#connect(), delayMs);
+    this.#timer = setBackgroundTimeout(() => this.#connect(), delayMs);
     this.#watcher?.(false);
   }
 
@@ -216,7 +218,7 @@ class RecordingSocket {
   #expectFrame() {
     clearTimeout(this.#timer);
     const timeoutMs = 2 * this.#heartbeatMs || HELLO_TIMEOUT_MS;
-    this.#timer = setTimeout(() => this.#reconnect(undefined, 4000), timeoutMs);
+    this.#timer = setBackgroundTimeout(() => this.#reconnect(undefined, 4000), timeoutMs);
   }
 
   /**

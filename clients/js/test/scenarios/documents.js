@@ -27,7 +27,7 @@ export function singlePage(main, { head = "", routes, reads } = {}) {
 }
 
 /** The route of a production bundle, with the client's sources. `entry` is relative to `test`. */
-export function bundled(entry) {
+export function bundled(entry, options) {
   let result;
   return async () => {
     result ??= build({
@@ -38,6 +38,7 @@ export function bundled(entry) {
       jsx: "automatic",
       bundle: true,
       write: false,
+      ...options,
     });
     return script((await result).outputFiles[0].text);
   };
