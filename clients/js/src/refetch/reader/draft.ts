@@ -11,7 +11,7 @@
 import { ancestorsOf, isElement, isShown, selectAll, textOf } from "../dom.js";
 import { withoutTags, wordsOf } from "../texts.js";
 import { codeEditorOf } from "./code-editors.js";
-import { DIALOGS, isTextField, stateOf, statesIn, textsIn } from "./controls.js";
+import { DIALOGS, FORMS, isTextField, stateOf, statesIn, textsIn } from "./controls.js";
 
 interface Edit {
   original: string;
@@ -36,6 +36,7 @@ export class Draft {
   /** Kept, because a dialog can lose its role when it closes. */
   readonly #dialog: Element | undefined;
   readonly #content: string;
+  readonly #wasMarked: boolean;
   readonly #path = location.pathname;
 
   /** Call before the reader's first action takes effect. `path` leads from its target outwards. */
@@ -43,12 +44,16 @@ export class Draft {
     this.form = form;
     this.#content = contentOf(form);
     this.#dialog = dialogAmong(path);
+    this.#wasMarked = form.hasAttribute("data-tidings-draft");
   }
 
   /** False once everything is undone or saved, or the form is removed. */
   get hasInput(): boolean {
     if (!this.form.isConnected) return false;
-    if (this.edits.size || this.widgets.size) return true;
+    if (this.edits.size) return true;
+    // React reuses the element of a closed editor for what takes its place.
+    if (this.#wasMarked && !this.form.matches(FORMS)) return false;
+    if (this.widgets.size) return true;
     return this.presses > 0 && contentOf(this.form) !== this.#content;
   }
 
