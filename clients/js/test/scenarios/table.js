@@ -442,6 +442,23 @@ scenario(
   },
 );
 
+const DETAILS = `<button onclick="details.show()">Details</button>
+  <dialog id="details" data-tidings-draft="input"><input aria-label="Remark"></dialog>`;
+
+scenario(
+  "a dialog that is marked `input` is live until it has some",
+  async ({ app, tab, page }) => {
+    await page.evaluate((markup) => document.body.insertAdjacentHTML("beforeend", markup), DETAILS);
+    await tab.press("Details");
+    app.change();
+    await tab.keeps({ ...LIVE, ...NEW });
+    await tab.type("Remark", DRAFT);
+    app.change({ title: "Third title" });
+    await tab.keeps({ ...STALE, ...NEW });
+  },
+  { appliesTo: ({ morphs, onlyReloads }) => !morphs && !onlyReloads },
+);
+
 const QUESTION = `<li style="position: fixed; inset: 0">
   <button onclick="question.showModal()">Ask</button></li>
   <dialog id="question"><button>Yes</button><button onclick="question.close()">No</button>`;

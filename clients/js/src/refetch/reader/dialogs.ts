@@ -4,12 +4,14 @@
  * remove that one.
  */
 
-import { ancestorsOf, isElement, isShown, selectAll } from "../dom.js";
+import { ancestorsOf, isElement, isShown, selectAll, selectWithin } from "../dom.js";
 import { CONTROLS, DIALOGS, formOf, OFF } from "./controls.js";
 import { isClosed } from "./draft.js";
 
 /** The button of a row's open menu. The menu itself can be anywhere. */
 const ROW_MENU = ":is(td, [role$=cell]) [aria-haspopup][aria-expanded=true]";
+/** The author's word that a dialog stays with its record, so that only its input matters. */
+const INPUT_ONLY = "[data-tidings-draft=input i]";
 
 /** Those that the page had opened by itself, such as a cookie banner. Unset before any action. */
 let unprompted: Element[] | undefined;
@@ -22,7 +24,7 @@ export function noteOpenDialogs(): void {
 export function findOpenedDialog(): Element | undefined {
   if (!unprompted) return undefined;
   return selectAll(document, DIALOGS).find(
-    (dialog) => !unprompted?.includes(dialog) && canAct(dialog) && !isClosed(dialog),
+    (dialog) => !unprompted?.includes(dialog) && canActOnOtherRecord(dialog) && !isClosed(dialog),
   );
 }
 
@@ -39,7 +41,9 @@ export function formWithOpenList(): Element | undefined {
 }
 
 /** A single button only closes it. */
-function canAct(dialog: Element): boolean {
+function canActOnOtherRecord(dialog: Element): boolean {
+  const marked = selectWithin(dialog, INPUT_ONLY);
+  if (marked.some((element) => element.closest(DIALOGS) === dialog)) return false;
   const count = (selector: string) =>
     selectAll(dialog, selector).filter((control) => !control.closest(OFF)).length;
   return count(`form, ${CONTROLS}`) > 0 || count("button, [role=button]") > 1;
