@@ -190,6 +190,21 @@ def test_a_session_signals_when_it_ends(app):
     assert page.last_reason() == "changed"
 
 
+def test_a_session_of_sequelize_signals_only_when_it_changes_or_ends(app):
+    schema = """
+    create table "Sessions" (sid text primary key, expires timestamptz, data text,
+        "updatedAt" timestamptz);
+    insert into "Sessions" values ('k', '2100-01-01 00:00:00.000 +00:00', '{}', null)"""
+    site = Site(app, schema=schema)
+    statement = site.statement('select * from "Sessions" where sid = ?', "k")
+    update = 'update "Sessions" set'
+    changes = ["data = '[]'", "expires = '2020-01-01 00:00:00.000 +00:00'"]
+    for year, change in enumerate(changes, 2101):
+        time = f"'{year}-01-01 00:00:00.000 +00:00'"
+        renewal = f'{update} expires = {time}, "updatedAt" = {time}'
+        site.check(statement, quiet=[renewal], loud=f"{update} {change}")
+
+
 def test_a_renamed_column_ends_a_page_that_selects_all(site):
     page = site.open(site.statement("select * from users where id = ?", 1))
     site.app.sql("alter table users rename column name to nickname")

@@ -35,7 +35,7 @@ struct SessionTable {
     sign_out: &'static [(&'static str, SessionColumn)],
 }
 
-const SESSION_TABLES: [SessionTable; 6] = [
+const SESSION_TABLES: [SessionTable; 7] = [
     SessionTable {
         names: &["djangosession"],
         columns: ["sessionkey", "sessiondata"],
@@ -82,6 +82,14 @@ const SESSION_TABLES: [SessionTable; 6] = [
         expiry: "expire",
         ignored: Some(&[]),
         sign_out: &[("expire", Expiry)],
+    },
+    // express-session with Sequelize
+    SessionTable {
+        names: &["session", "sessions"],
+        columns: ["sid", "data"],
+        expiry: "expires",
+        ignored: Some(&["updatedat"]),
+        sign_out: &[("expires", Expiry)],
     },
 ];
 
