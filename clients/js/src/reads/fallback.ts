@@ -142,15 +142,19 @@ export class Fallback {
   #findOutdated(): Read | undefined {
     const { reads } = this.#connection;
     const hasRendered = this.#connection.isSettled && !this.#timer && !isReaderWriting();
+    const wasOutdated = ({ target }: Read) => target === this.#outdated?.target;
     const mayBeOutdated = (read: Read) =>
-      read.isOutdated || (read.body !== read.shownBody && (hasRendered || read === this.#outdated));
+      read.isOutdated || (read.body !== read.shownBody && (hasRendered || wasOutdated(read)));
     if (![...reads].some(mayBeOutdated)) return undefined;
     const text = shownText();
     const shown = this.shown(text);
     const current = shown.flatMap((read) => allOf(textsOf(read.body)));
     for (const read of shown.filter(mayBeOutdated)) {
       if (read.isOutdated) return read;
-      if (showsOlder(text, textsOf(read.shownBody), textsOf(read.body), current)) return read;
+      const before = textsOf(read.shownBody);
+      if (showsOlder(text, before, textsOf(read.body), current)) return read;
+      // The page can show a later change, and still have the text that it has missed.
+      if (wasOutdated(read) && showsOlder(text, before, new Map(), current)) return read;
       read.shownBody = read.body;
     }
     return undefined;

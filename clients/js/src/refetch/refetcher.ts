@@ -16,13 +16,14 @@ import { UNAVAILABLE } from "./headers.js";
 import { msSinceOwnWrite, watchOwnWrites } from "./own-writes.js";
 import { guardRefresh, isAiming, suspendRefreshGuards, watchPointer } from "./pointer/guard.js";
 import { FOLLOW_UP_MS, QUIET_MAX_MS, RENDER_MS, sleep, TICK_MS } from "./quiet.js";
+import { DIALOGS } from "./reader/controls.js";
 import type { Draft } from "./reader/draft.js";
 import { keepFocus } from "./reader/focus.js";
 import { findDraft, findDraftOrDialog, isActing, watchForLoss } from "./reader/input.js";
-import { currentRoute, forgetIdleActions, measureForms } from "./reader/use.js";
+import { currentRoute, forgetIdleActions, type Snapshot, takeSnapshot } from "./reader/use.js";
 import { type Outcome, type Reason, Scheduler } from "./scheduler.js";
 import { type Mode, sharedSocket } from "./socket.js";
-import { type Cause, type Hazard, hazard } from "./status/hazard.js";
+import { type Cause, DIALOG_RECIPE, type Hazard, hazard } from "./status/hazard.js";
 import { showIgnored } from "./status/notice.js";
 import { offerTexts, report, watchConnection } from "./status/status.js";
 import { commonMode, type Report, type Subscription } from "./subscription.js";
@@ -59,8 +60,8 @@ export interface FrontEnd {
 export class Refetcher {
   /** The reason for the last refetch. */
   reason: Reason = "unsure";
-  /** Those of the page and its forms before the running refresh, if another user caused that. */
-  checksumsBefore: Map<Element, number> | undefined;
+  /** The page before the running refresh, if another user has caused that. */
+  pageBefore: Snapshot | undefined;
   readonly #url: string;
   readonly #frontEnd: FrontEnd;
   readonly #scheduler = new Scheduler(Math.random);
@@ -272,7 +273,8 @@ export class Refetcher {
     if (isSending || msSinceOwnWrite() < CLOSING_MS) return this.#hazard;
     const notice = this.#scheduler.reason === "changed" ? "changed" : "unsure";
     const finding = `${hasInput ? "has unsaved input" : "is in use"}, so the refresh waits`;
-    this.#hazard = { ...hazard("draft", form, finding), notice };
+    const recipe = !hasInput && form.matches(DIALOGS) ? DIALOG_RECIPE : undefined;
+    this.#hazard = { ...hazard("draft", form, finding), notice, recipe };
     return this.#hazard;
   }
 
@@ -373,13 +375,13 @@ export class Refetcher {
     this.#timer = setTimeout(() => this.fail(), REFETCH_TIMEOUT_MS);
     this.#end = () => {
       endTurn?.();
-      this.checksumsBefore = undefined;
+      this.pageBefore = undefined;
       if (endGuard) setTimeout(endGuard, FOLLOW_UP_MS);
       if (releaseFocus) setTimeout(releaseFocus, RENDER_MS);
       if (takeLostTexts) setTimeout(() => offerTexts(takeLostTexts()), RENDER_MS);
     };
     const isOthersChange = msSinceOwnWrite(this.#signalledAt) > WRITE_WAIT_MS;
-    this.checksumsBefore = protectsForms && isOthersChange ? measureForms() : undefined;
+    this.pageBefore = protectsForms && isOthersChange ? takeSnapshot() : undefined;
     this.#isForced = false;
     this.reason = this.#scheduler.start();
     return this.reason;

@@ -73,6 +73,19 @@ export function recordsOf(data: unknown): object[] {
   return partsOf(data).filter(isObject);
 }
 
+/** The objects with an `id`. Their key also has their members' names, since types share IDs. */
+export function recordsById(data: unknown): Map<string, object> {
+  const records = new Map<string, object>();
+  const objects = new Set([Object(typeof data === "string" ? decode(data) : data)]);
+  for (const object of objects) {
+    if (ArrayBuffer.isView(object)) continue;
+    for (const member of Object.values(object)) if (isObject(member)) objects.add(member);
+    const hasId = typeof object.id === "string" || typeof object.id === "number";
+    if (hasId) records.set(`${object.id} ${Object.keys(object)}`, object);
+  }
+  return records;
+}
+
 /** True if a response has an `error` or `errors` that is not empty, or a failure as its `status`. */
 export function reportsErrors(body: string): boolean {
   const hasErrors = ({ error, errors }: Record<string, unknown>) =>

@@ -79,6 +79,14 @@ const BESIDE_NAME = {
   "plain fields": ['<input value="Ann">', false],
 };
 
+/** By name: markup that never changes, other records, and whether that markup is a copy. */
+const BESIDE_HEADING = {
+  "a panel with the old name": ["<aside>Open</aside>", [{ name: "Open air" }], true],
+  "another record of that name": ["<aside>Open</aside>", [{ name: "Open" }], false],
+  "a pair of tabs": ["<a>Open</a> <a>Done</a>", [], false],
+  "a longer label": ["<a>Open in maps</a>", [], false],
+};
+
 /** Its refresh also requests something that the reader may not see. */
 const throwingRefresh = pageWith(async (tools) => {
   const { connectPage, withFallback, url, drafts, readRecord, show } = tools;
@@ -261,6 +269,59 @@ export const READS = [
       await (isOutdated ? tab.shows({ isReloaded: true }) : tab.keeps({ ...LIVE, ...NEW }));
     },
   })),
+  ...Object.entries(BESIDE_HEADING).map(([name, [widget, rows, isOutdated]]) => ({
+    name: `${name} is ${isOutdated ? "outdated" : "current"} after a record is renamed`,
+    frontEnd: withWidget,
+    settings: { widget },
+    async run({ app, tab }) {
+      app.change({ id: 1, title: "Open", rows });
+      await tab.keeps({ ...LIVE, heading: "Open" });
+      app.change({ title: "Done" });
+      if (isOutdated) await tab.shows({ isReloaded: true });
+      else await tab.keeps({ ...LIVE, heading: "Done" });
+    },
+  })),
+  {
+    name: "the application's zone has no timer after a refresh",
+    // Like Angular, it compiles `await` away, which would leave the zone.
+    frontEnd: singlePage(bundled("scenarios/pages/zone.js", { target: "es2016" })),
+    async run({ app, tab, page }) {
+      app.change();
+      await tab.shows({ ...LIVE, ...NEW });
+      await tab.until(() => page.evaluate(() => globalThis.isStable));
+    },
+  },
+  {
+    name: "a deleted record that is still shown keeps the notice after a later change",
+    frontEnd: withWidget,
+    settings: { widget: "<details><summary>More</summary>Tea</details>" },
+    async run({ app, tab, page }) {
+      await page.click("summary");
+      app.change({ title: "First", rows: ["Tea"] });
+      await tab.keeps({ ...LIVE, heading: "First" });
+      app.change({ rows: [] });
+      await tab.keeps(STALE);
+      app.change({ title: "Jam", rows: ["Jam"] });
+      await tab.keeps({ ...STALE, heading: "Jam" });
+      await page.click("summary");
+      await tab.shows(LIVE);
+    },
+  },
+  {
+    name: "a draft ends if its element is reused for something else",
+    frontEnd: withWidget,
+    settings: { widget: '<aside data-tidings-draft><input aria-label="Tag"></aside>' },
+    async run({ app, tab, page }) {
+      await tab.type("Tag", "Red");
+      app.change();
+      await tab.keeps(STALE);
+      await page.locator("aside").evaluate((editor) => {
+        editor.removeAttribute("data-tidings-draft");
+        editor.replaceChildren("No tags");
+      });
+      await tab.shows({ ...LIVE, ...NEW });
+    },
+  },
   {
     name: "a form is outdated if only another row still has its value",
     frontEnd: withWidget,

@@ -4,7 +4,15 @@
  * how it was before their first action. A clock that ticks after that counts too.
  */
 
-import { isShown, isVisible, onEvents, selectAll, selectWithin, visibleText } from "../dom.js";
+import {
+  isShown,
+  isVisible,
+  onEvents,
+  selectAll,
+  selectWithin,
+  textOf,
+  visibleText,
+} from "../dom.js";
 import { onWrite } from "../write-guard.js";
 import { DIALOGS, FORMS, isTextField, OFF, statesIn } from "./controls.js";
 import { isClosed } from "./draft.js";
@@ -126,11 +134,17 @@ export function measureText(root = document.body): number {
   return checksum([...lines, ...shown.map(([, state]) => state), ...options]);
 }
 
-/** The result of `measureText` for each form, and for the body if it has any. */
-export function measureForms(): Map<Element, number> {
+export interface Snapshot {
+  text: string;
+  /** The result of `measureText` for each form, and for the body if it has any. */
+  checksums: Map<Element, number>;
+}
+
+export function takeSnapshot(): Snapshot {
   const forms = selectAll<HTMLElement>(document, FORMS);
   const roots = forms.length ? [document.body, ...forms] : [];
-  return new Map(roots.map((root) => [root, measureText(root)]));
+  const checksums = new Map(roots.map((root) => [root, measureText(root)]));
+  return { text: textOf(document.body), checksums };
 }
 
 /** A selected row often differs only in a class. */

@@ -20,9 +20,15 @@ import { CONTROLS, FORMS, isTextField, OFF, SEARCH, stateOf, textsIn } from "../
 import { inputListeners, isEntered, wasSavedByWrite } from "../reader/input.js";
 import { currentRoute, measureText } from "../reader/use.js";
 import type { Refetcher } from "../refetcher.js";
-import { flagsOf, recordsOf, valuesOf, withoutTags, wordsOf } from "../texts.js";
+import { flagsOf, recordsById, recordsOf, valuesOf, withoutTags, wordsOf } from "../texts.js";
 import { hazard } from "./hazard.js";
-import { compareRecord, type FormValues, fitsEarlierVersion } from "./records.js";
+import {
+  type ChangedText,
+  changedTexts,
+  compareRecord,
+  type FormValues,
+  fitsEarlierVersion,
+} from "./records.js";
 import { Reloader } from "./reloader.js";
 import { type Update, Versions } from "./versions.js";
 
@@ -42,7 +48,7 @@ interface Refresh {
   after: unknown;
 }
 
-/** The outdated fields and forms. */
+/** The outdated fields, forms and texts. */
 const copies = new Map<Element, Copy>();
 const versions = new Versions();
 /** The last refresh, whose route is that of all replaced `versions`. */
@@ -80,7 +86,7 @@ export async function checkCopies(
   isLoading?: () => boolean,
 ): Promise<void> {
   if (!reloader) return;
-  const { reason, checksumsBefore } = refetcher;
+  const { reason, pageBefore } = refetcher;
   // A framework can render its responses together.
   await waitForQuiet(isLoading);
   reloader.noteRefetch(before === after ? "unsure" : reason);
@@ -93,8 +99,9 @@ export async function checkCopies(
   const fields = fieldsWithData();
   if (fields.length) {
     noteOldFields(fields, { refetcher, before, after });
-    noteOldForms(fields, { refetcher, before, after }, checksumsBefore);
+    noteOldForms(fields, { refetcher, before, after }, pageBefore?.checksums);
   }
+  if (pageBefore && before !== after) noteOldTexts({ refetcher, before, after }, pageBefore.text);
   recheck();
 }
 
@@ -138,6 +145,27 @@ function noteOldFields(fields: Element[], { refetcher, before, after }: Refresh)
     const isCurrent = hasValueOf(current, field);
     if (isOld && !isCurrent) copies.set(field, { refetcher, isOutdated });
     if (isCurrent && !isOld) copies.delete(field);
+  }
+}
+
+/** Finds a copy without fields, such as a panel that has kept the selected record. */
+function noteOldTexts({ refetcher, before, after }: Refresh, textBefore: string): void {
+  // If the page had both texts, they can be fixed labels, such as the tabs Open and Done.
+  const wasShownAlone = ({ old, now }: ChangedText) =>
+    textBefore.includes(old) && !(now && textBefore.replaceAll(old, "").includes(now));
+  const changes = changedTexts(recordsById(before), recordsById(after)).filter(wasShownAlone);
+  if (!changes.length) return;
+  const oldTexts = new Set(changes.map(({ old }) => old));
+  const isOld = (node: Node) => node instanceof Text && oldTexts.has(node.data.trim());
+  const hasOldText = (element: Element) => childrenOf(element).some(isOld);
+  const elements = selectAll(document.body, ":not(textarea, [contenteditable] *)").filter(
+    hasOldText,
+  );
+  if (!elements.length) return;
+  // Another record can have the same text.
+  for (const value of valuesOf([after, ...versions.followed()])) oldTexts.delete(value);
+  for (const element of elements.filter(hasOldText)) {
+    copies.set(element, { refetcher, isOutdated: () => hasOldText(element) });
   }
 }
 

@@ -13,6 +13,9 @@ const ADVICE = {
   unrecorded: "",
 };
 
+export const DIALOG_RECIPE =
+  'If it looks its record up by ID, data-tidings-draft="input" keeps it live until it has input.';
+
 export type Cause = keyof typeof ADVICE;
 
 /** The page's script has causes of its own. */

@@ -16,6 +16,11 @@ export interface History {
   isFollowed: boolean;
 }
 
+export interface ChangedText {
+  old: string;
+  now: string;
+}
+
 /** The distinct records that have the most of a form's values, and the `count` of those values. */
 interface Matches {
   count: number;
@@ -54,6 +59,23 @@ export function fitsEarlierVersion(form: FormValues, histories: History[]): bool
   return responses.some(({ earlier, latest }) =>
     earlier.some((old) => [latest, ...followed].every((current) => isBetter(old, current))),
   );
+}
+
+/** The texts that have changed, in records with the same key. */
+export function changedTexts(
+  before: Map<string, object>,
+  after: Map<string, object>,
+): ChangedText[] {
+  const changes: ChangedText[] = [];
+  for (const [key, record] of before) {
+    const current = Object(after.get(key));
+    for (const [name, old] of Object.entries(record)) {
+      const now = current[name] === null ? "" : current[name];
+      if (old === now || typeof old !== "string" || typeof now !== "string") continue;
+      if (/\p{L}/u.test(old)) changes.push({ old: old.trim(), now: now.trim() });
+    }
+  }
+  return changes;
 }
 
 function isBetter(first: Matches, second: Matches): boolean {

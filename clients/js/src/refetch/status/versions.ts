@@ -30,6 +30,11 @@ export class Versions {
       }));
   }
 
+  /** The latest versions of the responses that changes reach. */
+  followed(): unknown[] {
+    return [...this.#responses].filter(([, { isFollowed }]) => isFollowed()).map(([data]) => data);
+  }
+
   /** `before` is kept only after a refresh, since the application expects its own reads. */
   replace({ before, after, isFollowed }: Update, isRefresh: boolean): void {
     const responses = this.#responses;
