@@ -124,3 +124,12 @@ test("Kysely records through a dialect over the database", async () => {
     db.selectFrom("notes").select("title").where("id", "=", id).execute(),
   );
 });
+
+test("a connection without a busy timeout is reported", async (context) => {
+  const warnings = captureWarnings(context);
+  const read = (db) => recorded(() => instrument(db).prepare("select 1").get());
+  await read(new DatabaseSync(path, { timeout: 5000 }));
+  assert.deepEqual(warnings(), []);
+  await read(new DatabaseSync(path));
+  assert.match(warnings().join(), /no busy timeout/);
+});

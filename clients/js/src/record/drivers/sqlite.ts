@@ -5,6 +5,7 @@ import type { Scope } from "../context.js";
 import { type DescriptionCache, effectOf } from "../sessions.js";
 import { codePattern, split } from "../sql-text.js";
 import type { Description } from "../statements.js";
+import { warnOnce } from "../warnings.js";
 import { type EndWrite, encodeValue, record, UncertainValue } from "./hooks.js";
 
 export type Rows = Record<string, unknown>[];
@@ -38,7 +39,12 @@ const INSPECTION = [
   `select datetime('2026-01-01', 'localtime') || ' ' || datetime('2026-07-01', 'localtime') as time,
      iif('a' like 'A' and not '\u00e4' like '\u00c4', 'default', 'changed') as matching`,
   "pragma reverse_unordered_selects",
+  "pragma busy_timeout",
 ];
+
+const NO_BUSY_TIMEOUT =
+  "this SQLite connection has no busy timeout, so a write fails while Tidings or another process " +
+  "holds the lock. Give the driver the option `timeout: 5000`, and upgrade it if it ignores that.";
 
 export function recordSqlite(
   scope: Scope,
@@ -76,15 +82,15 @@ export function recordSqlite(
 export async function inspectSqlite(
   run: (sql: string) => Rows | Promise<Rows>,
 ): Promise<Description> {
-  const [databases = [], functions = [], [state] = [], [order] = []] = await Promise.all(
-    INSPECTION.map(run),
-  );
+  const [databases = [], functions = [], [state] = [], [order] = [], [busy] = []] =
+    await Promise.all(INSPECTION.map(run));
   const registered = functions.filter((row) => Number(row.builtin) === 0);
   const names = new Set(registered.map((row) => String(row.name)));
   // `pragma case_sensitive_like` registers `like` again, also when it restores the default.
   if (state?.matching === "changed") names.add("like");
   else names.delete("like");
   const path = String(databases[0]?.file ?? "");
+  if (path && Number(busy?.timeout) === 0) warnOnce(NO_BUSY_TIMEOUT);
   const hasAttached = databases.some((row) => row.name !== "main" && row.name !== "temp");
   const isReversed = Number(order?.reverse_unordered_selects) === 1;
   return {
