@@ -16,52 +16,25 @@ import {
   UNPOLY_HEAD,
   vuetify,
 } from "./front-ends/drafts/pages.js";
+import {
+  chooseFile,
+  click,
+  DRAFT,
+  draw,
+  enter,
+  key,
+  openFileChooser,
+  pickBob,
+  press,
+  send,
+  type,
+  typeInFrame,
+} from "./front-ends/drafts/steps.js";
 import { LIVE, NEW, OLD, openTab, STALE } from "./scenarios/tab.js";
 import { BROWSER, launch, skip } from "./support/browser.js";
 
-const DRAFT = "My draft";
 /** Firefox sends focus events to only one window, and a menu closes when another one opens. */
 const FOCUSED_TABS = BROWSER === "firefox" ? 1 : 3;
-
-// The reader's steps
-const type =
-  (label, text = DRAFT) =>
-  ({ tab }) =>
-    tab.type(label, text);
-const press =
-  (name, role) =>
-  ({ tab }) =>
-    tab.press(name, role);
-const send =
-  (name) =>
-  ({ tab }) =>
-    tab.send(name);
-const click =
-  (selector) =>
-  ({ page }) =>
-    page.locator(selector).first().click();
-const key =
-  (name) =>
-  ({ page }) =>
-    page.keyboard.press(name);
-const enter = key("Enter");
-const pickBob = (opener) => [click(opener), press("Bob", "option")];
-
-async function typeInFrame({ page }) {
-  await page.waitForFunction(() => globalThis.tinymce.activeEditor?.initialized);
-  await page.locator("iframe").click();
-  await page.evaluate(() =>
-    globalThis.tinymce.activeEditor.getDoc().execCommand("insertText", false, "Hi"),
-  );
-}
-
-async function draw({ page }) {
-  const { x, y } = await page.locator("canvas").boundingBox();
-  await page.mouse.move(x + 10, y + 10);
-  await page.mouse.down();
-  await page.mouse.move(x + 60, y + 40);
-  await page.mouse.up();
-}
 
 // Markup
 const NOTES = '<textarea id="notes" name="notes" aria-label="Notes"></textarea>';
@@ -166,6 +139,23 @@ const DRAFTS = {
       <input value="Euro"><input type="checkbox" name="unrelated"><button>Save</button></form>`),
     begin: [click("[type=checkbox]")],
     end: [send("Save")],
+  },
+  "a choice without a name, which is saved alone": {
+    page: markup(`<form onsubmit="api.post('/unrelated', true); return false">
+      <input value="Euro"><input type="checkbox"><button>Save</button></form>`),
+    begin: [click("[type=checkbox]")],
+    end: [send("Save")],
+  },
+  "a row that a submit button has added": {
+    page: markup(`<form onsubmit="this.append('Row'); return false">
+      <button formnovalidate>Add</button><button type="reset">Cancel</button></form>`),
+    begin: [press("Add")],
+    end: [press("Cancel")],
+  },
+  "an open file chooser": {
+    page: markup('<label>Photo<input type="file" hidden></label>'),
+    begin: [openFileChooser],
+    end: [chooseFile],
   },
   "a Radix checkbox": {
     page: react("checkbox"),
@@ -302,6 +292,14 @@ const DRAFTS = {
 /** A page, and steps after which a refresh must not wait. */
 const NOT_DRAFTS = {
   "a click into a field": [markup(form(NOTES)), click("textarea")],
+  "a script's event in a blank field": [
+    markup(form(NOTES)),
+    ({ page }) => page.focus("textarea").then(() => page.dispatchEvent("textarea", "input")),
+  ],
+  "a link whose page has the list in another order": [
+    markup(`<ul><li onclick="history.pushState(0, '', '?a'); parentNode.append(this)">A<li>B</ul>`),
+    click("li:text-is('A')"),
+  ],
   "a selection in CodeMirror": [CODE, ...editingCode(key("Shift+Home")).begin],
   "a field of the type search": [markup(form(search("type=search"))), type("Search")],
   "a field with the role searchbox": [markup(search("role=searchbox")), type("Search")],

@@ -4,7 +4,7 @@
  * remove that one.
  */
 
-import { ancestorsOf, isElement, isShown, selectAll, selectWithin } from "../dom.js";
+import { ancestorsOf, isElement, isShown, onEvents, selectAll, selectWithin } from "../dom.js";
 import { CONTROLS, DIALOGS, formOf, OFF } from "./controls.js";
 import { isClosed } from "./draft.js";
 
@@ -15,6 +15,22 @@ const INPUT_ONLY = "[data-tidings-draft=input i]";
 
 /** Those that the page had opened by itself, such as a cookie banner. Unset before any action. */
 let unprompted: Element[] | undefined;
+/** The field whose file chooser is open. If a refresh replaced it, the choice would be lost. */
+let fileField: Element | undefined;
+
+export function watchFileChoosers(): void {
+  // Older browsers have no `cancel`, so any input in the page ends it too.
+  onEvents(["click", "change", "cancel", "pointerdown", "keydown"], (event) => {
+    const [target] = event.composedPath().filter(isElement);
+    const isFileField = target?.matches("[type=file]") && !target.closest(OFF);
+    if (event.type !== "click") fileField = undefined;
+    else if (isFileField) fileField = target;
+  });
+}
+
+export function findOpenFileChooser(): Element | undefined {
+  return fileField?.isConnected ? fileField : undefined;
+}
 
 /** Call before each action takes effect. */
 export function noteOpenDialogs(): void {

@@ -13,6 +13,9 @@ import { withoutTags, wordsOf } from "../texts.js";
 import { codeEditorOf } from "./code-editors.js";
 import { DIALOGS, FORMS, isTextField, stateOf, statesIn, textsIn } from "./controls.js";
 
+/** A form sends its request within this time after it is submitted. */
+const SUBMISSION_MS = 1000;
+
 interface Edit {
   original: string;
   /** The state in which the reader has left the control, and its texts at that time. */
@@ -33,6 +36,7 @@ export class Draft {
   /** Counts the actions that may have changed more than the values of controls. */
   presses = 0;
   #requests = 0;
+  #submittedAt = -Infinity;
   /** Kept, because a dialog can lose its role when it closes. */
   readonly #dialog: Element | undefined;
   readonly #content: string;
@@ -64,6 +68,11 @@ export class Draft {
 
   get isSending(): boolean {
     return this.#requests > 0;
+  }
+
+  noteSubmission(): void {
+    this.isSubmitted = true;
+    this.#submittedAt = performance.now();
   }
 
   noteEdit(control: Element, before: string): void {
@@ -116,7 +125,8 @@ export class Draft {
         ? carried.length === typed.length && kind === "write"
         : carried.length > 0 ||
           this.#isSentBy(url, values) ||
-          (kind === "write" && this.#isEmptiedBy(values));
+          (kind === "write" && this.#isEmptiedBy(values)) ||
+          (kind === "write" && !typed.length && this.#isSubmission(url));
     this.isSent ||= carried.length > 0;
     if (kind === "lookup" || (!isWhole && !carried.length)) return undefined;
     const sent = isWhole ? [...this.edits] : carried;
@@ -134,6 +144,12 @@ export class Draft {
       }
       if (isWhole && !this.edits.size && presses === this.presses) this.clear();
     };
+  }
+
+  /** A request with only the changed choices can have nothing by which to recognise it. */
+  #isSubmission(url: string): boolean {
+    const isRecent = performance.now() - this.#submittedAt < SUBMISSION_MS;
+    return this.isSubmitted && isRecent && new URL(url).origin === location.origin;
   }
 
   /** A field without a form has no other text by which its request could be recognised. */

@@ -12,6 +12,7 @@ import {
   defaultOf,
   formOf,
   isDirty,
+  isTextField,
   OFF,
   SEARCH,
   SUBMIT,
@@ -20,7 +21,14 @@ import {
   TICKS,
   textsIn,
 } from "./controls.js";
-import { findOpenedDialog, findOpenRowMenu, formWithOpenList, noteOpenDialogs } from "./dialogs.js";
+import {
+  findOpenedDialog,
+  findOpenFileChooser,
+  findOpenRowMenu,
+  formWithOpenList,
+  noteOpenDialogs,
+  watchFileChoosers,
+} from "./dialogs.js";
 import { contentOf, Draft } from "./draft.js";
 import { findReordered, forgetOrder, forgetPress, watchReordering } from "./reordering.js";
 import { isRead, observeSave } from "./saves.js";
@@ -34,9 +42,12 @@ const HOLD_MAX_MS = 2000;
 const ACTIONS = ["pointerdown", "click", "keydown", "beforeinput", "cut", "paste", "drop"];
 /** Unfolds a section, as `<summary>` does. */
 const DISCLOSURE = "button[aria-expanded][aria-controls]:not([aria-haspopup], [role])";
-/** A press on these counts only if it changes the value of a control. */
+/**
+ * A press on these counts only if it changes the value of a control. A submit button that skips
+ * validation can edit its form, as by adding a row.
+ */
 const PASSIVE = `:is(${CONTROLS}):not([readonly], [type=button]), label, a[href], summary,
-  ${DISCLOSURE}, [role=tab], [type=reset], ${SUBMIT}`;
+  ${DISCLOSURE}, [role=tab], [type=reset], :is(${SUBMIT}):not([formnovalidate])`;
 const PRESSABLE = "button, canvas, input, iframe, [role=button], [role=option], [role=slider]";
 /** Differs from the state of any control. */
 const UNKNOWN = "\0";
@@ -79,14 +90,15 @@ export function watchInput(): void {
   onEvents([...ACTIONS, "input"], (event) => noteEvent(event, event.composedPath()));
   onEvents(["pointerup", "pointercancel"], () => actions.length && endActionsAfter(PRESS_MS));
   onEvents(["submit"], ({ target }) => {
-    const draft = allDrafts().find(({ form }) => form.contains(target as Node));
     endActions();
-    if (draft) draft.isSubmitted = true;
+    const draft = allDrafts().find(({ form }) => form.contains(target as Node));
+    draft?.noteSubmission();
   });
   onEvents(["reset"], ({ target }) => endDraft(target as Element));
   addEventListener("blur", () => setTimeout(noteFocusedFrame));
   noteFocusedFrame();
   watchReordering();
+  watchFileChoosers();
   observeRequests({ stage: "listeners", observe });
   // The reader can type into the server's HTML before any script has loaded.
   const used = globalThis.CSS?.supports?.("selector(:user-valid)")
@@ -127,7 +139,8 @@ export function findDraft(): Draft | undefined {
 
 /** A refresh also waits for a dialog, a list of options or a row's menu that has no input yet. */
 export function findDraftOrDialog(): Draft | undefined {
-  const dialog = findOpenedDialog() ?? formWithOpenList() ?? findOpenRowMenu();
+  const dialog =
+    findOpenedDialog() ?? formWithOpenList() ?? findOpenRowMenu() ?? findOpenFileChooser();
   return findDraft() ?? (dialog && new Draft(dialog));
 }
 
@@ -186,7 +199,8 @@ function noteEvent(event: Event & { key?: string }, targets: EventTarget[]): voi
   const { type, key, isTrusted } = event;
   if (!target || path.some((element) => element.matches("[data-tidings-notice]"))) return;
   // Scripts dispatch `input` when they fill a form, but so do password managers.
-  const mayBeReaders = type === "input" && target.matches(":focus, select, [type=file]");
+  const mayBeReaders =
+    type === "input" && target.matches(":focus, select, [type=file]") && !isBlank(target);
   if (!isTrusted && !mayBeReaders && type !== "blur") return;
   detectCodeEditor(target);
   for (const listener of inputListeners) listener(path, event);
@@ -229,6 +243,10 @@ function noteEvent(event: Event & { key?: string }, targets: EventTarget[]): voi
   } else {
     endActionsAfter(isPress ? PRESS_MS : KEY_MS);
   }
+}
+
+function isBlank(field: Element): boolean {
+  return isTextField(field) && !isEntered(field) && !stateOf(field) && !isDirty(field);
 }
 
 /** The text in a frame of another origin is unknown, so its focus counts as a press. */

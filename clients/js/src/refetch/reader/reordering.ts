@@ -20,6 +20,8 @@ interface Order {
   rows: string[];
   /** The index of the row that the reader has pressed. */
   index: number;
+  /** A link in the row can load newer data, which has another order. */
+  address: string;
 }
 
 /** The lists around the reader's latest press, until it has settled. */
@@ -69,14 +71,19 @@ export function watchReordering(): void {
 function orderAround(row: EventTarget): Order[] {
   const list = row instanceof Element && row.parentElement;
   if (!list || list.childElementCount < 2 || list.contains(document.body)) return [];
-  return [{ list, rows: rowsOf(list), index: [...list.children].indexOf(row) }];
+  return [{ list, rows: rowsOf(list), index: [...list.children].indexOf(row), address: address() }];
 }
 
 function rowsOf(list: Element): string[] {
   return [...list.children].map(textOf);
 }
 
+function address(): string {
+  return location.pathname + location.search;
+}
+
 function hasMoved(order: Order): boolean {
+  if (order.address !== address()) return false;
   return isPermuted(order) && rowsOf(order.list)[order.index] !== order.rows[order.index];
 }
 
