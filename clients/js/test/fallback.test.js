@@ -58,3 +58,15 @@ test("an earlier page of a list is not shown just because a later text contains 
   assert.equal(shownReads(reads, "/", "task 19").length, 1);
   assert.equal(shownReads(reads, "/", "task 1 task 19").length, 2);
 });
+
+test("an earlier read is not shown because of its search term, or a name from newer parts", () => {
+  const read = (route, query, texts, batch) => {
+    const request = { url: `http://app.test${route}${query}`, body: "" };
+    return { request, route, batch, shownBody: JSON.stringify(texts) };
+  };
+  const list = read("/people", "?q=Create", ["Create", "Cy Young"], 0);
+  const reads = new Set([list, read("/people/1", "", ["Cy", "Young"], 1)]);
+  assert.equal(shownReads(reads, "/people/1", "create cy young").length, 1);
+  list.shownBody = '["Ann Young"]';
+  assert.equal(shownReads(reads, "/people/1", "ann young").length, 2);
+});

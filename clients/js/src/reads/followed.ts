@@ -12,7 +12,7 @@
 import type { SentRequest } from "../refetch/requests.js";
 import type { Reason } from "../refetch/scheduler.js";
 import type { Subscription } from "../refetch/subscription.js";
-import { allOf, parseJson, textsOf } from "../refetch/texts.js";
+import { allOf, normalize, parseJson, textsOf } from "../refetch/texts.js";
 
 /** Older responses are forgotten. A view with more requests than this is rare. */
 const BODIES_MAX = 200;
@@ -129,9 +129,15 @@ export function shownReads(reads: Reads, route: string, text: string): Read[] {
     if (!latest.has(endpoint)) latest.set(endpoint, batchOf(read));
     const isLatest = (read.route ?? route) === route && latest.get(endpoint) === batchOf(read);
     const texts = allOf(textsOf(text && read.shownBody)).filter((own) => text.includes(own));
-    const isOnlySource = texts.some(
-      (own) => !explained.has(own) && occursOutside(text, own, explained),
-    );
+    // A response can repeat its search term.
+    const parameters = [...new URL(read.request.url).searchParams.values()].map(normalize);
+    const isOtherRoute = (read.route ?? route) !== route;
+    const isExplained = (own: string) =>
+      explained.has(own) ||
+      parameters.includes(own) ||
+      !occursOutside(text, own, explained) ||
+      (isOtherRoute && consistsOf(own, explained));
+    const isOnlySource = !texts.every(isExplained);
     for (const own of texts) explained.add(own);
     return isOnlySource || (isLatest && (!read.isClosed || texts.length > 0));
   });
@@ -141,6 +147,12 @@ export function shownReads(reads: Reads, route: string, text: string): Read[] {
 function occursOutside(text: string, part: string, others: Set<string>): boolean {
   const longer = [...others].filter((other) => other.includes(part));
   return longer.reduce((rest, other) => rest.replaceAll(other, "\n"), text).includes(part);
+}
+
+/** True if `text` joins several of the `parts`, as a full name does. Short ones are not known. */
+function consistsOf(text: string, parts: Set<string>): boolean {
+  const words = text.split(" ").filter((word) => !/^[a-z]{1,2}$/.test(word));
+  return words.length > 0 && words.every((word) => parts.has(word));
 }
 
 /** GraphQL has one path for all its queries. */
