@@ -23,7 +23,7 @@ import {
   type Received,
   type SentRequest,
 } from "../refetch/requests.js";
-import { noteData } from "../refetch/status/copies.js";
+import { checkCopies, IN_DOCUMENT, noteData } from "../refetch/status/copies.js";
 import { FAULT_RETRIES, hasGraphQLErrors, verdictOf } from "../refetch/verdict.js";
 import { warnNotLive, whyUnrecorded } from "../refetch/warnings.js";
 import type { Connection, Refresh } from "./connection.js";
@@ -64,6 +64,8 @@ class ObservedRead implements Observation {
   readonly #href = location.href;
   readonly #route = currentRoute();
   readonly #departures: number;
+  /** True if it refreshes data that has come with the document. */
+  readonly #replacesDocument: boolean;
   #failures = 0;
   #responses = 0;
 
@@ -80,6 +82,8 @@ class ObservedRead implements Observation {
     this.#previous = previous;
     this.#departures = connection.departures;
     this.#refresh = refresh;
+    const isUnseen = (read: Read) => !read.target && read.isDue && read.route === this.#route;
+    this.#replacesDocument = Boolean(options.drafts) && !previous && [...reads].some(isUnseen);
     this.#read = { target, key, headers: `${[...request.headers]}`, sentAt: performance.now() };
     // Routers prefetch the data of the link under the pointer, also during a refresh.
     const link =
@@ -179,6 +183,8 @@ class ObservedRead implements Observation {
     const isFollowed = () => reads.has(read) && !read.idle && !read.signal;
     const update = { before: previous?.body, after: read.body, isFollowed };
     noteData(isRefreshed ? refetcher : undefined, update, isLoading);
+    if (this.#replacesDocument && read.body)
+      checkCopies(refetcher, IN_DOCUMENT, read.body, isLoading);
     // A refresh that was overtaken while it was held can now store its other, older responses.
     const isOvertaken = this.#responses > 1 && !reads.has(previous as Read);
     this.#connection.follow(

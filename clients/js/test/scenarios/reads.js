@@ -87,6 +87,24 @@ const BESIDE_HEADING = {
   "a longer label": ["<a>Open in maps</a>", [], false],
 };
 
+/** The ways in which servers put the data of a first render into the document. */
+const EMBEDDINGS = {
+  "an attribute": (data) => `<div data-page='${data}'></div>`,
+  "a script": (data) => `<script>const stream = [${JSON.stringify(data)}]</script>`,
+};
+
+/** Its form keeps the notes of the first render. */
+function renderedWith(embed) {
+  const page = pageWith(({ connectPage, url, drafts, readRecord, show }) =>
+    connectPage({ url, drafts, refresh: async () => show("h1", (await readRecord()).title) }),
+  );
+  const render = ({ id }, { record }) =>
+    html(`<meta name="tidings-recording" content="${id}"><h1>${record.title}</h1>
+      <form><input name="notes" value="${record.notes}"></form>${embed(JSON.stringify(record))}
+      <script src="/settings.js"></script><script src="/main.js"></script>`);
+  return { routes: { "/main.js": page.routes["/main.js"] }, reads: { ...page.reads, "/": render } };
+}
+
 /** Its refresh also requests something that the reader may not see. */
 const throwingRefresh = pageWith(async (tools) => {
   const { connectPage, withFallback, url, drafts, readRecord, show } = tools;
@@ -307,6 +325,17 @@ export const READS = [
       await tab.shows(LIVE);
     },
   },
+  ...Object.entries(EMBEDDINGS).map(([name, embed]) => ({
+    name: `a form that has copied its data from ${name} is outdated by the first change to it`,
+    frontEnd: renderedWith(embed),
+    async run({ app, tab, page }) {
+      app.change({ notes: "New notes" });
+      await tab.shows({ ...LIVE, notes: "New notes", isReloaded: true });
+      await page.evaluate(() => Reflect.set(globalThis, "isFirstDocument", true));
+      app.change({ title: "New title" });
+      await tab.keeps({ ...LIVE, ...NEW });
+    },
+  })),
   {
     name: "a draft ends if its element is reused for something else",
     frontEnd: withWidget,

@@ -21,6 +21,7 @@ import { inputListeners, isEntered, wasSavedByWrite } from "../reader/input.js";
 import { currentRoute, measureText } from "../reader/use.js";
 import type { Refetcher } from "../refetcher.js";
 import { flagsOf, recordsById, recordsOf, valuesOf, withoutTags, wordsOf } from "../texts.js";
+import { embeddedObjects, embeddedStrings } from "./embedded.js";
 import { hazard } from "./hazard.js";
 import {
   type ChangedText,
@@ -34,6 +35,9 @@ import { type Update, Versions } from "./versions.js";
 
 const WIDGETS = `[role=combobox], [aria-haspopup], [aria-checked], [aria-valuenow], [type=radio],
   [type=range], [type=color], [type=checkbox]:not([name])`;
+
+/** Stands for the data of a first render, which has come without a request. */
+export const IN_DOCUMENT = Symbol();
 
 interface Copy {
   /** Refreshes the data that it has copied. */
@@ -98,8 +102,15 @@ export async function checkCopies(
   }
   const fields = fieldsWithData();
   if (fields.length) {
-    noteOldFields(fields, { refetcher, before, after });
-    noteOldForms(fields, { refetcher, before, after }, pageBefore?.checksums);
+    const refresh = { refetcher, before, after };
+    if (before === IN_DOCUMENT) {
+      // The document has the data of all responses together.
+      refresh.before = embeddedObjects();
+      refresh.after = [after, ...versions.latest()];
+      noteOldFields(fields.filter(hasText), { ...refresh, before: embeddedStrings() });
+    }
+    noteOldFields(fields, refresh);
+    noteOldForms(fields, refresh, pageBefore?.checksums);
   }
   if (pageBefore && before !== after) noteOldTexts({ refetcher, before, after }, pageBefore.text);
   recheck();

@@ -30,6 +30,10 @@ export class Versions {
       }));
   }
 
+  latest(): unknown[] {
+    return [...this.#responses.keys()];
+  }
+
   /** The latest versions of the responses that changes reach. */
   followed(): unknown[] {
     return [...this.#responses].filter(([, { isFollowed }]) => isFollowed()).map(([data]) => data);
