@@ -283,6 +283,8 @@ export const READS = [
       const expense = { name: "Taxi", payer: "Ann", cents: 3000 };
       app.change({ title: "First", expense });
       await tab.keeps({ ...LIVE, heading: "First" });
+      app.change({ title: "Second", expense: { ...expense, receipts: [1] } });
+      await tab.keeps({ ...LIVE, heading: "Second" });
       app.change({ title: "New title", expense: { ...expense, cents: 4500 } });
       await (isOutdated ? tab.shows({ isReloaded: true }) : tab.keeps({ ...LIVE, ...NEW }));
     },

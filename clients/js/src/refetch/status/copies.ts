@@ -29,6 +29,7 @@ import {
   compareRecord,
   type FormValues,
   fitsEarlierVersion,
+  hasOwnChange,
 } from "./records.js";
 import { Reloader } from "./reloader.js";
 import { type Update, Versions } from "./versions.js";
@@ -198,10 +199,14 @@ function noteOldForms(
   const isPageSame = isSame(document.body);
   for (const [form, formFields] of groupByForm(fields)) {
     if (formFields.some((field) => copies.has(field))) continue;
-    const outcome = compareRecord(valuesIn(formFields), oldRecords, newRecords);
+    const values = valuesIn(formFields);
+    const outcome = compareRecord(values, oldRecords, newRecords);
     if (outcome === "same") continue;
-    const mayHideChange = isPageSame || (isSame(form) && convertsData(form, formFields, after));
-    if (outcome === "lost" || mayHideChange) noteOldForm(form, formFields, refetcher);
+    const mayHideChange =
+      isSame(form) &&
+      convertsData(form, formFields, after) &&
+      hasOwnChange(values, oldRecords, newRecords);
+    if (outcome === "lost" || isPageSame || mayHideChange) noteOldForm(form, formFields, refetcher);
   }
 }
 

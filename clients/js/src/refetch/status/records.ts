@@ -44,6 +44,17 @@ export function compareRecord(
   return [...old.records].every((record) => current.records.has(record)) ? "same" : "changed";
 }
 
+/** Ignores nested data, and the one array into which a router can flatten all its records. */
+export function hasOwnChange(form: FormValues, before: object[], after: object[]): boolean {
+  const isScalar = ([, member]: [string, unknown]) =>
+    Object(member) !== member || member instanceof Date;
+  const withoutNested = (records: object[]) =>
+    records
+      .filter((record) => !Array.isArray(record))
+      .map((record) => Object.fromEntries(Object.entries(record).filter(isScalar)));
+  return compareRecord(form, withoutNested(before), withoutNested(after)) !== "same";
+}
+
 /**
  * True if an earlier version of a response fits the form better than the current data does. If two
  * records fitted equally and one has changed, the form is assumed to show that one.
