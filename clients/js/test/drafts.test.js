@@ -156,6 +156,7 @@ const DRAFTS = {
     page: markup('<label>Photo<input type="file" hidden></label>'),
     begin: [openFileChooser],
     end: [chooseFile],
+    skip: BROWSER === "webkit" && "its driver has no file chooser",
   },
   "a Radix checkbox": {
     page: react("checkbox"),
@@ -438,8 +439,8 @@ async function changeAfter(t, frontEnd, steps, changes) {
 }
 
 describe("refreshes", { skip, concurrency: 3 }, () => {
-  for (const [name, { page, begin, kept, end }] of Object.entries(DRAFTS)) {
-    test(`a draft: ${name}`, async (t) => {
+  for (const [name, { page, begin, kept, end, skip }] of Object.entries(DRAFTS)) {
+    test(`a draft: ${name}`, { skip }, async (t) => {
       const context = await changeAfter(t, page, begin);
       await context.tab.keeps({ ...STALE, ...OLD, ...kept });
       await perform(context, end);
