@@ -1,4 +1,4 @@
-/** Keeps the focus on a control that a refresh replaces. Otherwise the reader's next keys are lost. */
+/** Keeps the focus on a control that a refresh replaces. Otherwise the next keys are lost. */
 
 import { FIELDS, selectAll } from "../dom.js";
 import { activatedBy, createDescriber, isSameTarget, type Target } from "../pointer/targets.js";

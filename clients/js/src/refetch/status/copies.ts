@@ -7,8 +7,8 @@
  *     {"title": "Taxi", "cents": 4500}    the record with "Taxi" has changed, but the form has not
  *
  * The last rule needs no knowledge of formats or widgets. It errs towards outdated, since the form
- * may not show that member at all. For a form that seems to convert nothing, a change anywhere in the
- * page is enough.
+ * may not show that member at all. For a form that seems to convert nothing, a change anywhere in
+ * the page is enough.
  *
  * The form of a closed dialog may not exist during the refresh. So each form that the reader opens
  * is compared with the earlier versions of the data, and is outdated if one of those fits it better.
