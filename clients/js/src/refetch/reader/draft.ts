@@ -9,6 +9,7 @@
  */
 
 import { ancestorsOf, isElement, isShown, selectAll, textOf } from "../dom.js";
+import { isLocal } from "../requests.js";
 import { withoutTags, wordsOf } from "../texts.js";
 import { codeEditorOf } from "./code-editors.js";
 import { DIALOGS, FORMS, isTextField, stateOf, statesIn, textsIn } from "./controls.js";
@@ -149,7 +150,7 @@ export class Draft {
   /** A request with only the changed choices can have nothing by which to recognise it. */
   #isSubmission(url: string): boolean {
     const isRecent = performance.now() - this.#submittedAt < SUBMISSION_MS;
-    return this.isSubmitted && isRecent && new URL(url).origin === location.origin;
+    return this.isSubmitted && isRecent && isLocal(url);
   }
 
   /** A field without a form has no other text by which its request could be recognised. */
