@@ -301,6 +301,10 @@ const NOT_DRAFTS = {
     markup(`<ul><li onclick="history.pushState(0, '', '?a'); parentNode.append(this)">A<li>B</ul>`),
     click("li:text-is('A')"),
   ],
+  "the same link with a hash router": [
+    markup(`<ul><li onclick="location.hash = '/a'; parentNode.append(this)">A<li>B</ul>`),
+    click("li:text-is('A')"),
+  ],
   "a selection in CodeMirror": [CODE, ...editingCode(key("Shift+Home")).begin],
   "a field of the type search": [markup(form(search("type=search"))), type("Search")],
   "a field with the role searchbox": [markup(search("role=searchbox")), type("Search")],

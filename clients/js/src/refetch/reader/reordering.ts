@@ -78,8 +78,9 @@ function rowsOf(list: Element): string[] {
   return [...list.children].map(textOf);
 }
 
+/** Includes the route of a hash router, but not the `#` of a link that only runs a script. */
 function address(): string {
-  return location.pathname + location.search;
+  return location.href.replace(/#(?!!?\/).*/, "");
 }
 
 function hasMoved(order: Order): boolean {
