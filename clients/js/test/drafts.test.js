@@ -19,6 +19,7 @@ import {
 import {
   chooseFile,
   click,
+  closeDialog,
   DRAFT,
   draw,
   enter,
@@ -371,7 +372,7 @@ const READING = {
   "Vuetify: a page size": [vuetify("table"), click(".v-select"), press("25", "option")],
   "Vuetify: a search": [vuetify("table"), type("Search", "Bob")],
   "Vuetify: a filter": [vuetify("filter"), ...pickBob(".v-field")],
-  "Vuetify: a closed dialog": [vuetify("dialog"), press("Open"), press("Close")],
+  "Vuetify: a closed dialog": [vuetify("dialog"), press("Open"), closeDialog],
   "Shoelace: a filter": [shoelace(slSelect()), ...pickBob("sl-select")],
   "<details>": [markup(DETAILS), click("summary")],
   "a checkbox that filters": [markup(DONE), press("Done", "checkbox")],

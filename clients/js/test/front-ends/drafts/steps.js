@@ -25,6 +25,12 @@ export const key =
 export const enter = key("Enter");
 export const pickBob = (opener) => [click(opener), press("Bob", "option")];
 
+/** A dialog fades out in real time, whatever the fake clock says. */
+export async function closeDialog({ tab, page }) {
+  await tab.press("Close");
+  await page.getByRole("button", { name: "Close" }).waitFor({ state: "hidden" });
+}
+
 export async function typeInFrame({ page }) {
   await page.waitForFunction(() => globalThis.tinymce.activeEditor?.initialized);
   await page.locator("iframe").click();
