@@ -19,7 +19,13 @@ import { FOLLOW_UP_MS, QUIET_MAX_MS, RENDER_MS, sleep, TICK_MS } from "./quiet.j
 import { DIALOGS } from "./reader/controls.js";
 import type { Draft } from "./reader/draft.js";
 import { keepFocus } from "./reader/focus.js";
-import { findDraft, findDraftOrDialog, isActing, watchForLoss } from "./reader/input.js";
+import {
+  findDraft,
+  findDraftOrDialog,
+  findPendingDraft,
+  isActing,
+  watchForLoss,
+} from "./reader/input.js";
 import { currentRoute, forgetIdleActions, type Snapshot, takeSnapshot } from "./reader/use.js";
 import { type Outcome, type Reason, Scheduler } from "./scheduler.js";
 import { type Mode, sharedSocket } from "./socket.js";
@@ -268,7 +274,9 @@ export class Refetcher {
     return { ...obstacle("cache", "has come from a cache again"), notice };
   }
 
-  #noteDraft({ form, hasInput, isSending }: Draft): Hazard | undefined {
+  #noteDraft(draft: Draft): Hazard | undefined {
+    const { form, hasInput, isSending } = draft;
+    if (draft === findPendingDraft()) return this.#hazard;
     // The signal of the reader's own write can precede its response, and the closing of its dialog.
     if (isSending || msSinceOwnWrite() < CLOSING_MS) return this.#hazard;
     const notice = this.#scheduler.reason === "changed" ? "changed" : "unsure";

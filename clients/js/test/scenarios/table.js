@@ -337,6 +337,30 @@ scenario(
   },
 );
 
+const TAG = '<button type="button" onclick="this.remove()">Remove tag</button>';
+
+scenario(
+  "a press outlasts a response that arrives just after it",
+  async ({ app, tab, page, frontEnd }) => {
+    const requests = app.count(frontEnd.dataPath);
+    const release = app.hold(frontEnd.dataPath);
+    await page.getByLabel("Notes").evaluate((notes, tag) => {
+      notes.insertAdjacentHTML("afterend", tag);
+    }, TAG);
+    await tab.pauseClock();
+    app.change();
+    await tab.until(requests, "a refetch");
+    await tab.press("Remove tag");
+    release();
+    // The press is still taking effect.
+    await tab.elapse(200, 10);
+    await tab.keeps({ ...STALE, title: "Old title" });
+    await tab.press("Cancel");
+    await tab.shows({ ...LIVE, ...NEW, title: "New title" });
+  },
+  { appliesTo: ({ morphs, onlyReloads }) => !morphs && !onlyReloads },
+);
+
 scenario("a draft outlasts the reader's return to the tab", async (context) => {
   const { tab, page } = context;
   await tab.type("Notes", DRAFT);

@@ -134,7 +134,13 @@ export function allDrafts(): Draft[] {
 
 export function findDraft(): Draft | undefined {
   const list = findReordered();
-  return allDrafts().find((draft) => !draft.isClosed) ?? (list && new Draft(list));
+  const unsaved = allDrafts().find((draft) => !draft.isClosed) ?? (list && new Draft(list));
+  return unsaved ?? findPendingDraft();
+}
+
+/** A press on a widget is judged only when it has taken effect. Until then it counts as input. */
+export function findPendingDraft(): Draft | undefined {
+  return actions.find(({ draft, content }) => content !== undefined && !draft.hasInput)?.draft;
 }
 
 /** A refresh also waits for a dialog, a list of options or a row's menu that has no input yet. */
