@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { reply } from "../../scenarios/application.js";
 import { bundled, livePage, singlePage } from "../../scenarios/documents.js";
 import { buildWith } from "../build.js";
+import { outDir } from "../superforms/svelte.config.js";
 
 const bundle = (file) => bundled(`front-ends/drafts/${file}`);
 const scriptTag = (path) => `<script src="${path}"></script>`;
@@ -45,7 +46,7 @@ export function template(render, head) {
 export const SHOELACE_HEAD = '<script src="/shoelace.js" defer></script>';
 export const UNPOLY_HEAD = scriptTag("/unpoly/unpoly.min.js") + styleTag("/unpoly/unpoly.min.css");
 
-const KIT_OUTPUT = "superforms/.svelte-kit/output";
+const KIT_OUTPUT = `superforms/${outDir}/output`;
 let kit;
 
 async function startKit() {

@@ -1,1 +1,4 @@
-export default { kit: { alias: { "@tidings/client": "../../../src" } } };
+// The runs of several browsers build at the same time.
+export const outDir = `.svelte-kit/${process.env.TIDINGS_BROWSER || "chromium"}`;
+
+export default { kit: { outDir, alias: { "@tidings/client": "../../../src" } } };
