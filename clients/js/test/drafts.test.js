@@ -164,6 +164,11 @@ const DRAFTS = {
     begin: [press("Done", "checkbox")],
     end: [send("Save")],
   },
+  "a checkbox that does not show the reader's choice": {
+    page: react("controlledBox"),
+    begin: [press("Done", "checkbox")],
+    end: [send("Save")],
+  },
   "a Radix dialog, until it is closed": {
     page: react("dialog"),
     begin: [press("Open"), type("Comment")],
@@ -339,6 +344,14 @@ const NOT_DRAFTS = {
     react("select"),
     click("[role=combobox]"),
     ({ page }) => page.mouse.click(600, 500),
+  ],
+  "a checkbox that is saved before it shows the choice": [
+    react("savingBox"),
+    press("Done", "checkbox"),
+  ],
+  "a radio button that was already chosen": [
+    markup(form('<input type="radio" checked>')),
+    click("[type=radio]"),
   ],
   "a widget that a second press has closed": [markup(PALETTE), press("Colour"), press("Colour")],
   "an unfolded section of a form": [

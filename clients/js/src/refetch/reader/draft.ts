@@ -173,7 +173,7 @@ export class Draft {
     };
     return (
       filled.some((control) => carries(values, control, textsIn(control))) ||
-      [...this.edits.keys()].some(isNamed) ||
+      [...this.edits.keys(), ...this.widgets].some(isNamed) ||
       (this.isSubmitted && !filled.length)
     );
   }

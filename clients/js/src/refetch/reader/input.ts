@@ -58,6 +58,8 @@ interface Action {
   /** For a press in the form: its content before, and the pressed element if that is a control. */
   content?: string;
   widget?: Element | undefined;
+  /** The clicked checkbox or radio button, with the state that the reader has chosen. */
+  box?: { control: Element; state: string };
 }
 
 /** Called before each action takes effect, and for each `input` event. */
@@ -213,8 +215,10 @@ function noteEvent(event: Event & { key?: string }, targets: EventTarget[]): voi
 
   const control = path.find((element) => element.matches(`${CONTROLS}, iframe`));
   if (type === "input" && control) entered.add(control);
-  // A box is already checked during its `click`.
-  if (type === "click" && control?.matches(TICKS)) return;
+  if (type === "click" && control?.matches(TICKS)) {
+    noteClickedBox(control);
+    return;
+  }
   if (key === "Enter" || (type === "pointerdown" && !control)) pressCount++;
 
   // A `keydown` starts an action, and its `input` continues it. Autofill has only the `input`.
@@ -249,6 +253,13 @@ function noteEvent(event: Event & { key?: string }, targets: EventTarget[]): voi
   } else {
     endActionsAfter(isPress ? PRESS_MS : KEY_MS);
   }
+}
+
+/** A box has its new state during its `click`. A framework can then put the old one back. */
+function noteClickedBox(control: Element): void {
+  const state = stateOf(control);
+  const action = actions.find(({ states }) => (states.get(control) ?? state) !== state);
+  if (action && !control.closest(`${SEARCH}, ${OFF}`)) action.box = { control, state };
 }
 
 function isBlank(field: Element): boolean {
@@ -327,7 +338,8 @@ function noteEffects(): void {
 
 export function endActions(): void {
   noteEffects();
-  for (const { draft, content, widget } of actions) {
+  for (const { draft, content, widget, box } of actions) {
+    if (box && stateOf(box.control) !== box.state) draft.widgets.add(box.control);
     if (content === undefined) continue;
     const hasEffect = content !== contentOf(draft.form);
     if (widget && !hasEffect) draft.widgets.add(widget);

@@ -8,7 +8,7 @@ import * as Select from "@radix-ui/react-select";
 import * as Tabs from "@radix-ui/react-tabs";
 import { createRoot } from "react-dom/client";
 import { useForm } from "react-hook-form";
-import { save, submit } from "../../scenarios/pages/api.js";
+import { post, save, submit } from "../../scenarios/pages/api.js";
 import { connect, root, widget } from "./connect.js";
 
 function HookForm({ record: { title, notes } }) {
@@ -52,6 +52,9 @@ const select = (
   </Select.Root>
 );
 
+/** Like axios, it sends its request after the handler has returned. */
+const saveDone = () => queueMicrotask(() => post("/unrelated", { done: true }));
+
 const WIDGETS = {
   hookForm: HookForm,
   filter: () => select,
@@ -59,6 +62,17 @@ const WIDGETS = {
   checkbox: () => (
     <Form>
       <Checkbox.Root name="done">Done</Checkbox.Root>
+    </Form>
+  ),
+  // React puts the old state back during the click, and the browser then sends no `input`.
+  controlledBox: () => (
+    <Form>
+      <input type="checkbox" name="done" aria-label="Done" checked={false} onChange={() => {}} />
+    </Form>
+  ),
+  savingBox: () => (
+    <Form>
+      <input type="checkbox" name="done" aria-label="Done" checked={false} onChange={saveDone} />
     </Form>
   ),
   dialog: () => (
