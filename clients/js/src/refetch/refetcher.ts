@@ -209,7 +209,7 @@ export class Refetcher {
   async waitForDraft(find = () => this.draft): Promise<void> {
     if (find()) suspendRefreshGuards();
     for (let draft = find(); draft; draft = find()) {
-      report(find, "stale", this.#noteDraft(draft));
+      report(find, "stale", this.#noteDraft(draft, this.reason));
       await sleep(POLL_MS);
     }
     report(find, undefined);
@@ -274,12 +274,12 @@ export class Refetcher {
     return { ...obstacle("cache", "has come from a cache again"), notice };
   }
 
-  #noteDraft(draft: Draft): Hazard | undefined {
+  #noteDraft(draft: Draft, reason = this.#scheduler.reason): Hazard | undefined {
     const { form, hasInput, isSending } = draft;
     if (draft === findPendingDraft()) return this.#hazard;
     // The signal of the reader's own write can precede its response, and the closing of its dialog.
     if (isSending || msSinceOwnWrite() < CLOSING_MS) return this.#hazard;
-    const notice = this.#scheduler.reason === "changed" ? "changed" : "unsure";
+    const notice = reason === "changed" ? "changed" : "unsure";
     const finding = `${hasInput ? "has unsaved input" : "is in use"}, so the refresh waits`;
     const recipe = !hasInput && form.matches(DIALOGS) ? DIALOG_RECIPE : undefined;
     this.#hazard = { ...hazard("draft", form, finding), notice, recipe };

@@ -324,7 +324,7 @@ for (const [name, failure] of Object.entries({ "a deletion": { status: 404 }, ..
 
 scenario(
   "a draft outlasts a refetch that was already in flight",
-  async ({ app, tab, frontEnd }) => {
+  async ({ app, tab, page, frontEnd }) => {
     const requests = app.count(frontEnd.dataPath);
     const release = app.hold(frontEnd.dataPath);
     app.change();
@@ -332,6 +332,7 @@ scenario(
     await tab.type("Notes", DRAFT);
     release();
     await tab.keeps({ ...STALE, notes: DRAFT });
+    assert.doesNotMatch(await page.textContent("[data-tidings-notice]"), /may have changed/);
     await tab.press("Cancel");
     await tab.shows({ ...LIVE, ...NEW });
   },
