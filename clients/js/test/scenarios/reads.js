@@ -287,6 +287,7 @@ export const READS = [
       await tab.keeps({ ...LIVE, heading: "Second" });
       app.change({ title: "New title", expense: { ...expense, cents: 4500 } });
       await (isOutdated ? tab.shows({ isReloaded: true }) : tab.keeps({ ...LIVE, ...NEW }));
+      if (isOutdated) await tab.until(() => tab.log.join().includes("has changed in cents"));
     },
   })),
   ...Object.entries(BESIDE_HEADING).map(([name, [widget, rows, isOutdated]]) => ({

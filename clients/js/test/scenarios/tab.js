@@ -52,7 +52,8 @@ export async function openTab(browser, t, frontEnd, settings) {
 class Tab {
   warnings = [];
   errors = [];
-  #log = [];
+  /** Everything that Tidings has written to the console. */
+  log = [];
   #page;
   #app;
 
@@ -62,7 +63,7 @@ class Tab {
     page.on("pageerror", (error) => this.errors.push(`uncaught: ${error.message}`));
     page.on("console", (message) => {
       if (!message.text().startsWith("Tidings")) return;
-      this.#log.push(message.text());
+      this.log.push(message.text());
       if (message.type() === "warning") this.warnings.push(message.text());
     });
   }
@@ -157,7 +158,7 @@ class Tab {
   }
 
   #fail(message) {
-    assert.fail([message, ...this.errors, ...new Set(this.#log)].join("\n"));
+    assert.fail([message, ...this.errors, ...new Set(this.log)].join("\n"));
   }
 }
 

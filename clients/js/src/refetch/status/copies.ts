@@ -22,9 +22,10 @@ import { currentRoute, measureText } from "../reader/use.js";
 import type { Refetcher } from "../refetcher.js";
 import { flagsOf, recordsById, recordsOf, valuesOf, withoutTags, wordsOf } from "../texts.js";
 import { embeddedObjects, embeddedStrings } from "./embedded.js";
-import { hazard } from "./hazard.js";
+import { type Hazard, hazard } from "./hazard.js";
 import {
   type ChangedText,
+  changedMembers,
   changedTexts,
   compareRecord,
   type FormValues,
@@ -45,6 +46,8 @@ interface Copy {
   refetcher: Refetcher;
   /** False once the page has updated it. */
   isOutdated: () => boolean;
+  /** Set if the only evidence is a change to these members of its record. */
+  members?: string[] | undefined;
 }
 
 interface Refresh {
@@ -206,7 +209,9 @@ function noteOldForms(
       isSame(form) &&
       convertsData(form, formFields, after) &&
       hasOwnChange(values, oldRecords, newRecords);
-    if (outcome === "lost" || isPageSame || mayHideChange) noteOldForm(form, formFields, refetcher);
+    if (outcome === "lost") noteOldForm(form, formFields, refetcher);
+    else if (isPageSame || mayHideChange)
+      noteOldForm(form, formFields, refetcher, changedMembers(values, oldRecords, newRecords));
   }
 }
 
@@ -217,18 +222,31 @@ function convertsData(form: Element, fields: Element[], data: unknown): boolean 
   return selectAll(form, WIDGETS).some(isVisible) || fields.some(isConverted);
 }
 
-function noteOldForm(form: Element, fields: Element[], refetcher: Refetcher): void {
+function noteOldForm(
+  form: Element,
+  fields: Element[],
+  refetcher: Refetcher,
+  members?: string[],
+): void {
   const values = fields.map(valueIn);
   const isOutdated = () =>
     fields.every((field, index) => isEntered(field) || valueIn(field) === values[index]);
-  copies.set(form, { refetcher, isOutdated });
+  copies.set(form, { refetcher, isOutdated, members });
 }
 
 function recheck(): void {
   for (const [element, { isOutdated }] of copies) {
     if (!isVisible(element) || !isOutdated()) copies.delete(element);
   }
-  reloader?.consider([...copies.keys()].map((copy) => hazard("copy", copy, "has an old value")));
+  reloader?.consider([...copies].map(([element, { members }]) => hazardOf(element, members)));
+}
+
+function hazardOf(element: Element, members: string[] | undefined): Hazard {
+  if (!members) return hazard("copy", element, "has an old value");
+  const names = members.length ? ` in ${members.join(", ")}` : "";
+  const finding = `may have an old value, since its record has changed${names} and it has not`;
+  const recipe = "If it does not show those columns, list them in recordings.ignore.";
+  return { ...hazard("copy", element, finding), recipe };
 }
 
 function groupByForm(fields: Element[]): [form: Element, fields: Element[]][] {

@@ -1,5 +1,7 @@
 /** Compares the record that a form shows in the versions of its data. It has no I/O. */
 
+import { parseJson } from "../texts.js";
+
 export interface FormValues {
   /** The values of its text fields. Its record must have at least one. */
   texts: string[];
@@ -42,6 +44,17 @@ export function compareRecord(
   // It has got the change from another response.
   if (current.count > old.count) return "same";
   return [...old.records].every((record) => current.records.has(record)) ? "same" : "changed";
+}
+
+/** The names of the members in which the form's record has changed. */
+export function changedMembers(form: FormValues, before: object[], after: object[]): string[] {
+  const old = bestMatches(form, before).records;
+  const current = bestMatches(form, after).records;
+  const findOwn = (records: Set<string>, others: Set<string>) =>
+    Object(parseJson([...records].find((record) => !others.has(record)) ?? ""));
+  const earlier = findOwn(old, current);
+  const later = findOwn(current, old);
+  return Object.keys(later).filter((name) => encode(earlier[name]) !== encode(later[name]));
 }
 
 /** Ignores nested data, and the one array into which a router can flatten all its records. */
@@ -123,7 +136,7 @@ function countShown({ all, items = [] }: FormValues, members: unknown[]): number
   return all.length - unmatched.length + itemCount;
 }
 
-function encode(record: object): string {
+function encode(record: unknown): string {
   try {
     return JSON.stringify(record, (_name, value) =>
       typeof value === "bigint" ? `${value}` : value,
