@@ -6,7 +6,6 @@ from contextlib import contextmanager
 from datetime import date
 
 from .errors import AggregateRecreated, UnexpectedResponse, VersionConflict
-from .exact_json import encode_json
 from .messages import (
     AggregatePage,
     Append,
@@ -50,7 +49,7 @@ class AsyncEventLog:
         idempotency_key: str | None = None,
     ) -> Appended:
         """Appends one batch, if the aggregate is at version `expect`. 0 means that it is new."""
-        body = encode_json(encode_events(events))
+        body = encode_events(events)
         return await self._write("POST", name, {"expect": expect}, body, idempotency_key)
 
     async def append_atomically(
@@ -66,7 +65,7 @@ class AsyncEventLog:
             return AppendedAtomically._from_json(json)
 
         with _check_conflicts([entry["name"] for entry in entries]):
-            body = encode_json({"appends": entries})
+            body = {"appends": entries}
             return await self._transport.request(
                 "POST", "/v1/events", decode, None, body, idempotency_key
             )

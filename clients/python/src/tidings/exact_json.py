@@ -6,7 +6,7 @@ from uuid import uuid4
 
 
 def encode_json(value: object) -> bytes:
-    """Returns the same bytes as httpx, since the server compares those of a repeated append."""
+    """Its bytes must stay the same, since the server compares those of a repeated request."""
     # `json` cannot write a number's own text, so it writes a marked string, which we unquote.
     mark = uuid4().hex
 

@@ -25,6 +25,7 @@ import httpx
 
 from . import ndjson
 from .errors import ApiError, ConnectionFailed, TidingsError, UnexpectedResponse, api_error
+from .exact_json import encode_json
 from .process_local import ProcessLocal
 from .runtime import Runtime
 
@@ -91,15 +92,12 @@ class Transport:
         is_read: bool = False,
         parse_float: ParseFloat | None = None,
     ) -> _T:
-        """Returns the decoded JSON response. Parameters that are `None` are omitted.
-
-        `body` is a JSON value, or its text as `bytes`.
-        """
+        """Returns the decoded JSON response. Parameters that are `None` are omitted."""
         if idempotency_key and not idempotency_key.isascii():
             raise ValueError(f"an idempotency key must be ASCII, found {idempotency_key!r}")
         headers = {} if idempotency_key is None else {"Idempotency-Key": idempotency_key}
         query = _query(params or {})
-        content = body if isinstance(body, bytes) else None
+        content = None if body is None else encode_json(body)
         if content is not None:
             headers["Content-Type"] = "application/json"
 
@@ -107,12 +105,7 @@ class Transport:
             async with self._connection() as http, AsyncExitStack() as resources:
                 # Without parameters, httpx keeps the query of `path`.
                 request = http.build_request(
-                    method,
-                    url + path,
-                    params=query or None,
-                    content=content,
-                    json=None if content else body,
-                    headers=headers,
+                    method, url + path, params=query or None, content=content, headers=headers
                 )
                 response = await self._send(http, request, resources)
                 return _parse(await self._read_body(response), decode, parse_float)
