@@ -587,6 +587,24 @@ describe("libraries beside the page's script", { skip, concurrency: 3 }, () => {
     await tab.keeps({ ...STALE, owner: "Bob" });
   });
 
+  test("page script: a press outlasts a response that arrives just after it", async (t) => {
+    const tag = `<span>${button("Remove tag", "parentNode.remove()")}
+      <input type="hidden" name="tag" value="urgent"></span>`;
+    const render = ({ title }) =>
+      `<h1>${title}</h1>${form(`<input name="title" value="${title}">${tag}`)}`;
+    const { app, tab } = await openTab(browser, t, template(render));
+    const requests = app.count("/");
+    const release = app.hold("/");
+    await tab.pauseClock();
+    app.change();
+    await tab.until(requests, "a refetch");
+    await tab.press("Remove tag");
+    release();
+    // The press is still taking effect.
+    await tab.elapse(200, 10);
+    await tab.keeps({ ...NEW, tag: undefined });
+  });
+
   const LINKS = '<a href="/other" up-follow>Follow</a> <a href="/other" up-layer="new">Overlay</a>';
   const unpoly = template(
     ({ title }, path) =>
