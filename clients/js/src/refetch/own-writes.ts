@@ -12,12 +12,16 @@ import {
   observeRequests,
   type SentRequest,
 } from "./requests.js";
+import { warnOfRequest } from "./warnings.js";
 import { removeExpired } from "./write-guard.js";
 
 /** A write without a response stops counting after this time. */
 const PENDING_MAX_MS = 60_000;
 /** The same for one that the reader has not caused, which can be a long poll. */
 const BACKGROUND_MAX_MS = 1000;
+
+const AFTER_REFRESH = `has followed a refresh, without any input. If a watcher or a widget's \
+change event has sent it, it can overwrite data: save only what the reader has changed.`;
 
 /** Called when a write has its response. */
 export const ownWriteListeners = new Set<() => void>();
@@ -30,11 +34,18 @@ const origins = new Set<string>();
 /** The route on which each path was last written. */
 const routes = new Map<string, string>();
 let wroteAt = -Infinity;
+let refreshCount = 0;
 let isWatching = false;
 
 export function watchOwnWrites(): void {
   if (!isWatching) observeRequests({ stage: "listeners", observe });
   isWatching = true;
+}
+
+/** Warns of the writes that a refresh causes. Call the result once that has been rendered. */
+export function watchRefreshWrites(): () => void {
+  refreshCount++;
+  return () => refreshCount--;
 }
 
 /** Call for a write that asks for a recording, and so looks like a read. */
@@ -59,6 +70,10 @@ function observe(request: SentRequest): Observation | undefined {
   if (isRead || request.method === "GET" || !origins.has(origin)) return undefined;
   // An autosave can come long after the last key.
   const isByReader = pauseMs() > 0 || allDrafts().some((draft) => draft.isSending);
+  // A POST can be a read or a report, and the other methods say that they write.
+  const isSurelyWrite = /^(PUT|PATCH|DELETE)$/.test(request.method);
+  if (refreshCount && !isByReader && isSurelyWrite)
+    warnOfRequest(request.method, request.url, AFTER_REFRESH);
   // A heartbeat or a long poll would excuse every change.
   if (!isByReader && routes.get(pathname) === currentRoute()) return undefined;
   routes.set(pathname, currentRoute());

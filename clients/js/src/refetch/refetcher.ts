@@ -13,7 +13,7 @@
 
 import { Follower } from "./follower.js";
 import { UNAVAILABLE } from "./headers.js";
-import { msSinceOwnWrite, watchOwnWrites } from "./own-writes.js";
+import { msSinceOwnWrite, watchOwnWrites, watchRefreshWrites } from "./own-writes.js";
 import { guardRefresh, isAiming, suspendRefreshGuards, watchPointer } from "./pointer/guard.js";
 import { FOLLOW_UP_MS, QUIET_MAX_MS, RENDER_MS, sleep, TICK_MS } from "./quiet.js";
 import { DIALOGS } from "./reader/controls.js";
@@ -379,6 +379,7 @@ export class Refetcher {
     // An application's tests can mock a document without elements.
     const protectsForms = this.#frontEnd.waitsForDrafts?.() && document.documentElement;
     const releaseFocus = protectsForms ? keepFocus() : undefined;
+    const endWriteWatch = protectsForms ? watchRefreshWrites() : undefined;
     this.#busySince = undefined;
     this.#timer = setTimeout(() => this.fail(), REFETCH_TIMEOUT_MS);
     this.#end = () => {
@@ -386,6 +387,7 @@ export class Refetcher {
       this.pageBefore = undefined;
       if (endGuard) setTimeout(endGuard, FOLLOW_UP_MS);
       if (releaseFocus) setTimeout(releaseFocus, RENDER_MS);
+      if (endWriteWatch) setTimeout(endWriteWatch, RENDER_MS);
       if (takeLostTexts) setTimeout(() => offerTexts(takeLostTexts()), RENDER_MS);
     };
     const isOthersChange = msSinceOwnWrite(this.#signalledAt) > WRITE_WAIT_MS;
