@@ -289,6 +289,10 @@ const DRAFTS = {
     end: [send("Go")],
   },
   "text without a form, until the page empties it": endedBy("notes.value = ''"),
+  "text, until a script dispatches `reset`": endedBy(
+    "notes.form.dispatchEvent(new Event('reset'))",
+    form(NOTES),
+  ),
   "text, until its form is removed": endedBy("notes.form.remove()", form(NOTES)),
   "editable HTML, until the page empties it": endedBy(
     "notes.replaceChildren()",

@@ -290,6 +290,49 @@ export const READS = [
       if (isOutdated) await tab.until(() => tab.log.join().includes("has changed in cents"));
     },
   })),
+  {
+    name: "a form that is marked as bound is outdated only by an old value",
+    frontEnd: withWidget,
+    settings: { widget: '<form data-tidings-bound><input value="Taxi"><input value="3"></form>' },
+    async run({ app, tab }) {
+      const expense = { name: "Taxi", seats: 3, views: 1 };
+      app.change({ title: "First", expense, otherSeats: 3 });
+      await tab.shows({ heading: "First" });
+      app.change({ expense: { ...expense, views: 2 } });
+      await tab.keeps(LIVE);
+      app.change({ expense: { ...expense, seats: 4 } });
+      await tab.shows({ isReloaded: true });
+    },
+  },
+  {
+    name: "the console names a write that a refresh has caused, but not one of the reader",
+    frontEnd: pageWith(({ connectPage, url, drafts, readRecord, show }) => {
+      const write = (method) => fetch("/unrelated", { method, body: "{}" });
+      const refresh = async () => {
+        const { title } = await readRecord();
+        show("h1", title);
+        if (title !== "Old title") write(title === "New title" ? "PUT" : "PATCH");
+      };
+      connectPage({ url, refresh, drafts });
+      show("button", "Nothing");
+      refresh();
+    }),
+    async run({ app, tab }) {
+      const requests = app.count("/record");
+      const writes = app.count("/unrelated");
+      const release = app.hold("/record");
+      await tab.pauseClock();
+      app.change({ title: "Second title" });
+      await tab.until(requests, "a refetch");
+      await tab.press("Nothing");
+      release();
+      await until(() => tab.elapse(1, 1).then(writes), "the first write");
+      await tab.elapse(10_000);
+      app.change();
+      await tab.until(() => tab.warnings.length);
+      assert.match(tab.warnings[0], /PUT \S+unrelated has followed a refresh/);
+    },
+  },
   ...Object.entries(BESIDE_HEADING).map(([name, [widget, rows, isOutdated]]) => ({
     name: `${name} is ${isOutdated ? "outdated" : "current"} after a record is renamed`,
     frontEnd: withWidget,

@@ -38,6 +38,9 @@ import { type Update, Versions } from "./versions.js";
 const WIDGETS = `[role=combobox], [aria-haspopup], [aria-checked], [aria-valuenow], [type=radio],
   [type=range], [type=color], [type=checkbox]:not([name])`;
 
+/** The author's word that fields follow their data, so only an old value is evidence against it. */
+const BOUND = "[data-tidings-bound]";
+
 /** Stands for the data of a first render, which has come without a request. */
 export const IN_DOCUMENT = Symbol();
 
@@ -204,13 +207,13 @@ function noteOldForms(
     if (formFields.some((field) => copies.has(field))) continue;
     const values = valuesIn(formFields);
     const outcome = compareRecord(values, oldRecords, newRecords);
-    if (outcome === "same") continue;
+    if (outcome === "lost") noteOldForm(form, formFields, refetcher);
+    if (outcome !== "changed" || formFields.every((field) => field.closest(BOUND))) continue;
     const mayHideChange =
       isSame(form) &&
       convertsData(form, formFields, after) &&
       hasOwnChange(values, oldRecords, newRecords);
-    if (outcome === "lost") noteOldForm(form, formFields, refetcher);
-    else if (isPageSame || mayHideChange)
+    if (isPageSame || mayHideChange)
       noteOldForm(form, formFields, refetcher, changedMembers(values, oldRecords, newRecords));
   }
 }
@@ -245,7 +248,7 @@ function hazardOf(element: Element, members: string[] | undefined): Hazard {
   if (!members) return hazard("copy", element, "has an old value");
   const names = members.length ? ` in ${members.join(", ")}` : "";
   const finding = `may have an old value, since its record has changed${names} and it has not`;
-  const recipe = "If it does not show those columns, list them in recordings.ignore.";
+  const recipe = "If all its fields and widgets follow their data, give it data-tidings-bound.";
   return { ...hazard("copy", element, finding), recipe };
 }
 

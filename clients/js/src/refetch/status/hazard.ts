@@ -6,7 +6,7 @@ const ATTRIBUTE_CHARS_MAX = 60;
 const ADVICE = {
   draft: 'If a refresh cannot harm that input, give it data-tidings-draft="off".',
   busy: "",
-  copy: "To update in place, make the refresh reach that component.",
+  copy: "To update in place, have the refresh reach that component, and let it follow the result.",
   refused: "",
   notify: "",
   cache: "Have the proxy or CDN pass requests with Tidings-Refetch or the cookie tidings-reload.",
