@@ -97,6 +97,23 @@ const DRAFTS = {
     kept: { notes: "x", output: "minLength" },
     end: [press("Cancel")],
   },
+  "a checkbox, while React Hook Form says that it is unsaved": {
+    page: react("flagged"),
+    begin: [press("Done", "checkbox")],
+    end: [send("Save")],
+  },
+  "text that the application's flag overlooks": {
+    page: react("flagged"),
+    begin: [type("Tag", "x")],
+    end: [key("Backspace")],
+  },
+  "the application's flag, without any input in its element": {
+    page: markup(`<p id="board" data-tidings-dirty="false"></p>
+      ${button("Move", "board.dataset.tidingsDirty = true")}
+      ${button("Undo", "board.dataset.tidingsDirty = false")}`),
+    begin: [press("Move")],
+    end: [press("Undo")],
+  },
   "Superforms, in a form that began empty": {
     page: superforms,
     begin: [type("Comment")],
@@ -357,6 +374,7 @@ const NOT_DRAFTS = {
     markup(form('<input type="radio" checked>')),
     click("[type=radio]"),
   ],
+  "a press in a form whose flag says that it is saved": [react("flagged"), press("Options")],
   "a widget that a second press has closed": [markup(PALETTE), press("Colour"), press("Colour")],
   "an unfolded section of a form": [
     markup(form('<button type="button" aria-expanded="false" aria-controls="more">More</button>')),

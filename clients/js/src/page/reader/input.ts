@@ -4,7 +4,14 @@
  */
 
 import { FIELDS, selectAll, selectWithin } from "../../refetch/dom.js";
-import { CONTROLS, controlsOf, isDirty, stateOf, unitOf } from "../../refetch/reader/controls.js";
+import {
+  CONTROLS,
+  controlsOf,
+  isDirty,
+  MARKED,
+  stateOf,
+  unitOf,
+} from "../../refetch/reader/controls.js";
 import type { Draft } from "../../refetch/reader/draft.js";
 import * as record from "../../refetch/reader/input.js";
 import { watchSubmissions } from "../libraries.js";
@@ -83,7 +90,7 @@ export function changedElements(): Element[] {
     .flatMap(({ form, edits, widgets }) => [
       ...[...edits.keys()].map(hostOf).filter((control) => !control.matches(CONTROLS)),
       ...[...widgets].filter((widget) => widget.matches("canvas, iframe, form")).map(hostOf),
-      ...(form.matches("[data-tidings-draft]") ? [form] : []),
+      ...(form.matches(MARKED) ? [form] : []),
     ]);
   return [...selectAll(document, CONTROLS).filter(isChanged), ...widgets, ...rebuilt];
 }

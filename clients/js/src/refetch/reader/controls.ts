@@ -8,7 +8,11 @@ export const TICKS = "[type=checkbox], [type=radio]";
 export const CHOICES = `${TICKS}, select`;
 export const ROW_TICKS = "[type=checkbox][value]:not([checked])";
 export const DIALOGS = "dialog, [aria-modal=true], [role$=dialog]";
-export const FORMS = `form, [data-tidings-draft], ${DIALOGS}`;
+export const MARKED = "[data-tidings-draft], [data-tidings-dirty]";
+export const FORMS = `form, ${MARKED}, ${DIALOGS}`;
+/** The application's own flag for unsaved changes. */
+export const DIRTY = "[data-tidings-dirty=true i]";
+export const CLEAN = "[data-tidings-dirty=false i]";
 export const SEARCH = "[type=search], [role=searchbox], [role=search], search";
 export const SUBMIT = "[type=submit], form button:not([type])";
 export const OFF = "[data-tidings-draft=off i]";

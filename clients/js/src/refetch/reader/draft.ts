@@ -12,7 +12,17 @@ import { ancestorsOf, isElement, isShown, selectAll, textOf } from "../dom.js";
 import { isLocal } from "../requests.js";
 import { withoutTags, wordsOf } from "../texts.js";
 import { codeEditorOf } from "./code-editors.js";
-import { DIALOGS, FORMS, isTextField, stateOf, statesIn, textsIn } from "./controls.js";
+import {
+  CLEAN,
+  DIALOGS,
+  DIRTY,
+  FORMS,
+  isTextField,
+  MARKED,
+  stateOf,
+  statesIn,
+  textsIn,
+} from "./controls.js";
 
 /** A form sends its request within this time after it is submitted. */
 const SUBMISSION_MS = 1000;
@@ -25,7 +35,7 @@ interface Edit {
 }
 
 export class Draft {
-  /** A form, a dialog, an element with `data-tidings-draft`, or a control that is in none. */
+  /** A form, a dialog, a marked element, or a control that is in none. */
   readonly form: Element;
   readonly edits = new Map<Element, Edit>();
   /** The pressed elements whose effect is unknown, such as a canvas. */
@@ -49,12 +59,15 @@ export class Draft {
     this.form = form;
     this.#content = contentOf(form);
     this.#dialog = dialogAmong(path);
-    this.#wasMarked = form.hasAttribute("data-tidings-draft");
+    this.#wasMarked = form.matches(MARKED);
   }
 
   /** False once everything is undone or saved, or the form is removed. */
   get hasInput(): boolean {
     if (!this.form.isConnected) return false;
+    if (this.form.matches(DIRTY)) return true;
+    // The flag can overlook text, such as a tag that awaits Enter.
+    if (this.form.matches(CLEAN)) return [...this.edits.values()].some(({ texts }) => texts.length);
     if (this.edits.size) return true;
     // React reuses the element of a closed editor for what takes its place.
     if (this.#wasMarked && !this.form.matches(FORMS)) return false;

@@ -9,6 +9,7 @@ import { codeEditorOf, detectCodeEditor } from "./code-editors.js";
 import {
   CONTROLS,
   DIALOGS,
+  DIRTY,
   defaultOf,
   formOf,
   isDirty,
@@ -125,6 +126,7 @@ function noteUnobservedEdit(field: Element): void {
 /** Includes those in closed dialogs. */
 export function allDrafts(): Draft[] {
   noteEffects();
+  if (isWatching) for (const form of selectAll(document, DIRTY)) draftOf(form);
   for (const [form, draft] of drafts) {
     const isInAction = actions.some((action) => action.draft === draft);
     const texts = draft.takeReplaced();

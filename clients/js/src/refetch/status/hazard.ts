@@ -4,7 +4,9 @@
 const ATTRIBUTE_CHARS_MAX = 60;
 
 const ADVICE = {
-  draft: 'If a refresh cannot harm that input, give it data-tidings-draft="off".',
+  draft:
+    "If your form knows whether it has unsaved changes, pass that as data-tidings-dirty. " +
+    'If its input may be lost, as that of a filter, give it data-tidings-draft="off".',
   busy: "",
   copy: "To update in place, have the refresh reach that component, and let it follow the result.",
   refused: "",

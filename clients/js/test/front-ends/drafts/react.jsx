@@ -26,6 +26,29 @@ function HookForm({ record: { title, notes } }) {
   );
 }
 
+/** Neither its request nor its button looks like a save, so only its flag tells. */
+function FlaggedForm() {
+  const { getValues, setValue, reset, formState } = useForm({ defaultValues: { done: false } });
+  const saveChanges = async () => {
+    await post("/unrelated", { state: 2 });
+    reset(getValues());
+  };
+  return (
+    <div data-tidings-dirty={formState.isDirty}>
+      <input aria-label="Tag" />
+      <input
+        type="checkbox"
+        aria-label="Done"
+        onChange={({ target }) => setValue("done", target.checked, { shouldDirty: true })}
+      />
+      <button type="button">Options</button>
+      <button type="button" onClick={saveChanges}>
+        Save
+      </button>
+    </div>
+  );
+}
+
 function Form({ children }) {
   return (
     <form onSubmit={submit}>
@@ -57,6 +80,7 @@ const saveDone = () => queueMicrotask(() => post("/unrelated", { done: true }));
 
 const WIDGETS = {
   hookForm: HookForm,
+  flagged: FlaggedForm,
   filter: () => select,
   select: () => <Form>{select}</Form>,
   checkbox: () => (
