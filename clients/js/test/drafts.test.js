@@ -31,6 +31,7 @@ import {
   type,
   typeInFrame,
 } from "./front-ends/drafts/steps.js";
+import { INVALID } from "./scenarios/application.js";
 import { LIVE, NEW, OLD, openTab, STALE } from "./scenarios/tab.js";
 import { BROWSER, launch, skip } from "./support/browser.js";
 
@@ -96,6 +97,21 @@ const DRAFTS = {
     begin: [type("Notes", "x"), press("Save")],
     kept: { notes: "x", output: "minLength" },
     end: [press("Cancel")],
+  },
+  "rejected text in a form that a spinner had replaced": {
+    page: react("spinning"),
+    begin: [
+      type("Notes", INVALID.with422),
+      async ({ app, tab, page }) => {
+        const release = app.hold("/save");
+        await tab.press("Save");
+        await tab.until(() => page.locator("progress").count());
+        release();
+      },
+      ({ tab }) => tab.shows({ notes: INVALID.with422 }),
+    ],
+    kept: { notes: INVALID.with422 },
+    end: [type("Notes"), send("Save")],
   },
   "a checkbox, while React Hook Form says that it is unsaved": {
     page: react("flagged"),

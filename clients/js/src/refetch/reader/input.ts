@@ -32,7 +32,7 @@ import {
 } from "./dialogs.js";
 import { contentOf, Draft } from "./draft.js";
 import { findReordered, forgetOrder, forgetPress, watchReordering } from "./reordering.js";
-import { isRead, observeSave } from "./saves.js";
+import { forgetRejectedTexts, isRead, observeSave, takeReturnedFields } from "./saves.js";
 
 /** The time for a widget to show the effect of a press, or of a key. */
 const PRESS_MS = 300;
@@ -112,20 +112,21 @@ export function watchInput(): void {
   }
 }
 
-/** Takes the value of a field for the reader's, who has entered it before a reload. */
-export function noteRestored(field: Element): void {
+/** Takes the value of a field for the reader's, who has entered it into an earlier element. */
+export function noteRestored(field: Element, original?: string): void {
   entered.add(field);
-  noteUnobservedEdit(field);
+  noteUnobservedEdit(field, original);
 }
 
-function noteUnobservedEdit(field: Element): void {
+function noteUnobservedEdit(field: Element, original = defaultOf(field)): void {
   const form = formOf(ancestorsOf(field).filter(isElement));
-  if (form) draftOf(form).noteEdit(field, defaultOf(field));
+  if (form) draftOf(form).noteEdit(field, original);
 }
 
 /** Includes those in closed dialogs. */
 export function allDrafts(): Draft[] {
   noteEffects();
+  for (const [field, original] of takeReturnedFields()) noteRestored(field, original);
   if (isWatching) for (const form of selectAll(document, DIRTY)) draftOf(form);
   for (const [form, draft] of drafts) {
     const isInAction = actions.some((action) => action.draft === draft);
@@ -282,6 +283,7 @@ function startActions(
 ): void {
   endActions();
   allDrafts();
+  forgetRejectedTexts();
   noteOpenDialogs();
   const pressed = path.find((element) => element.matches(`${PASSIVE}, ${PRESSABLE}`));
   const isOnWidget = isPress && !isPassive(pressed);

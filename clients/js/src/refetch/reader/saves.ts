@@ -4,11 +4,32 @@ import { selectAll } from "../dom.js";
 import type { Observation, SentRequest } from "../requests.js";
 import { reportsErrors, valuesOf } from "../texts.js";
 import type { Reply } from "../verdict.js";
-import { DIALOGS, SUBMIT } from "./controls.js";
+import { CONTROLS, DIALOGS, isTextField, SUBMIT, stateOf } from "./controls.js";
 import { carries, type Draft } from "./draft.js";
 
 export function isRead({ method, added }: SentRequest): boolean {
   return method === "GET" || "Tidings-Record" in added;
+}
+
+/**
+ * A spinner can replace a form while it is sent. If the save is rejected, the form returns with new
+ * elements. These are the texts of such forms, each with what its field had before.
+ */
+const rejectedTexts = new Map<string, string>();
+
+/** The fields that have returned with a rejected text, each with its state before the edit. */
+export function takeReturnedFields(): [field: Element, original: string][] {
+  const fields = rejectedTexts.size ? selectAll(document, CONTROLS).filter(isTextField) : [];
+  return fields.flatMap((field) => {
+    const original = rejectedTexts.get(stateOf(field));
+    rejectedTexts.delete(stateOf(field));
+    return original === undefined ? [] : [[field, original]];
+  });
+}
+
+/** Call when the reader acts again, after which the same text can be another record's. */
+export function forgetRejectedTexts(): void {
+  rejectedTexts.clear();
 }
 
 /** `onSaved` receives each form of which the request has saved some input. */
@@ -21,16 +42,19 @@ export function observeSave(
   const sent = drafts.flatMap((draft) => {
     const readKind = isFilter(draft) ? "filter" : "lookup";
     const end = draft.noteRequest(request.url, values, isRead(request) ? readKind : "write");
-    return end ? { draft, end } : [];
+    return end ? { draft, end, edits: [...draft.edits] } : [];
   });
   if (!sent.length) return undefined;
   return {
     onBody(reply, body) {
       const isSuccess = reply.status > 0 && reply.status < 400;
-      for (const { draft, end } of sent) {
+      for (const { draft, end, edits } of sent) {
         const isSaved = isSuccess && (isRead(request) || isAccepted(draft, reply, body));
         end(isSaved);
         if (isSaved) onSaved(draft.form);
+        for (const [control, { state, original, texts }] of isSaved ? [] : edits) {
+          if (texts.length && !control.isConnected) rejectedTexts.set(state, original);
+        }
       }
       return undefined;
     },

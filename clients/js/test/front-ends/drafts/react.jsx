@@ -6,6 +6,7 @@ import * as Dialog from "@radix-ui/react-dialog";
 import * as Menu from "@radix-ui/react-dropdown-menu";
 import * as Select from "@radix-ui/react-select";
 import * as Tabs from "@radix-ui/react-tabs";
+import { useState } from "react";
 import { createRoot } from "react-dom/client";
 import { useForm } from "react-hook-form";
 import { post, save, submit } from "../../scenarios/pages/api.js";
@@ -49,6 +50,23 @@ function FlaggedForm() {
   );
 }
 
+/** React Hook Form keeps the values while a spinner replaces the fields. */
+function SpinningForm({ record: { notes } }) {
+  const { register, handleSubmit } = useForm({ values: { notes } });
+  const [isSaving, setSaving] = useState(false);
+  const saveWithSpinner = (values) => {
+    setSaving(true);
+    save(values).finally(() => setSaving(false));
+  };
+  if (isSaving) return <progress />;
+  return (
+    <form onSubmit={handleSubmit(saveWithSpinner)}>
+      <textarea aria-label="Notes" {...register("notes")} />
+      <button type="submit">Save</button>
+    </form>
+  );
+}
+
 function Form({ children }) {
   return (
     <form onSubmit={submit}>
@@ -80,6 +98,7 @@ const saveDone = () => queueMicrotask(() => post("/unrelated", { done: true }));
 
 const WIDGETS = {
   hookForm: HookForm,
+  spinning: SpinningForm,
   flagged: FlaggedForm,
   filter: () => select,
   select: () => <Form>{select}</Form>,
