@@ -23,7 +23,8 @@ use crate::routing::Reach;
 /// A framework's table of sessions. Names are in lower case and without underscores, since each
 /// ORM spells them in its own way.
 struct SessionTable {
-    names: &'static [&'static str],
+    /// `None` if its columns are so unusual that it can have any name.
+    names: Option<&'static [&'static str]>,
     /// The columns that identify it, besides `expiry`.
     columns: [&'static str; 2],
     /// The column that visits renew.
@@ -35,9 +36,9 @@ struct SessionTable {
     sign_out: &'static [(&'static str, SessionColumn)],
 }
 
-const SESSION_TABLES: [SessionTable; 7] = [
+const SESSION_TABLES: [SessionTable; 8] = [
     SessionTable {
-        names: &["djangosession"],
+        names: Some(&["djangosession"]),
         columns: ["sessionkey", "sessiondata"],
         expiry: "expiredate",
         ignored: None,
@@ -45,7 +46,7 @@ const SESSION_TABLES: [SessionTable; 7] = [
     },
     // Rails
     SessionTable {
-        names: &["sessions"],
+        names: Some(&["sessions"]),
         columns: ["sessionid", "data"],
         expiry: "updatedat",
         ignored: None,
@@ -53,7 +54,7 @@ const SESSION_TABLES: [SessionTable; 7] = [
     },
     // Laravel
     SessionTable {
-        names: &["sessions"],
+        names: Some(&["sessions"]),
         columns: ["id", "payload"],
         expiry: "lastactivity",
         ignored: None,
@@ -61,7 +62,7 @@ const SESSION_TABLES: [SessionTable; 7] = [
     },
     // Better Auth
     SessionTable {
-        names: &["session", "sessions"],
+        names: Some(&["session", "sessions"]),
         columns: ["token", "userid"],
         expiry: "expiresat",
         ignored: Some(&["updatedat"]),
@@ -69,23 +70,31 @@ const SESSION_TABLES: [SessionTable; 7] = [
     },
     // Auth.js
     SessionTable {
-        names: &["session", "sessions"],
+        names: Some(&["session", "sessions"]),
         columns: ["sessiontoken", "userid"],
         expiry: "expires",
         ignored: Some(&["updatedat"]),
         sign_out: &[("expires", Expiry)],
     },
-    // express-session
+    // express-session with pg
     SessionTable {
-        names: &["session", "sessions"],
+        names: None,
         columns: ["sid", "sess"],
         expiry: "expire",
         ignored: Some(&[]),
         sign_out: &[("expire", Expiry)],
     },
+    // express-session with Knex
+    SessionTable {
+        names: None,
+        columns: ["sid", "sess"],
+        expiry: "expired",
+        ignored: Some(&[]),
+        sign_out: &[("expired", Expiry)],
+    },
     // express-session with Sequelize
     SessionTable {
-        names: &["session", "sessions"],
+        names: Some(&["session", "sessions"]),
         columns: ["sid", "data"],
         expiry: "expires",
         ignored: Some(&["updatedat"]),
@@ -120,7 +129,10 @@ impl Ignored {
         let mut ignored = Self::NOTHING;
         for (id, table) in catalog.tables.iter().enumerate() {
             let table_name = plain(&table.name);
-            let is_named = |known: &&SessionTable| known.names.contains(&table_name.as_str());
+            let is_named = |known: &&SessionTable| {
+                let names = known.names;
+                names.is_none_or(|names| names.contains(&table_name.as_str()))
+            };
             let position = |name: &str| {
                 let mut columns = table.columns.iter();
                 columns.position(|column| plain(&column.name) == name)

@@ -581,3 +581,18 @@ fn only_a_plain_update_has_assigned_columns() {
         );
     }
 }
+
+#[tokio::test]
+async fn the_table_of_an_express_session_store_can_have_any_name() {
+    let fixture = Fixture::new(
+        "create table shop_logins (sid text primary key, sess text, expired text);
+        create table user_sessions (sid text primary key, sess text, expire text);
+        create table talks (sid text primary key, data text, expires text)",
+    )
+    .await;
+    let ignored = Ignored::sessions(&fixture.catalog);
+    let is_session = |name| ignored.is_session(find_table(&fixture.catalog, name).unwrap());
+    assert!(is_session("shop_logins"));
+    assert!(is_session("user_sessions"));
+    assert!(!is_session("talks"));
+}
