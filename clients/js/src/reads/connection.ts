@@ -35,6 +35,7 @@ const ACK_MAX_MS = 5000;
 export interface Refresh {
   /** Those of its reads. */
   keys: unknown[];
+  startedAt: number;
   hasSentRequest: boolean;
   /** True if a read has got a 4xx response that a repetition would get too. */
   hasClientError?: boolean;
@@ -61,6 +62,8 @@ export class Connection {
   /** The route a moment ago. `popstate` comes after it has changed. */
   #lastRoute = "";
   #batch = 0;
+  /** The refresh whose response the page has last received, unless the reader has acted since. */
+  #answered: { refresh: Refresh; at: number } | undefined;
   #isSettling = false;
   #running: object | undefined;
   /** True if a response has differed from its predecessor since the last refresh began. */
@@ -106,6 +109,22 @@ export class Connection {
     for (const read of this.reads) read.stop?.();
     this.reads.clear();
     this.#checkOmitted();
+  }
+
+  /** Call when the page receives a response to `refresh`. */
+  noteResponse(refresh: Refresh): void {
+    if (this.options.drafts) this.#answered = { refresh, at: performance.now() };
+  }
+
+  /**
+   * The refresh that is sending a read. A click does not stop a loader that awaits one response and
+   * then repeats the `previous` read. It does that only once, unlike a long poll.
+   */
+  refreshOf(previous: Read | undefined): Refresh | undefined {
+    if (this.refresh || !this.#answered) return this.refresh;
+    const { refresh, at } = this.#answered;
+    const isRepetition = (previous?.sentAt ?? Infinity) < refresh.startedAt;
+    return isRepetition && performance.now() - at < FOLLOW_UP_MS ? refresh : undefined;
   }
 
   /** Puts `read` in the place of `previous`. With a `reason`, it also needs a refresh. */
@@ -183,6 +202,7 @@ export class Connection {
     };
     const onInput = ({ type }: Pick<Event, "type">) => {
       this.refresh = undefined;
+      this.#answered = undefined;
       if (type === "input") return;
       if (type === "popstate") this.#route = "";
       this.#endBatch(type === "popstate" ? this.#lastRoute : currentRoute());
@@ -256,7 +276,7 @@ export class Connection {
     const { options, reads } = this;
     this.#noteLocation();
     const dueKeys = startRefresh(reads, options.key !== undefined || !this.hasRefresh);
-    const refresh = { keys: [], hasSentRequest: false };
+    const refresh = { keys: [], startedAt: performance.now(), hasSentRequest: false };
     this.#running = refresh;
     this.#isChanged = false;
     const hasWorked =

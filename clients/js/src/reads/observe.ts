@@ -70,13 +70,14 @@ class ObservedRead implements Observation {
   #responses = 0;
 
   constructor(connection: Connection, request: SentRequest) {
-    const { options, reads, refresh } = connection;
+    const { options, reads } = connection;
     const { method, url, body } = request;
     const key = options.key?.(request);
     // A body that cannot be compared makes each read a new one.
     const isOpaque = Boolean(request.options.body) && !body;
     const target = `${[key, method, url, isOpaque ? Math.random() : body]}`;
     const previous = [...reads].findLast((read) => read.target === target);
+    const refresh = connection.refreshOf(previous);
     this.#connection = connection;
     this.#request = request;
     this.#previous = previous;
@@ -132,6 +133,7 @@ class ObservedRead implements Observation {
     }
     if (held.get(target) === this.#request) held.delete(target);
     if (previous) previous.isLoading = false;
+    if (this.#refresh && isAwaited) this.#connection.noteResponse(this.#refresh);
     // After a 304, the application keeps what an earlier response said.
     if (reply.status !== 304) this.#follow(reply, body, hasFailed);
     return undefined;

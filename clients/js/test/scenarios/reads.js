@@ -333,6 +333,35 @@ export const READS = [
       assert.match(tab.warnings[0], /PUT \S+unrelated has followed a refresh/);
     },
   },
+  {
+    name: "a draft outlasts the second request of a refresh, which follows a click",
+    frontEnd: pageWith(({ connectPage, url, drafts, readRecord }) => {
+      const refresh = async () => {
+        await (await fetch("/count")).json();
+        const { title } = await readRecord();
+        document.body.innerHTML = `<h1>${title}</h1>
+          <form><input name="notes" aria-label="Notes"></form>`;
+      };
+      connectPage({ url, refresh, drafts });
+      refresh();
+    }),
+    async run({ app, tab, page }) {
+      const [counts, records] = [app.count("/count"), app.count("/record")];
+      const releaseCount = app.hold("/count");
+      await tab.pauseClock();
+      app.change();
+      await tab.until(counts, "the first request");
+      await page.click("input");
+      const releaseRecord = app.hold("/record");
+      releaseCount();
+      await until(records, "the second request");
+      await page.keyboard.type("Mine");
+      releaseRecord();
+      await tab.keeps({ ...STALE, ...OLD, notes: "Mine" });
+      await page.locator("form").evaluate((form) => form.reset());
+      await tab.shows({ ...LIVE, ...NEW });
+    },
+  },
   ...Object.entries(BESIDE_HEADING).map(([name, [widget, rows, isOutdated]]) => ({
     name: `${name} is ${isOutdated ? "outdated" : "current"} after a record is renamed`,
     frontEnd: withWidget,
