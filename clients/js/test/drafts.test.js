@@ -113,6 +113,12 @@ const DRAFTS = {
     kept: { notes: INVALID.with422 },
     end: [type("Notes"), send("Save")],
   },
+  ...Object.fromEntries(
+    Object.entries({ saved: send("Save"), cancelled: press("Cancel") }).map(([ending, step]) => [
+      `a form that keeps its edits apart, until it is ${ending}`,
+      { page: react("editor"), begin: [type("Notes")], kept: { notes: DRAFT }, end: [step] },
+    ]),
+  ),
   "a checkbox, while React Hook Form says that it is unsaved": {
     page: react("flagged"),
     begin: [press("Done", "checkbox")],

@@ -67,6 +67,27 @@ function SpinningForm({ record: { notes } }) {
   );
 }
 
+function Editor({ record }) {
+  const [edits, setEdits] = useState({});
+  const values = { ...record, ...edits };
+  const edit = ({ target }) => setEdits({ ...edits, [target.name]: target.value });
+  const saveEdits = async (event) => {
+    event.preventDefault();
+    const response = await save(edits);
+    if (response.ok) setEdits((latest) => (latest === edits ? {} : latest));
+  };
+  const isDirty = Object.keys(edits).length > 0;
+  return (
+    <form data-tidings-bound data-tidings-dirty={isDirty} onSubmit={saveEdits}>
+      <textarea aria-label="Notes" name="notes" value={values.notes} onChange={edit} />
+      <button type="submit">Save</button>
+      <button type="button" onClick={() => setEdits({})}>
+        Cancel
+      </button>
+    </form>
+  );
+}
+
 function Form({ children }) {
   return (
     <form onSubmit={submit}>
@@ -99,6 +120,7 @@ const saveDone = () => queueMicrotask(() => post("/unrelated", { done: true }));
 const WIDGETS = {
   hookForm: HookForm,
   spinning: SpinningForm,
+  editor: Editor,
   flagged: FlaggedForm,
   filter: () => select,
   select: () => <Form>{select}</Form>,
