@@ -314,8 +314,8 @@ export const READS = [
         if (title !== "Old title") write(title === "New title" ? "PUT" : "PATCH");
       };
       connectPage({ url, refresh, drafts });
-      show("button", "Nothing");
-      refresh();
+      // Text in the first document would cause a refresh of its own.
+      refresh().then(() => show("button", "Nothing"));
     }),
     async run({ app, tab }) {
       const requests = app.count("/record");
@@ -326,7 +326,7 @@ export const READS = [
       await tab.until(requests, "a refetch");
       await tab.press("Nothing");
       release();
-      await until(() => tab.elapse(1, 1).then(writes), "the first write");
+      await until(writes, "the first write");
       await tab.elapse(10_000);
       app.change();
       await tab.until(() => tab.warnings.length);
