@@ -105,7 +105,7 @@ class ObservedRead implements Observation {
 
   onResponse(reply: Received): void {
     if (this.#refresh && verdictOf(reply) === "refused") this.#refresh.hasClientError = true;
-    if (this.#previous?.signal && !this.#refresh) this.#connection.refetcher.noteOwnRead();
+    if (this.#previous && !this.#refresh) this.#connection.refetcher.noteOwnRead();
   }
 
   onBody(reply: Received, body: string, canRepeat: boolean): Promise<void> | undefined {

@@ -362,6 +362,31 @@ export const READS = [
       await tab.shows({ ...LIVE, ...NEW });
     },
   },
+  {
+    name: "the notice offers text that a loader has removed after a pause",
+    frontEnd: pageWith(({ connectPage, url, drafts, readRecord }) => {
+      globalThis.load = async () => {
+        const { title } = await readRecord();
+        document.body.innerHTML = `<h1>${title}</h1><form><input aria-label="Notes"></form>`;
+      };
+      // The test ends the pause, by calling `load`.
+      const refresh = () => Promise.all([fetch("/count"), new Promise(() => {})]);
+      connectPage({ url, refresh, drafts });
+      fetch("/count").then(globalThis.load);
+    }),
+    async run({ app, tab, page }) {
+      const counts = app.count("/count");
+      const release = app.hold("/count");
+      app.change();
+      await tab.until(counts, "a refetch");
+      await tab.type("Notes", "Mine");
+      release();
+      await tab.keeps(STALE);
+      await tab.pauseClock();
+      await page.evaluate(() => globalThis.load());
+      await tab.keeps({ ...NEW, offered: "Mine" });
+    },
+  },
   ...Object.entries(BESIDE_HEADING).map(([name, [widget, rows, isOutdated]]) => ({
     name: `${name} is ${isOutdated ? "outdated" : "current"} after a record is renamed`,
     frontEnd: withWidget,
