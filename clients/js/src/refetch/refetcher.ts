@@ -29,7 +29,7 @@ import {
 import { currentRoute, forgetIdleActions, type Snapshot, takeSnapshot } from "./reader/use.js";
 import { type Outcome, type Reason, Scheduler } from "./scheduler.js";
 import { type Mode, sharedSocket } from "./socket.js";
-import { type Cause, DIALOG_RECIPE, type Hazard, hazard } from "./status/hazard.js";
+import { type Cause, DIALOG_RECIPE, DIRTY_RECIPE, type Hazard, hazard } from "./status/hazard.js";
 import { showIgnored } from "./status/notice.js";
 import { offerTexts, report, watchConnection } from "./status/status.js";
 import { commonMode, type Report, type Subscription } from "./subscription.js";
@@ -281,8 +281,7 @@ export class Refetcher {
     if (isSending || msSinceOwnWrite() < CLOSING_MS) return this.#hazard;
     const notice = reason === "changed" ? "changed" : "unsure";
     const finding = `${hasInput ? "has unsaved input" : "is in use"}, so the refresh waits`;
-    const recipe = !hasInput && form.matches(DIALOGS) ? DIALOG_RECIPE : undefined;
-    this.#hazard = { ...hazard("draft", form, finding), notice, recipe };
+    this.#hazard = { ...hazard("draft", form, finding), notice, recipe: recipeFor(draft) };
     return this.#hazard;
   }
 
@@ -396,4 +395,9 @@ export class Refetcher {
     this.reason = this.#scheduler.start();
     return this.reason;
   }
+}
+
+function recipeFor({ form, hasInput }: Draft): string | undefined {
+  if (hasInput) return form.hasAttribute("data-tidings-dirty") ? undefined : DIRTY_RECIPE;
+  return form.matches(DIALOGS) ? DIALOG_RECIPE : undefined;
 }

@@ -4,9 +4,7 @@
 const ATTRIBUTE_CHARS_MAX = 60;
 
 const ADVICE = {
-  draft:
-    "If your form knows whether it has unsaved changes, pass that as data-tidings-dirty. " +
-    'If its input may be lost, as that of a filter, give it data-tidings-draft="off".',
+  draft: 'If its input may be lost, as that of a filter, give it data-tidings-draft="off".',
   busy: "",
   copy: "To update in place, have the refresh reach that component, and let it follow the result.",
   refused: "",
@@ -15,6 +13,8 @@ const ADVICE = {
   unrecorded: "",
 };
 
+export const DIRTY_RECIPE =
+  "If it knows whether it has unsaved changes, pass that flag as data-tidings-dirty.";
 export const DIALOG_RECIPE =
   'If it looks its record up by ID, data-tidings-draft="input" keeps it live until it has input.';
 
