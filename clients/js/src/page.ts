@@ -3,9 +3,10 @@
 import { Connection } from "./pages/reads/connection.js";
 import { observeRead } from "./pages/reads/observe.js";
 import type { ConnectOptions, PageOptions } from "./pages/reads/options.js";
+import { FOLLOW_UP_MS, LONG_POLL_MS } from "./pages/refetch/delays.js";
 import { checkOptions, type PageRequest } from "./pages/refetch/options.js";
 import { ownWriteListeners } from "./pages/refetch/own-writes.js";
-import { FOLLOW_UP_MS, noteActivity, QUIET_MAX_MS } from "./pages/refetch/quiet.js";
+import { noteActivity, QUIET_MAX_MS } from "./pages/refetch/quiet.js";
 import { watchInput } from "./pages/refetch/reader/input.js";
 import {
   hasHeader,
@@ -15,9 +16,6 @@ import {
 } from "./pages/refetch/requests.js";
 
 export type { ConnectOptions, PageOptions, PageRequest };
-
-/** A slower `GET`, such as a long poll, no longer postpones a refresh. */
-const GET_WAIT_MS = 2000;
 
 const connections = new Set<Connection>();
 let hasMissedRequest = false;
@@ -52,7 +50,7 @@ export function connectPage(options: ConnectOptions<never>): () => void {
 
 function observe(request: SentRequest): Observation {
   hasMissedRequest ||= !connections.size;
-  noteActivity(request, request.method === "GET" ? GET_WAIT_MS : QUIET_MAX_MS);
+  noteActivity(request, request.method === "GET" ? LONG_POLL_MS : QUIET_MAX_MS);
   // The page's script and the query libraries follow their own refetches.
   const candidates = hasHeader(request, "Tidings-Refetch") ? [] : [...connections];
   for (const connection of candidates) {

@@ -2,8 +2,8 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { shownReads } from "../dist/pages/reads/followed.js";
-import { hasLastingChange } from "../dist/pages/reads/members.js";
+import { hasLastingChange } from "../dist/pages/texts/members.js";
+import { shownReads } from "../dist/pages/texts/shown-reads.js";
 import { allOf, normalize, showsOlder, textsOf } from "../dist/pages/texts/texts.js";
 
 const tasks = (...titles) => ({ tasks: titles.map((title) => ({ title, id: "a9f3" })) });

@@ -16,7 +16,7 @@ const ALLOWED = {
   "connection/": [],
   "store/": ["connection/"],
   "pages/texts/": ["pages/refetch/"],
-  "pages/refetch/": ["pages/texts/texts.ts"],
+  "pages/refetch/": [],
   "pages/script/": ["pages/refetch/", "pages/texts/"],
   "pages/reads/": ["pages/refetch/", "pages/texts/"],
   "pages/queries/": ["pages/refetch/", "pages/texts/"],

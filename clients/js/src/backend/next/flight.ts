@@ -8,7 +8,7 @@
  * A format that is not understood has no faults, so it reaches the router as it is.
  */
 
-import { parseJson } from "../../pages/texts/texts.js";
+import { parseJson } from "../../pages/refetch/bodies.js";
 
 /** The digests of `notFound()`, `redirect()` and the like, with which Next.js steers rendering. */
 const CONTROL_FLOW = /^(NEXT_|BAILOUT_TO_CLIENT_SIDE_RENDERING)/;

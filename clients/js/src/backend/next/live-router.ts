@@ -11,6 +11,7 @@
  * route is refreshed.
  */
 
+import { PREFETCH_PAUSE_MS } from "../../pages/refetch/delays.js";
 import type { CommonOptions } from "../../pages/refetch/options.js";
 import { watchInput } from "../../pages/refetch/reader/input.js";
 import { Refetcher } from "../../pages/refetch/refetcher.js";
@@ -22,8 +23,6 @@ import { type Load, type Observer, observeRouter } from "./requests.js";
 
 /** Bounds the subscriptions of a user who keeps navigating. */
 const RECORDINGS_MAX = 16;
-/** The router asks for the visible links at the start of a refresh, and again once it is shown. */
-const PREFETCH_PAUSE_MS = 2000;
 /** An error that does not keep a refresh from being shown counts as lasting after about a minute. */
 const SHOWN_RETRIES_MAX = 6;
 

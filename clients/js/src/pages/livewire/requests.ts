@@ -1,8 +1,9 @@
 /** Asks for a recording of each request of a live component, and marks our own as refetches. */
 
+import { FOLLOW_UP_MS } from "../refetch/delays.js";
 import { headersFor } from "../refetch/headers.js";
 import { noteOwnWrite } from "../refetch/own-writes.js";
-import { FOLLOW_UP_MS, noteActivity, QUIET_MAX_MS } from "../refetch/quiet.js";
+import { noteActivity, QUIET_MAX_MS } from "../refetch/quiet.js";
 import { observeRequests, type Send } from "../refetch/requests.js";
 import { replyOf } from "../refetch/verdict.js";
 import { warnNotLive, whyUnrecorded } from "../refetch/warnings.js";

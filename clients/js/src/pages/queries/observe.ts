@@ -1,8 +1,8 @@
 /** Asks for recordings of the requests of query functions, and reports each response to its call. */
 
+import { FOLLOW_UP_MS } from "../refetch/delays.js";
 import { operationType } from "../refetch/graphql.js";
 import { headersFor, UNAVAILABLE } from "../refetch/headers.js";
-import { FOLLOW_UP_MS } from "../refetch/quiet.js";
 import { watchInput } from "../refetch/reader/input.js";
 import {
   isData,

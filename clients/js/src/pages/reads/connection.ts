@@ -1,20 +1,16 @@
 /** One call of `connectPage`: subscribes to the page's reads, and runs its refreshes. */
 
+import { FOLLOW_UP_MS, RENDER_MS } from "../refetch/delays.js";
 import { visibleText } from "../refetch/dom.js";
 import type { PageRequest } from "../refetch/options.js";
-import {
-  FOLLOW_UP_MS,
-  isQuiet,
-  noteActivity,
-  QUIET_MAX_MS,
-  waitForQuiet,
-} from "../refetch/quiet.js";
+import { isQuiet, noteActivity, QUIET_MAX_MS, waitForQuiet } from "../refetch/quiet.js";
 import { currentRoute } from "../refetch/reader/use.js";
 import { Refetcher } from "../refetch/refetcher.js";
 import type { Reason } from "../refetch/scheduler.js";
 import { report } from "../refetch/status/status.js";
 import { Subscription } from "../refetch/subscription.js";
 import { warnNotLive } from "../refetch/warnings.js";
+import { shownReads } from "../texts/shown-reads.js";
 import { Fallback, outdatedHazard } from "./fallback.js";
 import {
   addRead,
@@ -22,13 +18,10 @@ import {
   mayBeShownAt,
   type Read,
   type Reads,
-  shownReads,
   startRefresh,
 } from "./followed.js";
 import { type ConnectOptions, noRefresh } from "./options.js";
 
-/** A page that navigates can first load code, and only then read. */
-const NAVIGATION_MS = 400;
 /** The server acknowledges a subscription within this time. */
 const ACK_MAX_MS = 5000;
 
@@ -197,7 +190,7 @@ export class Connection {
 
   #watchNavigation(): void {
     const onNavigation = () => {
-      noteActivity(this, NAVIGATION_MS);
+      noteActivity(this, RENDER_MS);
       this.#settle();
     };
     const onInput = ({ type }: Pick<Event, "type">) => {

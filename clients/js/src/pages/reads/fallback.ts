@@ -10,10 +10,10 @@
  * shown, a component that ignores a refresh, or more than the reader's own change.
  */
 
+import { RENDER_MS, SIGNAL_LAG_MS } from "../refetch/delays.js";
 import { selectAll, visibleText } from "../refetch/dom.js";
 import { headersFor } from "../refetch/headers.js";
 import { isReaderWriting, msSinceOwnWrite } from "../refetch/own-writes.js";
-import { RENDER_MS } from "../refetch/quiet.js";
 import { stateOf } from "../refetch/reader/controls.js";
 import { currentRoute } from "../refetch/reader/use.js";
 import { isData, repeat, type SentRequest } from "../refetch/requests.js";
@@ -22,10 +22,12 @@ import { type Hazard, hazard } from "../refetch/status/hazard.js";
 import { finishReload } from "../refetch/status/reload.js";
 import { Reloader } from "../refetch/status/reloader.js";
 import { type Reply, replyOf, verdictOf } from "../refetch/verdict.js";
+import { WRITE_WAIT_MS } from "../refetch/write-guard.js";
 import { watchCopies } from "../texts/copies.js";
+import { hasLastingChange } from "../texts/members.js";
+import { shownReads } from "../texts/shown-reads.js";
 import { allOf, normalize, showsOlder, textsOf } from "../texts/texts.js";
-import { type Read, type Reads, shownReads } from "./followed.js";
-import { hasLastingChange } from "./members.js";
+import type { Read, Reads } from "./followed.js";
 import type { ConnectOptions } from "./options.js";
 
 /** What the fallback uses of the class in `connection.ts`. */
@@ -36,11 +38,6 @@ interface Connection {
   follow(read: Read, reason?: Reason, previous?: Read): void;
   signal(read: Read, reason: Reason): void;
 }
-
-/** The signal of a write usually follows its response within this time. */
-const SIGNAL_LAG_MS = 1000;
-/** The same on a busy server, which paces its signals. */
-const SIGNAL_LAG_MAX_MS = 5000;
 
 export class Fallback {
   readonly #connection: Connection;
@@ -173,7 +170,7 @@ export class Fallback {
 /** A late signal is taken for the page's own write only if the page has the new text already. */
 function isOwnChange(signalLagMs: number, before: string, after: string): boolean {
   if (signalLagMs <= SIGNAL_LAG_MS) return true;
-  if (signalLagMs > SIGNAL_LAG_MAX_MS) return false;
+  if (signalLagMs > WRITE_WAIT_MS) return false;
   const earlier = new Set(allOf(textsOf(before)));
   const shown = shownText();
   return allOf(textsOf(after)).some((text) => !earlier.has(text) && shown.includes(text));

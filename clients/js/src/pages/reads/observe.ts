@@ -10,9 +10,10 @@
  * | has failed from the start | either | the page sees it |
  */
 
+import { FOLLOW_UP_MS } from "../refetch/delays.js";
 import { operationType } from "../refetch/graphql.js";
 import { headersFor } from "../refetch/headers.js";
-import { FOLLOW_UP_MS, noteActivity } from "../refetch/quiet.js";
+import { noteActivity } from "../refetch/quiet.js";
 import { findDraft } from "../refetch/reader/input.js";
 import { currentRoute } from "../refetch/reader/use.js";
 import {

@@ -1,6 +1,6 @@
 /** Distinguishes the reads and the writes of GraphQL, which share a URL. */
 
-import { parseJson } from "../texts/texts.js";
+import { parseJson } from "./bodies.js";
 
 /** Block strings, strings and comments are single tokens, so that their content is skipped. */
 const TOKEN = /"""(?:\\"""|.)*?"""|"(?:\\.|[^"\\])*"|#[^\n\r]*|@?\w+|[{}()]/gs;

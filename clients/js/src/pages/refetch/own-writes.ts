@@ -3,6 +3,7 @@
  * which the page shows already. A request that has failed or written nothing does not count.
  */
 
+import { LONG_POLL_MS } from "./delays.js";
 import { allDrafts } from "./reader/input.js";
 import { currentRoute, pauseMs } from "./reader/use.js";
 import {
@@ -17,8 +18,6 @@ import { removeExpired } from "./write-guard.js";
 
 /** A write without a response stops counting after this time. */
 const PENDING_MAX_MS = 60_000;
-/** The same for one that the reader has not caused, which can be a long poll. */
-const BACKGROUND_MAX_MS = 1000;
 
 const AFTER_REFRESH = `has followed a refresh, without any input. If a watcher or a widget's \
 change event has sent it, it can overwrite data: save only what the reader has changed.`;
@@ -78,7 +77,7 @@ function observe(request: SentRequest): Observation | undefined {
   if (!isByReader && routes.get(pathname) === currentRoute()) return undefined;
   routes.set(pathname, currentRoute());
   const pending = isByReader ? readersWrites : backgroundWrites;
-  pending.set(request, performance.now() + (isByReader ? PENDING_MAX_MS : BACKGROUND_MAX_MS));
+  pending.set(request, performance.now() + (isByReader ? PENDING_MAX_MS : LONG_POLL_MS));
   return {
     onResponse({ status, header }) {
       pending.delete(request);

@@ -3,14 +3,9 @@
  * can answer it from a request that is in flight, and a write may be followed by a refresh anyway.
  */
 
+import { TICK_MS } from "./delays.js";
 import { removeExpired } from "./write-guard.js";
 
-/** The signals of one commit arrive within this time. Waits look at the page this often. */
-export const TICK_MS = 25;
-/** The time for the application to use a response, and to send the request that depends on it. */
-export const FOLLOW_UP_MS = 100;
-/** The time for a framework to show a response, with its transitions. */
-export const RENDER_MS = 500;
 /** After this time, a request or a series of them no longer postpones a refresh. */
 export const QUIET_MAX_MS = 5000;
 

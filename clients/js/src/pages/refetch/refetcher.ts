@@ -11,11 +11,12 @@
  * of b, so that its response includes it, or the server signals it for b.
  */
 
+import { CONSEQUENCES_MS, FOLLOW_UP_MS, RENDER_MS, TICK_MS } from "./delays.js";
 import { Follower } from "./follower.js";
 import { UNAVAILABLE } from "./headers.js";
 import { msSinceOwnWrite, watchOwnWrites, watchRefreshWrites } from "./own-writes.js";
 import { guardRefresh, isAiming, suspendRefreshGuards, watchPointer } from "./pointer/guard.js";
-import { FOLLOW_UP_MS, QUIET_MAX_MS, RENDER_MS, sleep, TICK_MS } from "./quiet.js";
+import { QUIET_MAX_MS, sleep } from "./quiet.js";
 import { DIALOGS } from "./reader/controls.js";
 import type { Draft } from "./reader/draft.js";
 import { keepFocus } from "./reader/focus.js";
@@ -41,8 +42,6 @@ import { WRITE_WAIT_MS } from "./write-guard.js";
 export const REFETCH_TIMEOUT_MS = 60_000;
 /** How often a long wait checks whether it is over. */
 const POLL_MS = 200;
-/** The time for a saved dialog to close, which can first load its data again. */
-const CLOSING_MS = 2000;
 /** After this many successes without a recording, in about 15 s, the recorder has been removed. */
 const UNRECORDED_MAX = 5;
 
@@ -278,7 +277,7 @@ export class Refetcher {
     const { form, hasInput, isSending } = draft;
     if (draft === findPendingDraft()) return this.#hazard;
     // The signal of the reader's own write can precede its response, and the closing of its dialog.
-    if (isSending || msSinceOwnWrite() < CLOSING_MS) return this.#hazard;
+    if (isSending || msSinceOwnWrite() < CONSEQUENCES_MS) return this.#hazard;
     const notice = reason === "changed" ? "changed" : "unsure";
     const finding = `${hasInput ? "has unsaved input" : "is in use"}, so the refresh waits`;
     this.#hazard = { ...hazard("draft", form, finding), notice, recipe: recipeFor(draft) };

@@ -9,15 +9,12 @@
  * headers have arrived, and a write does not count if it has no cookies, or repeats unprompted.
  */
 
+import { CONSEQUENCES_MS, REPEAT_MS, TICK_MS } from "./delays.js";
+
 /** A slower write, such as an upload or one whose tab has died, no longer postpones refetches. */
 export const WRITE_WAIT_MS = 5000;
 /** After this time, a refetch no longer yields to a series of writes. */
 const YIELD_MAX_MS = 2 * WRITE_WAIT_MS;
-/** A sign-out can first fetch a CSRF token. */
-const AFTER_CLICK_MS = 2000;
-/** Writes to one path with shorter pauses are long polls, heartbeats or analytics. */
-const REPEAT_MS = 65_000;
-const CHECK_INTERVAL_MS = 20;
 
 /** Tabs can run different releases, so this format must stay. A duration of 0 ends the write. */
 type Message = [id: number, durationMs: number];
@@ -118,8 +115,9 @@ function connectTabs(): void {
   });
 }
 
+/** A sign-out can first fetch a CSRF token. */
 function followsClick(): boolean {
-  return performance.now() - clickedAt < AFTER_CLICK_MS;
+  return performance.now() - clickedAt < CONSEQUENCES_MS;
 }
 
 function watchNavigation(): void {
@@ -183,7 +181,7 @@ function yieldToWrites(send: () => void, abort: () => void): () => void {
   const attempt = () => {
     const isYielding = performance.now() < deadline;
     if (isYielding && isAnyTabWriting()) {
-      timer = setTimeout(attempt, CHECK_INTERVAL_MS);
+      timer = setTimeout(attempt, TICK_MS);
       return;
     }
     send();

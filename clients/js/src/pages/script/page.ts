@@ -3,6 +3,7 @@
  * starts anew when Turbo, htmx or the History API has made it another page.
  */
 
+import { LEAVING_MS, RENDER_MS } from "../refetch/delays.js";
 import { childrenOf, dispatch, onEvents } from "../refetch/dom.js";
 import { headersFor } from "../refetch/headers.js";
 import { sleep } from "../refetch/quiet.js";
@@ -11,7 +12,7 @@ import { isPageUsed, pauseMs } from "../refetch/reader/use.js";
 import { Refetcher } from "../refetch/refetcher.js";
 import type { Reason } from "../refetch/scheduler.js";
 import { mayShowRefusal } from "../refetch/status/reload.js";
-import { LEAVING_MS, Reloader } from "../refetch/status/reloader.js";
+import { Reloader } from "../refetch/status/reloader.js";
 import { report } from "../refetch/status/status.js";
 import { onWrite } from "../refetch/write-guard.js";
 import { DataSources } from "./data/sources.js";
@@ -43,8 +44,6 @@ import { Visits } from "./visits.js";
 
 /** How long a page that has cancelled `tidings:refetch` has to load a new recording. */
 const TAKEOVER_TIMEOUT_MS = 10_000;
-/** Outlasts the animation with which a dialog closes. */
-const CATCH_UP_MS = 700;
 
 export class LivePage implements Host {
   reader = new Reader();
@@ -174,7 +173,7 @@ export class LivePage implements Host {
     endListeners.add(() => setTimeout(catchUp));
     onEvents(["click", "keyup", "input", "focusout", "close", "ended", ...RESPONSE_EVENTS], () => {
       clearTimeout(timer);
-      timer = setTimeout(catchUp, CATCH_UP_MS);
+      timer = setTimeout(catchUp, RENDER_MS);
     });
   }
 

@@ -5,6 +5,7 @@
  * releases. Members can be added to `Trace`, but none may change its meaning.
  */
 
+import { SETUP_MS } from "../refetch/delays.js";
 import { TRACE } from "../refetch/dom.js";
 import type { SentRequest } from "./data/requests.js";
 import type { StoredInput } from "./forms/stored.js";
@@ -58,8 +59,6 @@ export function currentTrace(): Trace | undefined {
   return Reflect.get(globalThis, TRACE);
 }
 
-/** Leaves time for setup that waits for a timer or an imported module. */
-export const SETUP_MS = 2000;
 let setupTimer = 0;
 
 /** Notes what scripts do from now on, until their setup is over or the reader acts. */

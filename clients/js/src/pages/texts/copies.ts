@@ -14,8 +14,10 @@
  * is compared with the earlier versions of the data, and is outdated if one of those fits it better.
  */
 
+import { valuesOf, withoutTags, wordsOf } from "../refetch/bodies.js";
+import { RENDER_MS } from "../refetch/delays.js";
 import { childrenOf, FIELDS, isVisible, selectAll, textOf } from "../refetch/dom.js";
-import { RENDER_MS, sleep, waitForQuiet } from "../refetch/quiet.js";
+import { sleep, waitForQuiet } from "../refetch/quiet.js";
 import {
   CONTROLS,
   FORMS,
@@ -40,7 +42,7 @@ import {
   fitsEarlierVersion,
   hasOwnChange,
 } from "./records.js";
-import { flagsOf, recordsById, recordsOf, valuesOf, withoutTags, wordsOf } from "./texts.js";
+import { flagsOf, recordsById, recordsOf } from "./texts.js";
 import { type Update, Versions } from "./versions.js";
 
 const WIDGETS = `[role=combobox], [aria-haspopup], [aria-checked], [aria-valuenow], [type=radio],

@@ -1,7 +1,7 @@
 /** Reads the data that a server has put into the document, where a first render gets it. */
 
+import { parseJson } from "../refetch/bodies.js";
 import { selectAll, textOf } from "../refetch/dom.js";
-import { parseJson } from "./texts.js";
 
 const STRING_LITERAL = /"[^"\\\n]*(?:\\.[^"\\\n]*)*"/g;
 

@@ -1,6 +1,6 @@
 /** Compares the record that a form shows in the versions of its data. It has no I/O. */
 
-import { parseJson } from "./texts.js";
+import { parseJson } from "../refetch/bodies.js";
 
 export interface FormValues {
   /** The values of its text fields. Its record must have at least one. */

@@ -10,6 +10,7 @@
  * finger or a moving pointer will land, so for them the whole screen is guarded, but only briefly.
  */
 
+import { CONSEQUENCES_MS } from "../delays.js";
 import { isElement, matches, onEvents, selectAll } from "../dom.js";
 import { DIALOGS, isTextField, SEARCH } from "../reader/controls.js";
 import { hasHeader, observeRequests } from "../requests.js";
@@ -27,8 +28,6 @@ import {
 const REACTION_MS = 500;
 /** A pointer that has moved within this time is on its way. */
 const MOVING_MS = 1000;
-/** An update within this time after the reader's click or Back is taken for its result. */
-const OWN_UPDATE_MS = 1500;
 const PRESS_EVENTS = ["pointerdown", "mousedown", "pointerup", "mouseup", "touchend"];
 const CLICK_EVENTS = ["click", "auxclick", "dblclick", "contextmenu"];
 const KEYS = ["Enter", " ", "Delete", "Backspace"];
@@ -96,7 +95,7 @@ export function isAiming(): boolean {
 export function guardUpdate(): EndGuards {
   if (!onIgnored) return () => {};
   const describe = createDescriber();
-  const isOwn = !hasNewAim && performance.now() - activatedAt < OWN_UPDATE_MS;
+  const isOwn = !hasNewAim && performance.now() - activatedAt < CONSEQUENCES_MS;
   const add = (kind: Guard["kind"], elements: (Element | undefined)[]) => {
     const guard = { kind, isOwn, targets: elements.filter(isElement).map(describe) };
     if (guard.targets.length) guards.add(guard);
@@ -155,7 +154,7 @@ function noteMove(event: PointerEvent): void {
   isPressing &&= event.buttons > 0;
   const now = performance.now();
   const isOverTarget = isElement(event.target) && event.target.closest(TARGETS);
-  if (isOverTarget && now - activatedAt > OWN_UPDATE_MS) movedAt = now;
+  if (isOverTarget && now - activatedAt > CONSEQUENCES_MS) movedAt = now;
   removeGuards(
     ({ kind, targets }) => kind === "pointer" && !targets.some((target) => covers(target, event)),
   );

@@ -8,7 +8,8 @@
  *     another one gets a 200                    the form is saved
  */
 
-import { withoutTags, wordsOf } from "../../texts/texts.js";
+import { withoutTags, wordsOf } from "../bodies.js";
+import { SUBMISSION_MS } from "../delays.js";
 import { ancestorsOf, isElement, isShown, selectAll, textOf } from "../dom.js";
 import { isLocal } from "../requests.js";
 import { codeEditorOf } from "./code-editors.js";
@@ -23,9 +24,6 @@ import {
   statesIn,
   textsIn,
 } from "./controls.js";
-
-/** A form sends its request within this time after it is submitted. */
-const SUBMISSION_MS = 1000;
 
 interface Edit {
   original: string;

@@ -3,6 +3,7 @@
  * a press or a key, so it needs no event of a widget's own, and ignores what scripts do in between.
  */
 
+import { FOLLOW_UP_MS, HOLD_MAX_MS, RENDER_MS } from "../delays.js";
 import { ancestorsOf, isElement, onEvents, selectAll, untraced } from "../dom.js";
 import { hasHeader, type Observation, observeRequests, type SentRequest } from "../requests.js";
 import { codeEditorOf, detectCodeEditor } from "./code-editors.js";
@@ -33,12 +34,6 @@ import {
 import { contentOf, Draft } from "./draft.js";
 import { findReordered, forgetOrder, forgetPress, watchReordering } from "./reordering.js";
 import { forgetRejectedTexts, isRead, observeSave, takeReturnedFields } from "./saves.js";
-
-/** The time for a widget to show the effect of a press, or of a key. */
-const PRESS_MS = 300;
-const KEY_MS = 50;
-/** A native menu can swallow the end of a press. */
-const HOLD_MAX_MS = 2000;
 
 const ACTIONS = ["pointerdown", "click", "keydown", "beforeinput", "cut", "paste", "drop"];
 /** Unfolds a section, as `<summary>` does. */
@@ -91,7 +86,7 @@ export function watchInput(): void {
   if (isWatching || !globalThis.document?.documentElement) return;
   isWatching = true;
   onEvents([...ACTIONS, "input"], (event) => noteEvent(event, event.composedPath()));
-  onEvents(["pointerup", "pointercancel"], () => actions.length && endActionsAfter(PRESS_MS));
+  onEvents(["pointerup", "pointercancel"], () => actions.length && endActionsAfter(RENDER_MS));
   onEvents(["submit"], ({ target }) => {
     endActions();
     const draft = allDrafts().find(({ form }) => form.contains(target as Node));
@@ -246,7 +241,7 @@ function noteEvent(event: Event & { key?: string }, targets: EventTarget[]): voi
 
   if (codeEditorOf(target)) {
     // It can draw its text in a later frame.
-    endActionsAfter(PRESS_MS);
+    endActionsAfter(RENDER_MS);
   } else if (type === "input") {
     noteEffects();
     // An input mask changes the text after this event.
@@ -254,7 +249,7 @@ function noteEvent(event: Event & { key?: string }, targets: EventTarget[]): voi
   } else if (type === "pointerdown") {
     endActionsAfter(HOLD_MAX_MS);
   } else {
-    endActionsAfter(isPress ? PRESS_MS : KEY_MS);
+    endActionsAfter(isPress ? RENDER_MS : FOLLOW_UP_MS);
   }
 }
 

@@ -8,11 +8,9 @@
  * Sorting by a column's heading does not count, since the heading does not move.
  */
 
+import { RENDER_MS } from "../delays.js";
 import { textOf } from "../dom.js";
 import { CONTROLS, OFF } from "./controls.js";
-
-/** The time for a dropped row to settle. */
-const SETTLE_MS = 600;
 
 interface Order {
   list: Element;
@@ -60,7 +58,7 @@ export function watchReordering(): void {
   };
   const onRelease = () => {
     clearTimeout(timer);
-    timer = setTimeout(settle, SETTLE_MS);
+    timer = setTimeout(settle, RENDER_MS);
   };
   for (const type of ["pointerdown", "keydown"]) addEventListener(type, onPress, true);
   for (const type of ["pointerup", "touchend", "dragend", "keyup"]) {

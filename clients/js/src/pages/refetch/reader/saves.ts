@@ -1,6 +1,6 @@
 /** Decides from a request and its response whether a draft has been saved. */
 
-import { reportsErrors, valuesOf } from "../../texts/texts.js";
+import { reportsErrors, valuesOf } from "../bodies.js";
 import { selectAll } from "../dom.js";
 import type { Observation, SentRequest } from "../requests.js";
 import type { Reply } from "../verdict.js";

@@ -1,5 +1,6 @@
 /** Reloads a page that has a hazard when that loses nothing, and until then reports it as stale. */
 
+import { LEAVING_MS } from "../delays.js";
 import { dispatch } from "../dom.js";
 import { isPageUsed, pauseMs, watchUse } from "../reader/use.js";
 import type { Reason } from "../scheduler.js";
@@ -9,8 +10,6 @@ import { isReloadCached, reloadAsRefetch, storedPace } from "./reload.js";
 import { AGE_MAX_MS, afterReload, nextReloadAt } from "./reload-pace.js";
 import { isOfferingText, mostUrgent, report } from "./status.js";
 
-/** How long a navigation is waited for. No event tells that it was cancelled, or a download. */
-export const LEAVING_MS = 10_000;
 /** A reload follows a successful refetch within this time, so that it does not end in an error. */
 const FRESH_MS = 2000;
 /** How often a stale page checks whether it is still in use. */

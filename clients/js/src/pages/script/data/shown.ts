@@ -3,8 +3,9 @@
  * menu, or one that counts a visit, must be neither repeated nor the cause of a reload.
  */
 
+import { parseJson } from "../../refetch/bodies.js";
 import { isContent, isElement, KEPT, textOf } from "../../refetch/dom.js";
-import { allOf, normalize, parseJson, textsOf } from "../../texts/texts.js";
+import { allOf, normalize, textsOf } from "../../texts/texts.js";
 import { isWholePageLeftToFramework } from "../libraries.js";
 import { baseOf } from "../morph/links.js";
 import { regionsOf } from "../page-view.js";

@@ -1,9 +1,9 @@
 /** Finds out when the response to a request of the page's own scripts is outdated. */
 
+import { parseJson } from "../../refetch/bodies.js";
 import { Refetcher } from "../../refetch/refetcher.js";
 import { describeRequest } from "../../refetch/requests.js";
 import type { Reason } from "../../refetch/scheduler.js";
-import { parseJson } from "../../texts/texts.js";
 import { withoutTokens } from "../morph/digest.js";
 import { fetchAgain } from "../response.js";
 import type { SentRequest } from "./requests.js";

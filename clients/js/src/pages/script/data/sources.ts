@@ -8,19 +8,18 @@
  *     so          the page has a hazard, until it is reloaded or its script requests that path again
  */
 
+import { SETUP_MS } from "../../refetch/delays.js";
 import { guardUpdate } from "../../refetch/pointer/guard.js";
 import { pauseMs } from "../../refetch/reader/use.js";
 import { observeRequests } from "../../refetch/requests.js";
 import { type Hazard, hazard } from "../hazard.js";
-import { beginRound, currentTrace, SETUP_MS } from "../trace.js";
+import { beginRound, currentTrace } from "../trace.js";
 import { announce } from "../updated.js";
 import type { Host } from "../view.js";
 import type { SentRequest } from "./requests.js";
 import { findRegionShowing } from "./shown.js";
 import { type Loaded, loadedBy, Source } from "./source.js";
 
-/** Scripts show a response at once, or else after a timer or an animation. */
-const RENDER_DELAYS_MS = [0, SETUP_MS];
 /** Bounds the requests that a page with one for each row adds. */
 const SOURCES_MAX = 10;
 
@@ -94,7 +93,8 @@ export class DataSources {
 
   async #followIfShown(loaded: Loaded): Promise<void> {
     const { pathname } = location;
-    for (const delayMs of RENDER_DELAYS_MS) {
+    // Scripts show a response at once, or else after a timer or an animation.
+    for (const delayMs of [0, SETUP_MS]) {
       await new Promise((resolve) => setTimeout(resolve, delayMs));
       const region = findRegionShowing(loaded.text);
       if (!region || this.#entries.length >= SOURCES_MAX) continue;

@@ -4,6 +4,7 @@
  * updates leave it alone. Requests with other methods are never repeated.
  */
 
+import { RENDER_MS } from "../../refetch/delays.js";
 import { childrenOf, KEPT, selectAll } from "../../refetch/dom.js";
 import { swapTargets } from "../morph/adopt.js";
 import { baseOf, liveOf } from "../morph/links.js";
@@ -12,9 +13,6 @@ import { Fragment } from "./fragment.js";
 import { fill, locate } from "./locate.js";
 import { isInRegion } from "./responses.js";
 import { piecesOf, type Swap } from "./swap.js";
-
-/** Turbo's event does not come if the stream is empty, or was rendered before the script arrived. */
-const STREAM_WAIT_MS = 1000;
 
 export class Fragments {
   /** From the oldest to the newest. */
@@ -142,7 +140,8 @@ async function afterStreamRender(body: Promise<string>): Promise<void> {
   const listening = new AbortController();
   await new Promise((resolve) => {
     addEventListener("turbo:before-stream-render", resolve, { signal: listening.signal });
-    body.then(() => setTimeout(resolve, STREAM_WAIT_MS));
+    // That event does not come if the stream is empty, or was rendered before the script arrived.
+    body.then(() => setTimeout(resolve, RENDER_MS));
   });
   listening.abort();
   await new Promise((resolve) => requestAnimationFrame(() => setTimeout(resolve)));

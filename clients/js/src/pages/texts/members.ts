@@ -1,6 +1,6 @@
 /** Finds the members in which responses differ. It has no I/O. */
 
-import { leavesOf, parseJson } from "../texts/texts.js";
+import { leavesOf, parseJson } from "../refetch/bodies.js";
 
 /**
  * True if `after` differs from `before` in a member that `again`, a repetition of `after`, has
