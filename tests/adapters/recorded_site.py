@@ -30,6 +30,7 @@ TEMPLATES = {
     "{% for row in rows %}{{ row }}{% endfor %}{% endcache %}",
 }
 settings.configure(
+    TIDINGS_POST_READS=["/save"],
     ALLOWED_HOSTS=["127.0.0.1"],
     DATABASES={
         "default": SITE["database"],
@@ -83,7 +84,7 @@ from django.core.cache import caches  # noqa: E402
 from django.core.management import call_command  # noqa: E402
 from django.core.wsgi import get_wsgi_application  # noqa: E402
 from django.db import DatabaseError, connection, connections, models, transaction  # noqa: E402
-from django.http import HttpResponse, JsonResponse, StreamingHttpResponse  # noqa: E402
+from django.http import HttpRequest, HttpResponse, JsonResponse, StreamingHttpResponse  # noqa: E402
 from django.middleware.csrf import get_token  # noqa: E402
 from django.shortcuts import render  # noqa: E402
 from django.template.loader import render_to_string  # noqa: E402
@@ -243,6 +244,29 @@ def raw(request):
     return render(request, "page")
 
 
+def save(request: HttpRequest) -> HttpResponse:
+    """Changes the session, and writes as the query's `how` says."""
+
+    def write() -> None:
+        connection.cursor().execute("delete from note where id < 0")
+
+    request.session["saved"] = request.GET["how"]
+    match request.GET["how"]:
+        case "directly":
+            write()
+        case "on_commit":
+            transaction.on_commit(write)
+        case "in_thread":
+            # Under ATOMIC_REQUESTS, only the view's own connection is in a transaction.
+            with ThreadPoolExecutor(1) as pool:
+                pool.submit(lambda: (write(), connection.close())).result()
+        case "rolled_back":
+            with transaction.atomic(savepoint=False):
+                write()
+                transaction.set_rollback(True)
+    return HttpResponse()
+
+
 def local_search_path(request):
     with transaction.atomic(), connection.cursor() as cursor:
         cursor.execute("select set_config(%s, %s, true)", ["search_path", "acme, public"])
@@ -372,7 +396,7 @@ urlpatterns = [
     *(
         path(view.__name__, view)
         for view in [count_visit, fragment, hidden, lazy, local_search_path, many, page]
-        + [form, greeting, sign_in, sometimes, stream, values]
+        + [form, greeting, save, sign_in, sometimes, stream, values]
     ),
     path("login/<name>", login),
     path("account/plain", login_required(page)),

@@ -543,6 +543,14 @@ def test_a_fragment_is_recorded_on_request(site):
             assert markers(site.record("/sometimes", headers | request_header)) == ["partial"]
 
 
+@variants("sqlite-asgi", "postgres-wsgi")
+def test_a_post_reports_the_writes_that_its_request_has_committed(site: Site) -> None:
+    expected = {"not": "0", "directly": "1", "on_commit": "1", "in_thread": "1", "rolled_back": "0"}
+    responses = {how: site.http.post(f"/save?how={how}").raise_for_status() for how in expected}
+    assert {how: responses[how].headers.get("Tidings-Wrote") for how in expected} == expected
+    assert site.app.select("select 1 from django_session")
+
+
 @variants("sqlite-wsgi", "sqlite-asgi")
 def test_an_htmx_request_that_writes_is_marked_even_during_an_outage(site):
     def is_marked(path, **params):

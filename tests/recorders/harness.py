@@ -21,7 +21,8 @@ TEAMS = range(70_001, 70_041)
 RECORD = {"Tidings-Record": "1"}
 NUMBERS = count(1)
 POST_READS = (
-    "/search, /cached/*, /account/form, /account/renew, /write/*, /refused/*, /undone/*, /stream/*"
+    "/search, /cached/*, /account/form, /account/renew, /write/*, /refused/*, /undone/*, "
+    "/partly/*, /stream/*, /own/*"
 )
 
 NOTES = "id integer primary key, team_id integer, title text, is_done boolean, created_at timestamp"

@@ -224,6 +224,14 @@ def test_a_post_skips_the_renewal_only_as_the_refetch_of_a_declared_read(site):
     assert "Set-Cookie" in site.http.post("/account/renew", headers=csrf | RECORD).headers
 
 
+def test_saving_the_session_is_no_write_of_a_post(site: Site) -> None:
+    site.http.get(f"/teams/{TEAM}")
+    sign_in(site, 7)
+    response = site.http.post("/account/renew", headers=csrf_header(site))
+    assert "Set-Cookie" in response.headers
+    assert response.headers["Tidings-Wrote"] == "0"
+
+
 @pytest.mark.parametrize("headers", [RECORD, replacing("1")], ids=["record", "refetch"])
 def test_a_read_by_post_needs_its_csrf_token(site, headers):
     site.record("/account/form", headers | csrf_header(site), "POST")

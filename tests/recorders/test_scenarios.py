@@ -15,6 +15,7 @@ TEAM = TEAMS[0]
 HEADER = "Tidings-Recording"
 WROTE = "Tidings-Wrote"
 REFETCH = {"Tidings-Refetch": "1"}
+HTMX = {"HX-Request": "true"}
 ONE_OF_EACH = list({application.recorder: application for application in APPLICATIONS}.values())
 also_on_mysql = pytest.mark.parametrize(
     "site", APPLICATIONS + ON_MYSQL, ids=str, indirect=True, scope="module"
@@ -88,10 +89,7 @@ def test_a_post_is_recorded_only_if_it_asks_and_its_path_is_declared(site):
     for headers in [{}, REFETCH]:
         response = site.http.post("/search", json={"team": TEAM}, headers=headers)
         assert response.status_code == 200
-        if site.application.recorder == "node":
-            assert_our_headers(response, WROTE)
-        else:
-            assert "tidings" not in str(response.headers.multi_items()).lower()
+        assert_our_headers(response, WROTE)
     for headers in [RECORD, replacing("1"), replacing("made-up")]:
         assert_skipped(site.http.post(f"/teams/{TEAM}", headers=headers), "post_reads")
     assert len(site.proxy.starts) == starts
@@ -102,23 +100,42 @@ def wrote(site: Site, method: str, path: str, headers: dict[str, str] | None = N
 
 
 @also_on_mysql
-def test_only_node_reports_a_post_that_wrote_nothing_and_only_on_a_listed_path(site: Site) -> None:
-    assert wrote(site, "POST", f"/teams/{TEAM}") is None
-    assert wrote(site, "GET", f"/teams/{TEAM}", RECORD | {"HX-Request": "true"}) is None
-    if site.application.recorder != "node":
-        return
-    expected = {"write": None, "refused": "0", "undone": None, "stream": None}
-    for headers in [{}, RECORD]:
-        starts = len(site.proxy.starts)
-        found = {route: wrote(site, "POST", f"/{route}/{TEAM}", headers) for route in expected}
-        assert found == expected
-        assert len(site.proxy.starts) - starts == (len(expected) if headers else 0)
+@pytest.mark.parametrize("headers", [{}, RECORD, RECORD | HTMX], ids=["plain", "record", "htmx"])
+def test_a_post_reports_whether_it_has_written(site: Site, headers: dict[str, str]) -> None:
+    expected = {"write": "1", "undone": "1", "refused": "0", "stream": None}
+    starts = len(site.proxy.starts)
+    found = {route: wrote(site, "POST", f"/{route}/{TEAM}", headers) for route in expected}
+    assert found == expected
+    assert len(site.proxy.starts) - starts == (len(expected) if headers else 0)
+    # Only Node.js knows which writes precede a savepoint.
+    partly = "0" if site.application.recorder == "node" else None
+    assert wrote(site, "POST", f"/partly/{TEAM}", headers) == partly
 
+
+def test_only_a_successful_write_method_on_a_listed_path_has_that_report(site: Site) -> None:
+    put = site.http.put(f"/write/{TEAM}")
+    assert put.headers[WROTE] == "1"
+    assert_our_headers(put, WROTE)
+    assert wrote(site, "POST", f"/teams/{TEAM}") is None
+    assert wrote(site, "GET", f"/write/{TEAM}") is None
+    assert wrote(site, "GET", f"/teams/{TEAM}", RECORD | HTMX) is None
+    for route in ["write", "refused"]:
+        missing = site.http.post(f"/{route}/1")
+        assert (missing.status_code, missing.headers.get(WROTE)) == (404, None)
+
+
+def test_the_outcome_of_a_write_in_the_applications_own_layer_is_unknown(site: Site) -> None:
+    for sql, expected in [("select 1", "0"), ("delete from counters", None)]:
+        assert wrote(site, "POST", f"/own/{sql.encode().hex()}") == expected
+
+
+@also_on_mysql
+def test_concurrent_posts_each_report_their_own_writes(site: Site) -> None:
     def post(path: str) -> str | None:
         return site.http.post(path, json={"team": TEAM}).raise_for_status().headers.get(WROTE)
 
     with ThreadPoolExecutor(20) as pool:
-        assert list(pool.map(post, [f"/write/{TEAM}", "/search"] * 10)) == [None, "0"] * 10
+        assert list(pool.map(post, [f"/write/{TEAM}", "/search"] * 10)) == ["1", "0"] * 10
 
 
 def test_a_refetch_is_recorded_and_is_never_answered_with_304(site):
@@ -408,6 +425,7 @@ def test_a_request_outside_the_listed_routes_is_skipped(application, request, tm
             plain = site.http.get(path, headers={"Accept": "text/html"})
             assert "tidings" not in f"{plain.headers.multi_items()} {response.text}".lower()
         assert_skipped(site.http.post("/search", json={"team": TEAM}, headers=RECORD), "routes")
+        assert wrote(site, "POST", f"/write/{TEAM}") is None
         assert site.proxy.starts == []
         site.record(f"/teams/{TEAM}?query=ignored")
         site.record(f"/transaction/{TEAM}")

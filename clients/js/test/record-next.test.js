@@ -266,8 +266,8 @@ describe("Next.js", { skip }, () => {
     await shows(tab, write("ann"));
   });
 
-  test("a server action reports that it wrote nothing", async (t) => {
-    for (const [word, expected] of Object.entries({ no: "0", longer: undefined })) {
+  test("a server action reports whether it wrote", async (t) => {
+    for (const [word, expected] of Object.entries({ no: "0", longer: "1" })) {
       const tab = await open(t, "/form");
       // Before hydration, the browser would submit the form itself.
       await tab.waitForFunction(() => Object.keys(document.forms[0]).join().includes("__react"));

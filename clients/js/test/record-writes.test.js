@@ -1,4 +1,4 @@
-/** When the recorder sends `Tidings-Wrote: 0`. It needs no Tidings. */
+/** When the recorder sends `Tidings-Wrote`. It needs no Tidings. */
 
 import assert from "node:assert/strict";
 import { createServer, request as httpRequest } from "node:http";
@@ -62,7 +62,32 @@ describe("with a driver", () => {
         return refuse();
       })(post());
     assert.equal(wrote(run(own)), "0");
-    assert.equal(wrote(run([...own, "delete from notes"])), null);
+    assert.equal(wrote(run([...own, "delete from notes"])), "1");
+  });
+
+  test("a write counts only once it is known to have committed", () => {
+    const write = "delete from notes";
+    for (const [script, expected] of [
+      [["begin", write, "commit"], "1"],
+      [["savepoint a", write, "release a"], "1"],
+      [["begin", write], null],
+      [["begin", write, "insert into missing values (1)", "commit"], null],
+      [["begin", write, "commit", "rollback"], null],
+      [["create temp table scratch (id)"], null],
+    ]) {
+      const handler = liveHandler(() => {
+        for (const sql of script) {
+          try {
+            database.exec(sql);
+          } catch (error) {
+            assert.match(error.message, /no such table|no transaction/);
+          }
+        }
+        return refuse();
+      });
+      assert.equal(wrote(handler(post())), expected, script.join("; "));
+      if (database.inTransaction) database.exec("rollback");
+    }
   });
 
   test("the outermost wrapper decides", () => {
@@ -71,7 +96,7 @@ describe("with a driver", () => {
     assert.equal(wrote(liveHandler(inner, { routes: ["/other"] })(post())), null);
     assert.equal(wrote(liveHandler(inner, { postReads: ["/other"] })(post())), null);
     const saving = liveHandler(() => Response.json(save()));
-    assert.equal(wrote(liveHandler(() => saving(post("/inner")))(post())), null);
+    assert.equal(wrote(liveHandler(() => saving(post("/inner")))(post())), "1");
   });
 
   test("a compressed form is reported, has no tag and is no refetch", async (t) => {
@@ -113,9 +138,9 @@ describe("with a driver", () => {
         request.pipe(httpRequest(origin + request.url, { method: "POST" }, forward));
       }),
     );
-    for (const [path, expected] of Object.entries({ check: "0", save: null, local: null })) {
+    for (const [path, expected] of Object.entries({ check: "0", save: "1", local: "1" })) {
       assert.equal(wrote(await fetch(`${proxy}/${path}`, POST)), expected, path);
     }
-    assert.equal(wrote(await liveHandler(() => fetch(`${origin}/save`, POST))(post())), null);
+    assert.equal(wrote(await liveHandler(() => fetch(`${origin}/save`, POST))(post())), "1");
   });
 });

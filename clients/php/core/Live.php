@@ -9,6 +9,7 @@ use SessionHandlerInterface;
 use Tidings\Database\Dialect;
 use Tidings\Http\Exchange;
 use Tidings\Http\Request;
+use Tidings\Recording\OwnLayer;
 use Tidings\Recording\Recording;
 use Tidings\Recording\Store;
 
@@ -85,6 +86,7 @@ final class Live
     ): void {
         $recording = Recording::active();
         $dialect = Dialect::ofDriver($driver);
+        Recording::observe(static fn () => OwnLayer::noteOutcome($sql, $rows, $dialect));
         Recording::observe(static fn ()
             => $recording?->ownLayer->add($recording, $sql, $params ?? [], $rows, $dialect));
     }
@@ -137,6 +139,6 @@ final class Live
     /** Wraps your argument of `session_set_save_handler`, so that a refetch renews no session. */
     public static function sessionHandler(SessionHandlerInterface $handler): SessionHandlerInterface
     {
-        return self::$exchange?->visit?->wrapSessionHandler($handler) ?? $handler;
+        return self::$exchange?->wrapSessionHandler($handler) ?? $handler;
     }
 }

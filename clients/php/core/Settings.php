@@ -72,6 +72,13 @@ final class Settings
         };
     }
 
+    /** On other paths, the owner has not accepted that a client learns whether it wrote. */
+    public function reportsWrites(string $method, string $path): bool
+    {
+        return !in_array($method, ['GET', 'HEAD', 'OPTIONS'], true)
+            && $this->excluding('POST', $path) === null;
+    }
+
     /** @param list<string> $patterns */
     private static function matches(array $patterns, string $path): bool
     {

@@ -10,9 +10,11 @@ use Illuminate\Http\Request;
 use Illuminate\Support\Facades\Event;
 use Symfony\Component\HttpFoundation\Response;
 use Tidings\Http\Csp;
+use Tidings\Laravel\Database\Listener;
 use Tidings\Laravel\Recording\Visit;
 use Tidings\Laravel\Session\RefetchSession;
 use Tidings\Laravel\Session\SpareCookie;
+use Tidings\Recording\Outcome;
 use Tidings\Recording\Recorder;
 use Tidings\Recording\Store;
 
@@ -40,6 +42,7 @@ final class LiveMiddleware
         }
         SpareCookie::apply($request);
         $visit = Visit::begin($request);
+        $outcome = Outcome::$current = Routes::reportsWrites($request) ? new Outcome() : null;
         self::$isHandling = true;
         try {
             $response = Tidings::isRefetch($request)
@@ -47,9 +50,13 @@ final class LiveMiddleware
                 : $next($request);
         } finally {
             self::$isHandling = false;
+            Outcome::$current = null;
         }
         if ($response instanceof Response) {
             self::allowHeaders($request, $response);
+            if ($outcome !== null && $response->isSuccessful()) {
+                self::reportWrites($response, $outcome);
+            }
             if ($visit !== null) {
                 self::annotate($response, $visit);
             } elseif (Routes::asksForRecording($request)) {
@@ -111,6 +118,18 @@ final class LiveMiddleware
         }
     }
 
+    private static function reportWrites(Response $response, Outcome $outcome): void
+    {
+        Outcome::$hasDriver = app()->resolved('db') && !Listener::hasSilentConnection();
+        // A streamed response has no content yet.
+        $isComplete = $response->getContent() !== false;
+        $wrote = $outcome->header($isComplete, $response->headers->has(Outcome::HEADER));
+        if ($wrote !== null) {
+            $response->headers->set(Outcome::HEADER, $wrote);
+            self::append($response, 'Access-Control-Expose-Headers', Outcome::HEADER);
+        }
+    }
+
     private static function annotate(Response $response, Visit $visit): void
     {
         if ($visit->isRefetch && $visit->rotatedHeader() !== '') {
@@ -137,7 +156,8 @@ final class LiveMiddleware
         }
         $response->headers->set(self::RESPONSE_HEADER, $id);
         // Without an ID, statements are not collected.
-        if ($visit->isHtmx() && ($visit->hasWritten || $id === Recorder::PLACEHOLDER)) {
+        $isHtmxGet = $visit->isHtmx() && $visit->request->getRealMethod() === 'GET';
+        if ($isHtmxGet && ($visit->hasWritten || $id === Recorder::PLACEHOLDER)) {
             $response->headers->set('Tidings-Wrote', '1');
         }
         self::append($response, 'Access-Control-Expose-Headers', self::RESPONSE_HEADER);

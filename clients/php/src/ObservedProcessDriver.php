@@ -7,6 +7,7 @@ namespace Tidings\Laravel;
 use Closure;
 use Illuminate\Concurrency\ProcessDriver;
 use Tidings\Laravel\Recording\Visit;
+use Tidings\Recording\Outcome;
 
 /** The driver of `Concurrency::run`, whose tasks run their statements in other processes. */
 final class ObservedProcessDriver extends ProcessDriver
@@ -14,6 +15,7 @@ final class ObservedProcessDriver extends ProcessDriver
     public function run(Closure|array $tasks, mixed ...$options): array
     {
         Visit::current()?->gaps->noteMissing('Concurrency::run() uses other processes');
+        Outcome::$current?->noteUncertain();
         return parent::run($tasks, ...$options);
     }
 }

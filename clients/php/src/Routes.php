@@ -41,8 +41,17 @@ final class Routes
         if (Livewire::isUpdate($request)) {
             return null;
         }
-        $path = rawurldecode($request->getBaseUrl() . $request->getPathInfo());
-        return Settings::current()->excluding($request->getRealMethod(), $path);
+        return Settings::current()->excluding($request->getRealMethod(), self::path($request));
+    }
+
+    public static function reportsWrites(Request $request): bool
+    {
+        return Settings::current()->reportsWrites($request->getRealMethod(), self::path($request));
+    }
+
+    private static function path(Request $request): string
+    {
+        return rawurldecode($request->getBaseUrl() . $request->getPathInfo());
     }
 
     public function kind(?string $route): ?RouteKind

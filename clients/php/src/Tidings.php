@@ -12,6 +12,7 @@ use PDO;
 use Tidings\Laravel\Database\Sessions;
 use Tidings\Laravel\Recording\Visit;
 use Tidings\Live;
+use Tidings\Recording\Outcome;
 
 /** What an application can call. */
 final class Tidings
@@ -56,11 +57,11 @@ final class Tidings
     public static function record(string $sql, array $params = [], ?int $rows = null): void
     {
         $visit = Visit::active();
-        if ($visit === null) {
+        if ($visit === null && Outcome::$current === null) {
             return;
         }
         $connection = app('db')->connection();
-        if ($connection->getRawPdo() instanceof PDO) {
+        if ($visit !== null && $connection->getRawPdo() instanceof PDO) {
             $description = Visit::observe(static fn (): ?array
                 => app(Sessions::class)->describeAfterStatement($connection));
             $visit->ownLayer->connection = ($description ?? []) + $visit->ownLayer->connection;

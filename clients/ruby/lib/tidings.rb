@@ -63,6 +63,7 @@ module Tidings
   # @param params [Array]
   # @return [nil]
   def self.record(sql, params = [])
+    Database::Manual.note_outcome(sql)
     if (visit = Context.visit)
       visit.start
       Database::Manual.record(visit, sql, params) if visit.recording?
@@ -104,6 +105,7 @@ require_relative "tidings/routes"
 require_relative "tidings/rules"
 require_relative "tidings/schema_dump"
 require_relative "tidings/script"
+require_relative "tidings/sessions/changes"
 require_relative "tidings/sessions/snapshot"
 require_relative "tidings/sessions/spare_cookie"
 require_relative "tidings/sessions/store"
@@ -111,3 +113,4 @@ require_relative "tidings/sessions/times"
 require_relative "tidings/settings"
 require_relative "tidings/user"
 require_relative "tidings/visit"
+require_relative "tidings/writes"

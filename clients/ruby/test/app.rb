@@ -154,11 +154,20 @@ class TeamsController < ActionController::Base
   end
 
   def undone
-    run = Team.connection.method(:execute)
-    undo = ->(sql) { Team.transaction(requires_new: true) { run[sql].then { raise ROLLBACK } } }
-    Team.transaction { run["update counters set views = views where id <= 70002"] }
-    undo["update counters set label = ''"]
-    Team.transaction { Team.count && undo["delete from counters"] }
+    Team.transaction { run("update counters set views = views where id <= 70002") }
+    undo("update counters set label = ''")
+    partly
+  end
+
+  def partly
+    Team.transaction { Team.count && undo("delete from counters") }
+    show
+  end
+
+  def refused
+    undo("update counters set label = ''")
+    run("insert into visits values (1, '')")
+  rescue ActiveRecord::RecordNotUnique
     show
   end
 
@@ -191,6 +200,10 @@ class TeamsController < ActionController::Base
   end
 
   private
+
+  def run(sql) = Team.connection.execute(sql)
+
+  def undo(sql) = Team.transaction(requires_new: true) { run(sql).then { raise ROLLBACK } }
 
   def read_team(notes = Note.all)
     team = Team.find(params[:id])
@@ -470,11 +483,10 @@ Scenarios.routes.draw do
     get "#{action}/:id", to: "rails##{action}"
   end
   post "account/extend", to: "account#renew"
-  post "cached/:id", to: "teams#cached"
   post "search", to: "teams#search"
   match "teams/:id", to: "teams#show", via: %i[get post]
   TeamsController.action_methods.each do |action|
-    get "#{action}/:id", to: "teams##{action}"
+    match "#{action}/:id", to: "teams##{action}", via: %i[get post put]
   end
 end
 

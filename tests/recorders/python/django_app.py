@@ -3,6 +3,7 @@
 import json
 import os
 import threading
+from contextlib import suppress
 from datetime import UTC, datetime
 from functools import cache as memoize
 from urllib.parse import urlsplit
@@ -24,7 +25,15 @@ from django.views.decorators.cache import cache_page
 from django.views.decorators.csrf import csrf_protect
 from gunicorn_server import Server
 from psycopg.conninfo import conninfo_to_dict
-from texts import COMMITTED_WRITE, LATE_WRITE, LITERAL_WRITES, REPORT, UNDONE_WRITES, own_statements
+from texts import (
+    COMMITTED_WRITE,
+    FAILING_WRITE,
+    LATE_WRITE,
+    LITERAL_WRITES,
+    REPORT,
+    UNDONE_WRITES,
+    own_statements,
+)
 from tidings.django import record, script_tag
 
 URL = os.environ["DATABASE_URL"]
@@ -209,15 +218,29 @@ def literal(request, team_id):
     return teams(request, team_id)
 
 
+@transaction.atomic
+def run(sql: str) -> None:
+    connection.cursor().execute(sql)
+    transaction.set_rollback(sql in UNDONE_WRITES)
+
+
 @route
 def undone(request, team_id):
-    @transaction.atomic
-    def run(sql):
-        connection.cursor().execute(sql)
-        transaction.set_rollback(sql in UNDONE_WRITES)
-
     run(COMMITTED_WRITE)
     run(UNDONE_WRITES[0])
+    return partly(request, team_id)
+
+
+@route
+def refused(request: HttpRequest, team_id: int) -> HttpResponse:
+    run(UNDONE_WRITES[0])
+    with suppress(DatabaseError):
+        connection.cursor().execute(FAILING_WRITE)
+    return teams(request, team_id)
+
+
+@route
+def partly(request: HttpRequest, team_id: int) -> HttpResponse:
     transaction.atomic(run)(UNDONE_WRITES[1])
     return teams(request, team_id)
 

@@ -21,8 +21,10 @@ from models import (
     Team,
     count_view,
     database_url,
+    refuse_writes,
     titles_of,
     try_draft,
+    undo_to_savepoint,
     undo_writes,
     write_literals,
 )
@@ -78,7 +80,7 @@ async def transaction(team_id: int, session: Database):
         return await read_team(session, team_id)
 
 
-@app.get("/stream/{team_id}")
+@app.api_route("/stream/{team_id}", methods=["GET", "POST"])
 async def stream(team_id: int, session: Database):
     async def chunks():
         yield " "
@@ -110,7 +112,7 @@ async def values(team_id: int, session: Database):
     return await read_team(session, team_id, *WITH_VALUES)
 
 
-@app.get("/write/{team_id}")
+@app.api_route("/write/{team_id}", methods=["GET", "POST", "PUT"])
 async def write(team_id: int, session: Database):
     await session.execute(SET_SECRET)
     await session.commit()
@@ -127,7 +129,7 @@ async def late(team_id: int, session: Database, tasks: BackgroundTasks) -> objec
     return await read_team(session, team_id)
 
 
-@app.get("/own/{encoded}")
+@app.api_route("/own/{encoded}", methods=["GET", "POST"])
 def own(encoded: str) -> None:
     for sql in own_statements(encoded):
         record(sql)
@@ -139,9 +141,21 @@ async def literal(team_id: int, session: Database):
     return await read_team(session, team_id)
 
 
-@app.get("/undone/{team_id}")
+@app.api_route("/undone/{team_id}", methods=["GET", "POST"])
 async def undone(team_id: int, session: Database):
     await session.run_sync(undo_writes)
+    return await read_team(session, team_id)
+
+
+@app.post("/refused/{team_id}")
+async def refused(team_id: int, session: Database) -> object:
+    await session.run_sync(refuse_writes)
+    return await read_team(session, team_id)
+
+
+@app.post("/partly/{team_id}")
+async def partly(team_id: int, session: Database) -> object:
+    await session.run_sync(undo_to_savepoint)
     return await read_team(session, team_id)
 
 

@@ -21,8 +21,10 @@ from models import (
     Team,
     count_view,
     database_url,
+    refuse_writes,
     titles_of,
     try_draft,
+    undo_to_savepoint,
     undo_writes,
     write_literals,
 )
@@ -73,7 +75,7 @@ def transaction(team_id: int, session: Database):
         return read_team(session, team_id)
 
 
-@app.get("/stream/{team_id}")
+@app.api_route("/stream/{team_id}", methods=["GET", "POST"])
 def stream(team_id: int, session: Database):
     def chunks():
         yield " "
@@ -105,7 +107,7 @@ def values(team_id: int, session: Database):
     return read_team(session, team_id, *WITH_VALUES)
 
 
-@app.get("/write/{team_id}")
+@app.api_route("/write/{team_id}", methods=["GET", "POST", "PUT"])
 def write(team_id: int, session: Database):
     session.execute(SET_SECRET)
     session.commit()
@@ -122,7 +124,7 @@ def late(team_id: int, session: Database, tasks: BackgroundTasks) -> object:
     return read_team(session, team_id)
 
 
-@app.get("/own/{encoded}")
+@app.api_route("/own/{encoded}", methods=["GET", "POST"])
 def own(encoded: str) -> None:
     for sql in own_statements(encoded):
         asgi.record(sql)
@@ -134,9 +136,21 @@ def literal(team_id: int, session: Database):
     return read_team(session, team_id)
 
 
-@app.get("/undone/{team_id}")
+@app.api_route("/undone/{team_id}", methods=["GET", "POST"])
 def undone(team_id: int, session: Database):
     undo_writes(session)
+    return read_team(session, team_id)
+
+
+@app.post("/refused/{team_id}")
+def refused(team_id: int, session: Database) -> object:
+    refuse_writes(session)
+    return read_team(session, team_id)
+
+
+@app.post("/partly/{team_id}")
+def partly(team_id: int, session: Database) -> object:
+    undo_to_savepoint(session)
     return read_team(session, team_id)
 
 

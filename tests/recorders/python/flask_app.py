@@ -19,8 +19,10 @@ from models import (
     Team,
     count_view,
     database_url,
+    refuse_writes,
     titles_of,
     try_draft,
+    undo_to_savepoint,
     undo_writes,
     write_literals,
 )
@@ -60,7 +62,7 @@ def transaction(team_id):
         return read_team(team_id)
 
 
-@app.get("/stream/<int:team_id>")
+@app.route("/stream/<int:team_id>", methods=["GET", "POST"])
 def stream(team_id):
     def chunks():
         yield " "
@@ -92,7 +94,7 @@ def values(team_id):
     return read_team(team_id, *WITH_VALUES)
 
 
-@app.get("/write/<int:team_id>")
+@app.route("/write/<int:team_id>", methods=["GET", "POST", "PUT"])
 def write(team_id):
     db.session.execute(SET_SECRET)
     db.session.commit()
@@ -111,7 +113,7 @@ def late(team_id: int) -> object:
     return response
 
 
-@app.get("/own/<encoded>")
+@app.route("/own/<encoded>", methods=["GET", "POST"])
 def own(encoded: str) -> object:
     for sql in own_statements(encoded):
         wsgi.record(sql)
@@ -124,9 +126,21 @@ def literal(team_id):
     return read_team(team_id)
 
 
-@app.get("/undone/<int:team_id>")
+@app.route("/undone/<int:team_id>", methods=["GET", "POST"])
 def undone(team_id):
     undo_writes(db.session)
+    return read_team(team_id)
+
+
+@app.post("/refused/<int:team_id>")
+def refused(team_id: int) -> object:
+    refuse_writes(db.session)
+    return read_team(team_id)
+
+
+@app.post("/partly/<int:team_id>")
+def partly(team_id: int) -> object:
+    undo_to_savepoint(db.session)
     return read_team(team_id)
 
 

@@ -1,12 +1,13 @@
 """The tables and queries that the applications for FastAPI and Flask share."""
 
 import os
+from contextlib import suppress
 from datetime import datetime
 
 from sqlalchemy import make_url, or_, select, text, update
 from sqlalchemy.exc import DBAPIError
-from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
-from texts import COMMITTED_WRITE, LITERAL_WRITES, UNDONE_WRITES
+from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column
+from texts import COMMITTED_WRITE, FAILING_WRITE, LITERAL_WRITES, UNDONE_WRITES
 
 POOL = {"pool_size": 2, "max_overflow": 0}
 PAGE = """
@@ -84,6 +85,18 @@ def undo_writes(session):
     session.commit()
     session.execute(text(UNDONE_WRITES[0]))
     session.rollback()
+    undo_to_savepoint(session)
+
+
+def refuse_writes(session: Session) -> None:
+    session.execute(text(UNDONE_WRITES[0]))
+    session.rollback()
+    with suppress(DBAPIError):
+        session.execute(text(FAILING_WRITE))
+    session.rollback()
+
+
+def undo_to_savepoint(session: Session) -> None:
     with session.begin_nested() as savepoint:
         session.execute(text(UNDONE_WRITES[1]))
         savepoint.rollback()

@@ -7,6 +7,7 @@ LITERAL_WRITES = [
 ]
 COMMITTED_WRITE = "update counters set views = views where id <= 70002"
 UNDONE_WRITES = ["update counters set label = ''", "delete from counters"]
+FAILING_WRITE = "insert into visits values (1, '')"
 REPORT = "<!doctype html><html><body>{name}</body></html>"
 LATE_WRITE = "delete from counters where id = 0"
 

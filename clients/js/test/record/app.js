@@ -88,6 +88,14 @@ const ROUTES = {
     await assert.rejects(async () => raw("insert into visits values (1, '')"));
     return readTeam(db, id);
   },
+  async partly(id) {
+    await transaction(async (tx) => {
+      for (const sql of ["savepoint a", "delete from counters", "rollback to savepoint a"]) {
+        await raw(sql, tx);
+      }
+    });
+    return readTeam(db, id);
+  },
   async counted(id) {
     await raw(`update counters set views = views + 1 where id = ${id}`);
     const [{ views, label }] = await raw(`select views, label from counters where id = ${id}`);

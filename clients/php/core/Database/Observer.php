@@ -7,6 +7,7 @@ namespace Tidings\Database;
 use Closure;
 use PDO;
 use PDOStatement;
+use Tidings\Recording\Outcome;
 use Tidings\Recording\Recording;
 use Tidings\Recording\Store;
 use WeakMap;
@@ -36,6 +37,7 @@ final class Observer
     /** @param array $options All else that the connection was opened with. */
     public function __construct(PDO $pdo, string $dsn, array $options)
     {
+        Outcome::$hasDriver = true;
         $this->pdo = WeakReference::create($pdo);
         $flags = JSON_PARTIAL_OUTPUT_ON_ERROR | JSON_INVALID_UTF8_SUBSTITUTE;
         $key = json_encode([$dsn, $options], $flags);
@@ -79,6 +81,7 @@ final class Observer
         } finally {
             $outcome = $result === true ? $statement ?? true : $result;
             Recording::observe(fn () => $this->after($script ?? [], $values, $outcome));
+            Recording::observe(fn () => $this->noteOutcome($script ?? [], $result !== false));
         }
     }
 
@@ -89,12 +92,17 @@ final class Observer
             self::$byStatement[$statement] = $this;
         } elseif ($statement === false) {
             $this->after($this->before($query, canInspect: false), null, false);
+            Outcome::$current?->doubt();
         } else {
             Recording::active()?->gaps->warn(
                 'the statement class hides its values, so any write to a table that it reads '
                 . 'refetches the page; let it extend Tidings\PDOStatement',
             );
-            $this->after($this->before($query), [], true);
+            $script = $this->before($query);
+            $this->after($script, [], true);
+            if (array_filter($script, static fn (Sql $sql): bool => $sql->isWrite())) {
+                Outcome::$current?->noteUncertain();
+            }
         }
     }
 
@@ -138,6 +146,25 @@ final class Observer
         }
     }
 
+    /** @param list<Sql> $script */
+    private function noteOutcome(array $script, bool $isDone): void
+    {
+        $outcome = Outcome::$current;
+        foreach ($outcome === null ? [] : $script as $sql) {
+            match (true) {
+                // A script can commit or roll back any of its statements, also if it fails.
+                count($script) > 1 && $sql->isWrite() => $outcome->noteUncertain(),
+                $isDone => $outcome->note($sql, $this->id(), $this->isInTransaction()),
+                default => $outcome->doubt(),
+            };
+        }
+    }
+
+    private function isInTransaction(): bool
+    {
+        return $this->hasBegun || $this->pdo->get()->inTransaction();
+    }
+
     /** There is none after a failed `prepare`, or within a script that changes the connection. */
     private function description(Recording $recording): array
     {
@@ -165,8 +192,8 @@ final class Observer
             $this->session->dialect === Dialect::Sqlite && $outcome->columnCount() > 0 => null,
             default => $sql->changedRows($outcome->rowCount()),
         };
-        $isOpen = $this->hasBegun || $this->pdo->get()->inTransaction();
-        $recording->statements->addWrite($sql, $rows, $description, $isOpen ? $this->id() : null);
+        $transaction = $this->isInTransaction() ? $this->id() : null;
+        $recording->statements->addWrite($sql, $rows, $description, $transaction);
     }
 
     private function noteState(?Recording $recording, Sql $sql, array $values, bool $isDone): void

@@ -83,6 +83,11 @@ final class Sql
         return $this->code === '' || ($this->matches('control') && !$this->isReadingSet());
     }
 
+    public function isWrite(): bool
+    {
+        return !$this->isRead() && !$this->isControl();
+    }
+
     public function endsTransaction(): bool
     {
         return $this->matches('transaction_end');

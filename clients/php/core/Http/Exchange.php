@@ -5,8 +5,11 @@ declare(strict_types=1);
 namespace Tidings\Http;
 
 use Closure;
+use SessionHandlerInterface;
+use Tidings\Recording\Outcome;
 use Tidings\Recording\Recording;
 use Tidings\Recording\Store;
+use Tidings\Session\SaveHandler;
 use Tidings\Session\SpareCookie;
 use Tidings\Settings;
 
@@ -36,8 +39,10 @@ final class Exchange
         $_COOKIE = array_replace($_COOKIE, SpareCookie::replacements($request->cookies));
 
         $excluding = $this->settings->excluding($request->method, $request->path);
+        $isReported = $this->settings->reportsWrites($request->method, $request->path);
+        $report = $isReported ? new WriteReport() : null;
         if ($excluding === null && ($request->method === 'GET' || $request->asksForRecording())) {
-            $this->visit = new Visit($request, $this->settings, $store);
+            $this->visit = new Visit($request, $this->settings, $store, $report);
             Recording::resolveWith(fn (): ?Visit => $this->visit);
             $this->visit->begin();
         } elseif ($request->asksForRecording()) {
@@ -47,7 +52,18 @@ final class Exchange
             });
         } elseif ($request->method === 'OPTIONS') {
             self::editHeaders($store, self::allowHeaders(...));
+        } elseif ($report !== null) {
+            self::editHeaders($store, $report->setHeader(...));
         }
+    }
+
+    public function wrapSessionHandler(SessionHandlerInterface $handler): SessionHandlerInterface
+    {
+        return match (true) {
+            $this->visit !== null => $this->visit->wrapSessionHandler($handler),
+            Outcome::$current !== null => new SaveHandler($handler, false, Outcome::ignoring(...)),
+            default => $handler,
+        };
     }
 
     public function tag(?string $nonce, ?string $user): string

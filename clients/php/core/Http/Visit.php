@@ -8,6 +8,7 @@ use Closure;
 use SessionHandlerInterface;
 use Tidings\Database\Observer;
 use Tidings\Recording\Gaps;
+use Tidings\Recording\Outcome;
 use Tidings\Recording\Recorder;
 use Tidings\Recording\Recording;
 use Tidings\Recording\Store;
@@ -45,6 +46,7 @@ final class Visit extends Recording
         private readonly Request $request,
         private readonly Settings $settings,
         Store $store,
+        private readonly ?WriteReport $writeReport,
     ) {
         parent::__construct($store, new Gaps(), $request->claimsRefetch());
         $this->recorder = new Recorder($store, $settings);
@@ -125,7 +127,7 @@ final class Visit extends Recording
         $wasPaused = $this->isPaused;
         $this->isPaused = true;
         try {
-            return $work();
+            return Outcome::ignoring($work);
         } finally {
             $this->isPaused = $wasPaused;
         }
@@ -178,6 +180,7 @@ final class Visit extends Recording
             return;
         }
         $this->hasSetHeaders = true;
+        $this->writeReport?->setHeader();
         if ($this->isRefetch) {
             header('Tidings-Recorder: 1');
             header('Cache-Control: no-store');
@@ -215,7 +218,8 @@ final class Visit extends Recording
         header("Tidings-Recording: $id");
         // Without an ID, statements are not collected.
         $mayHaveWritten = $this->hasWritten || $id === Recorder::PLACEHOLDER;
-        if ($this->request->isHtmx() && ($mayHaveWritten || $this->session->mayHaveChanged())) {
+        $isHtmxGet = $this->request->isHtmx() && $this->request->method === 'GET';
+        if ($isHtmxGet && ($mayHaveWritten || $this->session->mayHaveChanged())) {
             header('Tidings-Wrote: 1');
         }
         Headers::append('Access-Control-Expose-Headers', 'Tidings-Recording');

@@ -69,6 +69,24 @@ final class OwnLayer
         }
     }
 
+    /** Takes a statement for `Tidings-Wrote`. Only a count shows that a write has committed. */
+    public static function noteOutcome(string $query, ?int $rows, ?Dialect $dialect): void
+    {
+        Outcome::$hasDriver = true;
+        $outcome = Outcome::$current;
+        if ($outcome === null) {
+            return;
+        }
+        $lexer = Lexer::of($dialect ?? self::guess($query));
+        foreach ($lexer->split($query) as $part) {
+            $sql = new Sql($part, $lexer);
+            if ($sql->isWrite()) {
+                $isCommitted = $rows > 0 && $sql->changedRows($rows) !== null;
+                $isCommitted ? $outcome->noteCommitted() : $outcome->noteUncertain();
+            }
+        }
+    }
+
     /** Even `utf8` differs from utf8mb4, in its characters and in its default collation. */
     private function warnOfCharacterSet(Sql $sql): void
     {

@@ -58,6 +58,7 @@ abstract class Recording
         try {
             return $hook();
         } catch (Throwable $error) {
+            Outcome::$current?->noteUncertain();
             self::active()?->gaps->noteLost('of ' . self::describe($error));
             return null;
         }

@@ -10,6 +10,7 @@ use PDOStatement;
 use Tidings\Database\Dialect;
 use Tidings\Database\Lexer;
 use Tidings\Database\Sql;
+use Tidings\Recording\Outcome;
 use Tidings\Recording\Recording;
 
 /** Keeps the row count of the last statement, which Laravel's events lack. */
@@ -61,6 +62,10 @@ final class CountingStatement extends PDOStatement
     {
         $sql = Sql::fromPdo($this->queryString, Lexer::of(Dialect::Postgres));
         $isPostgres = $this->dialect === Dialect::Postgres;
+        if ($isPostgres) {
+            // It takes the COMMIT of a failed transaction for a ROLLBACK.
+            Outcome::$current?->doubt();
+        }
         $statements = $isPostgres ? Recording::active()?->statements : null;
         if ($statements?->isAttempted($sql) === false && !$sql->isRead() && !$sql->isControl()) {
             $statements->addWrite($sql, 0, ['changed' => true], null);

@@ -21,6 +21,7 @@ use Tidings\Laravel\Caches;
 use Tidings\Laravel\Recording\Visit;
 use Tidings\Laravel\Settings;
 use Tidings\Laravel\Writes;
+use Tidings\Recording\Outcome;
 use WeakMap;
 
 /** Notes the statements of all connections. It lives as long as the application does. */
@@ -49,6 +50,13 @@ final class Listener
         if (Settings::isEnabled()) {
             app()->afterResolving('db', $this->observeConnections(...));
         }
+    }
+
+    public static function hasSilentConnection(): bool
+    {
+        $isSilent = static fn (Connection $connection): bool
+            => !$connection->getEventDispatcher()?->hasListeners(QueryExecuted::class);
+        return app()->resolved('db') && array_filter(app('db')->getConnections(), $isSilent);
     }
 
     /** Laravel 8 has no event for a new connection. */
@@ -118,8 +126,10 @@ final class Listener
         }
         $visit = Visit::current();
         $type = $event->readWriteType ?? null;
-        foreach ($this->sessions->lexer($connection)->split($event->sql) as $query) {
+        $queries = $this->sessions->lexer($connection)->split($event->sql);
+        foreach ($queries as $query) {
             $sql = $this->convert($connection, $query);
+            self::noteOutcome($connection, $sql, count($queries) > 1);
             if ($sql->endsTransaction() || Session::isChangedBy($sql)) {
                 foreach ($this->sessions->of($connection, $type) as $session) {
                     $session->note($sql, $event->bindings);
@@ -137,6 +147,24 @@ final class Listener
         }
     }
 
+    private static function noteOutcome(Connection $connection, Sql $sql, bool $isInScript): void
+    {
+        $outcome = Outcome::$current;
+        if ($outcome === null || $sql->isRead()) {
+            return;
+        }
+        if ($isInScript || !self::isSupported($connection)) {
+            $outcome->noteUncertain();
+        } elseif (!Writes::isRoutine($sql->text, $connection->getTablePrefix())) {
+            $outcome->note($sql, spl_object_id($connection), self::isInTransaction($connection));
+        }
+    }
+
+    private static function isInTransaction(Connection $connection): bool
+    {
+        return $connection->transactionLevel() > 0 || $connection->getPdo()->inTransaction();
+    }
+
     private function onTransaction(TransactionBeginning|TransactionRolledBack $event): void
     {
         $visit = Visit::current();
@@ -146,6 +174,12 @@ final class Listener
         // A commit that fails has no event, so the next transaction ends it.
         if ($event instanceof TransactionRolledBack || $event->connection->transactionLevel() < 2) {
             self::endTransaction($event->connection, isCommitted: false);
+            $id = spl_object_id($event->connection);
+            $isToSavepoint = $event instanceof TransactionRolledBack
+                && $event->connection->transactionLevel() > 0;
+            $isToSavepoint
+                ? Outcome::$current?->doubt()
+                : Outcome::$current?->endTransaction($id, isCommitted: false);
         }
         foreach ($this->sessions->of($event->connection, 'write') as $session) {
             $session->noteTransaction(isOver: $event->connection->transactionLevel() === 0);
@@ -156,6 +190,7 @@ final class Listener
     {
         if ($event->connection->transactionLevel() === 0) {
             self::endTransaction($event->connection, isCommitted: true);
+            Outcome::$current?->endTransaction(spl_object_id($event->connection), true);
             foreach ($this->sessions->of($event->connection, 'write') as $session) {
                 $session->noteTransaction(isOver: true);
             }
@@ -192,8 +227,7 @@ final class Listener
         $description = $this->sessions->describeAfterStatement($connection);
         if ($description !== null) {
             $rows = $sql->changedRows(CountingStatement::takeRows($event->sql));
-            $isOpen = $connection->transactionLevel() > 0 || $connection->getPdo()->inTransaction();
-            $transaction = $isOpen ? spl_object_id($connection) : null;
+            $transaction = self::isInTransaction($connection) ? spl_object_id($connection) : null;
             $visit->statements->addWrite($sql, $rows, $description, $transaction);
         } else {
             $description = self::isSupported($connection)

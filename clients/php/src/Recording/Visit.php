@@ -5,11 +5,11 @@ declare(strict_types=1);
 namespace Tidings\Laravel\Recording;
 
 use Illuminate\Container\Container;
-use Illuminate\Database\Events\QueryExecuted;
 use Illuminate\Http\Request;
 use Symfony\Component\HttpFoundation\Response;
 use Tidings\Http\Html;
 use Tidings\Http\Shutdown;
+use Tidings\Laravel\Database\Listener;
 use Tidings\Laravel\Reload;
 use Tidings\Laravel\RouteKind;
 use Tidings\Laravel\Routes;
@@ -212,10 +212,8 @@ final class Visit extends Recording
     /** The recorder sees statements and cache hits only through Laravel's events. */
     private function noteMissingEvents(): void
     {
-        foreach (app()->resolved('db') ? app('db')->getConnections() : [] as $connection) {
-            if (!$connection->getEventDispatcher()?->hasListeners(QueryExecuted::class)) {
-                $this->gaps->noteLost('a connection sends no QueryExecuted events');
-            }
+        if (Listener::hasSilentConnection()) {
+            $this->gaps->noteLost('a connection sends no QueryExecuted events');
         }
         $setting = 'cache.stores.' . config('cache.default') . '.events';
         if (config($setting) === false) {

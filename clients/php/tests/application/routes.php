@@ -43,7 +43,7 @@ Route::post('search', static fn (): array => $readTeam(request('team')));
 Route::get('transaction/{id}', static fn (int $id): array
     => DB::transaction(static fn (): array => $readTeam($id)));
 
-Route::get('stream/{id}', static fn (int $id): StreamedResponse
+Route::any('stream/{id}', static fn (int $id): StreamedResponse
     => new StreamedResponse(static function () use ($readTeam, $id): void {
         echo ' ';
         flush();
@@ -78,7 +78,7 @@ Route::get('values/{id}', static fn (int $id): array
             ->where('is_done', true)
             ->orWhere('created_at', new DateTimeImmutable('2020-01-02 03:04:05Z')))));
 
-Route::get('write/{id}', static function (int $id) use ($readTeam): array {
+Route::any('write/{id}', static function (int $id) use ($readTeam): array {
     DB::table('visits')->where('id', 1)->update(['secret' => 'hunter2']);
     return $readTeam($id);
 });
@@ -99,14 +99,29 @@ Route::get('late/{id}', static function (Request $request, int $id) use ($readTe
     return $readTeam($id);
 });
 
-Route::get('own/{hex}', static function (string $hex): array {
+Route::any('own/{hex}', static function (string $hex): array {
     $sql = static fn (int $number): string => str_replace('NUMBER', "$number", hex2bin($hex));
     return array_map(Tidings::record(...), array_unique(array_map($sql, range(1, 1005))));
 });
 
-Route::get('undone/{id}', static function (int $id) use ($readTeam): array {
-    $undo = static fn (string $sql): array
-        => [DB::beginTransaction(), DB::statement($sql), DB::rollBack()];
+$undo = static fn (string $sql): array
+    => [DB::beginTransaction(), DB::statement($sql), DB::rollBack()];
+
+Route::post('refused/{id}', static function (int $id) use ($readTeam, $undo): array {
+    $undo("update counters set label = ''");
+    try {
+        return [DB::insert("insert into visits values (1, '')")];
+    } catch (QueryException) {
+        return $readTeam($id);
+    }
+});
+
+Route::post('partly/{id}', static function (int $id) use ($readTeam, $undo): array {
+    DB::transaction(static fn (): array => $undo('delete from counters'));
+    return $readTeam($id);
+});
+
+Route::any('undone/{id}', static function (int $id) use ($readTeam, $undo): array {
     DB::transaction(static fn (): int
         => DB::update('update counters set views = views where id <= 70002'));
     $undo("update counters set label = ''");

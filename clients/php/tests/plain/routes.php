@@ -94,6 +94,19 @@ return [
         $transaction(static fn (): array => array_map($db->exec(...), $undone));
         return $readTeam($id);
     },
+    'refused' => static function (string $id) use ($db, $readTeam): array {
+        array_map($db->exec(...), ['begin', "update counters set label = ''", 'rollback']);
+        try {
+            return [$db->exec("insert into visits values (1, '')")];
+        } catch (PDOException) {
+            return $readTeam($id);
+        }
+    },
+    'partly' => static function (string $id) use ($db, $transaction, $readTeam): array {
+        $undone = ['savepoint a', 'delete from counters', 'rollback to savepoint a'];
+        $transaction(static fn (): array => array_map($db->exec(...), $undone));
+        return $readTeam($id);
+    },
     'counted' => static function (string $id) use ($db, $run): array {
         $run('update counters set views = views + 1 where id = ?', [$id]);
         $sql = 'select views, label from counters where id = ' . (int) $id;

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, MutableMapping
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from functools import partial
 from typing import Any
 from urllib.parse import parse_qs
@@ -13,6 +13,7 @@ from .gateway.helpers import follow, is_loader_path, is_refetch, script_tag
 from .gateway.routes import Routes
 from .gateway.starlette import find_user, is_outermost, observe_sessions, request_header
 from .gateway.visit import Headers, allow_our_headers, mark_skipped, without_our_headers
+from .gateway.writes import Writes
 from .recording.configuration import configured_recorder, is_off_for_tests, public_url
 from .recording.context import propagate_to_threads, working_for
 from .recording.manual import record
@@ -23,6 +24,7 @@ from .recording.script import serve_loader
 from .recording.spare_cookie import with_spare_cookies
 from .recording.visit import has_our_headers
 from .recording.workers import observe_workers
+from .recording.writes import current_writes
 
 __all__ = ["LiveMiddleware", "follow", "is_refetch", "record", "script_tag"]
 
@@ -70,18 +72,34 @@ class LiveMiddleware:
             scope["headers"] = [*others, (b"cookie", cookies.encode("latin-1"))]
         if method == "OPTIONS":
             await self._preflight(scope, receive, send)
-        elif not is_read(method, partial(request_header, scope)):
-            await self.app(scope, receive, send)
         elif method == "GET" and is_loader_path(scope["path"]):
             await _send_loader(scope, send)
-        elif gateway.current_visit():
+        elif not method or gateway.current_visit() or current_writes():
             # The statements of a mounted application or a subrequest belong to the outer request.
             await self.app(scope, receive, send)
         else:
-            await self._record(scope, receive, send)
+            await self._handle(scope, receive, send)
 
-    async def _record(self, scope: _Scope, receive: _Receive, send: _Send) -> None:
+    async def _handle(self, scope: _Scope, receive: _Receive, send: _Send) -> None:
         path = scope["path"].removeprefix(_application_root(scope))
+        writes = None
+        if self._paths.reports_writes(scope["method"], path):
+            writes = Writes()
+            send = _reporting(send, writes)
+        try:
+            if is_read(scope["method"], partial(request_header, scope)):
+                await self._record(scope, receive, send, path, writes)
+                return
+            with working_for(writes) if writes else nullcontext():
+                await self.app(scope, receive, send)
+        finally:
+            # The connection's next request can inherit this context.
+            if writes:
+                writes.is_over = True
+
+    async def _record(
+        self, scope: _Scope, receive: _Receive, send: _Send, path: str, writes: Writes | None
+    ) -> None:
         header = partial(request_header, scope)
         # Starlette's `TestClient` offers this extension.
         is_off = is_off_for_tests("http.response.debug" in (scope.get("extensions") or ()))
@@ -99,6 +117,7 @@ class LiveMiddleware:
             scope["headers"] = [*scope["headers"], (b"tidings-refetch", b"1")]
         recorder = OFFLINE if is_off and not has_our_headers(header) else self._recorder
         visit = _Visit(recorder, self._routes, self._is_followed, path, header, is_reloading)
+        visit.writes = writes
         visit.attach(self, scope, send)
         if visit.needs_start:
             await visit.start_async()
@@ -211,6 +230,16 @@ def _editing_headers(send: _Send, edit: Callable[[Headers], Headers]) -> _Send:
         await send(message)
 
     return send_edited
+
+
+def _reporting(send: _Send, writes: Writes) -> _Send:
+    async def send_reported(message: _Message) -> None:
+        if message["type"] == _START:
+            headers = writes.report(message["status"], _decode(message))
+            message = {**message, "headers": _encode(headers)}
+        await send(message)
+
+    return send_reported
 
 
 def _application_root(scope: _Scope) -> str:

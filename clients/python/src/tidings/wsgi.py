@@ -1,6 +1,7 @@
 """Makes the pages and endpoints of a WSGI application live, such as Flask's."""
 
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import nullcontext
 from functools import partial
 from typing import Any
 from urllib.parse import parse_qs
@@ -13,6 +14,7 @@ from .gateway.flask_caching import is_in_cached_function
 from .gateway.helpers import follow, is_loader_path, is_refetch, script_tag
 from .gateway.routes import Routes
 from .gateway.visit import Headers, allow_our_headers, mark_skipped, without_our_headers
+from .gateway.writes import Writes
 from .recording.configuration import configured_recorder, is_off_for_tests, public_url
 from .recording.context import propagate_to_threads, working_for
 from .recording.manual import record
@@ -23,6 +25,7 @@ from .recording.script import serve_loader
 from .recording.spare_cookie import use_spare_cookies
 from .recording.visit import has_our_headers, wsgi_header
 from .recording.workers import observe_workers
+from .recording.writes import current_writes
 
 __all__ = ["LiveMiddleware", "follow", "is_refetch", "record", "script_tag"]
 
@@ -65,11 +68,20 @@ class LiveMiddleware:
             start_response("200 OK", list(headers.items()))
             return [source]
         # The statements of a mounted application or a subrequest belong to the outer request.
-        if not is_read(method, partial(wsgi_header, environ)) or gateway.current_visit():
+        if gateway.current_visit() or current_writes():
             return self.app(environ, start_response)
-        return self._record(environ, start_response)
+        writes = None
+        if self._paths.reports_writes(method, _text(environ.get("PATH_INFO", ""))):
+            writes = Writes()
+            start_response = _reporting(start_response, writes)
+        if is_read(method, partial(wsgi_header, environ)):
+            return self._record(environ, start_response, writes)
+        with working_for(writes) if writes else nullcontext():
+            return self.app(environ, start_response)
 
-    def _record(self, environ: WSGIEnvironment, start_response: StartResponse) -> Iterable[bytes]:
+    def _record(
+        self, environ: WSGIEnvironment, start_response: StartResponse, writes: Writes | None
+    ) -> Iterable[bytes]:
         path = _text(environ.get("PATH_INFO", ""))
         header = partial(wsgi_header, environ)
         is_off = is_off_for_tests(is_testing(self.app)) and not has_our_headers(header)
@@ -83,6 +95,7 @@ class LiveMiddleware:
         full_path = _text(environ.get("SCRIPT_NAME", "")) + path
         is_reload = method == "GET" and mark_reload(environ, full_path)
         visit = _Visit(recorder, self._routes, self._is_followed, path, header, is_reload)
+        visit.writes = writes
         visit.attach(self, environ, start_response)
         if visit.needs_start:
             visit.start()
@@ -205,6 +218,13 @@ def _editing_headers(
         return start_response(status, edit(headers), *error)
 
     return start_edited
+
+
+def _reporting(start_response: StartResponse, writes: Writes) -> Callable[..., Any]:
+    def start_reported(status: str, headers: Headers, *error: Any) -> Callable[[bytes], object]:
+        return start_response(status, writes.report(int(status[:3]), headers), *error)
+
+    return start_reported
 
 
 def _close(body: Iterable[bytes]) -> None:

@@ -11,16 +11,19 @@ module Tidings
       # @return [Visit, nil] the current request, unless it has ended
       def visit
         visit = stored
-        visit if visit && !visit.over?
+        visit if visit.is_a?(Visit) && !visit.over?
       end
+
+      # @return [Writes, nil] those of the current request, if its response can report them
+      def writes = stored.is_a?(Writes) ? stored : visit&.writes
 
       # @return [Visit, nil] the request that the running code has outlived, if it was recorded
       def sent_visit
         visit = stored
-        visit if visit&.sent?
+        visit if visit.is_a?(Visit) && visit.sent?
       end
 
-      # @param visit [Visit, nil] the current request until the block ends
+      # @param visit [Visit, Writes, nil] the current request until the block ends
       # @return [Object] the block's value
       def with(visit)
         previous = stored
@@ -33,7 +36,7 @@ module Tidings
       # @param job [Proc, nil]
       # @return [Proc, nil] a job that works for the current request, wherever it runs
       def bind(job)
-        return job unless job && (request = visit)
+        return job unless job && (request = visit || writes)
 
         proc { |*arguments| with(request) { job.call(*arguments) } }.ruby2_keywords
       end
@@ -81,6 +84,7 @@ module Tidings
       # @return [Integer]
       def _fork
         Context.visit&.gaps&.note_missing("the request has forked a process")
+        Context.writes&.note_uncertain
         super
       end
     end

@@ -1,13 +1,8 @@
 # frozen_string_literal: true
 
-require "zlib"
-
 module Tidings
   # Records reads, and serves the loader. It must precede middleware that runs statements.
   class Middleware
-    # Proxies limit the size of headers.
-    ROTATED_MAX = 20
-
     Headers = Rack.release.to_i >= 3 ? Rack::Headers : Rack::Utils::HeaderHash
     RESPONSE_HEADER = "Tidings-Recording"
     # It needs no `Vary`, since it is true for every client that a cache gives it to.
@@ -36,17 +31,32 @@ module Tidings
       request = ActionDispatch::Request.new(env)
       # `request.get?` would raise an error for an unknown method.
       method = env["REQUEST_METHOD"]
-      return pass(env, method) unless read?(env)
+      writes = Writes.new if @routes.reports_writes?(method, request.path)
+      response = read?(env) ? read(request, method, writes) : pass(env, method, writes)
+      writes ? report(writes, request, *response) : response
+    end
+
+    private
+
+    def read(request, method, writes)
       return Script.loader_response(request) if loader?(request, method)
 
       setting = @routes.excluding_setting(method, request.path)
       return skip(request, setting) if setting
 
+      env = request.env
       method == "GET" ? Refetch.mark_reload(env) : env.store(Refetch::IS_POST_READ, true)
-      record(request, Visit.new(request, @routes))
+      record(request, Visit.new(request, @routes).tap { |visit| visit.writes = writes })
     end
 
-    private
+    def report(writes, request, status, headers, body)
+      headers = Headers[headers.to_hash]
+      if (wrote = writes.header(request, status.to_i, headers))
+        headers[Writes::HEADER] = wrote
+        append(headers, "Access-Control-Expose-Headers", Writes::HEADER)
+      end
+      [status, headers, body]
+    end
 
     # A POST without the header is a write, even on a path that also takes reads.
     def read?(env)
@@ -72,10 +82,10 @@ module Tidings
       [status, headers, body]
     end
 
-    def pass(env, method)
+    def pass(env, method, writes)
       # `Rack::MethodOverride` can turn a POST into a GET.
       env[Refetch::IS_IGNORED] = true
-      response = Context.with(nil) { @app.call(env) }
+      response = Context.with(writes) { @app.call(env) }
       return response if method != "OPTIONS"
 
       status, headers, body = response
@@ -110,14 +120,8 @@ module Tidings
       request.env["rack-cache.force-pass"] = true if @has_rack_cache && visit.permitted?
     end
 
-    def report_rotated(headers, visit)
-      tokens = visit.session_writes.values.flatten.select(&:ascii_only?).grep(RULES[:token])
-      checksums = tokens.first(ROTATED_MAX).map { |token| Zlib.crc32(token).to_s(16) }
-      headers["Tidings-Rotated"] = checksums.join(",") if checksums.any?
-    end
-
     def mark_refetch(request, headers, visit)
-      report_rotated(headers, visit)
+      visit.session_changes.report_rotated(headers)
       headers["Tidings-Recorder"] = "1"
       return unless Tidings.refetch?(request)
 
@@ -127,7 +131,8 @@ module Tidings
     end
 
     def announce(headers, visit, request)
-      headers["Tidings-Wrote"] = "1" if visit.has_written && request.has_header?("HTTP_HX_REQUEST")
+      is_action = visit.has_written && !visit.writes && request.has_header?("HTTP_HX_REQUEST")
+      headers[Writes::HEADER] = "1" if is_action
       headers[RESPONSE_HEADER] = visit.cached_id || visit.start
       append(headers, "Access-Control-Expose-Headers", RESPONSE_HEADER)
       append(headers, "Vary", REQUEST_HEADERS)

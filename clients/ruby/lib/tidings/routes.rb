@@ -39,6 +39,15 @@ module Tidings
       "routes" unless @routes.match?(decoded)
     end
 
+    # On other paths, the owner has not accepted that a client learns whether its request wrote.
+    #
+    # @param method [String]
+    # @param path [String] as in the URL
+    # @return [Boolean]
+    def reports_writes?(method, path)
+      !%w[GET HEAD OPTIONS].include?(method) && !excluding_setting("POST", path)
+    end
+
     # @param name [String, nil] `controller#action`
     # @return [Symbol, nil]
     def kind(name) = @kinds[name]

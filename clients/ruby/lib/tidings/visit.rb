@@ -23,6 +23,8 @@ module Tidings
     attr_reader :tag_nonce
     # @return [Boolean, nil] true once a statement has written
     attr_accessor :has_written
+    # @return [Writes, nil] those of a POST
+    attr_accessor :writes
 
     # @param request [ActionDispatch::Request]
     # @param routes [Routes]
@@ -39,8 +41,8 @@ module Tidings
       @lock = Mutex.new
     end
 
-    # @return [Hash{String => Array<String>}] the session keys it has replaced, with old strings
-    def session_writes = @session_writes ||= {}
+    # @return [Sessions::Changes]
+    def session_changes = @session_changes ||= Sessions::Changes.new
 
     # @return [Boolean]
     def refetch? = @is_refetch
@@ -150,7 +152,7 @@ module Tidings
       @is_sent = true
       note_gaps
       members = { name: @name, duration_ms: now_ms - @started_at_ms, refetch: refetch?,
-                  session_writes: session_writes.keys.presence, **gaps.report(@name) }.compact
+                  **session_changes.members, **gaps.report(@name) }.compact
       Recording::Recorder.current.finish(id, @name) { statements.encode(members) }
     end
 

@@ -6,7 +6,7 @@ import { warnOnce } from "./warnings.js";
 
 /** An ID that the server reports as expired, so that the page refetches when Tidings is back. */
 export const PLACEHOLDER = "unavailable";
-/** In place of an ID, for a request of which only `hasWrittenNothing` is wanted. */
+/** In place of an ID, for a request of which only `Tidings-Wrote` is wanted. */
 export const WRITES_ONLY = "";
 
 export class Recording {
@@ -68,6 +68,13 @@ export class Recording {
 
   get hasLastingWrite(): boolean {
     return this.writes.some((write) => !write.isRolledBack);
+  }
+
+  /** False if that is unknown. */
+  get hasCommittedWrite(): boolean {
+    return this.writes.some(
+      ({ hasSucceeded, isRolledBack, isInDoubt }) => hasSucceeded && !isRolledBack && !isInDoubt,
+    );
   }
 
   /** False if that is unknown. */

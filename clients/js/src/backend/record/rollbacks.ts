@@ -11,6 +11,10 @@ export interface Affected {
   rows: number;
   /** The driver can report `rows` after the rollback was sent. */
   isRolledBack?: boolean;
+  /** True once it is known to have succeeded, on a connection whose rollbacks are seen. */
+  hasSucceeded?: boolean;
+  /** True while its transaction is open, and for good if it is unknown how that has ended. */
+  isInDoubt?: boolean;
 }
 
 const NAME = String.raw`\s+(?:savepoint\s+)?(.+)`;
@@ -22,9 +26,18 @@ export class WriteLog {
   readonly #writes: Affected[] = [];
   /** The open transaction, and then its savepoints. */
   #levels: { name?: string; rollBack: () => void }[] = [];
+  /** The writes that a commit would keep. */
+  #uncommitted: Affected[] = [];
 
   add(write: Affected): void {
     this.#writes.push(write);
+    write.isInDoubt = this.#levels.length > 0;
+    if (write.isInDoubt) this.#uncommitted.push(write);
+  }
+
+  /** Takes an error, after which a commit can be a rollback. */
+  noteFailure(): void {
+    this.#uncommitted = [];
   }
 
   /** Returns a function that rolls back every write that is added from now on. */
@@ -49,9 +62,17 @@ export class WriteLog {
       this.#levels[depth]?.rollBack();
       this.#levels.splice(depth + 1);
     } else if (/^(?:abort|commit|end|rollback)\b/i.test(sql)) {
-      if (/^(?:abort|rollback)/i.test(sql)) this.#levels[0]?.rollBack();
+      if (/^(?:abort|rollback)/i.test(sql)) this.#rollBack();
       this.#levels = [];
     }
+    if (this.#levels.length > 0) return;
+    for (const write of this.#uncommitted.splice(0)) write.isInDoubt = false;
+  }
+
+  /** Without a known transaction, it follows a failed commit, or `autocommit` is off. */
+  #rollBack(): void {
+    if (this.#levels[0]) this.#levels[0].rollBack();
+    else for (const write of this.#writes) write.isInDoubt = true;
   }
 
   /** An unknown savepoint is beyond all levels. */

@@ -25,12 +25,14 @@ from ..recording.calls import (
     describe_session,
     is_in_transaction,
     needs_description_ahead,
+    note_outcome,
 )
 from ..recording.context import current
 from ..recording.hooks import hook
 from ..recording.sessions import Session, forget_descriptions
 from ..recording.text import Kind
 from ..recording.visit import note_unrecorded_write
+from ..recording.writes import current_writes, note_uncertain_write
 from ..transport import Json
 from .visit import Visit
 from .writes import is_routine
@@ -71,6 +73,8 @@ def _end_transaction(end: Any, db: Any, *, is_commit: bool) -> None:
         _session(db).note_end_of_transaction()
     if visit := _recorded_visit():
         visit.statements.rows.end_transaction(db, is_commit)
+    if writes := current_writes():
+        writes.end_transaction(db, is_commit)
 
 
 def _execute(execute: Any, cursor: Any, sql: Any, params: Any, *rest: Any) -> Any:
@@ -111,6 +115,7 @@ def _observe(
             # A view can catch an error that depends on the rows, so a failed statement counts too.
             _note(visit, cursor.db, cursor if has_succeeded else None, sql, params, has_values)
         except Exception as error:
+            note_uncertain_write()
             if visit:
                 visit.note_lost_statement(error)
 
@@ -122,6 +127,9 @@ def _note(
     if not isinstance(sql, str):
         sql = sql.decode() if isinstance(sql, bytes) else sql.as_string(db.connection)
     parts = classify(sql, db.vendor)
+    if cursor is None or not (current_writes() and is_routine(sql)):
+        is_open = partial(is_in_transaction, db.connection, db.vendor)
+        note_outcome(parts, db, is_open, has_failed=cursor is None)
     is_exact = has_values and cursor is not None and len(parts) == 1
     for part in parts:
         if part.changes_session or part.ends_transaction:

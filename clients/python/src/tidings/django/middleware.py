@@ -22,11 +22,11 @@ from ..recording.visit import (
     REQUEST_HEADERS,
     RESPONSE_HEADER,
     ROTATED_HEADER,
-    WROTE_HEADER,
     has_our_headers,
     wsgi_header,
 )
 from ..recording.workers import observe_workers
+from ..recording.writes import WROTE_HEADER, Writes
 from . import refetch
 from .caches import observe_caches
 from .configuration import setting
@@ -64,17 +64,28 @@ class LiveMiddleware:
         if request.path == loader_path():
             return loader_response(request)
         visit = self._begin(request)
-        with working_for(visit):
+        writes = self._watch_writes(request, visit)
+        with working_for(visit or writes):
             response = self._get_response(request)
-        return _complete(request, response, visit)
+        return _complete(request, response, visit, writes)
 
     async def _call_async(self, request: Any) -> Any:
         if request.path == loader_path():
             return loader_response(request)
         visit = self._begin(request)
-        with working_for(visit):
+        writes = self._watch_writes(request, visit)
+        with working_for(visit or writes):
             response = await self._get_response(request)
-        return _complete(request, response, visit)
+        return _complete(request, response, visit, writes)
+
+    def _watch_writes(self, request: Any, visit: Visit | None) -> Writes | None:
+        if not self._paths.reports_writes(request.method, request.path_info):
+            return None
+        observe_workers()
+        writes = Writes()
+        if visit:
+            visit.writes = writes
+        return writes
 
     def _begin(self, request: Any) -> Visit | None:
         if use_spare_cookies(request.META):
@@ -113,13 +124,23 @@ async def _start_async(*_view: Any) -> None:
         await sync_to_async(visit.start)()
 
 
-def _complete(request: Any, response: Any, visit: Visit | None) -> Any:
+def _complete(request: Any, response: Any, visit: Visit | None, writes: Writes | None) -> Any:
     try:
+        if writes:
+            _report_writes(response, writes)
         return _annotate(request, response, visit)
     except Exception as error:
         # A page whose recording is never sent refetches. The message could quote a parameter.
         warn_once(f"a response was not recorded because of {type(error).__name__}")
         return response
+
+
+def _report_writes(response: Any, writes: Writes) -> None:
+    wrote = writes.finish(response.status_code, not response.streaming)
+    # A proxied response can report the writes of its origin.
+    if wrote == "1" or wrote and not response.has_header(WROTE_HEADER):
+        response[WROTE_HEADER] = wrote
+        _append(response, "Access-Control-Expose-Headers", WROTE_HEADER)
 
 
 def _annotate(request: Any, response: Any, visit: Visit | None) -> Any:

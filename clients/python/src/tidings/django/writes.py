@@ -66,6 +66,6 @@ def observe_session(visit: Visit) -> None:
 def has_changed_session(visit: Visit) -> bool:
     """`modified` alone would include a renewal or a message."""
     session = getattr(visit.request, "session", None)
-    if not (visit.is_htmx and getattr(session, "modified", False)):
+    if not visit.is_htmx or visit.writes or not getattr(session, "modified", False):
         return False
     return session_snapshot(getattr(session, "_session_cache", {})) != visit.initial_session

@@ -21,6 +21,7 @@ from ..recording.calls import (
     describe_session,
     is_in_transaction,
     needs_description_ahead,
+    note_outcome,
 )
 from ..recording.context import current
 from ..recording.recorder import PLACEHOLDER
@@ -28,6 +29,7 @@ from ..recording.sessions import Session, forget_descriptions
 from ..recording.statements import Converted
 from ..recording.text import MYSQL, Kind
 from ..recording.visit import note_unrecorded_write
+from ..recording.writes import current_writes, note_uncertain_write
 from ..sqlalchemy.capture import StatementCaptured
 from ..sqlalchemy.parameters import positional
 from ..transport import Json
@@ -84,6 +86,7 @@ def _after_execute(
     try:
         _note(visit, connection, cursor, sql, None if is_verbatim else params, is_many)
     except Exception as error:
+        note_uncertain_write()
         if visit:
             visit.note_lost_statement(error)
 
@@ -100,13 +103,19 @@ def _before_end(connection: Any, *, is_commit: bool) -> None:
         with suppress(NotImplementedError):
             _session(connection).note_end_of_transaction()
     _end_transaction(connection, is_commit=is_commit)
+    if writes := current_writes():
+        writes.end_transaction(ref(connection), is_commit)
 
 
 def _after_error(failure: Any) -> None:
     # The event of a commit precedes it, and its failure has no statement.
-    if failure.connection and not failure.statement and (visit := _visit_of(failure.connection)):
-        visit.statements.rows.forget()
+    if failure.connection and not failure.statement:
+        if visit := _visit_of(failure.connection):
+            visit.statements.rows.forget()
+        if writes := current_writes():
+            writes.forget()
     if failure.is_disconnect:
+        note_uncertain_write()
         forget_descriptions()
         return
     # `live` stops its statement before the driver.
@@ -118,6 +127,7 @@ def _after_error(failure: Any) -> None:
             _note(visit, failure.connection, None, failure.statement, (), is_many=False)
         except Exception:
             # Most likely, the request fails too.
+            note_uncertain_write()
             if visit:
                 visit.statements.note_loss()
 
@@ -135,6 +145,7 @@ def _note(
     """`cursor` is None if the call failed."""
     dialect = connection.dialect
     parts = classify(sql, dialect.name)
+    note_outcome(parts, ref(connection), partial(_is_open, connection), has_failed=cursor is None)
     has_values = cursor is not None and not is_many
     executions = len(params) if is_many and isinstance(params, list) else 1
     for part in parts:
@@ -186,10 +197,13 @@ def _has_older_snapshot(connection: Any) -> bool:
     return _session(connection).note_snapshot_read(ref(transaction), current.get())
 
 
+def _is_open(connection: Any) -> bool:
+    return is_in_transaction(connection.connection.dbapi_connection, connection.dialect.name)
+
+
 def _add_write(visit: Visit, connection: Any, sql: str, rows: int | None) -> None:
     vendor = connection.dialect.name
-    is_open = is_in_transaction(connection.connection.dbapi_connection, vendor)
-    transaction = ref(connection) if is_open else None
+    transaction = ref(connection) if _is_open(connection) else None
     visit.statements.add_write(sql, vendor, _description(visit, connection), rows, transaction)
 
 

@@ -8,8 +8,10 @@ from ..recording.hooks import hook
 from ..recording.renewal import InitialSession
 from ..recording.user import user_digest
 from ..recording.visit import session_snapshot
+from ..recording.writes import current_writes
 from .flask_caching import observe_caches
 from .visit import current_visit
+from .writes import Writes
 
 
 def observe_flask() -> None:
@@ -53,6 +55,8 @@ def _request_context() -> Any:
 def _prepare(app: Any, **_extra: Any) -> None:
     """Runs after the session is opened and the URL is matched, and before `before_request`."""
     visit = current_visit()
+    if current_writes() or visit and (visit.is_htmx or visit.is_refetch):
+        hook(app.session_interface.__class__, "save_session", _save_session)
     if visit is None:
         return
     flask = sys.modules["flask"]
@@ -61,15 +65,28 @@ def _prepare(app: Any, **_extra: Any) -> None:
     if visit.needs_start:
         session = _session()
         visit.watch_session(session, lambda: session)
-    if visit.is_htmx or visit.is_refetch:
-        hook(app.session_interface.__class__, "save_session", _save_session)
     if visit.is_htmx:
         visit.initial_session = session_snapshot(_session())
     if visit.is_refetch and visit.session_guard is None:
         visit.session_guard = _SessionGuard(app, _request_context(), visit.is_reload)
 
 
+def _save_routinely(save: Any, *arguments: Any) -> Any:
+    """The statements that store a session are no writes of the view."""
+    writes = current_writes()
+    if not isinstance(writes, Writes) or writes.is_paused:
+        return save(*arguments)
+    # A store that shares the view's ORM session would flush its changes too.
+    writes.note_unflushed_changes()
+    writes.is_paused = True
+    try:
+        return save(*arguments)
+    finally:
+        writes.is_paused = False
+
+
 def _save_session(save: Any, interface: Any, app: Any, session: Any, response: Any) -> Any:
+    save = partial(_save_routinely, save)
     visit = current_visit()
     if visit is None:
         return save(interface, app, session, response)

@@ -15,6 +15,7 @@ from ..recording.renewal import is_resent
 from ..recording.spare_cookie import spare_cookie
 from ..recording.user import blank_user, is_shareable
 from ..recording.visit import NAME_CHARS_MAX, RECORDER_HEADER, REQUEST_HEADERS, RESPONSE_HEADER
+from ..recording.writes import WROTE_HEADER
 from .routes import Routes
 
 Headers = list[tuple[str, str]]
@@ -132,14 +133,10 @@ class Visit(recording.Visit):
         elif self.is_live:
             if self.has_tag and (policies := header(headers, "content-security-policy")):
                 self.check_policy(policies, public_url())
-            headers = [
-                *_without(headers, RESPONSE_HEADER.lower()),
-                (RESPONSE_HEADER, self.response_id),
-            ]
-            headers = _append(headers, "Access-Control-Expose-Headers", RESPONSE_HEADER)
+            headers = with_exposed(headers, RESPONSE_HEADER, self.response_id)
             headers = _append(headers, "Vary", ", ".join(REQUEST_HEADERS))
             if self.reports_write:
-                headers.append((recording.WROTE_HEADER, "1"))
+                headers.append((WROTE_HEADER, "1"))
         elif not self.is_html:
             self.finish()
         return headers
@@ -204,8 +201,13 @@ def mark_skipped(setting: str, headers: Headers) -> Headers:
     # A mounted application can have a recorder of its own.
     if header(headers, RESPONSE_HEADER.lower()) or header(headers, SKIPPED_HEADER.lower()):
         return headers
-    headers = _append(headers, "Access-Control-Expose-Headers", SKIPPED_HEADER)
-    return [*headers, (SKIPPED_HEADER, setting)]
+    return with_exposed(headers, SKIPPED_HEADER, setting)
+
+
+def with_exposed(headers: Headers, name: str, value: str) -> Headers:
+    """Sets a header, and lets scripts of other origins read it."""
+    headers = _append(headers, "Access-Control-Expose-Headers", name)
+    return [*_without(headers, name.lower()), (name, value)]
 
 
 def _remove_tag(headers: Headers, body: bytes) -> tuple[Headers, bytes]:

@@ -18,6 +18,7 @@ from .rules import RULES
 from .sessions import Session, changes_session
 from .statements import Converted
 from .text import MYSQL, Kind, first_word, keywords, kind, split
+from .writes import Writes, current_writes
 
 Bind = Callable[[str, Any], Converted]
 """Converts a driver's placeholders and values to those of the server."""
@@ -25,6 +26,8 @@ Bind = Callable[[str, Any], Converted]
 _IMMUTABLE = (int, str, date, float, Decimal, UUID, bytes, type(None))
 # With 1,024 entries, the cache of classified statements stays within about 8 MiB.
 _CACHED_SQL_CHARS_MAX = 8192
+# Any other statement, such as CALL, need not write.
+_WRITE_VERBS = ("insert", "update", "delete", "merge", "replace", "with")
 _PLAIN_INSERT = re.compile(r"(?is)\s*insert\s+into\b(?!.*\b(?:conflict|select)\b)")
 
 
@@ -87,6 +90,25 @@ def affected_rows(cursor: Any, parts: list[Part], vendor: str, executions: int =
         return executions if _PLAIN_INSERT.match(parts[0].sql) else None
     rows = int(cursor.rowcount)
     return mysql.written_rows(parts[0].sql, rows) if vendor in MYSQL else rows
+
+
+def note_outcome(
+    parts: list[Part], transaction: object, is_open: Callable[[], bool], has_failed: bool
+) -> None:
+    """Takes a call for `Tidings-Wrote`. `transaction` identifies its connection."""
+    Writes.has_seen_driver = True
+    if (writes := current_writes()) is None:
+        return
+    for part in parts:
+        if part.kind is Kind.WRITE and len(parts) > 1:
+            # A script can commit or roll back any of its statements, also if it fails.
+            writes.add(None, is_certain=False)
+        elif has_failed or part.is_savepoint_rollback:
+            writes.doubt(transaction)
+        elif part.ends_transaction:
+            writes.end_transaction(transaction, part.is_commit)
+        elif part.kind is Kind.WRITE and not writes.is_paused:
+            writes.add(transaction if is_open() else None, first_word(part.sql) in _WRITE_VERBS)
 
 
 def is_in_transaction(connection: Any, vendor: str) -> bool:

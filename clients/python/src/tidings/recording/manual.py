@@ -9,6 +9,7 @@ from .recorder import PLACEHOLDER
 from .rules import RULES
 from .text import Kind
 from .visit import Visit
+from .writes import Writes, current_writes
 
 
 def record(sql: str, params: Sequence[object] | Mapping[str, object] | None = None) -> None:
@@ -17,16 +18,31 @@ def record(sql: str, params: Sequence[object] | Mapping[str, object] | None = No
     Pass what you pass to `cursor.execute`. The connection must have the database and the settings
     of Tidings.
     """
+    _note_outcome(sql)
     visit = current.get()
     if not isinstance(visit, Visit) or visit.id == PLACEHOLDER:
         return
     try:
         if visit.takes_writes:
             _add(visit, sql, params)
-        elif any(part.kind is Kind.WRITE for part in classify(sql, portable.guess_vendor(sql))):
+        elif _is_write(sql):
             visit.warn_of_late_write()
     except Exception as error:
         visit.note_lost_statement(error)
+
+
+def _is_write(sql: str) -> bool:
+    return any(part.kind is Kind.WRITE for part in classify(sql, portable.guess_vendor(sql)))
+
+
+def _note_outcome(sql: str) -> None:
+    """Such a write can fail or be rolled back unseen."""
+    Writes.has_seen_driver = True
+    if writes := current_writes():
+        try:
+            writes.is_uncertain |= _is_write(sql)
+        except Exception:
+            writes.is_uncertain = True
 
 
 def _add(visit: Visit, sql: str, params: object) -> None:

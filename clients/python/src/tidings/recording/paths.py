@@ -28,6 +28,10 @@ class Paths:
             return "post_reads"
         return None if _matches(self._routes, path) else "routes"
 
+    def reports_writes(self, method: str, path: str) -> bool:
+        """On other paths, the owner has not accepted that a client learns whether it wrote."""
+        return method not in ("GET", "HEAD", "OPTIONS") and not self.excluding_setting("POST", path)
+
 
 def _patterns(setting: str, paths: Iterable[str] | None, default: list[str]) -> list[str]:
     name = f"TIDINGS_{setting.upper()}"

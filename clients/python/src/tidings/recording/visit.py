@@ -17,11 +17,11 @@ from .recorder import PLACEHOLDER, Recorder, Started, warn_once
 from .renewal import InitialSession, rotated_header
 from .sessions import forget_descriptions
 from .statements import Statements
+from .writes import Writes
 
 RESPONSE_HEADER = "Tidings-Recording"
 RECORDER_HEADER = "Tidings-Recorder"
 ROTATED_HEADER = "Tidings-Rotated"
-WROTE_HEADER = "Tidings-Wrote"
 REQUEST_HEADERS = ("Tidings-Record", "Tidings-Refetch")
 NAME_CHARS_MAX = 200
 
@@ -55,6 +55,8 @@ class Visit:
         self.body_content: Content | None = None
         self.is_from_page_cache = False
         self.has_written = False
+        self.writes: Writes | None = None
+        """Set for a POST."""
         self.initial_session: str | None = None
         self.session_writes: list[str] = []
         self.rotated = ""
@@ -108,8 +110,8 @@ class Visit:
 
     @property
     def reports_write(self) -> bool:
-        """True if the response gets `WROTE_HEADER`. Without an ID, statements are not collected."""
-        return self.is_htmx and (self.has_written or self.id == PLACEHOLDER)
+        """True if a GET may have been an action. Without an ID, statements are not collected."""
+        return self.is_htmx and not self.writes and (self.has_written or self.id == PLACEHOLDER)
 
     @property
     def takes_writes(self) -> bool:

@@ -11,6 +11,7 @@ from typing import Any
 from .context import call_for, current
 from .hooks import hook, imported
 from .visit import Visit
+from .writes import note_uncertain_write
 
 
 def observe_workers() -> None:
@@ -37,6 +38,7 @@ def _spawn_in_thread(
 
 
 def _report_job(submit: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+    note_uncertain_write()
     if isinstance(visit := current.get(), Visit) and not visit.is_over:
         visit.warn(
             "statements in a ProcessPoolExecutor or a pool of `multiprocessing` are not followed; "

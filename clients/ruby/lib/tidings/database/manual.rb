@@ -32,6 +32,17 @@ module Tidings
           Text.split(Parameters.text(sql), guess_lexer(sql)).any? { |text| text.kind == :write }
         end
 
+        # Such a write can fail or be rolled back unseen.
+        #
+        # @param sql [String]
+        # @return [void]
+        def note_outcome(sql)
+          Writes.has_seen_driver = true
+          Context.writes.note_uncertain if Context.writes && write?(sql)
+        rescue StandardError
+          Context.writes.note_uncertain
+        end
+
         private
 
         # MySQL's rules take the most text for values.

@@ -44,6 +44,8 @@ module Tidings
           texts, is_exact = split(payload[:sql], session)
           session.note(texts, payload.key?(:exception))
           return if SKIPPED_NAME.match?(payload[:name].to_s)
+
+          note_outcome(session, texts, payload)
           return note_unrecorded(texts, payload) unless (visit = Context.visit)
 
           texts.each { |text| record(visit, session, text, payload, is_exact) }
@@ -68,7 +70,18 @@ module Tidings
           visit.warn_of_late_write if texts.any? { |text| text.kind == :write }
         end
 
-        def note_lost(cause) = Context.visit&.gaps&.note_lost(cause)
+        def note_outcome(session, texts, payload)
+          Writes.has_seen_driver = true
+          has_failed = payload.key?(:exception)
+          return if !has_failed && ROUTINE_NAME.match?(payload[:name].to_s)
+
+          Context.writes&.note(session, texts, has_failed)
+        end
+
+        def note_lost(cause)
+          Context.writes&.note_uncertain
+          Context.visit&.gaps&.note_lost(cause)
+        end
 
         # An event's values and row count apply only to a single statement in a valid encoding.
         def split(sql, session)

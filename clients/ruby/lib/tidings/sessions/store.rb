@@ -98,7 +98,7 @@ module Tidings
         snapshot = Sessions.snapshots(request)[self]
         if snapshot
           visit.has_written ||= snapshot.data_changed?(request.session)
-          visit.session_writes.merge!(snapshot.replaced_values(request.session))
+          visit.session_changes.note(snapshot, request.session)
         end
         return super unless visit.refetch?
 

@@ -3,7 +3,7 @@
 import { encodeParam } from "../../adapters/params.js";
 import { runInScope, type Scope, statementScope } from "../context.js";
 import type { Recording } from "../recording.js";
-import type { Affected } from "../rollbacks.js";
+import type { Affected, WriteLog } from "../rollbacks.js";
 import { changesIdentity } from "../sessions.js";
 import {
   type Dialect,
@@ -23,6 +23,8 @@ const WRAPPER = Symbol.for("tidings.record.wrapper");
 /** The stores of express-session have a column `sid`, unlike an application's own `sessions`. */
 const SESSION_WRITE =
   /^\s*(?:(?:insert|replace)[a-z ]* into|update|delete from) \S*sessions?\b.*\bsid\b/is;
+/** Any other statement, such as `CALL`, need not write. */
+const CERTAIN_WRITE = /^\s*(?:insert|update|delete|merge|replace|with)\b/i;
 /** Far more than a form rolls back. */
 const WRITES_MAX = 1000;
 
@@ -86,7 +88,8 @@ export interface Script {
  * Takes the driver's row count for each statement of a call that has ended. A write whose count is
  * unknown has affected one row.
  */
-export type EndWrite = (counts: unknown[] | "failed") => void;
+export type EndWrite = (counts: Counts) => void;
+type Counts = unknown[] | "failed";
 
 /** Adds the statements of one call to a recording. If it writes, the driver calls the result. */
 export function record({ recording, part }: Scope, script: Script): EndWrite | undefined {
@@ -127,7 +130,7 @@ export function record({ recording, part }: Scope, script: Script): EndWrite | u
       const count = counts.length === all.length && hasRowCount(sql, dialect) && counts[index];
       if (counts === "failed") affected.rows = 0;
       else if (Number.isSafeInteger(count)) affected.rows = Number(count);
-      if (counts === "failed" && all.length === 1) affected.isRolledBack = true;
+      if (all.length === 1) noteOutcome(affected, sql, counts, log);
     }
     end();
   };
@@ -154,12 +157,19 @@ export function noteWrites(
     recording.writes.push(write);
     recording.onWrite?.();
     log?.add(write);
-    end = (counts) => {
-      if (counts === "failed") write.isRolledBack = true;
-    };
+    end = (counts) => noteOutcome(write, fromKeyword(text, dialect), counts, log);
   }
   // A script that fails can have committed its first statements.
   return all.length === 1 ? end : undefined;
+}
+
+function noteOutcome(write: Affected, sql: string, counts: Counts, log?: WriteLog): void {
+  if (counts === "failed") {
+    write.isRolledBack = true;
+    log?.noteFailure();
+  } else {
+    write.hasSucceeded = log !== undefined && CERTAIN_WRITE.test(sql);
+  }
 }
 
 /** A connection is described before a call, so that description misses a `SET` within it. */

@@ -72,9 +72,11 @@ export function instrumentLibsql(client: Libsql): void {
 function observeEnd(transaction: Executor, log: WriteLog): void {
   log.note("begin");
   const statements = { commit: "commit", rollback: "rollback", close: "rollback" };
+  let hasEnded = false;
   for (const [name, sql] of Object.entries(statements)) {
     wrapIfPresent(transaction, name, (end) => () => {
-      log.note(sql);
+      if (!hasEnded || name !== "close") log.note(sql);
+      hasEnded = true;
       return end.call(transaction);
     });
   }

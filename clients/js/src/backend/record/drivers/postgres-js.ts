@@ -7,6 +7,7 @@
  */
 
 import { type Scope, statementScope } from "../context.js";
+import type { WriteLog } from "../rollbacks.js";
 import { shared } from "../runtime.js";
 import { DescriptionCache, type Run, Session } from "../sessions.js";
 import { codePattern, fromKeyword, kindOf, split } from "../sql-text.js";
@@ -103,12 +104,19 @@ function register(target: Target): void {
     const hook = pool && name === "begin" ? wrap : wrapIfPresent;
     hook(sql, name, (start) => (...args: unknown[]) => {
       const recording = statementScope()?.recording;
+      let log: WriteLog | undefined;
       let rollBack: (() => void) | undefined;
       const withTarget = (work: Method) => (inner: Sql) => {
         const innerSession = pool ? session.lease(true) : session;
         register({ sql: inner, session: innerSession });
         // Version 4 sends the statements that begin and end a transaction without a query.
-        rollBack = recording?.statements.writeLog(innerSession).mark();
+        log = recording?.statements.writeLog(innerSession);
+        rollBack = log?.mark();
+        if (name === "begin") {
+          // Version 3 has sent BEGIN through the pool, which is in no transaction itself.
+          recording?.statements.writeLog(session).note("commit");
+          log?.note("begin");
+        }
         wrapIfPresent(inner, "rollback", (original) => () => {
           rollBack?.();
           return original.call(inner);
@@ -123,10 +131,16 @@ function register(target: Target): void {
       const transaction = start.call(sql, ...modes, withTarget(work as Method));
       if (!recording) return transaction;
       // A rejection that the application does not handle must still be reported.
-      return transaction.catch((error: unknown) => {
-        rollBack?.();
-        throw error;
-      });
+      return transaction.then(
+        (result: unknown) => {
+          if (name === "begin") log?.note("commit");
+          return result;
+        },
+        (error: unknown) => {
+          rollBack?.();
+          throw error;
+        },
+      );
     });
   }
   wrapIfPresent(sql, "file", (file) => (...args: unknown[]) => {
@@ -194,6 +208,10 @@ function observeWrites(query: Query, sql: string, { session }: Target, { recordi
   if (sql === "") recording.mayHaveHiddenWrites = true;
   const end = noteWrites(recording, { dialect: "postgres", sql, session });
   if (!end) return;
+  wrapIfPresent(query, "resolve", (resolve) => (result: unknown) => {
+    end([]);
+    resolve.call(query, result);
+  });
   // Unlike `onSettled`, this does not hide an unhandled rejection.
   wrapIfPresent(query, "reject", (reject) => (error: unknown) => {
     end("failed");

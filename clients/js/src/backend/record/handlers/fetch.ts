@@ -19,7 +19,7 @@ import { guessPattern, parameterNames } from "./names.js";
 import { wholeServer } from "./node.js";
 import { excludingSetting, mayReportWrites, unlistedRequests } from "./routes.js";
 import { isSuccess, type RecordOptions, Visit } from "./visit.js";
-import { reportNoWrite, writesOnlyScope } from "./writes.js";
+import { reportWrites, writesOnlyScope } from "./writes.js";
 
 type Handler = (args: unknown[]) => unknown;
 
@@ -78,7 +78,7 @@ function watchWrites(work: () => unknown, request: Request): unknown {
     const { body, status } = response;
     const headers = new Headers(response.headers);
     noteWrittenCookies(request, headers);
-    reportNoWrite(recording, request, { status, headers, isEnded: !body });
+    reportWrites(recording, request, { status, headers, isEnded: !body });
     const isSame = headers.get(WROTE_HEADER) === response.headers.get(WROTE_HEADER);
     return isSame ? response : copy(response, body, headers);
   };
@@ -168,7 +168,7 @@ async function complete(
   const headers = new Headers(response.headers);
   visit.annotate(response.status, headers);
   const { body, status } = response;
-  reportNoWrite(visit.scope.recording, request, { status, headers, isEnded: !body });
+  reportWrites(visit.scope.recording, request, { status, headers, isEnded: !body });
   if (!body || !isSuccess(status) || visit.scope.recording.isOver) {
     const sent = finish();
     visit.keepRunning(sent);

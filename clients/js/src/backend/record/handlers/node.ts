@@ -26,7 +26,7 @@ import { protectSessions, watchSession } from "./session-middleware.js";
 import { applySpareCookies } from "./spare-cookie.js";
 import { observeUser } from "./user.js";
 import { isSuccess, type RecordOptions, Visit } from "./visit.js";
-import { reportNoWrite, writesOnlyScope } from "./writes.js";
+import { reportWrites, writesOnlyScope } from "./writes.js";
 
 export interface ServerOptions extends RecordOptions {
   /** Also records a browser's requests for pages, which a template's `scriptTag` makes live. */
@@ -130,7 +130,7 @@ function reportBeforeHeaders(
     return end(...args);
   });
   beforeHeaders(response, (status, headers) => {
-    reportNoWrite(recording, request, { status, headers, isEnded });
+    reportWrites(recording, request, { status, headers, isEnded });
     if (!recording.isWritesOnly) return;
     recording.isOver = true;
     noteWrittenCookies(request, headers);

@@ -9,6 +9,7 @@ import { cookiesOf, removeRenewals, type SessionRule } from "./cookies.js";
 import type { Cookies } from "./headers.js";
 import {
   asksForRefetch,
+  hasWritingMethod,
   header,
   NESTED,
   preventCaching,
@@ -44,7 +45,7 @@ export class Visit {
   readonly #startedAt = performance.now();
   /** True once a response has given the ID to a client. */
   #isWanted = false;
-  #isHtmx = false;
+  #isHtmxGet = false;
   /** What the body has shown so far. Only a whole `document` needs the script's tag to be live. */
   #body: "unknown" | "document" | "live" = "unknown";
   #cookies: Cookies = new Map();
@@ -74,8 +75,9 @@ export class Visit {
     const recording = new Recording(id, isRefetch);
     recording.name = options.name;
     const visit = new Visit(recording, waitUntil);
-    visit.#isHtmx = header(request, "hx-request") !== "";
-    if (visit.#isHtmx || header(request, "turbo-frame")) visit.#body = "live";
+    const isHtmx = header(request, "hx-request") !== "";
+    visit.#isHtmxGet = isHtmx && !hasWritingMethod(request);
+    if (isHtmx || header(request, "turbo-frame")) visit.#body = "live";
     if (isRefetch) visit.#cookies = cookiesOf(request);
     return visit;
   }
@@ -96,7 +98,7 @@ export class Visit {
   /** Keeps the page from repeating an action. Without an ID, statements are not collected. */
   reportWrite(headers: ResponseHeaders): void {
     const { id, hasWritten, hasChangedSession } = this.scope.recording;
-    if (this.#isHtmx && (hasWritten || id === PLACEHOLDER || hasChangedSession())) {
+    if (this.#isHtmxGet && (hasWritten || id === PLACEHOLDER || hasChangedSession())) {
       headers.set(WROTE_HEADER, "1");
     }
   }

@@ -1,4 +1,4 @@
-/** Sends `Tidings-Wrote: 0`, by which a page distinguishes a validation error from a save. */
+/** Sends `Tidings-Wrote`, by which a page distinguishes a save from a preview or a validation error. */
 
 import { watchBlindSpots } from "../blind-spots.js";
 import type { Scope } from "../context.js";
@@ -32,18 +32,15 @@ export interface ResponseHead {
   isEnded: boolean;
 }
 
-export function reportNoWrite(
-  recording: Recording,
-  request: RequestHead,
-  head: ResponseHead,
-): void {
+export function reportWrites(recording: Recording, request: RequestHead, head: ResponseHead): void {
   const { status, headers } = head;
   if (!hasWritingMethod(request) || !isSuccess(status)) return;
   const reported = headers.get(WROTE_HEADER);
   // A proxied response reports only on its origin.
   if (reported === "0" && recording.hasLastingWrite) headers.delete(WROTE_HEADER);
-  if (reported || !recording.hasWrittenNothing || !followsWork(request, head)) return;
-  headers.set(WROTE_HEADER, "0");
+  if (recording.hasCommittedWrite) headers.set(WROTE_HEADER, "1");
+  else if (reported || !recording.hasWrittenNothing || !followsWork(request, head)) return;
+  else headers.set(WROTE_HEADER, "0");
   extend(headers, "Access-Control-Expose-Headers", WROTE_HEADER);
 }
 
