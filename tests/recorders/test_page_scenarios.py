@@ -181,6 +181,68 @@ def test_only_a_replaced_value_is_a_session_write(site: Site, headers: dict[str,
         assert response.headers.get("Tidings-Rotated") == expected, vector
 
 
+OLD_TOKEN = "old-token-0001"
+NEW_TOKEN = "new-token-0002"
+
+
+def storing(value: object) -> str:
+    return f"/account/store?json={quote(json.dumps(value))}"
+
+
+@pytest.mark.parametrize("has_session", [False, True])
+def test_only_a_new_key_is_a_session_addition(site: Site, has_session: bool) -> None:
+    if has_session:
+        sign_in(site, 7)
+    for values, added in [({"a": "hunter2", "b": None}, {"a"}), ({"a": 1, "b": 1}, {"b"})]:
+        body = site.proxy.body(site.record(assigning(values), {})[1])
+        assert set(body["session_additions"]) & {"a", "b", "user_id", "user"} == added
+        assert "hunter2" not in json.dumps(body)
+    assert "stored" in site.proxy.body(site.record(storing(1))[1])["session_additions"]
+
+
+@pytest.mark.parametrize("is_page", [True, False], ids=["page", "data"])
+@pytest.mark.parametrize("is_nested", [False, True], ids=["flat", "nested"])
+def test_a_refetch_that_rotates_a_kept_token_is_refused(
+    site: Site, is_page: bool, is_nested: bool
+) -> None:
+    old, new = ({"form": token} if is_nested else token for token in (OLD_TOKEN, NEW_TOKEN))
+    _, first_id = site.record(assigning({"stored": old}), {})
+    site.proxy.overrides = {"keep_session_keys": ["stored"]}
+    known_ids = set(site.proxy.bodies)
+    path = assigning({"stored": new, "once": True}) if is_page else storing(new)
+    response = site.http.get(path, headers=replacing(first_id))
+    assert (response.status_code, response.text) == (503, "")
+    assert response.headers["Tidings-Recorder"] == "1"
+    assert "no-store" in response.headers["Cache-Control"]
+    assert not {"tidings-recording", "tidings-rotated"} & response.headers.keys()
+
+    def reported_writes() -> list[list[str]]:
+        bodies = map(site.proxy.body, set(site.proxy.bodies) - known_ids)
+        return [body["session_writes"] for body in bodies if body.get("refetch")]
+
+    assert ["stored"] in wait_for(reported_writes)
+    site.proxy.overrides = {}
+    assert site.http.get(storing(0)).json() == [old]
+    # Its other changes are saved.
+    assert site.http.get("/account/download").is_success == is_page
+
+
+def test_a_refetch_saves_whatever_is_no_rotation_of_a_kept_token(site: Site) -> None:
+    for kept, before, after in [
+        ("stored", OLD_TOKEN, OLD_TOKEN),
+        ("stored", None, NEW_TOKEN),
+        ("stored", OLD_TOKEN, None),
+        ("stored", 1, 2),
+        ("other", OLD_TOKEN, NEW_TOKEN),
+    ]:
+        site.proxy.overrides = {}
+        _, first_id = site.record(storing(before))
+        site.proxy.overrides = {"keep_session_keys": [kept]}
+        site.record(storing(after), replacing(first_id))
+        site.proxy.overrides = {}
+        assert site.http.get(storing(0)).json() == [after]
+
+
 def test_only_a_sign_in_replaces_a_dead_cookie(site: Site) -> None:
     # PHP's own sessions keep the cookie, or get a spare one, whatever their keys.
     can_replace = site.application.recorder != "php"

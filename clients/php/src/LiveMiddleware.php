@@ -70,7 +70,19 @@ final class LiveMiddleware
                 $response->headers->remove('Expires');
             }
         }
-        return $response;
+        $isRefused = $visit?->undoneWrites && $response instanceof Response
+            && $response->isSuccessful();
+        return $isRefused ? self::refuse($response, $visit) : $response;
+    }
+
+    private static function refuse(Response $response, Visit $visit): Response
+    {
+        $visit->isRefused = true;
+        $refusal = response('', Visit::REFUSAL_STATUS);
+        $refusal->headers = $response->headers;
+        $refusal->headers->set('Content-Length', '0');
+        array_map($refusal->headers->remove(...), Visit::CONTENT_HEADERS);
+        return $refusal;
     }
 
     /** Runs once the response is sent, which includes a streamed body. */
@@ -156,7 +168,7 @@ final class LiveMiddleware
         }
         $response->headers->set(self::RESPONSE_HEADER, $id);
         // Without an ID, statements are not collected.
-        $isHtmxGet = $visit->isHtmx() && $visit->request->getRealMethod() === 'GET';
+        $isHtmxGet = $visit->isHtmx() && $visit->isGet;
         if ($isHtmxGet && ($visit->hasWritten || $id === Recorder::PLACEHOLDER)) {
             $response->headers->set('Tidings-Wrote', '1');
         }

@@ -48,10 +48,15 @@ final class Visit extends Recording
         Store $store,
         private readonly ?WriteReport $writeReport,
     ) {
-        parent::__construct($store, new Gaps(), $request->claimsRefetch());
+        $isGet = $request->method === 'GET';
+        parent::__construct($store, new Gaps(), $request->claimsRefetch(), $isGet);
         $this->recorder = new Recorder($store, $settings);
         $this->script = new Script($store);
-        $this->session = new NativeSession($this->isRefetch, $this->unrecorded(...));
+        $this->session = new NativeSession(
+            $this->isRefetch,
+            $this->unrecorded(...),
+            $this->findUndoneWrites(...),
+        );
     }
 
     public function begin(): void
@@ -148,10 +153,10 @@ final class Visit extends Recording
         }
         $this->head = $this->head === '' ? $output : $this->head;
         // The application can have replaced our callback.
-        if (!$this->hasCallback || $this->isFinishing) {
+        if (!$this->hasCallback || $this->isFinishing || $this->keptKeys !== []) {
             $this->guarded($this->setHeaders(...));
         }
-        return $output;
+        return $this->isRefused ? '' : $output;
     }
 
     /** Without our buffer, the application's outermost one has the body. */
@@ -179,6 +184,7 @@ final class Visit extends Recording
         if ($this->hasSetHeaders || headers_sent()) {
             return;
         }
+        $this->guarded($this->findUndoneWrites(...));
         $this->hasSetHeaders = true;
         $this->writeReport?->setHeader();
         if ($this->isRefetch) {
@@ -197,11 +203,34 @@ final class Visit extends Recording
         if ($mayGetTag || $this->isLive()) {
             $this->nameRecording();
         }
+        if ($this->undoneWrites !== [] && Headers::isSuccessful()) {
+            $this->refuse();
+        }
+    }
+
+    /** A token is saved after all if the headers are set, or the save handler is not wrapped. */
+    private function findUndoneWrites(): array
+    {
+        $isInTime = !$this->hasSetHeaders && !headers_sent();
+        if ($this->keptKeys !== [] && $isInTime && !$this->session->isUnwatched()) {
+            $this->compareSession();
+            $this->noteKeptTokens();
+        }
+        return $this->undoneWrites;
+    }
+
+    /** Only our buffer can drop the body. */
+    private function refuse(): void
+    {
+        $this->isRefused = true;
+        header('Tidings-Recorder: 1', response_code: self::REFUSAL_STATUS);
+        array_map(header_remove(...), [...self::CONTENT_HEADERS, 'Content-Length']);
     }
 
     private function compareSession(): void
     {
         $this->sessionWrites = $this->session->replacedValues();
+        $this->sessionAdditions = $this->session->addedKeys();
     }
 
     private function nameRecording(): void
@@ -218,7 +247,7 @@ final class Visit extends Recording
         header("Tidings-Recording: $id");
         // Without an ID, statements are not collected.
         $mayHaveWritten = $this->hasWritten || $id === Recorder::PLACEHOLDER;
-        $isHtmxGet = $this->request->isHtmx() && $this->request->method === 'GET';
+        $isHtmxGet = $this->request->isHtmx() && $this->isGet;
         if ($isHtmxGet && ($mayHaveWritten || $this->session->mayHaveChanged())) {
             header('Tidings-Wrote: 1');
         }
@@ -278,10 +307,10 @@ final class Visit extends Recording
         if ($this->id() === Recorder::PLACEHOLDER) {
             Shutdown::finishResponse();
             $this->recorder->probe();
-        } elseif ($this->hasTag || $this->isLive()) {
+        } elseif ($this->hasTag || $this->isLive() || $this->isRefused) {
             $route = $this->request->route();
             // An error page whose tag was rendered earlier must rest, and reveal no changes.
-            $body = Headers::isSuccessful()
+            $body = Headers::isSuccessful() || $this->isRefused
                 ? $this->body($route, $this->request->startedAt())
                 : '{"statements":[]}';
             Shutdown::finishResponse();

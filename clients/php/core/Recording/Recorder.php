@@ -46,14 +46,14 @@ final class Recorder
 
     /**
      * @param array $members Of the POST.
-     * @return array{string, bool} The ID of a new recording or the placeholder, and whether a
-     *     refetch may bypass caches.
+     * @return array{string, bool, list<string>} The ID of a new recording or the placeholder,
+     *     whether a refetch may bypass caches, and the session keys whose tokens it must keep.
      */
     public function start(array $members): array
     {
         $state = $this->state();
         $isOpen = self::failureAgeS($state) < self::FAILURE_MAX_AGE_S || !$this->settings->urls;
-        return $isOpen ? [self::PLACEHOLDER, false] : $this->post($state, $members);
+        return $isOpen ? [self::PLACEHOLDER, false, []] : $this->post($state, $members);
     }
 
     /** Closes the breaker if Tidings is back. Call it after the response. */
@@ -96,7 +96,7 @@ final class Recorder
         return $state['failedAt'] === null ? INF : abs(microtime(true) - $state['failedAt']);
     }
 
-    /** @return array{string, bool} */
+    /** @return array{string, bool, list<string>} */
     private function post(array $state, array $members): array
     {
         $node = $state['node'];
@@ -110,14 +110,15 @@ final class Recorder
             }
         } catch (CallFailed $failure) {
             $this->openBreaker($node, $failure);
-            return [self::PLACEHOLDER, false];
+            return [self::PLACEHOLDER, false, []];
         }
         if ($state['failedAt'] !== null) {
             $this->store->put($this->key, ['failedAt' => null, 'status' => null] + $state);
             $this->store->log('info', 'pages are live again');
         }
         // An older server issues no permits.
-        return [$id, ($response['bypass_cache'] ?? true) === true];
+        $hasPermit = ($response['bypass_cache'] ?? true) === true;
+        return [$id, $hasPermit, (array) ($response['keep_session_keys'] ?? [])];
     }
 
     private function openBreaker(int $node, CallFailed $failure): void

@@ -11,6 +11,13 @@ use Tidings\Rules;
 /** What one request has read and written. A subclass connects it to the request and response. */
 abstract class Recording
 {
+    /** A page keeps its content after this status. */
+    public const REFUSAL_STATUS = 503;
+    /** A refusal lacks these, and has no body. */
+    public const CONTENT_HEADERS = [
+        'Tidings-Recording', 'Tidings-Rotated', 'Content-Encoding', 'Transfer-Encoding',
+    ];
+
     // Proxies limit the size of headers.
     private const ROTATED_MAX = 20;
 
@@ -19,6 +26,14 @@ abstract class Recording
     public bool $hasWritten = false;
     /** @var array<list<string>> The session keys that it has replaced, with their old strings. */
     public array $sessionWrites = [];
+    /** @var list<int|string> */
+    public array $sessionAdditions = [];
+    /** @var list<string> The session keys whose tokens it must not replace. */
+    public array $keptKeys = [];
+    /** @var array<list<string>> The `sessionWrites` that are undone for that reason. */
+    public array $undoneWrites = [];
+    /** True if its successful response was replaced, because its new token was not saved. */
+    public bool $isRefused = false;
     public readonly Statements $statements;
     public readonly OwnLayer $ownLayer;
 
@@ -31,6 +46,7 @@ abstract class Recording
         protected readonly Store $store,
         public readonly Gaps $gaps,
         public readonly bool $isRefetch,
+        public readonly bool $isGet,
     ) {
         $this->statements = new Statements();
         $this->ownLayer = new OwnLayer($store);
@@ -83,11 +99,20 @@ abstract class Recording
     protected function post(Recorder $recorder, ?string $route, ?string $replaced): void
     {
         $isNamed = $this->isRefetch && preg_match('/^[A-Za-z0-9_-]{2,128}$/D', (string) $replaced);
-        [$this->id, $this->hasPermit] = $recorder->start([
+        [$this->id, $this->hasPermit, $keptKeys] = $recorder->start([
             'name' => $route,
             'refetch' => $this->isRefetch,
             'replaces' => $isNamed ? $replaced : null,
         ]);
+        // A POST can use up a token, which anyone could keep by claiming a refetch.
+        $this->keptKeys = $this->isGet ? $keptKeys : [];
+    }
+
+    /** Adds to `undoneWrites` those of `sessionWrites` that rotate a kept token. */
+    public function noteKeptTokens(): void
+    {
+        $kept = array_intersect_key($this->sessionWrites, array_flip($this->keptKeys));
+        $this->undoneWrites += array_filter($kept, self::tokensIn(...));
     }
 
     /** Returns the body of the PUT. `$startedAt` is the request's Unix time. */
@@ -105,8 +130,16 @@ abstract class Recording
             'duration_ms' => max(1, (int) round((microtime(true) - $startedAt) * 1000)),
             'refetch' => $this->isRefetch,
             'session_writes' => array_map(strval(...), array_keys($this->sessionWrites)),
+            'session_additions' => array_map(strval(...), $this->sessionAdditions),
             ...$this->gaps->report($this->store, $route ?? 'a request'),
         ]));
+    }
+
+    /** @param list<string> $texts */
+    private static function tokensIn(array $texts): array
+    {
+        $isToken = static fn (string $text): bool => Rules::matches('token', $text);
+        return array_filter($texts, $isToken);
     }
 
     /** Omits the message, which could quote a parameter. */
@@ -118,8 +151,7 @@ abstract class Recording
     /** Returns the value of `Tidings-Rotated`, which can be empty. */
     public function rotatedHeader(): string
     {
-        $isToken = static fn (string $text): bool => Rules::matches('token', $text);
-        $tokens = array_filter(array_merge(...array_values($this->sessionWrites)), $isToken);
+        $tokens = self::tokensIn(array_merge(...array_values($this->sessionWrites)));
         $checksums = array_map(crc32(...), array_slice($tokens, 0, self::ROTATED_MAX));
         return implode(',', array_map(dechex(...), $checksums));
     }

@@ -18,10 +18,14 @@ final class NativeSession
     /** @var array<string, ?string> The file that the cookie named at the start, by its ID. */
     private array $files = [];
 
-    /** @param Closure(Closure): mixed $unrecorded Runs each call of a save handler. */
+    /**
+     * @param Closure(Closure): mixed $unrecorded Runs each call of a save handler.
+     * @param Closure(): array $findUndone See `SaveHandler`.
+     */
     public function __construct(
         private readonly bool $isRefetch,
         private readonly Closure $unrecorded,
+        private readonly Closure $findUndone,
     ) {
     }
 
@@ -35,7 +39,9 @@ final class NativeSession
 
     public function wrap(SessionHandlerInterface $handler): SaveHandler
     {
-        return $this->handler = new SaveHandler($handler, $this->isRefetch, $this->unrecorded);
+        $this->handler = new SaveHandler($handler, $this->isRefetch, $this->unrecorded);
+        $this->handler->findUndone = $this->findUndone;
+        return $this->handler;
     }
 
     /** Wraps the handler that PHP is configured with, such as `files` or `redis`. */
@@ -83,7 +89,8 @@ final class NativeSession
         // An open session is locked, so no other request has changed its file.
         $text = $this->handler?->loaded
             ?? (self::isOpen() ? StoredData::readFile(self::id()) : null)
-            ?? $this->files[self::id()] ?? null;
+            ?? $this->files[self::id()]
+            ?? (isset($_COOKIE[session_name()]) ? null : '');
         // Serialising an object can run a statement, which calls this again.
         $this->loaded = [];
         $this->loaded = ($text === null ? null : StoredData::decode($text))
@@ -95,6 +102,14 @@ final class NativeSession
     {
         $this->look();
         return $this->loaded ? Times::replacedValues($this->loaded, StoredData::present()) : [];
+    }
+
+    /** @return list<int|string> */
+    public function addedKeys(): array
+    {
+        return $this->loaded === null
+            ? []
+            : array_keys(array_diff_key(StoredData::present(), $this->loaded));
     }
 
     public function mayHaveChanged(): bool

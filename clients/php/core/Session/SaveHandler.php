@@ -26,6 +26,9 @@ final class SaveHandler implements
     /** The data that was read first. */
     public ?string $loaded = null;
 
+    /** @var (Closure(): array)|null Returns an item for each key whose stored value must stay. */
+    public ?Closure $findUndone = null;
+
     /** @var array<string, string> The data that was last read or written, by ID. */
     private array $stored = [];
 
@@ -135,6 +138,7 @@ final class SaveHandler implements
         if (!isset($_SESSION)) {
             return $data;
         }
+        $undone = $this->findUndone?->__invoke() ?? [];
         // PHP has several formats, which it decodes only into this variable.
         $current = $_SESSION;
         try {
@@ -146,7 +150,8 @@ final class SaveHandler implements
             $isFlash = static fn (mixed $value, int|string $key): bool
                 => $value && stripos((string) $key, 'flash') !== false;
             $flash = array_filter($earlier, $isFlash, ARRAY_FILTER_USE_BOTH);
-            $_SESSION = array_diff_key($current, $flash) + $flash;
+            $kept = $flash + array_intersect_key($earlier, $undone);
+            $_SESSION = array_diff_key($current, $kept) + $kept;
             $copies = array_map(Times::comparable(...), [$earlier, $_SESSION]);
             return Times::isSameOrLater(...$copies) ? null : (string) session_encode();
         } finally {

@@ -41,7 +41,8 @@ final class Visit extends Recording
 
     private function __construct(public readonly Request $request, Store $store)
     {
-        parent::__construct($store, new Gaps(), Tidings::isRefetch($request));
+        $isGet = $request->getRealMethod() === 'GET';
+        parent::__construct($store, new Gaps(), Tidings::isRefetch($request), $isGet);
         $this->routes = new Routes($store);
         $this->isRequested = $this->isRefetch || $request->headers->get('Tidings-Record') === '1';
     }
@@ -148,9 +149,10 @@ final class Visit extends Recording
             if ($isSuccessful && $this->isDecided) {
                 $this->rememberRoute();
             }
+            $isWanted = $isSuccessful || $this->isRefused;
             if ($this->id === Recorder::PLACEHOLDER) {
                 app(Recorder::class)->probe();
-            } elseif ($this->id !== null && $isSuccessful && $this->isLive()) {
+            } elseif ($this->id !== null && $isWanted && $this->isLive()) {
                 $this->awaitWrites();
             }
         });

@@ -39,8 +39,16 @@ final class Watcher
             return $next($request);
         }
         $loaded = self::copies($request);
+        $session = $request->session();
+        // A view can change an object in place.
+        $kept = array_map(serialize(...), Arr::only($session->all(), $visit->keptKeys));
         $response = $next($request);
-        $visit->sessionWrites += Times::replacedValues($loaded, self::copies($request));
+        $present = self::copies($request);
+        $visit->sessionWrites += Times::replacedValues($loaded, $present);
+        $visit->sessionAdditions = array_keys(array_diff_key($present, $loaded));
+        $visit->noteKeptTokens();
+        $undone = array_intersect_key($kept, $visit->undoneWrites);
+        $session->put(array_map(unserialize(...), $undone));
         return $response;
     }
 

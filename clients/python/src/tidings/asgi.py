@@ -176,8 +176,10 @@ class _Visit(gateway.Visit):
             if not is_last:
                 return
             start = self._held_start
-            headers, body = self.respond_with(start["status"], _decode(start), self._held_body)
-            await self._send_message({**start, "headers": _encode(headers)})
+            status, headers, body = self.respond_with(
+                start["status"], _decode(start), self._held_body
+            )
+            await self._send_message({**start, "status": status, "headers": _encode(headers)})
             message = {**message, "body": body}
         elif self._held_start and message["type"] in _BODY_TYPES:
             await self._send_headers(self._held_start)

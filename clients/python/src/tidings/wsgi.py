@@ -3,6 +3,7 @@
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import nullcontext
 from functools import partial
+from http import HTTPStatus
 from typing import Any
 from urllib.parse import parse_qs
 from wsgiref.types import StartResponse, WSGIApplication, WSGIEnvironment
@@ -167,7 +168,9 @@ class _Visit(gateway.Visit):
                 content = b"".join([*self._held_chunks, *body])
             finally:
                 _close(body)
-            headers, content = self.respond_with(int(status[:3]), headers, content)
+            code, headers, content = self.respond_with(int(status[:3]), headers, content)
+            if code != int(status[:3]):
+                status = f"{code} {HTTPStatus(code).phrase}"
             self.finish()
             self.close()
             self._start_response(status, headers)

@@ -106,7 +106,7 @@ module Tidings
       return [status, headers, visit.page? ? Script.remove_tag(body) : body] unless is_successful
 
       announce(headers, visit, request) if visit.live?
-      [status, headers, observe(body, headers, visit, request)]
+      visit.session_changes.response(status, headers, observe(body, headers, visit, request))
     ensure
       visit.abandon unless is_successful
     end

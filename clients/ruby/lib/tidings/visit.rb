@@ -168,7 +168,9 @@ module Tidings
 
       members = { name: @name }
       members.update(refetch: true, replaces: replaced_id) if refetch?
-      id, @has_permit = Recording::Recorder.current.start(members.compact)
+      id, @has_permit, kept_keys = Recording::Recorder.current.start(members.compact)
+      # A POST can use up a token, which anyone could keep by claiming a refetch.
+      session_changes.kept_keys = Array(kept_keys) unless writes
       id
     end
 

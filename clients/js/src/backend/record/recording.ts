@@ -9,6 +9,12 @@ export const PLACEHOLDER = "unavailable";
 /** In place of an ID, for a request of which only `Tidings-Wrote` is wanted. */
 export const WRITES_ONLY = "";
 
+export interface SessionChanges {
+  /** The keys whose values the request has replaced, with their old strings. */
+  replaced: Record<string, string[]>;
+  added: string[];
+}
+
 export class Recording {
   readonly id: string;
   readonly isRefetch: boolean;
@@ -36,8 +42,9 @@ export class Recording {
   /** True once the request has started something whose writes would not be in `writes`. */
   mayHaveHiddenWrites = false;
   hasChangedSession: () => boolean = () => false;
-  /** Returns the keys of the session whose values the request has replaced, with their old strings. */
-  findSessionWrites: () => Record<string, string[]> = () => ({});
+  findSessionChanges: () => SessionChanges = () => ({ replaced: {}, added: [] });
+  /** The keys of the session whose tokens the request must not replace. */
+  keptSessionKeys: string[] = [];
   /** True once the request has passed work to another thread or process. */
   hasDelegated = false;
   /** True if the application has called `follow`, and so has named what is invisible. */
@@ -121,7 +128,8 @@ export class Recording {
           "pass the tables that it reads to `follow`, or `[]` if there are none",
       );
     }
-    const sessionWrites = Object.keys(this.findSessionWrites());
+    const { replaced, added } = this.findSessionChanges();
+    const sessionWrites = Object.keys(replaced);
     return this.statements.encode({
       name,
       refetch: this.isRefetch || undefined,
@@ -129,6 +137,7 @@ export class Recording {
       tables: this.#tables.size > 0 ? [...this.#tables].sort() : undefined,
       max_age_s: this.#maxAgeS,
       session_writes: sessionWrites.length > 0 ? sessionWrites : undefined,
+      session_additions: added.length > 0 ? added : undefined,
       cache_hits: this.cacheHits || undefined,
       cache_expires_s: this.cacheExpiresS,
     });

@@ -47,6 +47,12 @@ class CallFailed extends Error {
   }
 }
 
+export interface Refetch {
+  replaces: string | undefined;
+  /** Set by `start`: the session keys whose tokens it must not replace. */
+  keptSessionKeys?: string[];
+}
+
 interface Outage {
   reason: CallFailed["reason"];
   probeAt: number;
@@ -70,15 +76,16 @@ export class Server {
     name: string | undefined,
     isRefetch: boolean,
     waitUntil?: WaitUntil,
-    replaces?: string,
+    refetch?: Refetch,
   ): Promise<string> {
     if (serverUrls().length === 0) return PLACEHOLDER;
+    const replaces = refetch?.replaces;
     const body = JSON.stringify(isRefetch ? { name, refetch: true, replaces } : { name });
     const outage = this.#outage;
-    if (!outage || (isRefetch && !(outage.reason in FIXES))) return this.#post(body);
+    if (!outage || (isRefetch && !(outage.reason in FIXES))) return this.#post(body, refetch);
     if (this.#now() < outage.probeAt) return PLACEHOLDER;
     outage.probeAt = this.#now() + postTimeoutMs() + PROBE_INTERVAL_MS;
-    const probe = this.#post(body);
+    const probe = this.#post(body, refetch);
     // A refusal comes as quickly as an ID would.
     if (outage.reason !== "timeout") return probe;
     waitUntil?.(probe);
@@ -113,9 +120,11 @@ export class Server {
     else if (error.reason !== 404) warnOnce(`a recording was not accepted: ${error.message}`);
   }
 
-  async #post(body: string): Promise<string> {
+  async #post(body: string, refetch?: Refetch): Promise<string> {
     try {
-      const { id } = await this.#call("POST", "/v1/recordings", body, postTimeoutMs());
+      const started = await this.#call("POST", "/v1/recordings", body, postTimeoutMs());
+      const { id, keep_session_keys: keptKeys } = started;
+      if (refetch && Array.isArray(keptKeys)) refetch.keptSessionKeys = keptKeys;
       if (typeof id !== "string" || !/^[\w-]{1,128}$/.test(id)) {
         throw new CallFailed("the response is not from Tidings; set TIDINGS_URL", 404);
       }
@@ -167,6 +176,7 @@ export function server(): Server {
 
 interface Members {
   id?: unknown;
+  keep_session_keys?: unknown;
   error?: { detail?: string; message?: string };
 }
 

@@ -155,11 +155,11 @@ def _annotate(request: Any, response: Any, visit: Visit | None) -> Any:
         response[RECORDER_HEADER] = "1"
     # A refetch must lack the user if its first view does.
     is_public = is_shareable(response.get("Cache-Control", ""))
-    visit.compare_session()
+    visit.session_changes.compare()
     if visit.is_refetch:
         refetch.complete(request, response)
-        if visit.rotated:
-            response[ROTATED_HEADER] = visit.rotated
+        if rotated := visit.session_changes.rotated:
+            response[ROTATED_HEADER] = rotated
     if not 200 <= response.status_code < 300:
         visit.is_over = True
         if visit.has_tag:
@@ -180,7 +180,10 @@ def _annotate(request: Any, response: Any, visit: Visit | None) -> Any:
     if visit.has_tag:
         visit.check_final_policy(response)
     visit.await_close(response)
-    if _is_still_rendering(response, visit):
+    if visit.is_refused(response.status_code):
+        refetch.refuse(response)
+        visit.finish()
+    elif _is_still_rendering(response, visit):
         visit.is_html = "html" in response.get("Content-Type", "")
         chunks = response.streaming_content
         response.streaming_content = (

@@ -12,6 +12,8 @@ from django.contrib.sessions.backends import signed_cookies
 
 from ..recording.renewal import InitialSession, is_resent
 from ..recording.spare_cookie import spare_cookie
+from ..recording.visit import CONTENT_HEADERS, REFUSAL_STATUS
+from .visit import current_visit
 
 
 def prepare(request: Any, is_reload: bool) -> None:
@@ -45,6 +47,15 @@ def complete(request: Any, response: Any) -> None:
             del response.cookies[name]
     response["Cache-Control"] = "no-store"
     del response["Expires"]
+
+
+def refuse(response: Any) -> None:
+    """Empties a response whose new token was not saved."""
+    response.status_code = REFUSAL_STATUS
+    setattr(response, "streaming_content" if response.streaming else "content", [])
+    for name in CONTENT_HEADERS:
+        del response[name]
+    response["Content-Length"] = "0"
 
 
 @cache
@@ -112,6 +123,8 @@ class _SessionGuard:
         return data
 
     def _needs_save(self) -> bool:
+        if visit := current_visit():
+            visit.session_changes.restore_tokens()
         data = getattr(self._session, "_session_cache", None)
         key = self._session.session_key
         if not self._has_cookie:

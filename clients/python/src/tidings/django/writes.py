@@ -49,6 +49,9 @@ def observe_session(visit: Visit) -> None:
     # Middleware outside ours can have loaded it.
     if hasattr(session, "_session_cache") and session.session_key:
         _watch(session, session._session_cache)
+    elif hasattr(session, "cycle_key") and not session.session_key:
+        # A new session is never loaded.
+        _watch(session, {})
     if not (visit.is_htmx and hasattr(session, "cycle_key")):
         return
 

@@ -96,6 +96,7 @@ def _save_session(save: Any, interface: Any, app: Any, session: Any, response: A
     if (guard := visit.session_guard) and guard.session is session:
         # An interface can call that of its base class, which can be hooked too.
         visit.session_guard = None
+        visit.session_changes.restore_tokens()
         if not guard.undo_renewal():
             return None
         visit.saved_cookie_name = guard.cookie_name

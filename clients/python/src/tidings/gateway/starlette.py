@@ -62,6 +62,8 @@ async def _guard_session(call: Any, middleware: Any, scope: Any, receive: Any, s
 
         async def send_guarded(message: Any) -> None:
             is_start = message["type"] == "http.response.start"
+            if is_start:
+                visit.session_changes.restore_tokens()
             is_renewal = is_start and not initial.undo_renewal(scope["session"])
             if is_start and initial.needs_spare_cookie:
                 visit.saved_cookie_name = middleware.session_cookie

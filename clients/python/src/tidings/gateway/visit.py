@@ -96,6 +96,8 @@ class Visit(recording.Visit):
 
     def needs_body(self, status: int, headers: Headers) -> bool:
         """True if the headers depend on the body, so that `respond_with` must get both."""
+        if self.is_refused(status):
+            return True
         if "html" not in header(headers, "content-type"):
             return False
         if not 200 <= status < 300:
@@ -104,27 +106,32 @@ class Visit(recording.Visit):
         is_small = length.isdecimal() and int(length) <= _HELD_BYTES_MAX
         return self.is_requested and not self.has_tag and is_small
 
-    def respond_with(self, status: int, headers: Headers, body: bytes) -> tuple[Headers, bytes]:
-        """Like `respond`, for a complete HTML response."""
-        self.is_html = True
+    def respond_with(
+        self, status: int, headers: Headers, body: bytes
+    ) -> tuple[int, Headers, bytes]:
+        """Like `respond`, for a complete response."""
+        self.is_html = "html" in header(headers, "content-type")
         self.note_chunk(decompress(body, header(headers, "content-encoding")))
         headers = self.respond(status, headers)
+        if self.is_refused(status):
+            kept = _without(headers, "content-length", *map(str.lower, recording.CONTENT_HEADERS))
+            return recording.REFUSAL_STATUS, [*kept, ("Content-Length", "0")], b""
         if self.is_over:
-            return _remove_tag(headers, body)
-        return headers, self.without_shared_user(body)
+            return status, *_remove_tag(headers, body)
+        return status, headers, self.without_shared_user(body)
 
     def respond(self, status: int, headers: Headers) -> Headers:
         """Returns the headers to send. Afterwards, `is_over` is true if the body is irrelevant."""
         # A refetch must lack the user if its first view does.
         self._is_shareable = is_shareable(header(headers, "cache-control"))
-        self.compare_session()
+        self.session_changes.compare()
         if self.is_refetch:
             headers = _without(headers, "cache-control", "expires", RECORDER_HEADER.lower())
             headers = [pair for pair in headers if not self._renews_cookie(*pair)]
             headers = [(name, self._as_spare(name, value)) for name, value in headers]
             headers += [("Cache-Control", "no-store"), (RECORDER_HEADER, "1")]
-            if self.rotated:
-                headers.append((recording.ROTATED_HEADER, self.rotated))
+            if rotated := self.session_changes.rotated:
+                headers.append((recording.ROTATED_HEADER, rotated))
         self.is_html = "html" in header(headers, "content-type")
         if not 200 <= status < 300:
             self.is_over = True

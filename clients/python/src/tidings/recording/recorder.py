@@ -79,6 +79,7 @@ class Started(NamedTuple):
 
     id: str = PLACEHOLDER
     may_bypass_caches: bool = False
+    kept_session_keys: tuple[str, ...] = ()
 
 
 class _CallFailed(Exception):
@@ -188,7 +189,9 @@ class _Link:
             started = json.loads(response)
             if _ID.fullmatch(started["id"]):
                 # Earlier servers lack this member, and expect every refetch to bypass caches.
-                return Started(started["id"], started.get("bypass_cache", True) is True)
+                may_bypass = started.get("bypass_cache", True) is True
+                kept_keys = tuple(started.get("keep_session_keys", ()))
+                return Started(started["id"], may_bypass, kept_keys)
         raise _CallFailed(f"the response of {server.address} is not from Tidings; set TIDINGS_URL")
 
     def _put(self, recording_id: str | None, name: str | None, body: _Body) -> None:

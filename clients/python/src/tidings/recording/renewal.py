@@ -57,6 +57,9 @@ class InitialSession:
             and not _is_same_or_later(self._copy[key], _comparable(value), str(key))
         }
 
+    def added_keys(self, data: Mapping[str, Any]) -> list[str]:
+        return [str(key) for key in data if data[key] is not None and self._values.get(key) is None]
+
     def undo_renewal(self, data: MutableMapping[str, Any]) -> bool:
         """Resets the stamps in `data`. True if what remains must be saved."""
         if self.is_dead:
@@ -68,6 +71,10 @@ class InitialSession:
             if key in data and _is_renewed(str(key), initial, data[key]):
                 data[key] = initial
         return not _is_same_or_later(self._copy, _comparable(data))
+
+
+def has_token(texts: set[str]) -> bool:
+    return any(RULES["token"].search(text) for text in texts)
 
 
 def rotated_header(replaced: dict[str, set[str]]) -> str:

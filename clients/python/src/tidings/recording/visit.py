@@ -14,7 +14,7 @@ from .context import current, working_for
 from .csp import find_fixes
 from .page_cache import personal_cookies
 from .recorder import PLACEHOLDER, Recorder, Started, warn_once
-from .renewal import InitialSession, rotated_header
+from .session_changes import SessionChanges
 from .sessions import forget_descriptions
 from .statements import Statements
 from .writes import Writes
@@ -24,6 +24,10 @@ RECORDER_HEADER = "Tidings-Recorder"
 ROTATED_HEADER = "Tidings-Rotated"
 REQUEST_HEADERS = ("Tidings-Record", "Tidings-Refetch")
 NAME_CHARS_MAX = 200
+REFUSAL_STATUS = 503
+"""A page keeps its content after this status."""
+CONTENT_HEADERS = (RESPONSE_HEADER, ROTATED_HEADER, "Content-Encoding", "Transfer-Encoding")
+"""A refusal lacks these, and has no body."""
 
 # Bounds how long a page stays stale if one of its statements could not be sent.
 _INCOMPLETE_MAX_AGE_S = 60
@@ -58,9 +62,7 @@ class Visit:
         self.writes: Writes | None = None
         """Set for a POST."""
         self.initial_session: str | None = None
-        self.session_writes: list[str] = []
-        self.rotated = ""
-        self._find_session_writes: Callable[[], dict[str, set[str]]] | None = None
+        self.session_changes = SessionChanges()
         self.is_over = False
         self._send_recording: Callable[[], None] | None = None
         self._recorded_route: str | None = None
@@ -120,16 +122,12 @@ class Visit:
 
     def watch_session(self, loaded: object, present: Callable[[], object]) -> None:
         """Takes the data of the request's session. Only the first call counts."""
-        if self._find_session_writes is None:
-            initial = InitialSession(_data_of(loaded))
-            self._find_session_writes = lambda: initial.replaced_values(_data_of(present()))
+        # A POST can use up a token, which anyone could keep by claiming a refetch.
+        self.session_changes.watch(loaded, present, self.is_refetch and not self.writes)
 
-    def compare_session(self) -> None:
-        """Sets `session_writes`. Frameworks save the session just before the headers are sent."""
-        if self._find_session_writes:
-            replaced = self._find_session_writes()
-            self.session_writes = list(replaced)
-            self.rotated = rotated_header(replaced)
+    def is_refused(self, status: int) -> bool:
+        """True if the response must become `REFUSAL_STATUS`, since its token was not saved."""
+        return bool(self.session_changes.restored) and 200 <= status < 300
 
     def check_policy(self, policies: str, server_url: str) -> None:
         """Takes the Content-Security-Policy of a successful response that has the tag."""
@@ -267,6 +265,7 @@ class Visit:
 
     def _note_start(self, started: Started) -> None:
         self._id = started.id
+        self.session_changes.kept = started.kept_session_keys
         self._has_permit = self.is_refetch and started.may_bypass_caches
         if started.id == PLACEHOLDER:
             forget_descriptions()
@@ -305,16 +304,12 @@ class Visit:
             "cache_expires_s": min(self._cache_expiries_s, default=None),
             "cache_hits": may_use_permit and self.cache_hits,
             "refetch": self.is_refetch,
-            "session_writes": self.session_writes,
+            "session_writes": self.session_changes.replaced,
+            "session_additions": self.session_changes.added,
             "unknown_writes": self.statements.has_unknown_writes or bool(hooks.missing),
             "warnings": sorted(self._warnings)[:_WARNINGS_MAX],
         }
         return self.statements.encode({key: value for key, value in members.items() if value})
-
-
-def _data_of(session: object) -> dict[str, Any]:
-    """The session's own methods would add `Vary: Cookie`."""
-    return dict(dict.items(session)) if isinstance(session, dict) else {}
 
 
 def wsgi_header(environ: dict[str, Any], name: str) -> str:

@@ -40,8 +40,8 @@ module Tidings
       end
 
       # @param members [Hash] of the POST
-      # @return [Array(String, Boolean)] the ID of a new recording or the placeholder, and whether
-      #   a refetch may bypass caches
+      # @return [Array(String, Boolean, Array<String>)] the ID of a new recording or the
+      #   placeholder, whether a refetch may bypass caches, and any session keys that it must keep
       def start(members)
         @is_down.true? ? [PLACEHOLDER, false] : Context.with(nil) { post(members) }
       rescue CallError => e
@@ -76,7 +76,9 @@ module Tidings
       # An older server issues no permits.
       def parse_start(response)
         members = JSON.parse(response)
-        [members["id"], members["bypass_cache"] != false] if ID.match?(members["id"])
+        return unless ID.match?(members["id"])
+
+        [members["id"], members["bypass_cache"] != false, members["keep_session_keys"]]
       rescue StandardError
         nil
       end

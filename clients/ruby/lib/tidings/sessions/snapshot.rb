@@ -19,6 +19,7 @@ module Tidings
         @state ||= has_cookie ? :dead : :new
         @values = comparable(data)
         @restorable = data.slice("flash", SORCERY_STAMP, *data.keys.grep(DEVISE_SCOPE)).deep_dup
+        @originals = data.deep_dup.transform_keys(&:to_s) if Context.visit&.refetch?
       end
 
       # @return [Boolean] true if the session had this ID
@@ -51,6 +52,16 @@ module Tidings
             .reject { |key| Times.same_or_later?(@values[key], values[key], key) }
             .to_h { |key| [key, lost_strings(@values[key], values[key])] }
       end
+
+      # @param session [#to_hash]
+      # @return [Array<String>]
+      def added_keys(session) = comparable(session.to_hash).compact.keys - @values.compact.keys
+
+      # Puts back a value as a refetch has loaded it.
+      #
+      # @param key [String]
+      # @return [void]
+      def restore(session, key) = session[key] = @originals[key]
 
       # Puts back the pending messages, beside any new ones.
       #

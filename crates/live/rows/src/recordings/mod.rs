@@ -12,6 +12,7 @@
 //! clock. `signals` delays a signal for the `replicas`. `refetches` reports what a refetch has
 //! written, and `permits` decides whether it bypasses caches. `policy` decides whether a page may
 //! refetch at all.
+//! `tokens` keeps a refetch from replacing a session token that its page has just created.
 //!
 //! Everything is in memory. An ID that the server does not know is `expired`, and its page makes a
 //! new recording, so a restart loses nothing.
@@ -35,6 +36,7 @@ mod statements;
 pub(crate) mod stats;
 pub(crate) mod subscribe;
 mod tasks;
+mod tokens;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
@@ -61,6 +63,7 @@ use self::request::{NewRecording, RecordingRequest, StartedRecording};
 use self::statements::StatementCache;
 use self::stats::RecordingStats;
 pub(crate) use self::tasks::run;
+use self::tokens::Tokens;
 use crate::config::RecordingsConfig;
 use crate::service::Rows;
 use crate::shared::Shared;
@@ -90,6 +93,7 @@ pub(crate) struct Recordings {
     bodies: Mutex<Bodies>,
     statements: StatementCache,
     permits: Mutex<Permits>,
+    tokens: Mutex<Tokens>,
     /// The short digests of the routes whose requests have written.
     writing_routes: Mutex<BTreeSet<u8>>,
     occasional: Mutex<OccasionalWrites>,
@@ -115,6 +119,7 @@ impl Recordings {
             bodies: Mutex::default(),
             statements: StatementCache::default(),
             permits: Mutex::default(),
+            tokens: Mutex::default(),
             writing_routes: Mutex::default(),
             occasional: Mutex::default(),
             pages: Mutex::default(),
@@ -221,6 +226,7 @@ impl Rows {
             return Ok(StartedRecording {
                 id: cached.to_string(),
                 bypass_cache: None,
+                keep_session_keys: Vec::new(),
             });
         }
         let start = self.0.matcher(|matcher| matcher.start_position());
@@ -238,6 +244,7 @@ impl Rows {
         Ok(StartedRecording {
             id: id.to_string(),
             bypass_cache,
+            keep_session_keys: lock(&self.0.recordings.tokens).kept_keys(id.key(), &config),
         })
     }
 
@@ -252,6 +259,7 @@ impl Rows {
         let request = RecordingRequest::parse(body)?;
         let recordings = &self.0.recordings;
         refetches::find_occasional_writes(&self.0, id, &request);
+        tokens::note_session(&self.0, &config, id.key(), &request);
         // A copy, because an upload's buffer can be much larger than its contents.
         let body = Bytes::copy_from_slice(body);
         if lock(&recordings.bodies).insert(id, body, Instant::now())? {

@@ -26,7 +26,7 @@ pub(super) struct Page {
     /// Notified when a reload has turned it off, or has changed the tables that it must follow.
     is_superseded: Notify,
     /// The [key](RecordingId::key), the route and the `idle_repeats` of its ID.
-    key: u64,
+    pub(super) key: u64,
     route_digest: RouteDigest,
     idle_repeats: u8,
     /// True if its subscribers can be the viewers of one cached response.
@@ -187,6 +187,7 @@ impl Page {
         {
             mode = config.mode_by_digest(self.route_digest, &shared.recordings.stats.route_names());
         }
+        mode = mode.max(lock(&shared.recordings.tokens).mode(self.key, &config));
         let previous = std::mem::replace(&mut state.mode, mode);
         if previous == mode {
             return;

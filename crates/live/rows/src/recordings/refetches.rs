@@ -1,6 +1,6 @@
 //! Follows a refetch from its signal to its writes. In a cluster, each step can reach another node.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use matcher::{RequestWrites, StartPosition};
@@ -10,6 +10,7 @@ use source::Fault;
 
 use super::id::RecordingId;
 use super::request::{NewRecording, RecordingRequest};
+use super::tokens::Addition;
 use super::{follow, statements};
 use crate::shared::Shared;
 
@@ -31,6 +32,10 @@ pub(super) enum Step {
     Signalled { key: u64, idle_repeats: u8 },
     /// The refetch of a signalled recording has started.
     Replacing { key: u64, replaced: u64 },
+    /// A request has added keys to its session.
+    Added(Addition),
+    /// A refetch has tried to replace what the request of this recording has added.
+    Rotated { key: u64 },
     /// The statements of a refetch have arrived.
     Rendered {
         key: u64,
@@ -70,6 +75,16 @@ pub(super) fn apply(shared: &Shared, step: Step) {
         }
         Step::Replacing { key, replaced } => {
             recordings.track(|progress| progress.start(key, replaced, now));
+            lock(&recordings.tokens).start_refetch(key, replaced);
+        }
+        Step::Added(addition) => lock(&recordings.tokens).add(addition),
+        Step::Rotated { key } => {
+            lock(&recordings.tokens).note_rotated(key);
+            let pages = lock(&recordings.pages).clone();
+            let open = pages.iter().filter_map(Weak::upgrade);
+            for page in open.filter(|page| page.key == key) {
+                page.update_mode(shared);
+            }
         }
         Step::Rendered {
             key,

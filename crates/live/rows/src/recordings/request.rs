@@ -54,6 +54,9 @@ pub struct StartedRecording {
     /// For a refetch, whether it may bypass page and fragment caches.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bypass_cache: Option<bool>,
+    /// For a refetch, the session keys whose tokens it must not replace.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub keep_session_keys: Vec<String>,
 }
 
 /// The statements that one request has run.
@@ -85,6 +88,9 @@ pub struct RecordingRequest {
     /// The keys of the stored session whose values the request has replaced.
     #[serde(default)]
     pub(super) session_writes: Vec<String>,
+    /// The keys that it has added to that session.
+    #[serde(default)]
+    pub(super) session_additions: Vec<String>,
     /// True if it has made a write that `statements` lacks.
     #[serde(default)]
     pub(super) unknown_writes: bool,

@@ -20,9 +20,10 @@ import {
 import { guessPattern } from "./names.js";
 import { NEXT_META, type NodeRequest, type NodeResponse, SCOPE, wrap } from "./node-types.js";
 import { asksForLoader, serveLoader, templatePages } from "./pages.js";
+import { keepTokens } from "./refusal.js";
 import { markReload } from "./reload.js";
 import { excludingSetting, mayReportWrites, type Paths, unlistedRequests } from "./routes.js";
-import { protectSessions, watchSession } from "./session-middleware.js";
+import { protectSessions, SessionWatcher } from "./session-middleware.js";
 import { applySpareCookies } from "./spare-cookie.js";
 import { observeUser } from "./user.js";
 import { isSuccess, type RecordOptions, Visit } from "./visit.js";
@@ -170,6 +171,9 @@ async function record(
   const key = crypto.randomUUID();
   request.headers[PARENT_HEADER] = key;
   scopesByKey().set(key, scope);
+  const session = new SessionWatcher(request);
+  scope.recording.findSessionChanges = () => session.changes();
+  const beforeSave = keepTokens(response, session, scope.recording.keptSessionKeys);
   let cookieRules: SessionRule[] = [];
   if (asksForRecording(request)) {
     removeConditions(request);
@@ -195,8 +199,7 @@ async function record(
   });
   if (hasWritingMethod(request)) reportBeforeHeaders(scope, request, response);
   if (asksForRecording(request)) observeBody(response, visit);
-  scope.recording.findSessionWrites = watchSession(request);
-  if (scope.recording.isRefetch) cookieRules = protectSessions(request, response);
+  if (scope.recording.isRefetch) cookieRules = protectSessions(request, response, beforeSave);
   else if (header(request, "hx-request"))
     scope.recording.hasChangedSession = observeSession(request);
   return enter(scope, args, work);

@@ -1,6 +1,6 @@
 /**
  * Keeps a refetch from renewing a session of express-session or cookie-session, and from consuming
- * its flash messages. Every other change is saved, since anyone can claim to be a refetch.
+ * its flash messages. Other changes are saved, since anyone can claim to be a refetch.
  *
  *     stored        { token: 1, once: true, flash: { info: ["Saved"] } }
  *     the view's    { token: 2, flash: {} }
@@ -8,6 +8,7 @@
  */
 
 import { crc32 } from "../../../pages/refetch/crc32.js";
+import type { SessionChanges } from "../recording.js";
 import { RULES } from "../rules.js";
 import { type CookieRule, cookiesOf, type SessionRule } from "./cookies.js";
 import { header } from "./headers.js";
@@ -34,30 +35,75 @@ interface Store {
   touch?: unknown;
 }
 
-export function protectSessions(request: NodeRequest, response: NodeResponse): SessionRule[] {
-  return [protectStoredSession(request, response), protectCookieSession(request, response)];
+/** `beforeSave` can still change the session. */
+export function protectSessions(
+  request: NodeRequest,
+  response: NodeResponse,
+  beforeSave: () => void,
+): SessionRule[] {
+  return [
+    protectStoredSession(request, response, beforeSave),
+    protectCookieSession(request, response, beforeSave),
+  ];
 }
 
-/** The result returns each replaced key, with the strings that it has lost. */
-export function watchSession(request: NodeRequest): () => Record<string, string[]> {
-  let loaded: Data | undefined;
-  // Other session libraries skip a request that already has the property `session`.
-  observe(request, "sessionStore", () => {
-    if (!request.sessionStore) return;
-    observe(request, "session", () => {
-      if (request.session) loaded ??= snapshot(request.session);
+/** Compares the session of one request with what it has loaded. */
+export class SessionWatcher {
+  readonly #request: NodeRequest;
+  #loaded: Data | undefined;
+  /** The keys whose old tokens were put back. */
+  readonly #restored: Record<string, string[]> = {};
+
+  constructor(request: NodeRequest) {
+    this.#request = request;
+    // Other session libraries skip a request that already has the property `session`.
+    observe(request, "sessionStore", () => {
+      if (!request.sessionStore) return;
+      observe(request, "session", () => {
+        if (request.session) this.#loaded ??= snapshot(request.session);
+      });
     });
-  });
-  return () => {
-    const name = request.sessionOptions && (request.sessionOptions.name ?? "session");
-    const before = name ? decodeSession(cookiesOf(request).get(name)) : loaded;
+  }
+
+  get hasRestored(): boolean {
+    return Object.keys(this.#restored).length > 0;
+  }
+
+  changes(): SessionChanges {
     try {
-      return before ? replacedValues(before, snapshot(request.session ?? {})) : {};
+      const before = this.#before();
+      const after = before ? snapshot(this.#request.session ?? {}) : {};
+      return {
+        replaced: { ...replacedValues(before ?? {}, after), ...this.#restored },
+        added: Object.keys(after).filter((key) => isSet(after[key]) && !isSet(before?.[key])),
+      };
     } catch {
       // Such a session cannot be saved either: it has no JSON, or its cookie is invalid.
-      return {};
+      return { replaced: {}, added: [] };
     }
-  };
+  }
+
+  /** Puts back the tokens that the request has rotated under these keys. */
+  restoreTokens(keys: string[]): void {
+    for (const [key, lost] of Object.entries(this.changes().replaced)) {
+      const { session } = this.#request;
+      if (!session || !keys.includes(key) || !lost.some((text) => RULES.token.test(text))) continue;
+      copyKeys([key], snapshot(this.#before() ?? {}), session);
+      this.#restored[key] = lost;
+    }
+  }
+
+  #before(): Data | undefined {
+    const { sessionOptions, session } = this.#request;
+    if (!sessionOptions) return this.#loaded;
+    // The cookie of a new session is missing, or has a wrong signature.
+    if (Object(session).isNew) return {};
+    return decodeSession(cookiesOf(this.#request).get(sessionOptions.name ?? "session"));
+  }
+}
+
+function isSet(value: unknown): boolean {
+  return value !== undefined && value !== null;
 }
 
 /** The value of `Tidings-Rotated`, which can be empty. */
@@ -86,14 +132,18 @@ function stringsIn(value: unknown): string[] {
 function replacedKeys(before: Data, after: Data): string[] {
   return Object.keys(before).filter(
     (key) =>
-      [before[key], after[key]].every((value) => value !== undefined && value !== null) &&
+      [before[key], after[key]].every(isSet) &&
       !RULES.activity_key.test(key) &&
       !RULES.bookkeeping_key.test(key) &&
       !isSameOrLater(before[key], after[key], key),
   );
 }
 
-function protectStoredSession(request: NodeRequest, response: NodeResponse): SessionRule {
+function protectStoredSession(
+  request: NodeRequest,
+  response: NodeResponse,
+  beforeSave: () => void,
+): SessionRule {
   /** The ID in the request's cookie, if that is validly signed. Otherwise, a new one. */
   let firstId: string | undefined;
   const earlier: unknown = request.session;
@@ -112,7 +162,7 @@ function protectStoredSession(request: NodeRequest, response: NodeResponse): Ses
     // A new session gets its `cookie` after this assignment, unless its middleware precedes ours.
     if (session === earlier ? hasId(header(request, "cookie"), session.id) : session.cookie) {
       isAlive = true;
-      needsSaving = saveOnlyChanges(session, request.sessionStore as Store);
+      needsSaving = saveOnlyChanges(session, request.sessionStore as Store, beforeSave);
     } else {
       // A CSRF token can be bound to the ID of the empty session that a reload has created.
       needsSaving = () => isAlive || isReload(request) || changedKeys({}, session).length > 0;
@@ -161,7 +211,11 @@ function hideSessionUnless(isShown: () => unknown, request: NodeRequest, respons
  * Makes `save` apply the changed keys to what is stored by then, so that it cannot undo a sign-out.
  * The result returns true while there are unsaved changes.
  */
-function saveOnlyChanges(session: StoredSession, store: Store): () => boolean {
+function saveOnlyChanges(
+  session: StoredSession,
+  store: Store,
+  beforeSave: () => void,
+): () => boolean {
   let saved = snapshot(session);
   let saving: Promise<unknown> = Promise.resolve();
   const apply = (changes: Data, done: Done) =>
@@ -174,6 +228,7 @@ function saveOnlyChanges(session: StoredSession, store: Store): () => boolean {
       current.save(done);
     });
   const save = (done?: Done) => {
+    beforeSave();
     const changes = changedKeys(saved, session).map((key) => [key, session[key]]);
     if (changes.length > 0) {
       saved = snapshot(session);
@@ -187,10 +242,15 @@ function saveOnlyChanges(session: StoredSession, store: Store): () => boolean {
   return () => changedKeys(saved, session).length > 0;
 }
 
-function protectCookieSession(request: NodeRequest, response: NodeResponse): SessionRule {
+function protectCookieSession(
+  request: NodeRequest,
+  response: NodeResponse,
+  beforeSave: () => void,
+): SessionRule {
   let removed: string[] = [];
   let isDead = false;
   beforeHeaderHooks(response, () => {
+    beforeSave();
     if (!request.sessionOptions) return;
     const name = request.sessionOptions.name ?? "session";
     const cookie = cookiesOf(request).get(name);

@@ -3,7 +3,7 @@
 import { noteCached, watchBlindSpots } from "../blind-spots.js";
 import { runInScope, type Scope } from "../context.js";
 import { PLACEHOLDER, Recording } from "../recording.js";
-import { server, type WaitUntil } from "../server.js";
+import { type Refetch, server, type WaitUntil } from "../server.js";
 import { warnOnce } from "../warnings.js";
 import { cookiesOf, removeRenewals, type SessionRule } from "./cookies.js";
 import type { Cookies } from "./headers.js";
@@ -66,14 +66,17 @@ export class Visit {
     const waitUntil = hostWaitUntil && guarded(hostWaitUntil);
     const isRefetch = asksForRefetch(request);
     watchBlindSpots();
+    const refetch: Refetch = { replaces: replacedId(request) };
     const id = await server().start(
       shorten(options.name),
       isRefetch,
       waitUntil || undefined,
-      replacedId(request),
+      refetch,
     );
     const recording = new Recording(id, isRefetch);
     recording.name = options.name;
+    // A POST can use up a token, which anyone could keep by claiming a refetch.
+    if (!hasWritingMethod(request)) recording.keptSessionKeys = refetch.keptSessionKeys ?? [];
     const visit = new Visit(recording, waitUntil);
     const isHtmx = header(request, "hx-request") !== "";
     visit.#isHtmxGet = isHtmx && !hasWritingMethod(request);
@@ -108,7 +111,7 @@ export class Visit {
     const { recording } = this.scope;
     if (recording.isRefetch) {
       headers.set("Tidings-Recorder", "1");
-      const rotated = rotatedHeader(recording.findSessionWrites());
+      const rotated = rotatedHeader(recording.findSessionChanges().replaced);
       if (rotated) headers.set("Tidings-Rotated", rotated);
       // This includes the login page to which a refetch is redirected.
       removeRenewals(this.#cookies, headers, cookieRules, recording);
