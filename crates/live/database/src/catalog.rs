@@ -148,7 +148,7 @@ impl Table {
 
     /// The quoted and qualified name, in standard SQL. See also [`Dialect::table_name`].
     pub fn sql_name(&self) -> String {
-        format!("{}.{}", quote(&self.schema), quote(&self.name))
+        sql_name(&self.schema, &self.name)
     }
 }
 
@@ -187,6 +187,11 @@ pub enum Comparison {
     Equality,
     /// Equality and order. This includes [`Type::Time`], whose years are compared as numbers.
     Order,
+}
+
+/// The [`Table::sql_name`] of a table that need not be in the catalog.
+pub fn sql_name(schema: &str, name: &str) -> String {
+    format!("{}.{}", quote(schema), quote(name))
 }
 
 /// Quotes an identifier in standard SQL. See also [`Dialect::quote`].

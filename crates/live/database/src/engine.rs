@@ -46,6 +46,13 @@ pub trait Database: Debug + Send + Sync {
         Ok(Vec::new())
     }
 
+    /// The SQL by which the database can change further columns when a row of `table` is updated.
+    /// Each text is a `CREATE TABLE`, a `CREATE TRIGGER` with its body, or a body alone, such as
+    /// `SET NEW.total = price * count` for a generated column. It can be incomplete.
+    async fn update_rules(&self, _table: &Table) -> Result<Vec<String>, Error> {
+        Ok(Vec::new())
+    }
+
     /// Validates a statement without running it.
     async fn describe(&self, sql: &str) -> Result<Description, Error>;
 

@@ -112,6 +112,9 @@ pub struct Commit {
     /// In SQLite, a key for each write after its first, up to a limit. A reader may have seen
     /// values between those writes, which no change shows.
     pub rewritten: Vec<(TableId, Row)>,
+    /// How many rows it has written in tables that are not captured, by [`Table::sql_name`]. These
+    /// are only the writes that the engine receives anyway, so others can be missing.
+    pub uncaptured: BTreeMap<String, u64>,
 }
 
 impl Commit {

@@ -98,6 +98,10 @@ impl Database for Mysql {
         schema::indexes(&mut *self.control.lease().await?, &table.name).await
     }
 
+    async fn update_rules(&self, table: &Table) -> Result<Vec<String>, Error> {
+        schema::update_rules(&mut *self.control.lease().await?, &table.name).await
+    }
+
     async fn describe(&self, sql: &str) -> Result<Description, Error> {
         self.describe_in(&Session::default(), sql).await
     }

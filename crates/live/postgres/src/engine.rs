@@ -5,13 +5,12 @@ use std::convert::Infallible;
 use std::fmt::{self, Debug};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use async_trait::async_trait;
 use database::{
     Capture, CaptureMode, Catalog, Database, Description, Error, Health, Mutations, Options,
-    ReadAhead, ReadTransaction, Reads, Receipt, Replayed, RoleReads, ScriptError, Session, Sink,
-    Snapshot, Statement, Table, Visibility, Write, Written,
+    ReadAhead, ReadTransaction, Reads, Replayed, RoleReads, ScriptError, Session, Sink, Snapshot,
+    Statement, Table, Visibility,
 };
 use mutex::lock;
 use tokio::sync::watch;
@@ -55,7 +54,7 @@ fn read_pool(address: &Address, options: Options, control: &Arc<Pool>) -> Pool {
 pub struct Postgres {
     pub(crate) replication: Address,
     reads: Pool,
-    writes: Pool,
+    pub(crate) writes: Pool,
     replicas: Replicas,
     /// For our own statements, which must not wait behind the application's.
     pub(crate) control: Arc<Pool>,
@@ -384,6 +383,10 @@ impl Database for Postgres {
         schema::indexes(&self.control, table).await
     }
 
+    async fn update_rules(&self, table: &Table) -> Result<Vec<String>, Error> {
+        schema::update_rules(&self.reads, table).await
+    }
+
     async fn describe(&self, sql: &str) -> Result<Description, Error> {
         self.describe_in(&Session::default(), sql).await
     }
@@ -556,45 +559,5 @@ impl Database for Postgres {
         let member = self.member.as_ref()?;
         let baseline = lock(&self.delivery).as_ref()?.baseline.borrow().clone();
         Some(member.generation_of(&baseline, names))
-    }
-}
-
-#[async_trait]
-impl Mutations for Postgres {
-    async fn write(&self, write: Write) -> Result<Written, Error> {
-        write::write(&self.writes, &write).await
-    }
-
-    async fn receipt(&self, key: &str) -> Result<Option<Receipt>, Error> {
-        receipts::find(&self.writes, key).await
-    }
-
-    async fn try_lock(&self, name: &str, owner: u64, duration: Duration) -> Result<bool, Error> {
-        if self.member.is_none() {
-            return Ok(true);
-        }
-        let attempt = || receipts::try_lock(&self.writes, name, owner, duration);
-        match attempt().await {
-            Err(failure) if receipts::is_missing(&failure) => {
-                setup::install_receipts(&self.writes).await?;
-                Ok(attempt().await?)
-            }
-            is_locked => Ok(is_locked?),
-        }
-    }
-
-    async fn unlock(&self, name: &str, owner: u64) -> Result<(), Error> {
-        match self.member {
-            Some(_) => receipts::unlock(&self.writes, name, owner).await,
-            None => Ok(()),
-        }
-    }
-
-    async fn outbox(&self) -> Result<Vec<String>, Error> {
-        receipts::outbox(&self.writes).await
-    }
-
-    async fn clear_outbox(&self, ids: Vec<String>) -> Result<(), Error> {
-        receipts::clear_outbox(&self.writes, &ids).await
     }
 }

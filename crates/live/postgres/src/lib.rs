@@ -18,6 +18,7 @@ mod failure;
 mod flush;
 mod locks;
 mod monitor;
+mod mutations;
 pub mod notify;
 pub mod pgoutput;
 mod preempt;

@@ -7,7 +7,7 @@ mod reassembler;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use database::{Change, Commit, Error, Row, Table, TableId, Value};
+use database::{Change, Commit, Error, Row, Table, TableId, Value, sql_name};
 
 use crate::reader::{Malformed, Reader};
 use crate::text;
@@ -55,6 +55,8 @@ pub struct Decoder {
 struct Transaction {
     commit: Commit,
     bytes: usize,
+    /// The rows that it has written in each relation without targets.
+    uncaptured: BTreeMap<u32, u64>,
 }
 
 impl Transaction {
@@ -109,6 +111,11 @@ impl Decoder {
         self.open.as_ref().map(|open| open.commit.xid)
     }
 
+    fn name_of(&self, oid: u32) -> Option<String> {
+        let mut relation = Reader(self.relations.get(&oid)?);
+        Some(sql_name(&relation.string().ok()?, &relation.string().ok()?))
+    }
+
     /// Decodes one message. A change that was truncated for its size invalidates its table.
     pub fn decode(&mut self, message: &[u8], is_truncated: bool) -> Result<Option<Event>, Error> {
         let mut body = Reader(message);
@@ -118,7 +125,11 @@ impl Decoder {
                 self.open.insert(Transaction::default()).commit.xid = body.u32()?;
             }
             b'C' => {
-                let mut commit = self.open.take().ok_or(Malformed)?.commit;
+                let open = self.open.take().ok_or(Malformed)?;
+                let mut commit = open.commit;
+                let counts = open.uncaptured.into_iter();
+                let named = counts.filter_map(|(oid, rows)| Some((self.name_of(oid)?, rows)));
+                commit.uncaptured = named.collect();
                 let _flags_and_start = body.take(9)?;
                 commit.seq = body.u64()?;
                 return Ok(Some(Event::Commit(commit)));
@@ -137,6 +148,9 @@ impl Decoder {
             tag @ (b'I' | b'U' | b'D') => {
                 let open = self.open.as_mut().ok_or(Malformed)?;
                 let oid = body.u32()?;
+                if !self.targets.contains_key(&oid) {
+                    *open.uncaptured.entry(oid).or_default() += 1;
+                }
                 for target in self.targets.get(&oid).into_iter().flatten() {
                     if is_truncated || target.table.key.is_empty() {
                         open.invalidate(target.id);

@@ -105,6 +105,18 @@ const INDEXES: &str = "
     where indrelid = to_regclass($1) and indisvalid and place <= indnkeyatts
     order by indexrelid, place";
 
+/// The generated columns and the triggers. `moddatetime` is in C, and sets its argument.
+const UPDATE_RULES: &str = "
+    select format('set new.%I = %s', attname, pg_get_expr(adbin, adrelid))
+    from pg_attribute join pg_attrdef on (adrelid, adnum) = (attrelid, attnum)
+    where attrelid = to_regclass($1) and attgenerated <> ''
+    union all
+    select concat(pg_get_triggerdef(t.oid), ' begin ', case when proname = 'moddatetime'
+        then format('new.%I = now()', split_part(encode(tgargs, 'escape'), chr(92), 1))
+        else prosrc end)
+    from pg_trigger t join pg_proc p on p.oid = tgfoid
+    where tgrelid = to_regclass($1) and not tgisinternal and tgenabled in ('O', 'A')";
+
 /// OIDs below 16384 are built in.
 const VOLATILE_FUNCTIONS: &str = "
     select distinct lower(proname) from pg_proc p
@@ -476,6 +488,12 @@ pub(crate) async fn indexes(pool: &Pool, table: &Table) -> Result<Vec<Vec<String
         .map(|index| Vec::from_iter(index.iter().map_while(|row| row.optional_text(1))))
         .filter(|names| !names.is_empty())
         .collect())
+}
+
+pub(crate) async fn update_rules(pool: &Pool, table: &Table) -> Result<Vec<String>, Error> {
+    let name = table.sql_name().as_str().into();
+    let [rules] = pool.read([statement(UPDATE_RULES, &[name])]).await?;
+    Ok(rules.iter().map(|row| row.text(0).to_owned()).collect())
 }
 
 pub(crate) async fn describe(

@@ -129,6 +129,14 @@ pub(crate) fn indexes(db: &Connection, table: &str) -> Result<Vec<Vec<String>>> 
         .collect())
 }
 
+/// The definitions of a table and of the application's triggers on it.
+pub(crate) fn update_rules(db: &Connection, table: &str) -> Result<Vec<String>> {
+    let sql = "SELECT sql FROM sqlite_schema WHERE type IN ('table', 'trigger')
+        AND tbl_name = ?1 COLLATE NOCASE AND name NOT GLOB '_tidings_*'";
+    let definitions = select::<(String,)>(db, sql, [table])?;
+    Ok(definitions.into_iter().map(|(sql,)| sql).collect())
+}
+
 /// Reports a trigger that can keep a row change and yet skip the triggers that log it.
 fn suppressing_trigger(db: &Connection, table: &str) -> Result<Option<String>> {
     let sql = "SELECT name, lower(sql) FROM sqlite_schema

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use database::{Capture, Change, Commit, Row, Statement, Table, TableId, Value};
+use database::{Capture, Change, Commit, Row, Statement, Table, TableId, Value, sql_name};
 use rusqlite::Connection;
 use rusqlite::types::ValueRef;
 
@@ -100,10 +100,10 @@ impl ChangeReader {
 
     /// Returns the net effect of the entries after `after`, of which the last is `seq`.
     pub(crate) fn read(&mut self, db: &Connection, after: u64, seq: u64) -> Result<Commit> {
-        self.scan(db, after)?;
         let mut commit = Commit {
             seq,
             is_visible: true,
+            uncaptured: self.scan(db, after)?,
             ..Commit::default()
         };
         let mut budget = self.bytes_max;
@@ -132,15 +132,19 @@ impl ChangeReader {
         self.read(db, seq, seq)
     }
 
-    fn scan(&mut self, db: &Connection, after: u64) -> Result<()> {
+    /// Returns [`Commit::uncaptured`], for the tables that have triggers from an earlier run.
+    fn scan(&mut self, db: &Connection, after: u64) -> Result<BTreeMap<String, u64>> {
         let sql = "SELECT k1, k2, k3, k4, k5, k6, k7, k8, source, delta FROM _tidings_changes
             WHERE id > ?1 AND source IS NOT NULL";
         let mut statement = db.prepare_cached(sql)?;
         let mut entries = statement.query([after])?;
         let mut bytes = 0;
+        let mut uncaptured = BTreeMap::new();
         while let Some(entry) = entries.next()? {
             let (name, delta): (String, Option<i64>) = (entry.get(8)?, entry.get(9)?);
             let Some(Source { table, pending, .. }) = self.sources.get_mut(&name) else {
+                let rows = uncaptured.entry(sql_name("main", &name)).or_default();
+                *rows += u64::from(delta.is_some());
                 continue;
             };
             pending.delta += delta.unwrap_or(0);
@@ -157,7 +161,7 @@ impl ChangeReader {
                 _ => pending.is_invalidated = true,
             }
         }
-        Ok(())
+        Ok(uncaptured)
     }
 }
 

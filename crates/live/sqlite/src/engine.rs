@@ -146,6 +146,13 @@ impl Database for Sqlite {
             .await
     }
 
+    async fn update_rules(&self, table: &Table) -> Result<Vec<String>, Error> {
+        let name = table.name.clone();
+        self.readers
+            .run(move |db| catalog::update_rules(&*db.transaction()?, &name))
+            .await
+    }
+
     async fn describe(&self, sql: &str) -> Result<Description, Error> {
         let sql = sql.to_owned();
         let describe = move |db: &mut Handle| {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
-use database::{Change, Commit, Row, TableId, Value};
+use database::{Change, Commit, Row, TableId, Value, sql_name};
 
 use super::column::Storage;
 use super::coverage::{Coverage, CoveredTable};
@@ -14,6 +14,9 @@ use crate::schema::cascade::{Values, Write};
 /// The rows of one transaction whose cascades are narrowed. The matcher tests the patterns of each
 /// against every result on the child.
 const CASCADING_ROWS_MAX: usize = 64;
+
+/// Further rows of an uncaptured table are not counted, so that a bulk load of it stays cheap.
+const UNCAPTURED_ROWS_MAX: u64 = 10_000;
 
 /// InnoDB's limit for an index, so no foreign key refers to a longer value.
 const KEY_BYTES_MAX: usize = 3_072;
@@ -40,6 +43,10 @@ pub(super) enum Format {
 pub(super) struct Changes {
     /// By the number that the server has given each. `None` for a table that is not covered.
     tables: HashMap<u64, Option<Arc<MappedTable>>>,
+    /// The name and the columns of each table of our database that is not captured, by its number.
+    uncaptured_tables: HashMap<u64, (String, Option<Vec<Storage>>)>,
+    /// See [`Commit::uncaptured`].
+    uncaptured: BTreeMap<String, u64>,
     changes: Vec<Change>,
     bytes: usize,
     invalidated: BTreeSet<TableId>,
@@ -73,7 +80,13 @@ impl Changes {
             let name = String::from_utf8_lossy(reader.prefixed(1)?);
             reader.byte().map(|_terminator| name)
         };
-        let covered = coverage.table(&name()?, &name()?);
+        let database = name()?;
+        let name = name()?;
+        let covered = coverage.table(&database, &name);
+        if coverage.is_ours(&database) && covered.is_none_or(|covered| covered.id.is_none()) {
+            let table = (sql_name(&database, &name), parse_columns(Reader(reader.0)));
+            self.uncaptured_tables.insert(number, table);
+        }
         let table = covered.map(|covered| MappedTable {
             columns: parse_columns(reader).filter(|logged| logged.len() == covered.encodings.len()),
             covered: covered.clone(),
@@ -91,7 +104,14 @@ impl Changes {
         bytes_max: usize,
     ) -> Option<()> {
         let mut reader = Reader(body);
-        let Some(table) = self.tables.get(&reader.integer(6)?)?.clone() else {
+        let number = reader.integer(6)?;
+        if let Some((name, columns)) = self.uncaptured_tables.get(&number) {
+            let rows = self.uncaptured.entry(name.clone()).or_default();
+            let columns = columns.as_deref().filter(|_| *rows < UNCAPTURED_ROWS_MAX);
+            let count = |columns| count_rows(Reader(reader.0), columns, operation, format);
+            *rows += columns.and_then(count).unwrap_or(1);
+        }
+        let Some(table) = self.tables.get(&number)?.clone() else {
             return Some(());
         };
         let covered = &table.covered;
@@ -144,6 +164,7 @@ impl Changes {
             changes: self.changes,
             invalidated: self.invalidated,
             patterns,
+            uncaptured: self.uncaptured,
             ..Commit::default()
         }
     }
@@ -159,21 +180,7 @@ impl Changes {
     ) -> Option<()> {
         let covered = &table.covered;
         let columns = table.columns.as_ref()?;
-        let _flags = reader.bytes(2)?;
-        let extra_len = match format {
-            Format::Version1 => 0,
-            // The length includes its own two bytes.
-            Format::Version2 => reader.integer(2)?.checked_sub(2)?,
-            Format::Opaque => return None,
-        };
-        reader.bytes(extra_len as usize)?;
-        let count = reader.count().filter(|count| *count == columns.len())?;
-        let mut present = |has_image: bool| match has_image {
-            true => reader.bitmap(count).map(|bits| Some(Vec::from_iter(bits))),
-            false => Some(None),
-        };
-        let in_before = present(operation != Operation::Insert)?;
-        let in_after = present(operation != Operation::Delete)?;
+        let [in_before, in_after] = read_header(&mut reader, columns, operation, format)?;
         let can_cascade = match operation {
             Operation::Insert => false,
             Operation::Update => !covered.on_update.is_empty(),
@@ -297,6 +304,53 @@ fn parse_columns(mut reader: Reader<'_>) -> Option<Vec<Storage>> {
     let mut metadata = Reader(reader.bytes(metadata_len)?);
     let parse = |type_code: &u8| Storage::parse(*type_code, &mut metadata);
     type_codes.iter().map(parse).collect()
+}
+
+/// Returns which columns are present in the images before and after the write, if it has them.
+fn read_header(
+    reader: &mut Reader<'_>,
+    columns: &[Storage],
+    operation: Operation,
+    format: Format,
+) -> Option<[Option<Vec<bool>>; 2]> {
+    let _flags = reader.bytes(2)?;
+    let extra_len = match format {
+        Format::Version1 => 0,
+        // The length includes its own two bytes.
+        Format::Version2 => reader.integer(2)?.checked_sub(2)?,
+        Format::Opaque => return None,
+    };
+    reader.bytes(extra_len as usize)?;
+    let count = reader.count().filter(|count| *count == columns.len())?;
+    let mut present = |has_image: bool| match has_image {
+        true => reader.bitmap(count).map(|bits| Some(Vec::from_iter(bits))),
+        false => Some(None),
+    };
+    let in_before = present(operation != Operation::Insert)?;
+    let in_after = present(operation != Operation::Delete)?;
+    Some([in_before, in_after])
+}
+
+/// Returns `None` if the event cannot be split into rows.
+fn count_rows(
+    mut reader: Reader<'_>,
+    columns: &[Storage],
+    operation: Operation,
+    format: Format,
+) -> Option<u64> {
+    let images = read_header(&mut reader, columns, operation, format)?;
+    let mut rows = 0;
+    while !reader.0.is_empty() {
+        let remaining = reader.0.len();
+        for present in images.iter().flatten() {
+            read_image(&mut reader, columns, present)?;
+        }
+        if reader.0.len() == remaining {
+            return None;
+        }
+        rows += 1;
+    }
+    Some(rows)
 }
 
 /// An image has a bit for each `present` column that is NULL, and then the other values.

@@ -38,6 +38,15 @@ const COLUMNS: &str = "select table_name, column_name, data_type, column_type, c
 const INDEXES: &str = "select table_name, index_name, non_unique, column_name
     from information_schema.statistics where table_schema = database() order by seq_in_index";
 
+const GENERATED_COLUMNS: &str = "select table_name, column_name, generation_expression
+    from information_schema.columns
+    where table_schema = database() and generation_expression <> ''";
+
+/// A user sees only the triggers of the tables on which it has the `TRIGGER` privilege.
+const UPDATE_TRIGGERS: &str = "select event_object_table, action_statement
+    from information_schema.triggers
+    where event_object_schema = database() and event_manipulation = 'UPDATE'";
+
 const VIEWS: &str = "select table_name, view_definition
     from information_schema.views where table_schema = database()";
 
@@ -152,6 +161,23 @@ pub(crate) async fn indexes(
         .into_values()
         .map(columns)
         .collect())
+}
+
+pub(crate) async fn update_rules(
+    connection: &mut Connection,
+    table: &str,
+) -> Result<Vec<String>, Error> {
+    let mut rules = Vec::new();
+    for [owner, column, expression] in connection.query(GENERATED_COLUMNS).await? {
+        // MySQL escapes the quotes of its strings once more.
+        let expression = expression.replace("\\'", "'");
+        let column = Dialect::Mysql.quote(&column);
+        rules.extend((owner == table).then(|| format!("set new.{column} = {expression}")));
+    }
+    for [owner, body] in connection.query(UPDATE_TRIGGERS).await? {
+        rules.extend((owner == table).then_some(body));
+    }
+    Ok(rules)
 }
 
 async fn load_indexes(
