@@ -8,6 +8,7 @@
 //! select name from users where last_login is not null     it counts, as it would in a join or sort
 //! ```
 
+use std::cell::LazyCell;
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,6 +20,7 @@ use super::ties::Determined;
 use crate::bind::{Expr, Op, Select, Tree};
 use crate::planner::Prepared;
 use crate::routing::Reach;
+use crate::routing::columns::presumed_inputs;
 
 /// A framework's table of sessions. Names are in lower case and without underscores, since each
 /// ORM spells them in its own way.
@@ -196,6 +198,7 @@ impl Ignored {
         prepared: &Prepared,
         catalog: &Catalog,
         reaches: &[Reach],
+        unread: &BTreeSet<usize>,
     ) -> Vec<usize> {
         let tree = &prepared.tree;
         let Some(select) = tree
@@ -206,10 +209,13 @@ impl Ignored {
         else {
             return Vec::new();
         };
+        // Their changes have the statement run, which shows whether a generated column differs.
+        let inputs = LazyCell::new(|| presumed_inputs(tree, catalog, unread));
         let is_ignored = |(id, column): (TableId, usize)| {
             let mut own = reaches.iter().filter(|reach| reach.id == id);
             self.columns.contains(&(id, column))
-                && own.all(|reach| !reach.columns.contains(&column))
+                && (own.all(|reach| !reach.columns.contains(&column))
+                    || inputs.contains(&(id, column)))
         };
         let shows_only_ignored = |item: &Expr| {
             // An aggregate or a window also depends on which rows there are.

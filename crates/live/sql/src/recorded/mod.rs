@@ -21,6 +21,7 @@ mod single_read;
 #[cfg(test)]
 mod tests;
 mod ties;
+mod update_rules;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -36,6 +37,7 @@ pub use self::outline::{Outline, RelationName, StatementKind};
 pub use self::sign_out::SessionColumn;
 pub use self::single_read::SingleRead;
 use self::ties::Ties;
+pub use self::update_rules::{UpdateEffects, UpdateRules};
 use crate::audit::Audit;
 use crate::bind::{Expr, Limit, Op};
 use crate::error::PlanError;
@@ -388,7 +390,8 @@ impl Planner<'_> {
         });
         let table_wide = self.review.table_wide.clone().or(table_wide);
         let touch = table_wide.or_else(|| touch.clone());
-        let mut ignored_outputs = ignored.outputs(prepared, self.catalog, &read.reaches);
+        let mut ignored_outputs =
+            ignored.outputs(prepared, self.catalog, &read.reaches, &self.review.unread);
         if let Some(partitioning) = &read.partitioning {
             // The application does not get the added columns. Only sort keys can reveal more.
             let is_needed = |at: &usize| ties.hides_order && !partitioning.positions.contains(at);

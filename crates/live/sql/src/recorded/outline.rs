@@ -401,7 +401,7 @@ fn is_modifier(text: &Text, position: usize) -> bool {
 }
 
 /// The name that starts at `position`, and the position after it.
-fn relation_at(text: &Text, mut position: usize) -> Option<(RelationName, usize)> {
+pub(super) fn relation_at(text: &Text, mut position: usize) -> Option<(RelationName, usize)> {
     let mut schema = None;
     while text.is(position + 1, ".") {
         schema = Some(name_at(text, position)?);
@@ -415,7 +415,7 @@ fn relation_at(text: &Text, mut position: usize) -> Option<(RelationName, usize)
     Some((relation, position + 1))
 }
 
-fn name_at(text: &Text, position: usize) -> Option<String> {
+pub(super) fn name_at(text: &Text, position: usize) -> Option<String> {
     match (text.token(position), text.dialect) {
         (Token::Word(word), Dialect::Mysql) => Some(word.value.replace("``", "`")),
         (Token::Word(word), _) if word.quote_style.is_some() => {

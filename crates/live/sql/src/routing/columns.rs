@@ -36,6 +36,24 @@ pub(super) fn used(
         .collect()
 }
 
+/// The columns that are [`used`] only because a generated column may be computed from them.
+pub(crate) fn presumed_inputs(
+    tree: &Tree,
+    catalog: &Catalog,
+    unread: &BTreeSet<usize>,
+) -> BTreeSet<(TableId, usize)> {
+    let mut inputs = BTreeSet::new();
+    for (id, columns) in used(tree, catalog, unread) {
+        let key = &catalog.tables[id].key;
+        let others = columns.into_iter().filter(|column| !key.contains(column));
+        inputs.extend(others.map(|column| (id, column)));
+    }
+    for (occurrence, read) in tree.occurrences.iter().zip(read_columns(tree, unread)) {
+        inputs.retain(|(id, column)| occurrence.table != Some(*id) || !read.contains(column));
+    }
+    inputs
+}
+
 /// The columns of each occurrence that something reads.
 fn read_columns(tree: &Tree, unread: &BTreeSet<usize>) -> Vec<BTreeSet<usize>> {
     let mut read = Vec::new();

@@ -21,7 +21,7 @@
 //! never a missed change. `columns` finds the columns that matter, `trace` writes the statements
 //! that list a reach, and `partition` plans how to read one issue's row without the others.
 
-mod columns;
+pub(crate) mod columns;
 mod constraints;
 mod disjunction;
 mod forest;
