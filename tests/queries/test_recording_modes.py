@@ -1,6 +1,5 @@
 """`allow_writes` and `[[recordings.routes]]`, and what becomes of a signal."""
 
-import json
 import tomllib
 
 import pytest
@@ -31,9 +30,7 @@ def view(site, *writes, **members):
 def is_notified(page):
     """Waits for the page's last item."""
     assert page.last_reason() == "changed"
-    frames = [json.loads(text) for text in page.socket.received]
-    items = [item for frame in frames for item in frame.get("changes", [])]
-    return items[-1].get("notify", False)
+    return page.items()[-1].get("notify", False)
 
 
 def send_report(site, word, page):
@@ -79,7 +76,9 @@ def test_without_the_key_a_route_that_writes_is_named_once_with_lines_that_work(
     assert saver.mode() == "live"
     [allow] = report(site, "/board")["write_advice"]
     [stop] = report(site, "/save")["write_advice"]
-    assert tomllib.loads(allow["fix"]) == {"allow_writes": ["users.visits"]}
+    assert tomllib.loads(allow["fix"]) == dict.fromkeys(
+        ["allow_writes", "ignore"], ["users.visits"]
+    )
     assert "can overwrite" in stop["text"]
     wait_for(lambda: "saves whole rows" in app.log())
     assert app.log().count("This route writes `users.visits`") == 1

@@ -142,8 +142,14 @@ class Page:
 
     def last_reason(self) -> str:
         """Waits for the item that ends the subscription."""
-        reason = self.reason()
-        return self.reason() if reason == "unsure" else reason
+        while (reason := self.reason()) == "unsure":
+            pass
+        return reason
+
+    def items(self) -> list[Json]:
+        """Every item that has been received on its socket."""
+        frames = [json.loads(text) for text in self.socket.received]
+        return [item for frame in frames for item in frame.get("changes", [])]
 
     def mode(self) -> str:
         """The last mode that has arrived."""

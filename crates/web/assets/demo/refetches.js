@@ -11,11 +11,10 @@ import { duration } from "../console/format.js";
 /** @type {Record<string, string>} */
 const REASONS = {
   changed: "A write changed a result",
-  unsure: "A write may have changed a result",
+  unsure: "Tidings could not rule out a change, as when it first follows a table",
   expired: "Its recording had expired, as after a restart",
 };
 
-const FIRST_USE = "Tidings has only now begun to follow its tables";
 const PACING =
   "After five refetches in quick succession, a page refetches every 3 s, to spare your application.";
 
@@ -92,9 +91,6 @@ export class Refetches {
     const counted = await causes;
     const names = [...new Set(counted.flatMap(written))].join(" and ");
     if (signal === "changed" && names) fetch.why = `A write changed ${names}`;
-    if (signal === "unsure" && counted.some(({ cause }) => cause === "first-use")) {
-      fetch.why = FIRST_USE;
-    }
     this.#render();
   }
 

@@ -10,7 +10,8 @@ use super::polling::Polling;
 use super::{Matcher, get};
 use crate::query::Query;
 use crate::recordings::{
-    OwnWrites, PollTime, Reason, RequestWrites, Signal, StartPosition, Trigger, WatchEvents,
+    OwnWrites, PollTime, Reason, RecordedResult, RequestWrites, Signal, StartPosition, Trigger,
+    WatchEvents,
 };
 use crate::results::guard::OutputGuard;
 use crate::routing::Id;
@@ -213,18 +214,33 @@ impl Matcher {
         };
         let head = self.position();
         let can_judge = |start| recorded.can_judge(start, &self.commit_log);
-        let judge = |start, started_at| {
-            let by_commits = || recorded.judge(start, &contents.read_set, &self.commit_log);
-            let by_polls = || recorded.judge_by_polls(started_at);
-            let signal = match instance.polling {
-                None => by_commits(),
-                Some(Polling::Stream) => by_polls(),
-                Some(Polling::Relation) => by_commits().or_else(by_polls),
-            }?;
-            let change = match instance.polling.and_then(|_| by_polls()) {
+        let log = &self.commit_log;
+        let read_set = &contents.read_set;
+        let has_commits = instance.polling != Some(Polling::Stream);
+        let judge = |start, started_at, own: &OwnWrites| {
+            let by_polls = instance
+                .polling
+                .and_then(|_| recorded.judge_by_polls(started_at));
+            let by_commits = has_commits.then(|| recorded.judge(start, read_set, log));
+            let mut signal = by_commits.flatten().or_else(|| by_polls.clone())?;
+            let change = match by_polls {
                 Some(_) => recorded.columns.since_time(started_at),
                 None => Some(recorded.columns.since_position(start, head)),
             };
+            // In these windows, the facts are lacking by which an echo is recognised.
+            let is_uncounted = |table| own.uncounted.contains(&table);
+            let doubt = match by_polls {
+                Some(doubt) => Some(doubt).filter(|doubt| doubt.is_unconfirmed),
+                None if signal.table_id.is_some_and(is_uncounted) => Some(signal.clone()),
+                None => RecordedResult::missing_commits(start, read_set, log),
+            };
+            if let Some(mut doubt) = doubt
+                && !(has_commits && recorded.has_other_writer(start, own, read_set, log))
+            {
+                doubt.is_unconfirmed = true;
+                return Some((doubt.of_query(&instance.query), None));
+            }
+            signal.is_unconfirmed = false;
             Some((signal.of_query(&instance.query), change))
         };
         self.watches.set_baseline(id, head, can_judge, judge);

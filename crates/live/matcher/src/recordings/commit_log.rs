@@ -6,7 +6,9 @@ use std::time::{Duration, Instant};
 use database::identity::Digest;
 use database::{Change, Commit, Polled, Row, TableId, Value};
 use serde::{Deserialize, Serialize};
+use sql::Reach;
 
+use super::unlogged::UnloggedWrites;
 use crate::limits::lowered_in_tests;
 
 /// A page subscribes within a minute of its request, or finds its recording gone.
@@ -33,6 +35,7 @@ pub(crate) struct CommitLog {
     pub(crate) visible: StartPosition,
     tables: BTreeMap<TableId, TableLog>,
     bytes: usize,
+    unlogged: UnloggedWrites,
 }
 
 #[derive(Debug, Default)]
@@ -80,6 +83,7 @@ impl CommitLog {
         self.visible.history = 0;
         self.tables.clear();
         self.bytes = 0;
+        self.unlogged = UnloggedWrites::default();
     }
 
     /// Names the history of a new stream on `database`. The nodes of a cluster share theirs. A
@@ -111,6 +115,27 @@ impl CommitLog {
         self.tables.get(&table)
     }
 
+    /// True if it has every commit to `table` after `seq`, or has had them.
+    pub(super) fn covers(&self, table: TableId, seq: u64) -> bool {
+        self.table(table)
+            .is_some_and(|log| log.covered_since <= seq)
+    }
+
+    /// The position and the rows of each write to a table that was seen after `seq`, unless some
+    /// are gone.
+    pub(super) fn writes_after(&self, seq: u64, reach: &Reach) -> Option<Vec<(u64, u64)>> {
+        let mut writes = Vec::new();
+        if !self.covers(reach.id, seq) {
+            writes = self
+                .unlogged
+                .after(seq, reach.id, &reach.table.sql_name())?;
+        }
+        if let Some(log) = self.table(reach.id) {
+            writes.extend(log.after(seq)?.map(|entry| (entry.seq, 1)));
+        }
+        Some(writes)
+    }
+
     /// The position of the first kept commit that was received at `time` or later.
     pub(crate) fn first_since(&self, time: Instant) -> Option<u64> {
         let positions = self.tables.values().filter_map(|log| {
@@ -125,6 +150,8 @@ impl CommitLog {
         if commit.is_visible && self.visible.seq == before {
             self.visible.seq = commit.seq;
         }
+        self.unlogged
+            .push(commit, |table| self.tables.contains_key(&table));
         if self.tables.is_empty() {
             return;
         }

@@ -27,9 +27,12 @@
 //! A polled result has no commits to judge. It is current if its polls have agreed since before the
 //! request began, which is the only rule that compares times.
 //!
-//! `commit_log` keeps the commits of recent windows, `result` judges a window, `fingerprint`
-//! compares two reads, `summary`, `columns` and `echoes` recognise the writes of refetches, and
-//! `watches` has the results of each recording.
+//! A window can precede the first poll, or the time from which a table's commits are kept. Its
+//! `unsure` is *unconfirmed* if every write that was seen in it can be the request's own.
+//!
+//! `commit_log` keeps the commits of recent windows, `unlogged` counts the others, `result` judges
+//! a window, `fingerprint` compares two reads, `summary`, `columns` and `echoes` recognise the
+//! writes of refetches, and `watches` has the results of each recording.
 
 mod columns;
 mod commit_log;
@@ -38,6 +41,7 @@ mod fingerprint;
 mod result;
 mod signal;
 mod summary;
+mod unlogged;
 mod watches;
 
 pub(crate) use self::columns::PollTime;

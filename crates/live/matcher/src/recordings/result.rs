@@ -3,12 +3,14 @@
 use std::time::{Duration, Instant};
 
 use database::{Change, TableId};
+use sql::Reach;
 
 use super::columns::{ColumnHistory, PollTime, ReadTime};
 use super::commit_log::{CommitLog, StartPosition, Write};
 use super::echoes::{ResultChange, Span};
 use super::fingerprint::{Comparison, Fingerprint};
 use super::signal::{Reason, Signal, Trigger};
+use super::watches::OwnWrites;
 use crate::query::Query;
 use crate::routing::ReadSet;
 
@@ -38,6 +40,8 @@ pub(crate) struct RecordedResult {
     is_touch_pending: bool,
     /// If it is polled, when the first poll ended that found the present fingerprint.
     unchanged_since: Option<Instant>,
+    /// True once a read may have differed from the one before it.
+    has_differed: bool,
     pub(crate) columns: ColumnHistory,
 }
 
@@ -103,6 +107,7 @@ impl RecordedResult {
         if comparison == Comparison::Equal && polled_at.is_some() {
             self.unchanged_since = unchanged_since.or(polled_at);
         }
+        self.has_differed |= comparison != Comparison::Equal;
         let is_poll = polled_at.is_some() && !is_touched;
         let trigger = match (comparison, was_stale) {
             (Comparison::Equal, _) | (Comparison::Unknown, false) => return None,
@@ -178,7 +183,10 @@ impl RecordedResult {
     /// changed back between two of them goes unnoticed.
     pub(crate) fn judge_by_polls(&self, started_at: Instant) -> Option<Signal> {
         let is_current = self.unchanged_since.is_some_and(|since| since < started_at);
-        (!is_current).then(|| Signal::new(Reason::Unsure, Trigger::Poll))
+        (!is_current).then(|| Signal {
+            is_unconfirmed: !self.has_differed,
+            ..Signal::new(Reason::Unsure, Trigger::Poll)
+        })
     }
 
     /// Returns a signal unless the result has been the same ever since `start`. `read_set` is that
@@ -200,14 +208,50 @@ impl RecordedResult {
             }
             return Some(signal.on_table(Some(table)));
         }
-        let reaches = read_set.plan.reaches.iter().enumerate();
-        let signals = reaches
-            .filter(|(_, reach)| !reach.is_ignored && !reach.is_polled)
-            .filter_map(|(index, reach)| {
-                let (reason, trigger) = self.judge_reach(start.seq, read_set, index, log)?;
-                Some(Signal::new(reason, trigger).on_table(Some(reach.id)))
-            });
+        let signals = streamed(read_set).filter_map(|(index, reach)| {
+            let (reason, trigger) = self.judge_reach(start.seq, read_set, index, log)?;
+            Some(Signal::new(reason, trigger).on_table(Some(reach.id)))
+        });
         signals.max_by_key(|signal| signal.reason)
+    }
+
+    /// The `unsure` for a window of which the commits are not all known, as after a start.
+    pub(crate) fn missing_commits(
+        start: StartPosition,
+        read_set: &ReadSet,
+        log: &CommitLog,
+    ) -> Option<Signal> {
+        if start.history != log.visible.history {
+            return Some(Signal::new(Reason::Unsure, Trigger::Interruption));
+        }
+        let (_, reach) = streamed(read_set).find(|(_, reach)| !log.covers(reach.id, start.seq))?;
+        Some(Signal::new(Reason::Unsure, Trigger::FirstUse).on_table(Some(reach.id)))
+    }
+
+    /// True unless the `own` writes account for all that were seen since `start`, in each table
+    /// through which the result may have changed.
+    pub(crate) fn has_other_writer(
+        &self,
+        start: StartPosition,
+        own: &OwnWrites,
+        read_set: &ReadSet,
+        log: &CommitLog,
+    ) -> bool {
+        let start = match start.history {
+            // The request has preceded the stream, so its window has all commits.
+            0 => 0,
+            history if history == log.visible.history => start.seq,
+            _ => return true,
+        };
+        let is_touched = self.touch.is_some_and(|(seq, _)| seq > start);
+        streamed(read_set)
+            .filter(|(index, _)| {
+                is_touched || self.judge_reach(start, read_set, *index, log).is_some()
+            })
+            .any(|(_, reach)| {
+                let writes = log.writes_after(start, reach);
+                writes.is_none_or(|writes| !own.accounts_for(reach.id, &writes))
+            })
     }
 
     /// Looks for what routing has not seen: the commits before the last read, and hidden values.
@@ -253,6 +297,12 @@ impl RecordedResult {
         });
         findings.max()
     }
+}
+
+/// The reaches whose commits count, each with its index.
+fn streamed(read_set: &ReadSet) -> impl Iterator<Item = (usize, &Reach)> {
+    let reaches = read_set.plan.reaches.iter().enumerate();
+    reaches.filter(|(_, reach)| !reach.is_ignored && !reach.is_polled)
 }
 
 /// True if the change of these columns means that rows have come or gone.

@@ -94,6 +94,8 @@ pub struct Signal {
     pub columns: Vec<usize>,
     /// `None` unless a result has caused it.
     pub origin: Option<Origin>,
+    /// True for an `unsure` about a window in which no write of anyone else was seen.
+    pub is_unconfirmed: bool,
 }
 
 impl Signal {
@@ -106,6 +108,7 @@ impl Signal {
             table_id: None,
             columns: Vec::new(),
             origin: None,
+            is_unconfirmed: false,
         }
     }
 

@@ -14,6 +14,9 @@ use crate::routing::Id;
 
 type WatchId = u64;
 
+/// The signal for a window, and its change if that can be an echo.
+type Finding = (Signal, Option<ResultChange>);
+
 /// What happens to a recording.
 #[derive(Clone, Debug)]
 pub enum WatchEvent {
@@ -21,11 +24,12 @@ pub enum WatchEvent {
     Followed,
     /// Its request writes, and such a request has changed one of its results. It is sent once.
     Echo(Signal),
-    /// Its page must refetch. At most one is [`Reason::Unsure`], and any other is the last event.
+    /// Its page must refetch. At most one is [`Reason::Unsure`], besides an unconfirmed one, and
+    /// any other is the last event.
     Refetch(Signal),
 }
 
-/// The events of one recording, which are at most four. Dropping it ends the watch.
+/// The events of one recording, which are at most five. Dropping it ends the watch.
 pub type WatchEvents = UnboundedReceiver<WatchEvent>;
 
 /// What the request of a recording has written.
@@ -37,6 +41,19 @@ pub struct OwnWrites {
     pub ignores_echoes: bool,
     /// Those writes, if it was a first view. They wake every page but its own.
     pub first_view: Option<Box<RequestWrites>>,
+    /// The rows that it has written in each table, with one for each uncounted write.
+    pub rows: BTreeMap<TableId, u64>,
+    /// None of its commits follows this position.
+    pub end: u64,
+}
+
+impl OwnWrites {
+    /// True if all `writes` to `table` can be its own. Each is a position and a number of rows.
+    pub(super) fn accounts_for(&self, table: TableId, writes: &[(u64, u64)]) -> bool {
+        let rows: u64 = writes.iter().map(|(_, rows)| rows).sum();
+        rows <= self.rows.get(&table).copied().unwrap_or(0)
+            && writes.iter().all(|(seq, _)| *seq <= self.end)
+    }
 }
 
 #[derive(Debug, Default)]
@@ -72,7 +89,8 @@ struct Watch {
     awaited: usize,
     writes: OwnWrites,
     has_echo: bool,
-    is_unsure: bool,
+    /// Whether its last `unsure` was unconfirmed, if it has had one.
+    was_unconfirmed: Option<bool>,
     /// An `unsure` waits for the last baseline. Otherwise the refetch could start before the first
     /// read of another result, and be unsure again.
     deferred: Option<Signal>,
@@ -102,7 +120,7 @@ impl Watches {
             awaited: results.len(),
             writes,
             has_echo: false,
-            is_unsure: false,
+            was_unconfirmed: None,
             deferred: None,
             events,
         };
@@ -117,7 +135,7 @@ impl Watches {
         result: Id,
         head: u64,
         can_judge: impl Fn(StartPosition) -> bool,
-        judge: impl Fn(StartPosition, Instant) -> Option<(Signal, Option<ResultChange>)>,
+        judge: impl Fn(StartPosition, Instant, &OwnWrites) -> Option<Finding>,
     ) {
         for id in watches_of(&self.awaiting, result) {
             let Watch {
@@ -128,7 +146,7 @@ impl Watches {
             }
             self.awaiting.remove(&(result, id));
             self.following.insert((result, id));
-            if let Some((signal, change)) = judge(start, started_at) {
+            if let Some((signal, change)) = judge(start, started_at, &self.all[&id].writes) {
                 self.signal_unless_echo(result, vec![id], &signal, change, head);
             }
             if let Some(watch) = self.all.get_mut(&id) {
@@ -291,9 +309,11 @@ impl Watches {
             signal.trigger = Trigger::OwnWrite;
         }
         let is_last = signal.reason != Reason::Unsure;
-        if !is_last && std::mem::replace(&mut watch.is_unsure, true) {
+        let is_repeated = |was_unconfirmed: bool| signal.is_unconfirmed || !was_unconfirmed;
+        if !is_last && watch.was_unconfirmed.is_some_and(is_repeated) {
             return;
         }
+        watch.was_unconfirmed = Some(signal.is_unconfirmed);
         if is_last || watch.awaited == 0 {
             self.held.push((seq, watch.events.clone(), signal));
         } else {

@@ -197,7 +197,8 @@ async fn start(follower: &mut Follower<'_>, body: Body) -> Result<Started, Stop>
     follower.results = guards;
     let page_stats = stats.record_followed(&resolved);
     // The catalog has now been read.
-    let writes = statements::attempted_writes(shared, &request, part);
+    let mut writes = statements::attempted_writes(shared, &request, part);
+    statements::add_ignore_entries(shared, &resolved, &mut writes);
     let advice = stats.record_attempted_writes(route, &writes, &config);
     page.set_writes(shared, writes);
     page.set_warnings(resolved.warnings().chain(advice).collect());
@@ -263,15 +264,18 @@ fn own_writes(
     resolved: &Resolved,
     is_refetch: bool,
 ) -> OwnWrites {
+    let end = shared.matcher(|matcher| matcher.position());
     let mut own = OwnWrites {
         uncounted: resolved.writes.uncounted.clone(),
         ignores_echoes: !resolved.writes.counted.is_empty(),
         first_view: None,
+        rows: resolved.writes.rows.clone(),
+        end,
     };
     if !own.ignores_echoes {
         return own;
     }
-    let writes = resolved.request_writes(id, shared.matcher(|matcher| matcher.position()));
+    let writes = resolved.request_writes(id, end);
     shared.matcher(|matcher| {
         if is_refetch {
             // The report that follows its PUT can still be on its way.

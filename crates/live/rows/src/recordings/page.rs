@@ -47,6 +47,8 @@ struct PageState {
     /// The statements that are not followed.
     warnings: Vec<String>,
     signal: Option<Signal>,
+    /// True if that signal is an ordinary `unsure` that has replaced an unconfirmed one.
+    is_second_unsure: bool,
     /// The deliveries of a signal whose refetch can still be reported as unchanged.
     unreported: u32,
     subscribers: Vec<Weak<Subscriber>>,
@@ -80,18 +82,25 @@ pub(super) struct Subscriber {
 
 #[derive(Debug, Default)]
 struct SubscriberState {
-    /// The last reason whose turn has come.
-    due: Option<Reason>,
+    due: Option<DueSignal>,
     /// Its place in the pacer, which is void once this ticket is dropped.
     queued: Option<(Urgency, Arc<Ticket>)>,
     readers: Vec<Weak<Notifier>>,
     open_page: Option<OpenPage>,
 }
 
+/// The last signal whose turn has come.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct DueSignal {
+    pub(super) reason: Reason,
+    pub(super) is_unconfirmed: bool,
+    /// True for an ordinary `unsure` that has replaced an unconfirmed one.
+    pub(super) is_second_unsure: bool,
+}
+
 /// What a subscriber is to know.
 pub(super) struct Status {
-    /// The last reason whose turn has come.
-    pub(super) due: Option<Reason>,
+    pub(super) due: Option<DueSignal>,
     pub(super) mode: Mode,
     pub(super) mode_changes: u64,
 }
@@ -120,6 +129,7 @@ impl Page {
             mode_changes: 0,
             warnings: Vec::new(),
             signal: None,
+            is_second_unsure: false,
             unreported: 0,
             subscribers: Vec::new(),
         };
@@ -287,9 +297,12 @@ impl Page {
     /// Queues `signal` for every present and later subscriber.
     pub(super) fn signal(&self, signal: Signal, recordings: &Recordings) {
         let mut state = lock(&self.state);
-        if signal.reason == Reason::Unsure && state.signal.is_some() {
+        let earlier = state.signal.as_ref();
+        let earlier = earlier.filter(|_| signal.reason == Reason::Unsure);
+        if earlier.is_some_and(|earlier| signal.is_unconfirmed || !earlier.is_unconfirmed) {
             return;
         }
+        state.is_second_unsure = earlier.is_some();
         state.signal = Some(signal);
         for subscriber in state.subscribers.iter().filter_map(Weak::upgrade) {
             self.enqueue(&state, &subscriber, recordings);
@@ -396,7 +409,11 @@ impl Delivery {
             .record_refetch(page.stats().map(Arc::as_ref), signal, due.waited);
         let mut state = lock(&subscriber.state);
         state.queued = None;
-        state.due = Some(signal.reason);
+        state.due = Some(DueSignal {
+            reason: signal.reason,
+            is_unconfirmed: signal.is_unconfirmed,
+            is_second_unsure: page.is_second_unsure,
+        });
         state.wake_readers();
     }
 }

@@ -33,6 +33,19 @@ pub(crate) struct Write {
     pub(super) columns: BTreeSet<String>,
     /// True if it sets so many columns that it can put old values back.
     pub(super) saves_whole_rows: bool,
+    /// What must be ignored so that it changes no other page. It is empty until that is planned.
+    pub(super) ignore: Vec<(IgnoreKind, String)>,
+}
+
+/// What an entry of `recordings.ignore` names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) enum IgnoreKind {
+    /// A column that the write sets.
+    Assigned,
+    /// A column that the database changes with it.
+    Automatic,
+    /// A table in which it adds or removes rows, and which its request also reads.
+    Table,
 }
 
 impl Write {

@@ -1,7 +1,8 @@
 //! Subscriptions to `recording:ID` and `recording:ID/PART`.
 //!
 //! The ID is the whole capability, so they need no token. Their position is 0 at first, 1 after
-//! `unsure`, and 2 after the last item. Each change of the page's mode adds 3.
+//! `unsure`, and 2 after the last item. Each change of the page's mode adds 3, and so does an
+//! ordinary `unsure` that replaces an unconfirmed one.
 //!
 //! A scope such as `recording:failed/ID` reports what has become of a signal of `ID`. It has no
 //! item, but receives the page's mode, so that a page which keeps retrying can be turned off.
@@ -22,7 +23,7 @@ use wire::{Cursor, Epoch, Seq};
 
 use super::follow;
 use super::pacing::Outcome;
-use super::page::{Status, Subscriber};
+use super::page::{DueSignal, Status, Subscriber};
 use super::request::is_part;
 use crate::config::Mode;
 use crate::service::Rows;
@@ -34,7 +35,7 @@ const ID_LEN_MAX: usize = 128;
 /// A subscription whose results take longer to read is acknowledged before they are followed.
 const ACKNOWLEDGEMENT_WAIT: Duration = Duration::from_secs(5);
 
-const LAST_POSITION: u64 = 2;
+const LAST_STAGE: u64 = 2;
 
 /// What a page says about a signal.
 #[derive(Clone, Copy, Debug)]
@@ -113,14 +114,13 @@ struct RecordingSubscription {
 }
 
 impl RecordingSubscription {
-    fn reader(&self, position: u64, mode_changes: u64, outlet: &Arc<Outlet>) -> Box<dyn Reader> {
+    fn reader(&self, position: Position, outlet: &Arc<Outlet>) -> Box<dyn Reader> {
         let notifier = Arc::new(Notifier::new(outlet));
         self.subscriber.add_reader(&notifier);
         Box::new(RecordingReader {
             subscriber: self.subscriber.clone(),
             notifier,
             position,
-            mode_changes,
         })
     }
 
@@ -144,20 +144,26 @@ impl Subscription for RecordingSubscription {
 
     /// A cursor only keeps `unsure` from being repeated. The last item always is.
     fn open(&self, since: &Since, outlet: &Arc<Outlet>) -> Opened {
-        let position = u64::from(since.cursor() == Some(&cursor(1)));
-        let mut start = Start::new(since, cursor(position), None);
+        let position = Position {
+            stage: u64::from(since.cursor() == Some(&cursor(1))),
+            ..Position::default()
+        };
+        let mut start = Start::new(since, position.cursor(), None);
         start.is_resumed = since.cursor() == Some(&start.cursor);
         start.snapshots.extend(self.warnings());
-        (self.reader(position, 0, outlet), start)
+        (self.reader(position, outlet), start)
     }
 
     fn open_shared(&self, outlet: &Arc<Outlet>) -> Box<dyn Reader> {
         let status = self.subscriber.status();
-        self.reader(
-            status.due.map_or(0, position_after),
-            status.mode_changes,
-            outlet,
-        )
+        let mut position = Position {
+            mode_changes: status.mode_changes,
+            ..Position::default()
+        };
+        if let Some(due) = status.due {
+            position.advance(due);
+        }
+        self.reader(position, outlet)
     }
 
     fn reauthorize(&self, _: &Access) -> Recheck {
@@ -173,8 +179,33 @@ impl Subscription for RecordingSubscription {
 struct RecordingReader {
     subscriber: Arc<Subscriber>,
     notifier: Arc<Notifier>,
-    position: u64,
+    position: Position,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Position {
+    /// 0 at first, 1 after `unsure`, and then [`LAST_STAGE`].
+    stage: u64,
+    has_second_unsure: bool,
     mode_changes: u64,
+}
+
+impl Position {
+    /// Moves past `due`. Returns false if it was there already.
+    fn advance(&mut self, due: DueSignal) -> bool {
+        let before = *self;
+        self.stage = self.stage.max(match due.reason {
+            Reason::Unsure => 1,
+            Reason::Changed | Reason::Expired => LAST_STAGE,
+        });
+        self.has_second_unsure |= due.is_second_unsure;
+        *self != before
+    }
+
+    fn cursor(self) -> Cursor {
+        let rounds = self.mode_changes + u64::from(self.has_second_unsure);
+        cursor(self.stage + (LAST_STAGE + 1) * rounds)
+    }
 }
 
 impl Reader for RecordingReader {
@@ -184,8 +215,8 @@ impl Reader for RecordingReader {
             mode,
             mode_changes,
         } = self.subscriber.status();
-        if self.mode_changes < mode_changes {
-            self.mode_changes = mode_changes;
+        if self.position.mode_changes < mode_changes {
+            self.position.mode_changes = mode_changes;
             batch.push(Item {
                 kind: Kind::Frame("mode"),
                 cursor: self.position(),
@@ -193,14 +224,18 @@ impl Reader for RecordingReader {
                 scope: 0,
             });
         }
-        if let Some(reason) = due.filter(|reason| position_after(*reason) > self.position) {
-            self.position = position_after(reason);
+        if let Some(due) = due
+            && self.position.advance(due)
+        {
             let cursor = self.position();
             let mut item = json!({
                 "op": "refetch",
-                "reason": reason.as_str(),
+                "reason": due.reason.as_str(),
                 "cursor": cursor.to_string(),
             });
+            if due.is_unconfirmed {
+                item["unconfirmed"] = true.into();
+            }
             if mode == Mode::Notify {
                 item["notify"] = true.into();
             }
@@ -211,7 +246,7 @@ impl Reader for RecordingReader {
                 scope: 0,
             });
         }
-        if self.position == LAST_POSITION {
+        if self.position.stage == LAST_STAGE {
             ReadStatus::Finished
         } else {
             ReadStatus::Idle
@@ -219,18 +254,11 @@ impl Reader for RecordingReader {
     }
 
     fn position(&self) -> Cursor {
-        cursor(self.position + (LAST_POSITION + 1) * self.mode_changes)
+        self.position.cursor()
     }
 
     fn tokens(&self) -> Vec<Token> {
         vec![self.notifier.token()]
-    }
-}
-
-const fn position_after(reason: Reason) -> u64 {
-    match reason {
-        Reason::Unsure => 1,
-        Reason::Changed | Reason::Expired => LAST_POSITION,
     }
 }
 

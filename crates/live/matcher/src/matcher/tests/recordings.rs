@@ -341,6 +341,94 @@ fn changes_to_a_table_that_the_request_has_written_are_one_unsure() {
     assert_eq!(recording.signals(), [(Reason::Unsure, Trigger::OwnWrite)]);
 }
 
+/// The first page on `t`, whose request has started at 10 and reports `own_rows`. Its window has a
+/// commit for each number of rows in `window`, which the stream has not captured.
+fn first_use(own_rows: u64, window: &[u64]) -> Recording {
+    let mut matcher = Matcher::new(Limits::default());
+    matcher.start("d", false, 10);
+    let start = matcher.start_position();
+    let query = query(Some(Recorded::default()));
+    let table = query.catalog.tables[0].sql_name();
+    for (seq, rows) in (11..).zip(window) {
+        let commit = Commit {
+            seq,
+            is_visible: true,
+            uncaptured: [(table.clone(), *rows), ("other".to_owned(), 9)].into(),
+            ..Commit::default()
+        };
+        matcher.commit(commit, Instant::now());
+    }
+    let output = acquire(&mut matcher, query, [0; 16]);
+    let writes = OwnWrites {
+        uncounted: [0].into(),
+        rows: [(0, own_rows)].into(),
+        end: matcher.position(),
+        ..OwnWrites::default()
+    };
+    let events = matcher.watch(start, Instant::now(), [&output], writes);
+    Recording {
+        matcher,
+        output,
+        events,
+    }
+}
+
+/// For each new signal, whether it is unconfirmed.
+fn doubts(recording: &mut Recording) -> Vec<bool> {
+    let events = std::iter::from_fn(|| recording.events.try_recv().ok());
+    let doubts = events.filter_map(|event| match event {
+        WatchEvent::Followed | WatchEvent::Echo(_) => None,
+        WatchEvent::Refetch(signal) => Some(signal.is_unconfirmed),
+    });
+    doubts.collect()
+}
+
+#[test]
+fn a_first_use_is_unconfirmed_unless_more_rows_were_written_than_its_own() {
+    for (own_rows, window, is_unconfirmed) in [
+        (0, &[0][..], true),
+        (0, &[1], false),
+        (3, &[2, 1], true),
+        (3, &[2, 1, 1], false),
+    ] {
+        let mut recording = first_use(own_rows, window);
+        recording.read(&[1], Duration::ZERO);
+        assert_eq!(doubts(&mut recording), [is_unconfirmed], "{window:?}");
+    }
+}
+
+#[test]
+fn a_write_after_the_request_is_not_its_own_although_none_of_those_was_seen() {
+    let mut recording = first_use(3, &[0]);
+    set(&mut recording.matcher, 12, 1, 1);
+    recording.read(&[1], Duration::ZERO);
+    assert_eq!(doubts(&mut recording), [false]);
+}
+
+#[test]
+fn one_ordinary_unsure_follows_an_unconfirmed_one() {
+    let mut recording = first_use(1, &[1]);
+    recording.read(&[], Duration::ZERO);
+    set(&mut recording.matcher, 12, 1, 1);
+    recording.read(&[1], Duration::ZERO);
+    set(&mut recording.matcher, 13, 2, 1);
+    recording.read(&[1, 2], Duration::ZERO);
+    assert_eq!(doubts(&mut recording), [true, false]);
+}
+
+#[test]
+fn a_request_before_the_stream_is_unconfirmed_unless_its_table_was_written() {
+    for is_written in [false, true] {
+        let mut recording = Recording::new(&[]);
+        if is_written {
+            set(&mut recording.matcher, 11, 1, 1);
+        }
+        recording.watch_again(StartPosition::default());
+        recording.read(&[1], Duration::ZERO);
+        assert_eq!(doubts(&mut recording), [!is_written]);
+    }
+}
+
 #[test]
 fn recordings_and_other_queries_have_separate_quotas() {
     let mut matcher = Matcher::new(Limits {

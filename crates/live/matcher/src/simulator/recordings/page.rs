@@ -63,6 +63,8 @@ struct Recording {
     was_lagging: bool,
     is_followed: bool,
     reason: Option<Reason>,
+    /// The number of its ordinary `unsure` signals, and that of the unconfirmed ones.
+    doubts: [u8; 2],
 }
 
 impl Page {
@@ -145,6 +147,7 @@ impl Page {
             _results: results,
             is_followed: false,
             reason: None,
+            doubts: [0; 2],
         });
     }
 
@@ -167,9 +170,11 @@ impl Page {
                 continue;
             };
             *tally.entry(Outcome::Signalled(signal.trigger)).or_default() += 1;
-            let previous = recording.reason.replace(signal.reason);
+            recording.reason = Some(signal.reason);
+            let doubts = &mut recording.doubts[usize::from(signal.is_unconfirmed)];
+            *doubts += 1;
             let problem = match signal.reason {
-                Reason::Unsure if previous.is_some() => "is unsure twice",
+                Reason::Unsure if *doubts > 1 => "is unsure twice",
                 Reason::Expired if !can_expire => "has expired",
                 _ if is_early(&signal, recording.request.start, matcher, database) => {
                     "is signalled before a refetch would see the write"

@@ -48,6 +48,8 @@ pub(super) async fn cover(
         scope.note_captured(&needed.tables);
         return Ok(());
     }
+    // A stream that is behind can invalidate the new tables, which would count as a write to each.
+    shared.sync_in_task().await?;
     let shared = shared.clone();
     let scope = scope.clone();
     in_task(async move { Box::pin(widen(&shared, &scope, &needed)).await }).await

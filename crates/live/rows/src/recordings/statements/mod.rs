@@ -6,11 +6,13 @@
 //! 3. `capture` has the stream cover all of them in one step.
 //! 4. `follow` plans each group, or falls back to its tables.
 //! 5. `writes` lists what the request has written, and `attempted` what a refetch could write.
+//!    `effects` adds the columns that the database changes by itself.
 //!
 //! Once its forms are planned, a recording needs neither the tokenizer nor the database.
 
 mod attempted;
 mod capture;
+mod effects;
 mod follow;
 mod groups;
 mod mysql_session;
@@ -33,6 +35,7 @@ use sql::{Advice, MovingBounds};
 use tokio::time::{sleep, timeout};
 
 pub(super) use self::attempted::{attempted_writes, effective_writes};
+pub(super) use self::effects::add_ignore_entries;
 use self::follow::{Outcome, follow, follow_relation};
 use self::groups::Group;
 use self::scope::Scope;
@@ -159,7 +162,7 @@ pub(super) async fn resolve(
         .try_collect()
         .await?;
     let mut resolved = Resolved {
-        writes: writes::of(shared, &scope, request, id),
+        writes: writes::of(shared, &scope, request, id).await,
         reads_replica: config.assumes_replicas,
         ..Resolved::default()
     };

@@ -11,6 +11,7 @@ use database::{Catalog, Dialect, TableId};
 use mutex::lock;
 use sql::{Advice, Ignored, Outline, RelationName};
 
+use super::effects::RuleCache;
 use crate::config::RecordingsConfig;
 use crate::live::tables;
 
@@ -26,6 +27,7 @@ const REFUSALS_MAX: usize = 10_000;
 #[derive(Debug)]
 pub(super) struct Scope {
     pub(super) catalog: Arc<Catalog>,
+    pub(super) rules: RuleCache,
     config: RecordingsConfig,
     allowed: BTreeSet<TableId>,
     ignored: Ignored,
@@ -90,6 +92,7 @@ impl Scope {
             catalog,
             ids,
             views,
+            rules: RuleCache::default(),
             refusals: Mutex::default(),
             unpublished: Mutex::default(),
         }
@@ -140,6 +143,10 @@ impl Scope {
 
     pub(super) fn is_ignored(&self, id: TableId) -> bool {
         self.ignored.tables.contains(&id)
+    }
+
+    pub(super) fn is_column_ignored(&self, id: TableId, column: usize) -> bool {
+        self.ignored.columns.contains(&(id, column))
     }
 
     pub(super) fn is_session(&self, id: TableId) -> bool {

@@ -1,12 +1,12 @@
 //! Finds the tables and columns that a request has written.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use database::{Column, Table, TableId};
+use database::{Table, TableId};
 use matcher::StatementWrite;
 use mutex::lock;
-use sql::Outline;
 
+use super::effects;
 use super::scope::Scope;
 use super::session::{Session, Target};
 use crate::recordings::id::RecordingId;
@@ -18,10 +18,12 @@ pub(crate) struct Writes {
     pub(crate) counted: Vec<StatementWrite>,
     /// The tables of the statements whose number of rows is unknown.
     pub(crate) uncounted: BTreeSet<TableId>,
+    /// See [`matcher::OwnWrites::rows`]. It includes the tables of sessions.
+    pub(crate) rows: BTreeMap<TableId, u64>,
 }
 
-/// The writes among the statements of all parts, apart from the occasional ones.
-pub(super) fn of(
+/// The writes among the statements of all parts, apart from the occasional ones. Cancel-safe.
+pub(super) async fn of(
     shared: &Shared,
     scope: &Scope,
     request: &RecordingRequest,
@@ -33,7 +35,7 @@ pub(super) fn of(
     let mut writes = Writes::default();
     let occasional = lock(&shared.recordings.occasional).of(id.key());
     for (index, statement) in request.statements.iter().enumerate() {
-        if is_select(&statement.sql) || statement.rows == Some(0) || occasional.contains(&index) {
+        if is_select(&statement.sql) {
             continue;
         }
         let outline = texts.outline(&statement.sql, catalog.dialect);
@@ -50,17 +52,33 @@ pub(super) fn of(
             .into_iter()
             .filter(|id| !scope.is_ignored(*id))
         {
+            // The advice on a write needs these rules, even if it has affected no row.
+            if outline.assigned.is_some() && !scope.is_session(id) {
+                effects::load_rules(shared, scope, id).await;
+            }
+            if statement.rows == Some(0) || occasional.contains(&index) {
+                continue;
+            }
+            let table = &catalog.tables[id];
+            let assigned = outline.assigned.as_ref();
+            let effects = assigned
+                .filter(|assigned| !is_whole_row(assigned.len(), table))
+                .map(|assigned| effects::of_update(scope, id, assigned));
+            let writes_per_row = 1 + effects.as_ref().map_or(0, |effects| effects.rewrites);
+            let written = rows.unwrap_or(1).saturating_mul(writes_per_row);
+            let total = writes.rows.entry(id).or_default();
+            *total = total.saturating_add(written);
             // A refetch does not repeat a session's renewal, and a sign-out must not be delayed.
             let can_loop = request.refetch && rows.is_some() && !outline.is_delete;
             if scope.is_session(id) && !can_loop {
                 continue;
             }
-            let table = &catalog.tables[id];
+            let name = |column: usize| table.columns[column].name.clone();
             match rows {
-                Some(rows) => writes.counted.push(StatementWrite {
+                Some(_) => writes.counted.push(StatementWrite {
                     table: table.sql_name(),
-                    columns: assigned_columns(&outline, table),
-                    rows: rows.try_into().unwrap_or(u32::MAX),
+                    columns: effects.map(|effects| effects.columns.into_iter().map(name).collect()),
+                    rows: written.try_into().unwrap_or(u32::MAX),
                 }),
                 None => _ = writes.uncounted.insert(id),
             }
@@ -73,17 +91,6 @@ pub(super) fn of(
 pub(super) fn is_select(sql: &str) -> bool {
     let keyword = sql.trim_start().get(.."select".len());
     keyword.is_some_and(|keyword| keyword.eq_ignore_ascii_case("select")) && !sql.contains(';')
-}
-
-/// Returns `None` if it writes whole rows.
-fn assigned_columns(outline: &Outline, table: &Table) -> Option<BTreeSet<String>> {
-    let assigned = outline.assigned.as_ref()?;
-    let is_set = |column: &&Column| {
-        column.is_set_on_update || assigned.contains(&column.name.to_lowercase())
-    };
-    let columns = table.columns.iter().filter(is_set);
-    let names = columns.map(|column| column.name.clone());
-    (!is_whole_row(assigned.len(), table)).then(|| names.collect())
 }
 
 /// True if an update of this many columns looks like an ORM's, which saves every field.

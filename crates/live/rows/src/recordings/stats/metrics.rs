@@ -164,9 +164,11 @@ impl Totals {
         let digest = Digest::new().string(route).string(advice).finish();
         let mut logged = lock(&self.logged_advice);
         if logged.len() < LOGGED_STATEMENTS_MAX && logged.insert(digest) {
-            // The log would escape line breaks, and the setting could not be pasted.
-            let line = Vec::from_iter(advice.lines().map(str::trim)).join(" ");
-            info!("{route}: {line}");
+            // The log would escape line breaks, and TOML needs one between two settings.
+            for paragraph in advice.split("\n\n") {
+                let line = Vec::from_iter(paragraph.lines().map(str::trim)).join(" ");
+                info!("{route}: {line}");
+            }
         }
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::advice::{Advice, code_list, list_line, notify_lines};
 use crate::config::{Mode, RecordingsConfig};
-use crate::recordings::policy::{SESSION, UNKNOWN, Write};
+use crate::recordings::policy::{IgnoreKind, SESSION, UNKNOWN, Write};
 
 /// What the owner has still to decide about `writes`, the most harmful first.
 pub(super) fn advice(route: &str, writes: &[Write], config: &RecordingsConfig) -> Vec<Advice> {
@@ -55,14 +55,53 @@ fn unlisted(route: &str, writes: &[Write], config: &RecordingsConfig) -> Option<
         }
     }
     text += effect(route, writes, config);
-    text += " Before you put this line under `[recordings]` in tidings.toml, remove what needs a \
-             reader. Caches and last-seen times are usually safe. Never allow marking things as \
-             read, creating records, or saving whole rows; give such a route `mode = \"notify\"`:";
     let present = config.allow_writes.as_deref().unwrap_or_default();
+    let mut fix = list_line("allow_writes", present, &entries)?;
+    let ignored = unlisted.iter().flat_map(|write| &write.ignore);
+    let ignored = BTreeSet::from_iter(ignored.filter(|(_, entry)| !config.ignore.contains(entry)));
+    let ignore_entries = BTreeSet::from_iter(ignored.iter().map(|(_, entry)| entry.clone()));
+    let mut settings = "this line";
+    if let Some(line) = list_line("ignore", &config.ignore, &Vec::from_iter(ignore_entries)) {
+        settings = "both settings";
+        fix += &format!("\n\n{line}");
+        text += &ignore_effects(&ignored);
+    }
+    text += &format!(
+        " Before you put {settings} under `[recordings]` in tidings.toml, remove what needs a \
+         reader. Caches and last-seen times are usually safe. Never allow marking things as read, \
+         creating records, or saving whole rows; give such a route `mode = \"notify\"`:"
+    );
     Some(Advice {
-        fix: Some(list_line("allow_writes", present, &entries)?),
+        fix: Some(fix),
         ..Advice::new("Writes when it is viewed", text)
     })
+}
+
+/// Why these entries of `ignore` are needed, and which real changes they hide.
+fn ignore_effects(entries: &BTreeSet<&(IgnoreKind, String)>) -> String {
+    let names = |wanted: IgnoreKind| {
+        let own = entries.iter().filter(|(kind, _)| *kind == wanted);
+        let names = Vec::from_iter(own.map(|(_, entry)| entry.clone()));
+        (!names.is_empty()).then(|| code_list(&names))
+    };
+    let mut text =
+        " Without `ignore`, each view also changes the other tabs that read those rows. \
+                    With it, no page refetches for what it lists, whoever writes that, so remove \
+                    what a page must show at once."
+            .to_owned();
+    if let Some(columns) = names(IgnoreKind::Automatic) {
+        text += &format!(
+            " The database changes {columns} with this write, but also with real edits; a page \
+             that reads no other edited column would miss those."
+        );
+    }
+    if let Some(tables) = names(IgnoreKind::Table) {
+        text += &format!(
+            " This route also reads {tables}, so its pages would miss new, changed and deleted \
+             rows there."
+        );
+    }
+    text
 }
 
 fn entries(writes: &[Write]) -> Vec<String> {
