@@ -30,6 +30,7 @@ const REACTION_MS = 500;
 const MOVING_MS = 1000;
 const PRESS_EVENTS = ["pointerdown", "mousedown", "pointerup", "mouseup", "touchend"];
 const CLICK_EVENTS = ["click", "auxclick", "dblclick", "contextmenu"];
+const UNGUARDED = "[data-tidings-guard=off i]";
 const KEYS = ["Enter", " ", "Delete", "Backspace"];
 
 interface Guard {
@@ -97,7 +98,8 @@ export function guardUpdate(): EndGuards {
   const describe = createDescriber();
   const isOwn = !hasNewAim && performance.now() - activatedAt < CONSEQUENCES_MS;
   const add = (kind: Guard["kind"], elements: (Element | undefined)[]) => {
-    const guard = { kind, isOwn, targets: elements.filter(isElement).map(describe) };
+    const guarded = elements.filter(isElement).filter((element) => !element.closest(UNGUARDED));
+    const guard = { kind, isOwn, targets: guarded.map(describe) };
     if (guard.targets.length) guards.add(guard);
     return guard;
   };
@@ -129,6 +131,7 @@ export function suspendRefreshGuards(): void {
 /** What the pointer rests on, for `guardAfterReload` in the next document. */
 export function pointedTarget(): Target | undefined {
   const control = hoveredControl();
+  if (control?.closest(UNGUARDED)) return undefined;
   const target = firstGuard("pointer")?.targets[0] ?? (control && createDescriber()(control));
   return target && { ...target, element: undefined };
 }
@@ -196,7 +199,8 @@ function filter(event: Event): void {
 function isMisdirected(event: Event): boolean {
   const { type, detail, pointerType } = event as PointerEvent;
   const element = event.target;
-  if (!guards.size || !isElement(element) || element.closest("[data-tidings-notice]")) return false;
+  if (!guards.size || !isElement(element)) return false;
+  if (element.closest(`[data-tidings-notice], ${UNGUARDED}`)) return false;
   const control = activatedBy(element);
   const isKey = type === "keydown" || (type === "click" && detail === 0);
   const isTap = type === "pointerdown" && pointerType === "touch";

@@ -1,7 +1,9 @@
 /**
  * Describes what a click on a control would act on, so that it can be compared after an update.
  *
- *     <tr> Tea  <a href=/7/delete>Delete</a>    "Delete /7/delete": its URL names the record
+ *     <tr> Tea  <a href=/7/delete>Delete</a>    "/7/delete": its URL names the record
+ *     <tr id=j7> 40% <button>Cancel</button>    "Cancel", and the row's key "j7"
+ *     <button>Vote (12)</button>                "Vote": a count names no record
  *     <tr> Tea  <button>Delete</button>         "Delete", and the row's text "Tea Delete"
  *     <div> Tea <div><button>Delete</button>    the same: it takes two parents to tell it from
  *     <div> Jam <div><button>Delete</button>    the other buttons with that label
@@ -12,6 +14,7 @@
 
 import { ancestorsOf, FIELDS, isElement, selectAll, textOf } from "../dom.js";
 import { isTextField, SUBMIT, TICKS } from "../reader/controls.js";
+import { recordOf } from "../records.js";
 import { mayBeToken } from "../tokens.js";
 
 const ROWS = "tr, li, article, [role=row]";
@@ -21,6 +24,10 @@ const CONTROLS = `${FIELDS}, a, button, label, summary, [onclick], :is(${ROWS})[
   [role=button], [role=checkbox], [role=switch], [role=option], [role^=menuitem]`;
 /** A script can make a whole row clickable. */
 export const TARGETS = `${CONTROLS}, ${ROWS}`;
+const LINKS = "[href]:not([href=''], [href^='#'], [href^='javascript:' i])";
+const ADDRESSED = `${LINKS}, [value], [data-id], [data-pk]`;
+/** With their brackets and separators, as in "Vote (1,024)". */
+const COUNTS = /[\p{N}\p{P}\s]/gu;
 /** Omits the fields of a list's rows. */
 const PARAMETERS = `[type=hidden]:not(form :is(${ROWS}) *)`;
 
@@ -32,6 +39,8 @@ export interface Target {
   /** How many parents up its record is shown, and the text there. */
   depth: number;
   context: string;
+  /** Set if the text does not matter: the key of that parent, or empty if the control is unique. */
+  key?: string | undefined;
 }
 
 /** The control or clickable row that a click on `element` would activate. */
@@ -52,10 +61,10 @@ export function createDescriber(): (element: Element) => Target {
   return (element) => {
     const scopes = ancestorsOf(element);
     const isAlike = (other: Element) => other !== element && label(other) === label(element);
-    let others = withTag(element.localName).filter(isAlike);
+    const alike = withTag(element.localName).filter(isAlike);
+    let others = alike.filter((other) => context(other) === context(element));
     const hasAddress =
-      (element.matches("[href]:not([href^='#']), [value]") && !isEditable(element)) ||
-      requestOf(element) !== "";
+      (element.matches(ADDRESSED) && !isEditable(element)) || requestOf(element) !== "";
     const row = hasAddress && !others.length ? element : element.closest(ROWS);
     let depth = 0;
     while (others.length) {
@@ -66,7 +75,10 @@ export function createDescriber(): (element: Element) => Target {
     }
     depth = Math.max(depth, scopes.indexOf(row ?? element));
     const box = element.getBoundingClientRect();
-    return { element, box, depth, label: label(element), context: context(scopes[depth]) };
+    const keyScope = depth ? scopes[depth] : document;
+    const isAmbiguous = alike.some((other) => keyScope?.contains(other));
+    const key = isAmbiguous ? undefined : keyOf(keyScope);
+    return { element, box, depth, key, label: label(element), context: context(scopes[depth]) };
   };
 }
 
@@ -74,7 +86,27 @@ export function createDescriber(): (element: Element) => Target {
 export function isSameTarget(target: Target, element: Element): boolean {
   if (target.element?.isConnected && target.element !== element) return false;
   const scope = ancestorsOf(element)[target.depth];
-  return labelOf(element) === target.label && contextOf(scope) === target.context;
+  if (labelOf(element) !== target.label) return false;
+  if (contextOf(scope) === target.context) return true;
+  // "Delete order 7" can have become "Delete order 8", above a second such button.
+  return target.key !== undefined && createDescriber()(element).key === target.key;
+}
+
+/** The name of the record that `row` shows, if it has one. The document needs none. */
+function keyOf(row: Node | undefined): string | undefined {
+  if (!isElement(row)) return "";
+  return recordOf(row) ?? (mayBePosition(row) ? undefined : (row.getAttribute("id") ?? undefined));
+}
+
+/** True for `row-0`, for `row-21` after `row-20`, and for an ID that does not end in a number. */
+function mayBePosition(row: Element): boolean {
+  const numberOf = (element: Element | null) =>
+    Number(/\d+$/.exec(element?.getAttribute("id") ?? "")?.[0]);
+  const number = numberOf(row);
+  const isInSequence =
+    numberOf(row.previousElementSibling) === number - 1 ||
+    numberOf(row.nextElementSibling) === number + 1;
+  return !(number > 1) || isInSequence;
 }
 
 /** True if its record is now at another place, rather than only changed. */
@@ -92,12 +124,16 @@ export function covers({ box }: Target, { x, y }: MouseEvent): boolean {
 }
 
 function labelOf(element: Element): string {
-  const attributes = ["href", "value", "formaction"].map((name) => element.getAttribute(name));
+  const attributes = ["href", "value", "formaction", "data-id", "data-pk"].map((name) =>
+    element.getAttribute(name),
+  );
   // The number in `form-0-DELETE` is only a position.
   const name = element.getAttribute("name")?.replace(/\d+/g, "");
   // React writes what the reader types into the markup.
   if (isEditable(element)) return `${name}`;
-  return [element.localName, name, ...attributes, stableText(element), requestOf(element)].join();
+  const words = element.matches(LINKS) ? "" : stableText(element).replace(COUNTS, "");
+  const images = selectAll(element, "img").map((image) => image.getAttribute("src"));
+  return [element.localName, name, ...attributes, words, ...images, requestOf(element)].join();
 }
 
 function isEditable(element: Element): boolean {
@@ -117,7 +153,7 @@ function requestOf(element: Element): string {
 function contextOf(scope: Node | undefined): string {
   if (!isElement(scope) || scope.matches(FIELDS)) return "";
   const images = selectAll(scope, "img").map((image) => image.getAttribute("src"));
-  return stableText(scope) + images;
+  return [stableText(scope), images, recordOf(scope)].join();
 }
 
 /** An age, such as "1 minute ago", counts by its date. */
