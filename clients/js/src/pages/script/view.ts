@@ -4,7 +4,7 @@
  * 1. `morph/diff.ts` finds the changes.
  * 2. `safety/review.ts` holds back those that are unsafe.
  * 3. `morph/apply.ts` makes the others.
- * 4. `safety/verify.ts` checks that the page's scripts have kept up.
+ * 4. `safety/verify.ts` and `safety/undone.ts` check that the page's scripts have kept up.
  *
  * What is left is a *hazard*, for which `page.ts` reloads the page or shows the notice.
  */
@@ -36,6 +36,7 @@ import type { Reader } from "./reader/state.js";
 import { recipeFor } from "./safety/recipe.js";
 import { Review } from "./safety/review.js";
 import { Setup } from "./safety/setup.js";
+import { findWork, UndoneWork } from "./safety/undone.js";
 import { verifySetup, watchBoxes } from "./safety/verify.js";
 import { beginRound, currentTrace } from "./trace.js";
 import { announce, hasOwnDifference, mark, type Updated } from "./updated.js";
@@ -89,13 +90,14 @@ export class View {
   #wasEditing = false;
   /** What an update has left wrong. Only a reload repairs it. */
   #damage: Hazard | undefined;
+  readonly #undone = new UndoneWork(() => this.#host.step());
 
   constructor(host: Host) {
     this.#host = host;
   }
 
   get hazards(): Hazard[] {
-    return this.#damage ? [this.#damage, ...this.#held] : this.#held;
+    return [this.#damage ?? [], this.#undone.hazards, this.#held].flat();
   }
 
   /** True if only a reload can show anything of a further response, even a conflict. */
@@ -196,7 +198,11 @@ export class View {
     if (!applied.length) return undefined;
     const regions = applied.map((change) => change.live as Element);
     const findResizedBox = watchBoxes(applied.flatMap(flatten));
-    const updated = applyAll(applied, held, edits);
+    // The review has not looked at the work of scripts on a page that is trusted.
+    const undone = trace
+      ? []
+      : applied.flatMap((change) => partsOf(change, held)).flatMap(findWork);
+    const updated = applyAll(applied, held, edits, (morph) => this.#undone.watch(undone, morph));
     if (trace) this.#damage ??= findResizedBox();
     if (review.needs.length) {
       verifySetup(review.needs, regions, mayTry).then((unmet) => {
@@ -208,7 +214,22 @@ export class View {
   }
 }
 
-function applyAll(regions: Change[], held: Set<Change>, edits: Edits): Updated {
+/** Like `flatten`, without what is held. */
+function partsOf(change: Change, held: Set<Change>): Change[] {
+  if (!hasEffect(change, held)) return [];
+  return [
+    change,
+    ...change.children.flatMap((child) => (child.change ? partsOf(child.change, held) : [])),
+  ];
+}
+
+/** `run` gets the morph itself, without the events that follow it. */
+function applyAll(
+  regions: Change[],
+  held: Set<Change>,
+  edits: Edits,
+  run: (morph: () => void) => void,
+): Updated {
   const parts = regions.flatMap(flatten);
   const livesOf = (changes: Change[]) => changes.flatMap(({ live }) => live ?? []);
   const different = new Set(livesOf(parts.filter(hasOwnDifference)));
@@ -220,9 +241,11 @@ function applyAll(regions: Change[], held: Set<Change>, edits: Edits): Updated {
   const restoreScroll = keepScroll(livesOf(parts));
   beginRound();
   disregard(() => {
-    for (const change of regions)
-      apply(change, { held, onChange, callbacks: idiomorphCallbacks() });
-    edits.finish(visited);
+    run(() => {
+      for (const change of regions)
+        apply(change, { held, onChange, callbacks: idiomorphCallbacks() });
+      edits.finish(visited);
+    });
     announceElements(livesOf(regions), added, visited);
   });
   mark([...added, ...visited.filter((element) => different.has(element))]);

@@ -11,7 +11,7 @@ import {
   isVisible,
   selectWithin,
 } from "../../refetch/dom.js";
-import { CONTROLS, ROW_TICKS } from "../../refetch/reader/controls.js";
+import { CONTROLS, defaultOf, isTextField, ROW_TICKS } from "../../refetch/reader/controls.js";
 import { type Hazard, hazard } from "../hazard.js";
 import { needsReset, rowsAmong } from "../morph/apply.js";
 import type { Change } from "../morph/change.js";
@@ -29,7 +29,7 @@ const HOST_PRESENTATION = /^(class|style|hidden|slot|aria-.*)$/;
 
 /** Finds the conflicts that remain even if the page repeats its setup after the update. */
 export function findLastingConflict(change: Change, live: Element): Hazard | undefined {
-  const finding = inShadowRoot(change, live) ?? inForm(change, live);
+  const finding = inShadowRoot(change, live) ?? inForm(change, live) ?? inHiddenField(change, live);
   return finding ? hazard("modified", live, finding) : undefined;
 }
 
@@ -63,7 +63,7 @@ function inShadowRoot(change: Change, live: Element): string | undefined {
   return hasNewContent && !hasSlot ? "has new content, and no open slot shows it" : undefined;
 }
 
-function inElement({ base }: Change, live: Element): string | undefined {
+export function inElement({ base }: Change, live: Element): string | undefined {
   if (live.matches("template")) return "has changed, and scripts may have copied it";
   if (isSlot(base)) return undefined;
   const isField = live.matches(FIELDS);
@@ -78,11 +78,20 @@ function inElement({ base }: Change, live: Element): string | undefined {
   return isReplaced ? "has changed, and a script shows something else in its place" : undefined;
 }
 
-function inAttributes({ base, next, attributes }: Change, live: Element): string | undefined {
-  for (const name of attributes.filter((name) => name !== "class" && name !== "open")) {
-    const value = live.getAttribute(name);
-    if (value === next.getAttribute(name)) continue;
-    if (value !== base.getAttribute(name)) return `has a new ${name}, which a script has also set`;
+/** The attributes whose value the change would replace in the page. */
+export function replacedAttributes({ next, attributes }: Change, live: Element): string[] {
+  // Classes are merged, and `open` is the reader's.
+  return attributes.filter(
+    (name) =>
+      name !== "class" && name !== "open" && live.getAttribute(name) !== next.getAttribute(name),
+  );
+}
+
+function inAttributes(change: Change, live: Element): string | undefined {
+  const { base } = change;
+  for (const name of replacedAttributes(change, live)) {
+    if (live.getAttribute(name) !== base.getAttribute(name))
+      return `has a new ${name}, which a script has also set`;
     if (PRESENTATION.test(name) || observes(live, name) || live.matches("form")) continue;
     const isMadeByScript = (part: Element) => {
       const shown = liveOf(part);
@@ -95,7 +104,7 @@ function inAttributes({ base, next, attributes }: Change, live: Element): string
   return undefined;
 }
 
-function inChildren(change: Change, live: Element): string | undefined {
+export function inChildren(change: Change, live: Element): string | undefined {
   const { children, removed } = change;
   if (needsReset(change, live)) return "has new content, where a script has removed or replaced it";
   const isRewritten = children.filter(isEditedText).some((child) => {
@@ -111,7 +120,7 @@ function inChildren(change: Change, live: Element): string | undefined {
   return removed.some(hasMovedPart) ? "loses content that a script has moved" : undefined;
 }
 
-function inList(change: Change, live: Element): string | undefined {
+export function inList(change: Change, live: Element): string | undefined {
   const { base, children, removed } = change;
   if (isResized(change)) {
     // A fragment with one element stands for the row that it has replaced.
@@ -150,9 +159,7 @@ function isArrangedByScript(rows: Element[], live: Element, isRearranged: boolea
     if (position === undefined) return isRearranged;
     if (position < previous) return true;
     previous = position;
-    const isRestyled = ["class", "style", "hidden"].some(
-      (name) => shown.getAttribute(name) !== row.getAttribute(name),
-    );
+    const isRestyled = hasOtherStyle(row, shown);
     const mayBeTab = !isRearranged && !row.matches("li, tr, article, [data-id], [data-pk]");
     const isHiddenByServer = /display: *none/.test(row.getAttribute("style") ?? "");
     return isRestyled && !mayBeTab && !isHiddenByServer && isHiddenItself(shown);
@@ -177,6 +184,16 @@ function inForm(change: Change, live: Element): string | undefined {
   return isMirrored ? "has new hidden values, and a script has built an editor in it" : undefined;
 }
 
+/** An editor that stands for this field would write its old text back. */
+function inHiddenField({ base, next }: Change, live: Element): string | undefined {
+  if (!live.matches(FIELDS) || !isTextField(live) || defaultOf(base) === defaultOf(next))
+    return undefined;
+  const parent = live.parentElement;
+  const isInHiddenWrapper = parent && !baseOf(parent) && isHiddenItself(parent);
+  const isHidden = isInHiddenWrapper || (hasOtherStyle(base, live) && isHiddenItself(live));
+  return isHidden ? "has a new value, and a script has hidden it" : undefined;
+}
+
 export function hasModifiedChildren(base: Element, live: Element): boolean {
   const bases = childrenOf(base).filter(isContent);
   const lives = childrenOf(live).filter(isContent);
@@ -188,6 +205,12 @@ export function hasModifiedChildren(base: Element, live: Element): boolean {
 export function hasForeignNeighbour(live: Element): boolean {
   const neighbours = [live.previousElementSibling, live.nextElementSibling];
   return neighbours.some((neighbour) => neighbour && !baseOf(neighbour));
+}
+
+function hasOtherStyle(base: Element, live: Element): boolean {
+  return ["class", "style", "hidden"].some(
+    (name) => live.getAttribute(name) !== base.getAttribute(name),
+  );
 }
 
 function isHiddenItself(live: Element): boolean {
