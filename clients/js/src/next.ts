@@ -17,17 +17,22 @@ export type LiveProps = Pick<CommonOptions, "drafts">;
  */
 export function Live({ drafts }: LiveProps = {}): ReactElement {
   checkOptions({ url: publicUrl() || "/", drafts });
-  return createElement(Boundary, null, createElement(CurrentRecording, { drafts }));
+  const url = drafts && isRecorded() ? publicUrl() : undefined;
+  return createElement(Boundary, { url }, createElement(CurrentRecording, { drafts }));
 }
 
 // From now on, documents are recorded. One whose request is loading this module refreshes once.
 wholeServer().hasLivePages = true;
 
+/** `register` also runs in the edge runtime, where it has no server to record. */
+function isRecorded(): boolean {
+  return Boolean(wholeServer().isRecorded) && !("EdgeRuntime" in globalThis);
+}
+
 async function CurrentRecording({ drafts }: LiveProps): Promise<ReactElement | null> {
   // This ends a prerender, whose ID would be stored. A `force-static` route gets no headers.
   if (!(await headers()).has("host")) return null;
-  // `register` also runs in the edge runtime, where it has no server to record.
-  if (!wholeServer().isRecorded || "EdgeRuntime" in globalThis) {
+  if (!isRecorded()) {
     warnOnce(
       "<Live /> has no effect; call liveServer() of @tidings/client/record in register() of " +
         "instrumentation.ts, and use the Node.js runtime",

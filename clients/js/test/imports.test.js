@@ -29,7 +29,7 @@ const ALLOWED = {
     "pages/queries/parts.ts",
     "pages/refetch/crc32.ts",
   ],
-  "backend/next/": ["pages/refetch/", "pages/texts/"],
+  "backend/next/": ["pages/reads/", "pages/refetch/", "pages/texts/"],
   "page-check/": [],
 };
 
@@ -87,4 +87,10 @@ test("live pages have one refetch loop, and one wrapper of fetch besides the loa
     "pages/refetch/requests.ts",
     "pages/script/data/requests.ts",
   ]);
+});
+
+test("the comparisons of texts are frozen", () => {
+  const files = FILES.filter((path) => path.startsWith("pages/texts/"));
+  const lineCount = files.map(read).join("").split("\n").length;
+  assert.ok(lineCount <= 720, `${lineCount} lines: add a fact or the notice, and no comparison`);
 });

@@ -76,6 +76,7 @@ describe("Next.js", { skip }, () => {
       DATABASE_URL: `file:${proxy.database}`,
       TIDINGS_URL: proxy.url,
       TIDINGS_PUBLIC_URL: proxy.tidings.url,
+      NEXT_PUBLIC_TIDINGS_URL: proxy.tidings.url,
       TIDINGS_TIMEOUT_S: "60",
     });
     await app.build();
@@ -154,6 +155,35 @@ describe("Next.js", { skip }, () => {
     assert.equal(await tab.getByLabel("draft").inputValue(), "unsaved");
     assert.equal(await tab.locator("#team").getAttribute("data-refetch"), "true");
     assert.ok(proxy.recordings.has(tab.replaces));
+  });
+
+  test("a change to what a client component has fetched shows the notice", async (t) => {
+    const fetched = write("team fetched");
+    const tab = await open(t, "/client");
+    await shows(tab, fetched);
+    await shows(tab, write("ann"));
+    await tab.locator("html[data-tidings=live]").waitFor();
+    write("team fetched");
+    await shows(tab, "This page has changed.");
+    assert.equal(await tab.getAttribute("html", "data-tidings"), "stale");
+  });
+
+  test("beside connectPage, only a change that no refresh shows reloads the page", async (t) => {
+    write("team indexed", "First name");
+    const shown = write("team shown");
+    const tab = await browser.newPage();
+    t.after(() => tab.close());
+    await tab.goto(`${url}/paired`);
+    await shows(tab, shown);
+    let reloadCount = 0;
+    tab.on("load", () => reloadCount++);
+    await shows(tab, write("ann"));
+    await shows(tab, write("team indexed", "Second name"));
+    await tab.locator("html[data-tidings=stale]").waitFor();
+    await shows(tab, write("ann"));
+    assert.equal(reloadCount, 0);
+    await shows(tab, write("team shown"));
+    await until(() => reloadCount === 1);
   });
 
   test("a navigation and Back keep everything followed, without a refresh", async (t) => {

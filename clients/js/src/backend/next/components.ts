@@ -13,11 +13,20 @@ import {
 } from "react";
 import type { CommonOptions } from "../../pages/refetch/options.js";
 import { LiveRouter } from "./live-router.js";
+import { followPlainReads } from "./plain-reads.js";
 
 const live = typeof document === "undefined" ? undefined : new LiveRouter();
 
+interface BoundaryProps {
+  /** That of Tidings, if the requests of client components are to be followed. */
+  url: string | undefined;
+  children?: ReactNode;
+}
+
 /** As a client component, it loads this module before any link can prefetch. */
-export function Boundary({ children }: { children?: ReactNode }): ReactElement {
+export function Boundary({ url, children }: BoundaryProps): ReactElement {
+  // An effect would come after those of the page, which send its first requests.
+  if (live && url) followPlainReads(url);
   return createElement(Suspense, null, children);
 }
 

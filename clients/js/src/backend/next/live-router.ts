@@ -15,9 +15,11 @@ import { PREFETCH_PAUSE_MS } from "../../pages/refetch/delays.js";
 import type { CommonOptions } from "../../pages/refetch/options.js";
 import { watchInput } from "../../pages/refetch/reader/input.js";
 import { Refetcher } from "../../pages/refetch/refetcher.js";
+import { watchUnfollowed } from "../../pages/refetch/unfollowed.js";
 import { warnNotLive } from "../../pages/refetch/warnings.js";
 import { noteData, watchCopies } from "../../pages/texts/copies.js";
 import { documentRows, hasDocumentFault, withoutReferences } from "./flight.js";
+import { followPlainReads, stopPlainReads } from "./plain-reads.js";
 import { Refresh } from "./refresh.js";
 import { type Load, type Observer, observeRouter } from "./requests.js";
 
@@ -51,6 +53,7 @@ export class LiveRouter implements Observer {
   constructor() {
     observeRouter(this);
     watchInput();
+    watchUnfollowed("Read its data in a server component, or follow it with connectPage.");
   }
 
   get isRecording(): boolean {
@@ -73,12 +76,13 @@ export class LiveRouter implements Observer {
   mount({ url, drafts }: CommonOptions, refresh: () => void): () => void {
     this.#waitsForDrafts = drafts === "wait";
     if (drafts) watchCopies();
+    if (drafts) followPlainReads(url);
     const refetcher: Refetcher =
       this.#refetcher ??
       new Refetcher(url, {
+        kind: () => (this.#waitsForDrafts ? "protected" : "refresh"),
         refetch: async () => this.#startRefresh(refetcher),
         isBusy: () => this.#refresh?.isFailed === false,
-        waitsForDrafts: () => this.#waitsForDrafts,
       });
     this.#refetcher = refetcher;
     this.#mounted.push(refresh);
@@ -88,6 +92,8 @@ export class LiveRouter implements Observer {
       this.#refresh = undefined;
       this.#refetcher?.finish("cancelled");
       this.#follow();
+      // React can mount it again at once.
+      queueMicrotask(() => this.isRecording || stopPlainReads());
     };
   }
 

@@ -62,7 +62,9 @@ export function watchUpdates(measure: typeof measureDelays) {
 
   // If the next document has another process, it can start before `pagehide`.
   for (const type of ["beforeunload", "pagehide"]) {
-    addEventListener(type, () => {
+    addEventListener(type, (event) => {
+      // Before a reload, the page's script tries whether the page would prompt its reader.
+      if (!event.isTrusted) return;
       isUnloading = true;
       observeState();
       sessionStorage.setItem(key, JSON.stringify(seen));

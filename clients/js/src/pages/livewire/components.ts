@@ -81,10 +81,10 @@ export class Components {
     const followed = () => [...this.#all.values()].filter((live) => live.recording);
     const dueOrAll = () => (due().length ? due() : followed());
     this.refetcher = new Refetcher(serverUrl, {
+      kind: () => (waitsForDrafts() ? "protected" : "refresh"),
       refetch: () => this.#refresh(dueOrAll()),
       isNeeded: () => due().length > 0,
       isBusy: (waitedMs) => !isQuiet(waitedMs),
-      waitsForDrafts,
       subscriptions: () => dueOrAll().flatMap((live) => live.follower.current),
     });
   }

@@ -4,6 +4,7 @@ import { type CommonOptions, checkOptions, type PageRequest } from "../refetch/o
 import { QUIET_MAX_MS } from "../refetch/quiet.js";
 import { Refetcher } from "../refetch/refetcher.js";
 import { TURN_MAX_MS } from "../refetch/turns.js";
+import { watchUnfollowed } from "../refetch/unfollowed.js";
 import { FAULT_RETRIES, retryAfterMs } from "../refetch/verdict.js";
 import { isAnyTabWriting, WRITE_WAIT_MS } from "../refetch/write-guard.js";
 import { noteData, watchCopies } from "../texts/copies.js";
@@ -42,6 +43,7 @@ export function configure(options: LiveOptions): void {
   for (const origin of origins) activity.origins.add(new URL(origin, location.href).origin);
   activity.isRead = isRead ?? activity.isRead;
   observeQueries();
+  watchUnfollowed("If the page shows it, request it in a query, or follow it with connectPage.");
 }
 
 export class LiveKey {
@@ -67,9 +69,9 @@ export class LiveKey {
     const waitsForWrite = (waitedMs: number) =>
       waitedMs < WRITE_WAIT_MS && (isWriting() || isAnyTabWriting());
     this.#refetcher = new Refetcher(url, {
+      kind: () => (this.#waitsForDrafts ? "protected" : "refresh"),
       refetch: () => this.#refetch(),
       isBusy: (waitedMs) => source.isBusy() || waitsForWrite(waitedMs) || this.#waitsForTurn(),
-      waitsForDrafts: () => this.#waitsForDrafts,
     });
   }
 

@@ -14,16 +14,15 @@ import { shownReads } from "../texts/shown-reads.js";
 import { Fallback, outdatedHazard } from "./fallback.js";
 import {
   addRead,
-  endRefresh,
+  findDue,
+  isIdle,
   mayBeShownAt,
   type Read,
   type Reads,
-  startRefresh,
+  retireOmitted,
+  unseenRead,
 } from "./followed.js";
 import { type ConnectOptions, noRefresh } from "./options.js";
-
-/** The server acknowledges a subscription within this time. */
-const ACK_MAX_MS = 5000;
 
 export interface Refresh {
   /** Those of its reads. */
@@ -40,14 +39,20 @@ export class Connection {
   readonly refetcher: Refetcher;
   readonly fallback: Fallback | undefined;
   readonly hasRefresh: boolean;
+  /** True if the author has not called `connectPage`, and so has not asked for reloads. */
+  readonly isImplicit: boolean;
   /** The latest request for each target that waits to be repeated. */
   readonly held = new Map<string, PageRequest>();
+  /** The reads that the running refresh is expected to repeat. */
+  due = new Set<Read>();
   /** The running refresh. Unset once the reader can have caused requests. */
   refresh: Refresh | undefined;
   /** True if the page has sent a read of its own since the last click, Back or pause. */
   hasRead = false;
   /** Counts the clicks and history steps, each of which can lead to another route. */
   departures = 0;
+  /** These keep their results followed until the recordings that replace them are acknowledged. */
+  readonly #retired: Subscription[] = [];
   readonly #listening = new AbortController();
   /** Where the page was last quiet. */
   #route = "";
@@ -62,17 +67,18 @@ export class Connection {
   /** True if a response has differed from its predecessor since the last refresh began. */
   #isChanged = false;
 
-  constructor(options: ConnectOptions, hasMissedRequest: boolean) {
+  constructor(options: ConnectOptions, hasMissedRequest: boolean, isImplicit: boolean) {
     this.options = options;
+    this.isImplicit = isImplicit;
     this.hasRefresh = (options.refresh ?? noRefresh) !== noRefresh;
     this.refetcher = new Refetcher(options.url, {
+      kind: () => (options.drafts === "wait" || options.isBusy?.() ? "protected" : "refresh"),
       refetch: (reason) => this.#refetch(reason),
       subscriptions: () => this.#subscriptions(),
       unrecordedCounts: () =>
         [...this.reads].map((read) => (read.signal && read.fault && read.unrecordedCount) || 0),
       isNeeded: () => [...this.reads].some((read) => read.signal),
       isBusy: (waitedMs) => options.isBusy?.() || !isQuiet(waitedMs) || this.#isStarting(waitedMs),
-      waitsForDrafts: () => options.drafts === "wait" || Boolean(options.isBusy?.()),
     });
     this.refetcher.follow([]);
     if (options.drafts || options.hasFallback || !this.hasRefresh)
@@ -82,7 +88,7 @@ export class Connection {
     const id = document.querySelector<HTMLMetaElement>("[name=tidings-recording]")?.content;
     const followContent = () => (hasMissedRequest || hasContent()) && this.#followUnseen("unsure");
     this.hasRead = Boolean(id);
-    if (id) this.follow({ target: "", id });
+    if (id) this.follow(unseenRead(id));
     else if (document.readyState !== "loading") followContent();
     else document.addEventListener("readystatechange", followContent, { once: true });
   }
@@ -99,8 +105,9 @@ export class Connection {
   close(): void {
     this.#listening.abort();
     this.refetcher.stop();
-    for (const read of this.reads) read.stop?.();
+    for (const read of this.reads) read.subscription?.stop();
     this.reads.clear();
+    this.#stopRetired();
     this.#checkOmitted();
   }
 
@@ -130,20 +137,17 @@ export class Connection {
     if (previous && !read.id && read.fault === "new") {
       // It is polled, until the mode of its last recording forbids that.
       read.subscription = previous.subscription;
-      read.stop = previous.stop;
-      previous.stop = undefined;
+      previous.subscription = undefined;
       read.subscription?.report("failed");
     }
-    addRead(this.reads, read);
     if (read.id) {
-      const subscription = new Subscription(this.options.url, read.id, (event) => {
+      read.subscription = new Subscription(this.options.url, read.id, (event) => {
+        this.#stopRetired();
         if (event === "ack") this.refetcher.step();
-        else if (this.reads.has(read) && !read.idle) this.signal(read, event);
+        else if (this.reads.has(read) && !isIdle(read)) this.signal(read, event);
       });
-      read.subscription = subscription;
-      // Its results stay followed until the recording that replaces it is acknowledged.
-      read.stop = () => setTimeout(() => subscription.stop(), ACK_MAX_MS);
     }
+    this.#retire(addRead(this.reads, read, this.due));
     if (reason) this.signal(read, reason);
     this.#settle();
   }
@@ -156,18 +160,33 @@ export class Connection {
     }
     // Nothing would repeat it, so it is no reason for the notice.
     if (!this.hasRefresh && this.refetcher.draft && !this.fallback?.shown().includes(read)) {
-      read.idle = "unused";
+      read.state = "unused";
       return;
     }
     if (read.signal !== "changed") read.signal = reason;
     this.refetcher.signal(reason);
   }
 
+  #retire(reads: Read[]): void {
+    for (const { subscription } of reads) {
+      // During an outage, they would add up.
+      if (subscription?.isAcknowledged) this.#retired.push(subscription);
+      else subscription?.stop();
+    }
+    this.#stopRetired();
+  }
+
+  #stopRetired(): void {
+    const isAwaited = (read: Read) => !isIdle(read) && read.subscription?.isAcknowledged === false;
+    if ([...this.reads].some(isAwaited)) return;
+    for (const subscription of this.#retired.splice(0)) subscription.stop();
+  }
+
   /** Those that a refresh can repeat: the reads of this route, and the signalled ones if it has keys. */
   #subscriptions(): Subscription[] {
     const route = currentRoute();
-    const reads = [...this.reads].filter((read) => !read.idle || read.isLoading);
-    const signalled = reads.filter((read) => read.signal || read.idle);
+    const reads = [...this.reads].filter((read) => !isIdle(read) || read.isLoading);
+    const signalled = reads.filter((read) => read.signal || isIdle(read));
     const isSelective =
       signalled.length > 0 && (this.options.key !== undefined || !this.hasRefresh);
     const repeated = isSelective
@@ -178,7 +197,7 @@ export class Connection {
 
   /** For data whose request was not seen. Only a refresh can give it a recording. */
   #followUnseen(reason: Reason): void {
-    if (this.hasRefresh) this.follow({ target: "" }, reason);
+    if (this.hasRefresh) this.follow(unseenRead(), reason);
   }
 
   /** A refresh would take the first requests of an application for its own. */
@@ -254,7 +273,7 @@ export class Connection {
     this.fallback?.noteText(false);
     for (const read of this.reads) {
       const isCached = isAllCached || (isOtherPage && mayBeShownAt(read, route));
-      if (read.idle && isCached) this.signal(read, "changed");
+      if (isIdle(read) && isCached) this.signal(read, "changed");
     }
     // The history can hold an older response than the one that is followed.
     if (isOtherPage && isAllCached && !this.#hasKeys()) this.#followUnseen("changed");
@@ -268,7 +287,9 @@ export class Connection {
   async #refetch(reason: Reason): Promise<void> {
     const { options, reads } = this;
     this.#noteLocation();
-    const dueKeys = startRefresh(reads, options.key !== undefined || !this.hasRefresh);
+    const due = findDue(reads, options.key !== undefined || !this.hasRefresh);
+    const dueKeys = [...new Set([...due].flatMap((read) => read.key ?? []))];
+    this.due = due;
     const refresh = { keys: [], startedAt: performance.now(), hasSentRequest: false };
     this.#running = refresh;
     this.#isChanged = false;
@@ -278,7 +299,8 @@ export class Connection {
     // It has timed out, and another has begun.
     if (this.#running !== refresh) return;
     const hasFailed = !hasWorked || failures.length > 0;
-    endRefresh(reads, refresh.keys, hasFailed);
+    if (!hasFailed) this.#retire(retireOmitted(reads, due, refresh.keys));
+    due.clear();
     const isFollowing = this.fallback && [...reads].some((read) => read.target);
     if (
       this.hasRefresh &&

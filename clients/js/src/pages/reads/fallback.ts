@@ -21,23 +21,30 @@ import type { Reason } from "../refetch/scheduler.js";
 import { type Hazard, hazard } from "../refetch/status/hazard.js";
 import { finishReload } from "../refetch/status/reload.js";
 import { Reloader } from "../refetch/status/reloader.js";
+import { isOtherRefetching } from "../refetch/status/status.js";
 import { type Reply, replyOf, verdictOf } from "../refetch/verdict.js";
 import { WRITE_WAIT_MS } from "../refetch/write-guard.js";
 import { watchCopies } from "../texts/copies.js";
 import { hasLastingChange } from "../texts/members.js";
 import { shownReads } from "../texts/shown-reads.js";
-import { allOf, normalize, showsOlder, textsOf } from "../texts/texts.js";
-import type { Read, Reads } from "./followed.js";
+import { allOf, normalize, showsNewer, showsOlder, textsOf } from "../texts/texts.js";
+import { isIdle, type Read, type Reads } from "./followed.js";
 import type { ConnectOptions } from "./options.js";
 
 /** What the fallback uses of the class in `connection.ts`. */
 interface Connection {
   readonly options: ConnectOptions;
   readonly reads: Reads;
+  readonly due: Set<Read>;
+  readonly refetcher: object;
+  readonly hasRefresh: boolean;
+  readonly isImplicit: boolean;
   readonly isSettled: boolean;
   follow(read: Read, reason?: Reason, previous?: Read): void;
   signal(read: Read, reason: Reason): void;
 }
+
+const IMPLICIT_RECIPE = "To reload for it, or to exclude it, call connectPage beside <Live />.";
 
 export class Fallback {
   readonly #connection: Connection;
@@ -63,7 +70,7 @@ export class Fallback {
     // Any other reason can come from a write just before the read.
     const isLaterChange = reason === "changed" && msSinceOwnWrite(read.sentAt) > 0;
     const lagMs = isLaterChange ? Infinity : msSinceOwnWrite();
-    const wasChanged = read.signal === "changed" || read.idle;
+    const wasChanged = read.signal === "changed" || isIdle(read);
     read.signalLagMs = wasChanged ? Math.max(lagMs, read.signalLagMs ?? 0) : lagMs;
   }
 
@@ -97,10 +104,13 @@ export class Fallback {
 
   /** Repeats the signalled reads that the refresh has not. Returns the temporary failures. */
   async repeatOmitted(reason: Reason): Promise<Reply[]> {
-    const omitted = this.shown().filter((read) => !read.isLoading && (read.isDue || read.idle));
+    const { due } = this.#connection;
+    const omitted = this.shown().filter(
+      (read) => !read.isLoading && (due.has(read) || isIdle(read)),
+    );
     // Those that are still current stay followed.
-    for (const read of omitted) read.isDue = false;
-    const signalled = omitted.filter((read) => (read.signal || read.idle) && mayRepeat(read));
+    for (const read of omitted) due.delete(read);
+    const signalled = omitted.filter((read) => (read.signal || isIdle(read)) && mayRepeat(read));
     const replies = await Promise.all(signalled.map((read) => this.#repeat(read)));
     const failures = replies.filter((reply) => verdictOf(reply) === "retried");
     if (!failures.length) this.#reloader.noteRefetch(reason);
@@ -123,8 +133,8 @@ export class Fallback {
     isOutdated ||= hasOthersChange && !before && signal === "changed";
     // Further responses could not be shown, and a request alone can mark a message as read.
     const id = isOutdated ? undefined : reply.id;
-    const { idle, stop, subscription, ...kept } = read;
-    const next = { ...kept, id, body, sentAt, isOutdated, signal: undefined, signalLagMs: 0 };
+    const unsignalled = { subscription: undefined, signal: undefined, signalLagMs: 0 };
+    const next: Read = { ...read, ...unsignalled, state: "followed", id, body, sentAt, isOutdated };
     if (this.#connection.reads.has(read)) this.#connection.follow(next, undefined, read);
     return reply;
   }
@@ -139,9 +149,31 @@ export class Fallback {
 
   #check(): void {
     if (!this.#reloader.isLeaving) finishReload();
+    const { hasRefresh, isImplicit, refetcher, reads } = this.#connection;
+    if (!hasRefresh) this.#excuseShownElsewhere();
     const outdated = this.#findOutdated();
     this.#outdated = outdated;
-    this.#reloader.consider(outdated ? [outdatedHazard(outdated)] : []);
+    const isAwaitingOther = Boolean(outdated) && !hasRefresh && isOtherRefetching(refetcher);
+    if (isAwaitingOther) this.scheduleCheck();
+    const hasExcused = [...reads].some((read) => read.isExcused);
+    const read = outdated ?? (hasExcused ? this.shown().find((own) => own.isExcused) : undefined);
+    if (!read) {
+      this.#reloader.consider([]);
+      return;
+    }
+    const reason = outdatedHazard(read);
+    if (isImplicit) Object.assign(reason, { isManual: true, recipe: IMPLICIT_RECIPE });
+    if (isAwaitingOther || !outdated) Object.assign(reason, { isManual: true, notice: "none" });
+    this.#reloader.consider([reason]);
+  }
+
+  /** Another front end can have put a change into the page. That read is then followed again. */
+  #excuseShownElsewhere(): void {
+    for (const read of [...this.#connection.reads].filter(({ isOutdated }) => isOutdated)) {
+      if (!showsNewer(shownText(), textsOf(read.shownBody), textsOf(read.body))) continue;
+      Object.assign(read, { isOutdated: false, isExcused: true, shownBody: read.body });
+      this.#connection.signal(read, "unsure");
+    }
   }
 
   /** Also notes which responses the page has caught up with. */

@@ -28,7 +28,7 @@ import { FAULT_RETRIES, hasGraphQLErrors, verdictOf } from "../refetch/verdict.j
 import { warnNotLive, whyUnrecorded } from "../refetch/warnings.js";
 import { checkCopies, IN_DOCUMENT, noteData } from "../texts/copies.js";
 import type { Connection, Refresh } from "./connection.js";
-import type { Read } from "./followed.js";
+import { isIdle, type Read } from "./followed.js";
 import type { ConnectOptions } from "./options.js";
 
 /** Returns undefined unless it is a read. */
@@ -84,9 +84,16 @@ class ObservedRead implements Observation {
     this.#previous = previous;
     this.#departures = connection.departures;
     this.#refresh = refresh;
-    const isUnseen = (read: Read) => !read.target && read.isDue && read.route === this.#route;
+    const isUnseen = (read: Read) =>
+      !read.target && connection.due.has(read) && read.route === this.#route;
     this.#replacesDocument = Boolean(options.drafts) && !previous && [...reads].some(isUnseen);
-    this.#read = { target, key, headers: `${[...request.headers]}`, sentAt: performance.now() };
+    this.#read = {
+      target,
+      key,
+      headers: `${[...request.headers]}`,
+      sentAt: performance.now(),
+      state: "followed",
+    };
     // Routers prefetch the data of the link under the pointer, also during a refresh.
     const link =
       refresh && previous ? null : document.querySelector<HTMLAnchorElement>("a[href]:hover");
@@ -183,7 +190,7 @@ class ObservedRead implements Observation {
     read.shownBody = this.#refresh && previous ? previous.shownBody : read.body;
     const isRefreshed = this.#refresh || previous?.signal;
     const isLoading = () => !this.#connection.isSettled;
-    const isFollowed = () => reads.has(read) && !read.idle && !read.signal;
+    const isFollowed = () => reads.has(read) && !isIdle(read) && !read.signal;
     const update = { before: previous?.body, after: read.body, isFollowed };
     noteData(isRefreshed ? refetcher : undefined, update, isLoading);
     if (this.#replacesDocument && read.body)

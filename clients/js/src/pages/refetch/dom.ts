@@ -8,6 +8,10 @@ export const TRACE = Symbol.for("tidings.trace");
 export const KEPT = "[data-keep], [data-turbo-permanent], [hx-preserve]";
 export const FIELDS = "input, select, textarea";
 
+export function isDevelopment(): boolean {
+  return /^127\.0\.0\.1$|localhost$|\.test$/.test(globalThis.location?.hostname ?? "");
+}
+
 /** Runs our own code, which the loader must not take for the page's. */
 export function untraced<T>(run: () => T): T {
   const trace: { isOn: boolean } | undefined = Reflect.get(globalThis, TRACE);

@@ -7,6 +7,7 @@ import { LONG_POLL_MS } from "./delays.js";
 import { allDrafts } from "./reader/input.js";
 import { currentRoute, pauseMs } from "./reader/use.js";
 import {
+  declaresWrite,
   hasHeader,
   isLocal,
   type Observation,
@@ -69,9 +70,7 @@ function observe(request: SentRequest): Observation | undefined {
   if (isRead || request.method === "GET" || !origins.has(origin)) return undefined;
   // An autosave can come long after the last key.
   const isByReader = pauseMs() > 0 || allDrafts().some((draft) => draft.isSending);
-  // A POST can be a read or a report, and the other methods say that they write.
-  const isSurelyWrite = /^(PUT|PATCH|DELETE)$/.test(request.method);
-  if (refreshCount && !isByReader && isSurelyWrite)
+  if (refreshCount && !isByReader && declaresWrite(request))
     warnOfRequest(request.method, request.url, AFTER_REFRESH);
   // A heartbeat or a long poll would excuse every change.
   if (!isByReader && routes.get(pathname) === currentRoute()) return undefined;

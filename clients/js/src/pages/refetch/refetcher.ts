@@ -1,6 +1,6 @@
 /**
  * The refetch loop of every front end. It keeps one thing live, such as a query or a page, and
- * reports its part of the page's status.
+ * reports its part of the page's status. `loop.ts` decides; this has the timers and the page.
  *
  *     follow(["a"])    subscribes to a
  *     a is `changed`   the reader has a draft, so the page is stale
@@ -11,12 +11,24 @@
  * of b, so that its response includes it, or the server signals it for b.
  */
 
-import { CONSEQUENCES_MS, FOLLOW_UP_MS, RENDER_MS, TICK_MS } from "./delays.js";
+import { CONSEQUENCES_MS, FOLLOW_UP_MS, RENDER_MS } from "./delays.js";
 import { Follower } from "./follower.js";
 import { UNAVAILABLE } from "./headers.js";
+import {
+  type Activity,
+  decide,
+  findObstacle,
+  isDeclining,
+  type Kind,
+  type LoopState,
+  type Obstacle,
+  POLL_MS,
+  statusOf,
+  type WaitCause,
+} from "./loop.js";
 import { msSinceOwnWrite, watchOwnWrites, watchRefreshWrites } from "./own-writes.js";
 import { guardRefresh, isAiming, suspendRefreshGuards, watchPointer } from "./pointer/guard.js";
-import { QUIET_MAX_MS, sleep } from "./quiet.js";
+import { sleep } from "./quiet.js";
 import { DIALOGS } from "./reader/controls.js";
 import type { Draft } from "./reader/draft.js";
 import { keepFocus } from "./reader/focus.js";
@@ -30,9 +42,16 @@ import {
 import { currentRoute, forgetIdleActions, type Snapshot, takeSnapshot } from "./reader/use.js";
 import { type Outcome, type Reason, Scheduler } from "./scheduler.js";
 import { type Mode, sharedSocket } from "./socket.js";
-import { type Cause, DIALOG_RECIPE, DIRTY_RECIPE, type Hazard, hazard } from "./status/hazard.js";
+import { DIALOG_RECIPE, DIRTY_RECIPE, type Hazard, hazard } from "./status/hazard.js";
 import { showIgnored } from "./status/notice.js";
-import { offerTexts, report, watchConnection } from "./status/status.js";
+import { DISMISSED } from "./status/notice-input.js";
+import {
+  noteRefetching,
+  offerTexts,
+  report,
+  restoreNotice,
+  watchConnection,
+} from "./status/status.js";
 import { commonMode, type Report, type Subscription } from "./subscription.js";
 import { takeTurn } from "./turns.js";
 import { type Reply, retryAfterMs, verdictOf } from "./verdict.js";
@@ -40,18 +59,21 @@ import { WRITE_WAIT_MS } from "./write-guard.js";
 
 /** A refetch that has not ended after this time has failed. */
 export const REFETCH_TIMEOUT_MS = 60_000;
-/** How often a long wait checks whether it is over. */
-const POLL_MS = 200;
 /** After this many successes without a recording, in about 15 s, the recorder has been removed. */
 const UNRECORDED_MAX = 5;
 
+const OBSTACLES: Record<Obstacle, string> = {
+  notify: "is not refetched, by recordings.allow_writes or recordings.routes",
+  unrecorded: "is no longer recorded, so it has stopped refetching",
+  cache: "has come from a cache again",
+};
+
 export interface FrontEnd {
+  kind(): Kind;
   /** Starts a refetch, which ends with `follow`, `finish` or `fail`, or if this rejects. */
   refetch(reason: Reason): Promise<void>;
   /** Postpones a refetch that has been due for this long. */
   isBusy?(waitedMs: number): boolean;
-  /** Set for a framework's refresh, which can reset any form. */
-  waitsForDrafts?(): boolean;
   /** False if the page's own requests have replaced all that was signalled. */
   isNeeded?(): boolean;
   /** Those of the requests that a refetch would repeat, if `follow` does not get them. */
@@ -71,6 +93,7 @@ export class Refetcher {
   readonly #frontEnd: FrontEnd;
   readonly #scheduler = new Scheduler(Math.random);
   readonly #follower: Follower;
+  readonly #activity: Activity;
   #isStopped = true;
   #isAwaitingTurn = false;
   #isForced = false;
@@ -93,7 +116,13 @@ export class Refetcher {
     this.#url = url;
     this.#frontEnd = frontEnd;
     this.#follower = new Follower(url, (reason) => this.signal(reason), this.step);
-    if (frontEnd.waitsForDrafts) watchOwnWrites();
+    this.#activity = {
+      isHidden: () => document.hidden,
+      hasDraft: () => this.draft !== undefined,
+      isActing,
+      isAiming,
+      isBusy: (waitedMs) => frontEnd.isBusy?.(waitedMs) ?? false,
+    };
   }
 
   /** The followed recordings that the server has signalled. */
@@ -116,7 +145,8 @@ export class Refetcher {
 
   /** The draft for which a refresh has to wait, if there is one. */
   get draft(): Draft | undefined {
-    return !this.#isStopped && this.#frontEnd.waitsForDrafts?.() ? findDraftOrDialog() : undefined;
+    const isProtected = !this.#isStopped && this.#frontEnd.kind() === "protected";
+    return isProtected ? findDraftOrDialog() : undefined;
   }
 
   /**
@@ -126,8 +156,10 @@ export class Refetcher {
    */
   follow(ids: string[], isChanged = true): void {
     document.addEventListener("visibilitychange", this.step);
+    document.addEventListener(DISMISSED, this.#watchLaterChanges);
     watchConnection(this.#url);
     watchPointer(showIgnored);
+    if (this.#frontEnd.kind() !== "morph") watchOwnWrites();
     this.#isStopped = false;
     this.#unrecordedCount = this.#end && !ids.length ? this.#unrecordedCount + 1 : 0;
     this.#noteCached(ids);
@@ -159,6 +191,7 @@ export class Refetcher {
 
   /** Asks for a refetch, as the server does. */
   signal(reason: Reason): void {
+    if (reason === "changed") this.#noteLaterChange();
     this.#signalledAt = performance.now();
     this.#scheduler.signal(reason, this.#signalledAt);
     this.step();
@@ -173,6 +206,7 @@ export class Refetcher {
   /** Unsubscribes and stops refetching, until the next `follow`. */
   stop(): void {
     document.removeEventListener("visibilitychange", this.step);
+    document.removeEventListener(DISMISSED, this.#watchLaterChanges);
     this.#isStopped = true;
     this.#reportOutcome("declined");
     this.#follower.follow([]);
@@ -251,26 +285,50 @@ export class Refetcher {
     for (const subscription of repeated) subscription.report("cached");
   }
 
-  /** Why a refetch that is due is not sent at all, or does not help. */
-  #findObstacle(): Hazard | undefined {
-    const obstacle = (cause: Cause, finding: string): Hazard => ({
-      ...hazard(cause, document.body, finding),
-      notice: this.#scheduler.reason === "changed" ? "changed" : "unsure",
-    });
-    const isDue = this.#scheduler.dueAt !== undefined;
-    if (isDue && this.mode === "notify") {
-      return obstacle(
-        "notify",
-        "is not refetched, by recordings.allow_writes or recordings.routes",
-      );
+  #state(): LoopState {
+    return {
+      kind: this.#frontEnd.kind(),
+      mode: this.mode,
+      dueAt: this.#isStopped ? undefined : this.#scheduler.dueAt,
+      retryAt: Math.max(...this.#retries.values()),
+      busySince: this.#busySince,
+      hasLostRecorder: this.#hasLostRecorder(),
+      cachedCount: this.#cachedCount,
+      isFailing: this.isFailing,
+    };
+  }
+
+  /** True while a change waits, and saving a form could undo it. */
+  #endangersDraft(): boolean {
+    if (this.#isStopped || !(this.#hazard || findObstacle(this.#state()))) return false;
+    return (this.draft ?? findDraft()) !== undefined;
+  }
+
+  /** A subscription ends with its signal, and only a refetch would bring the next one. */
+  readonly #watchLaterChanges = (): void => {
+    if (!this.#endangersDraft()) return;
+    for (const subscription of this.#subscriptions()) {
+      subscription.watchLaterChange(() => this.#noteLaterChange());
     }
-    if (isDue && this.#hasLostRecorder()) {
-      return obstacle("unrecorded", "is no longer recorded, so it has stopped refetching");
-    }
-    if (!this.#cachedCount) return undefined;
+  };
+
+  #noteLaterChange(): void {
+    if (this.#endangersDraft()) restoreNotice();
+  }
+
+  /** The reader gets no notice for a doubt that no write has caused. */
+  #noticeFor(reason: Reason): "changed" | "unsure" | "none" {
+    if (reason === "changed") return "changed";
+    const signalled = this.#subscriptions().filter((subscription) => subscription.signal);
+    const isUnconfirmed = signalled.every((subscription) => subscription.isUnconfirmed);
+    return signalled.length > 0 && isUnconfirmed ? "none" : "unsure";
+  }
+
+  #describe(obstacle: Obstacle): Hazard {
     // A page cache lets the next attempt pass.
-    const notice = this.#cachedCount > 1 ? "unsure" : "none";
-    return { ...obstacle("cache", "has come from a cache again"), notice };
+    const cacheNotice = this.#cachedCount > 1 ? "unsure" : "none";
+    const notice = obstacle === "cache" ? cacheNotice : this.#noticeFor(this.#scheduler.reason);
+    return { ...hazard(obstacle, document.body, OBSTACLES[obstacle]), notice, isUnfetched: true };
   }
 
   #noteDraft(draft: Draft, reason = this.#scheduler.reason): Hazard | undefined {
@@ -278,7 +336,7 @@ export class Refetcher {
     if (draft === findPendingDraft()) return this.#hazard;
     // The signal of the reader's own write can precede its response, and the closing of its dialog.
     if (isSending || msSinceOwnWrite() < CONSEQUENCES_MS) return this.#hazard;
-    const notice = reason === "changed" ? "changed" : "unsure";
+    const notice = this.#noticeFor(reason);
     const finding = `${hasInput ? "has unsaved input" : "is in use"}, so the refresh waits`;
     this.#hazard = { ...hazard("draft", form, finding), notice, recipe: recipeFor(draft) };
     return this.#hazard;
@@ -292,10 +350,15 @@ export class Refetcher {
   }
 
   #report(): void {
-    const isOff = this.mode === "off";
-    const cause = isOff || this.#isStopped ? undefined : (this.#findObstacle() ?? this.#hazard);
-    const state = cause ? "stale" : isOff || this.isFailing ? "offline" : "live";
-    report(this, this.#isStopped ? undefined : state, cause);
+    if (this.#isStopped) {
+      report(this, undefined);
+      return;
+    }
+    const state = this.#state();
+    const obstacle = findObstacle(state);
+    const status = statusOf(state, this.#hazard !== undefined);
+    const cause = obstacle ? this.#describe(obstacle) : this.#hazard;
+    report(this, status, status === "stale" ? cause : undefined);
   }
 
   /** Starts a refetch if one is due, and reports the state. */
@@ -318,64 +381,51 @@ export class Refetcher {
 
   /** Also reports the state, and sets the timer for the next step. */
   #mayStart(): boolean {
-    const delayMs = this.#delayMs();
+    if (!this.#isForced && this.#frontEnd.isNeeded?.() === false) this.#cancel();
+    // A morph runs during a draft, to find a conflict before the form is saved.
+    if (this.#frontEnd.kind() === "morph" && findDraft()) this.#scheduler.endSlowdown();
+    if (this.#scheduler.dueAt === undefined && !this.draft) this.#hazard = undefined;
+    const now = performance.now();
+    const decision = decide(this.#state(), this.#activity, now);
     clearTimeout(this.#timer);
-    if (delayMs) this.#timer = setTimeout(this.step, delayMs);
+    if (decision.action === "wait") {
+      this.#noteWait(decision.cause, now);
+      if (decision.delayMs) this.#timer = setTimeout(this.step, decision.delayMs);
+    }
+    const isImminent = decision.action === "wait" && ["pointer", "busy"].includes(decision.cause);
+    noteRefetching(this, decision.action === "start" || isImminent);
     this.#report();
-    return delayMs === 0;
+    return decision.action === "start";
   }
 
-  /** The time until a refetch may start. Undefined if only an event can make one due. */
-  #delayMs(): number | undefined {
-    if (!this.#isForced && this.#frontEnd.isNeeded?.() === false) this.#cancel();
-    // The page's script refetches during a draft, to find a conflict before the form is saved.
-    const findsConflicts = !this.#frontEnd.waitsForDrafts;
-    if (findsConflicts && findDraft()) this.#scheduler.endSlowdown();
-    const { dueAt } = this.#scheduler;
-    if (dueAt === undefined && !this.draft) this.#hazard = undefined;
-    if (dueAt === undefined || this.#isStopped) return undefined;
-    const isHalted = document.hidden || this.mode !== "live" || this.#hasLostRecorder();
-    const { draft } = this;
-    if (isHalted || draft) this.#reportOutcome("declined");
-    if (isHalted) return undefined;
-    const now = performance.now();
+  #noteWait(cause: WaitCause, now: number): void {
+    if (isDeclining(cause)) this.#reportOutcome("declined");
+    if (cause === "pointer" || cause === "busy") this.#busySince ??= now;
+    const draft = cause === "draft" && this.draft;
     if (draft) {
       this.#noteDraft(draft);
       this.#busySince = undefined;
-      return POLL_MS;
     }
-    const startAt = Math.max(dueAt, ...this.#retries.values());
-    if (startAt > now) return Math.min(startAt - now, findsConflicts ? POLL_MS : Infinity);
-
-    this.#busySince ??= now;
-    const waitedMs = now - this.#busySince;
-    const waitsForDrafts = this.#frontEnd.waitsForDrafts?.();
-    if (waitsForDrafts !== false && waitedMs < QUIET_MAX_MS && isAiming()) {
-      this.#reportOutcome("declined");
-      return POLL_MS;
-    }
-    if (!this.#frontEnd.isBusy?.(waitedMs) && !(waitsForDrafts && isActing())) return 0;
-    if (waitedMs < QUIET_MAX_MS) return TICK_MS;
-    this.#reportOutcome("declined");
+    const kind = this.#frontEnd.kind();
     // The page's script reports its own waits.
-    if (waitsForDrafts === undefined || this.isFailing) return POLL_MS;
+    if (cause !== "overdue" || kind === "morph" || this.isFailing) return;
     this.#hazard ??= {
       cause: "busy",
       element: document.body,
       message: "The application is busy, so the refresh waits.",
-      notice: waitsForDrafts ? "unsure" : "none",
+      notice: kind === "protected" ? "unsure" : "none",
     };
-    return POLL_MS;
   }
 
+  /** A refetch that the application has started by itself has no turn to end. */
   #begin(endTurn?: () => void): Reason {
-    const takeLostTexts = this.#frontEnd.waitsForDrafts && watchForLoss();
+    const kind = this.#frontEnd.kind();
+    const takeLostTexts = kind === "morph" ? undefined : watchForLoss();
     if (takeLostTexts) forgetIdleActions();
     // The page's script guards its own updates, whose moment it knows.
-    const isMorphed = !this.#frontEnd.waitsForDrafts && endTurn !== undefined;
-    const endGuard = isMorphed ? undefined : guardRefresh();
+    const endGuard = kind === "morph" && endTurn ? undefined : guardRefresh();
     // An application's tests can mock a document without elements.
-    const protectsForms = this.#frontEnd.waitsForDrafts?.() && document.documentElement;
+    const protectsForms = kind === "protected" && document.documentElement;
     const releaseFocus = protectsForms ? keepFocus() : undefined;
     const endWriteWatch = protectsForms ? watchRefreshWrites() : undefined;
     this.#busySince = undefined;

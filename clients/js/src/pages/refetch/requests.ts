@@ -85,6 +85,11 @@ export function hasHeader({ headers, added }: SentRequest, name: string): boolea
   return headers.has(name) || name in added;
 }
 
+/** A `POST` can be a read or a report, whereas these methods say that they write. */
+export function declaresWrite({ method }: PageRequest): boolean {
+  return /^(PUT|PATCH|DELETE)$/.test(method);
+}
+
 export function isLocal(url: string): boolean {
   return new URL(url, document.baseURI).origin === location.origin;
 }

@@ -21,7 +21,7 @@ const RATE_LIMITED_MS = 1000;
 /**
  * Called with "ack" once the recording is followed, and with the reason of each signal. A new
  * mode comes as a further "ack", because older listeners take any other event for a signal.
- * @typedef {(event: Reason | "ack", mode?: Mode) => void} Listener
+ * @typedef {(event: Reason | "ack", mode?: Mode, isUnconfirmed?: boolean) => void} Listener
  */
 
 /**
@@ -29,6 +29,7 @@ const RATE_LIMITED_MS = 1000;
  * @property {Set<Listener>} listeners
  * @property {Set<Reason | "ack">} events What a listener that joins later has missed.
  * @property {Mode} [mode]
+ * @property {boolean} [isUnconfirmed] True if the server has seen no write for its last signal.
  */
 
 /**
@@ -47,7 +48,7 @@ const RATE_LIMITED_MS = 1000;
  * @property {string} [detail]
  * @property {string} [fix]
  * @property {string[]} [warnings]
- * @property {{op: string, reason: Reason, notify?: boolean}[]} [changes]
+ * @property {{op: string, reason: Reason, notify?: boolean, unconfirmed?: boolean}[]} [changes]
  * @property {Mode} [mode]
  */
 
@@ -112,8 +113,11 @@ class RecordingSocket {
     const subscription = known ?? { listeners: new Set(), events: new Set() };
     const { listeners, events } = subscription;
     listeners.add(listener);
-    for (const event of events)
-      queueMicrotask(() => listeners.has(listener) && listener(event, subscription.mode));
+    for (const event of events) {
+      queueMicrotask(() => {
+        if (listeners.has(listener)) listener(event, subscription.mode, subscription.isUnconfirmed);
+      });
+    }
     if (!known) this.#add(id, subscription);
     return () => {
       listeners.delete(listener);
@@ -266,10 +270,10 @@ class RecordingSocket {
         this.#watcher?.(true);
         break;
       case "changes":
-        for (const { op, reason, notify } of frame.changes ?? []) {
+        for (const { op, reason, notify, unconfirmed } of frame.changes ?? []) {
           // `expired` can mean that the server does not know the recording.
           const known = reason === "expired" ? undefined : "live";
-          if (op === "refetch") this.#deliver(id, reason, notify ? "notify" : known);
+          if (op === "refetch") this.#deliver(id, reason, notify ? "notify" : known, unconfirmed);
         }
         break;
       case "mode":
@@ -291,14 +295,15 @@ class RecordingSocket {
    * @param {Reason | "ack"} event
    * @param {Mode} [mode]
    */
-  #deliver(id, event, mode) {
+  #deliver(id, event, mode, isUnconfirmed = false) {
     const subscription = this.#subscriptions.get(id);
     if (!subscription) return;
     if (mode) subscription.mode = mode;
+    if (event !== "ack") subscription.isUnconfirmed = isUnconfirmed;
     if (event === "ack" || event === "unsure") subscription.events.add(event);
     else this.#subscriptions.delete(id);
     for (const listener of [...subscription.listeners]) {
-      if (subscription.listeners.has(listener)) listener(event, mode);
+      if (subscription.listeners.has(listener)) listener(event, mode, isUnconfirmed);
     }
   }
 

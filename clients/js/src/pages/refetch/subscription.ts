@@ -19,10 +19,13 @@ export class Subscription {
   mode: Mode = "live";
   isAcknowledged = false;
   signal: Reason | undefined;
+  /** True if the signal is a doubt for which the server has seen no write. */
+  isUnconfirmed = false;
   readonly #url: string;
   readonly #listener: Listener;
   #unsubscribe: () => void;
   #endReport: (() => void) | undefined;
+  #endLaterWatch: (() => void) | undefined;
   #isReported = false;
   #isStopped = false;
 
@@ -45,10 +48,20 @@ export class Subscription {
     });
   }
 
+  /** Calls `listener` for the next write to a recording whose signal has ended its subscription. */
+  watchLaterChange(listener: () => void): void {
+    if (!this.signal || this.#isStopped) return;
+    this.#endLaterWatch?.();
+    this.#endLaterWatch = sharedSocket(this.#url).subscribe(`later/${this.id}`, (event) => {
+      if (event === "changed" || event === "unsure") listener();
+    });
+  }
+
   stop(): void {
     this.#isStopped = true;
     this.#unsubscribe();
     this.#endReport?.();
+    this.#endLaterWatch?.();
   }
 
   /** Asks for the signal again, so that the pages of a route do not all resume at once. */
@@ -60,8 +73,11 @@ export class Subscription {
   /** One that is resuming becomes live only with its signal. */
   #subscribe(isResuming = false): () => void {
     let awaited: Mode | undefined = isResuming ? "live" : undefined;
-    return sharedSocket(this.#url).subscribe(this.id, (event, mode) => {
+    return sharedSocket(this.#url).subscribe(this.id, (event, mode, isUnconfirmed) => {
       if (mode && mode !== "live") awaited = undefined;
+      // A reconnection can repeat that doubt after a write has been signalled.
+      if (event !== "ack")
+        this.isUnconfirmed = Boolean(isUnconfirmed) && (this.isUnconfirmed || !this.signal);
       if (event !== "ack" || !awaited) this.#receive(event, mode ?? awaited);
     });
   }

@@ -10,6 +10,7 @@
  */
 
 import { CONSEQUENCES_MS, REPEAT_MS, TICK_MS } from "./delays.js";
+import { onLeaving } from "./leaving.js";
 
 /** A slower write, such as an upload or one whose tab has died, no longer postpones refetches. */
 export const WRITE_WAIT_MS = 5000;
@@ -137,7 +138,7 @@ function watchNavigation(): void {
   addEventListener("keydown", noteClick, true);
   addEventListener("submit", noteSubmit, true);
   // Many applications sign out with a link.
-  addEventListener("beforeunload", () => followsClick() && startWrite());
+  onLeaving(() => followsClick() && startWrite());
   if (!globalThis.HTMLFormElement) return;
   const { submit } = HTMLFormElement.prototype;
   HTMLFormElement.prototype.submit = function () {

@@ -5,7 +5,7 @@
  * It blocks rendering, so it only collects. The script does the thinking.
  */
 
-import { TRACE } from "../refetch/dom.js";
+import { isDevelopment, TRACE } from "../refetch/dom.js";
 import { HANDOVER_KEY, load as loadStored } from "../refetch/status/storage.js";
 import { watchOwnRequests } from "./data/requests.js";
 import { enter, takeStoredInput } from "./forms/stored.js";
@@ -29,7 +29,6 @@ const DELAY_MAX_MS = 10_000;
 const QUERIES_MAX = 5000;
 /** Bounds the memory of a page that polls while Tidings is down. */
 const REQUESTS_MAX = 50;
-const DEVELOPMENT_HOST = /^127\.0\.0\.1$|localhost$|\.test$/;
 const QUERY_METHODS: QueryMethod[] = [
   "querySelector",
   "querySelectorAll",
@@ -53,7 +52,7 @@ if (!(STARTED in globalThis)) {
     requests: [],
   };
   Object.assign(globalThis, { [STARTED]: true, [TRACE]: trace });
-  if (DEVELOPMENT_HOST.test(location.hostname)) trace.stacks = new Map();
+  if (isDevelopment()) trace.stacks = new Map();
   // This precedes the wrappers, so that its own queries are not traced.
   copyAfterParsing(trace);
   watchResponses(trace.responses);

@@ -1,15 +1,18 @@
 /** Finds the live regions in the responses of a whole page, and compares what is outside them. */
 
-import { selectAll, textOf } from "../refetch/dom.js";
+import { selectAll, selectWithin, textOf } from "../refetch/dom.js";
 import type { FirstResponse } from "./first-response.js";
 import type { Swap } from "./fragments/swap.js";
 import { asDoubt, type Hazard, hazard } from "./hazard.js";
 import { adopt, hasTextOf } from "./morph/adopt.js";
+import type { Change } from "./morph/change.js";
+import { diff } from "./morph/diff.js";
 import { createDigest, type Digest, stableCode } from "./morph/digest.js";
-import { linkedCopy, linkSimilar, liveOf, shownFor, unlink } from "./morph/links.js";
+import { inertCopy, linkedCopy, linkSimilar, liveOf, shownFor, unlink } from "./morph/links.js";
 import { alignRandomIds } from "./morph/random-ids.js";
 import { lacksOnlyMessages, noteFlashedForms } from "./reader/flash.js";
 import { bodyOf, userOf } from "./response.js";
+import { findConflict } from "./safety/conflicts.js";
 import { findNewAsset, findNewScript } from "./safety/document.js";
 import { judgeScripts } from "./safety/noise.js";
 import { modeOf } from "./safety/review.js";
@@ -105,6 +108,33 @@ export class PageView extends View {
     const digest = createContentDigest();
     const isEqual = regions.every((region) => digest(region.base) === digest(region.next));
     return isEqual || this.#mayLackMessage ? script : undefined;
+  }
+
+  /**
+   * Call before `showPage` with the first response for a URL that a script has pushed, if no write
+   * was signalled. Where that script has replaced content, its version stands for the response's.
+   * Rows must have the response's texts, since the old recording need not cover them.
+   */
+  acceptScriptsWork(next: Element): void {
+    const visit = (change: Change | undefined) => {
+      if (!change?.live || change.isKept) return;
+      const { base, live } = change;
+      const hasRows = selectWithin(change.next, "li, tr, article").length > 0;
+      const isAccepted =
+        findConflict(change, live) && (!hasRows || hasTextOf(live, base, change.next));
+      if (!isAccepted) {
+        for (const child of change.children) visit(child.change);
+        return;
+      }
+      const accepted = inertCopy(change.next);
+      unlink(base);
+      base.replaceWith(accepted);
+      linkSimilar(accepted, live);
+    };
+    alignRandomIds(this.base, next);
+    const digest = createDigest();
+    for (const region of alignRegions(this.base, next))
+      visit(diff(region.base, region.next, { digest }));
   }
 
   /**

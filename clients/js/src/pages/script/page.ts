@@ -6,6 +6,7 @@
 import { LEAVING_MS, RENDER_MS } from "../refetch/delays.js";
 import { childrenOf, dispatch, onEvents } from "../refetch/dom.js";
 import { headersFor } from "../refetch/headers.js";
+import { wouldPrompt } from "../refetch/leaving.js";
 import { sleep } from "../refetch/quiet.js";
 import { endListeners } from "../refetch/reader/input.js";
 import { isPageUsed, pauseMs } from "../refetch/reader/use.js";
@@ -14,6 +15,7 @@ import type { Reason } from "../refetch/scheduler.js";
 import { mayShowRefusal } from "../refetch/status/reload.js";
 import { Reloader } from "../refetch/status/reloader.js";
 import { report } from "../refetch/status/status.js";
+import { Subscription } from "../refetch/subscription.js";
 import { onWrite } from "../refetch/write-guard.js";
 import { DataSources } from "./data/sources.js";
 import { filledFormHazards } from "./forms/filled.js";
@@ -72,6 +74,8 @@ export class LivePage implements Host {
   #frameUrl = "";
   /** False until a response has shown that the server has a live page at a URL that was pushed. */
   #isConfirmed = true;
+  /** Until then, this follows what the page had read before. Unset if that was signalled already. */
+  #beforePush: Subscription | undefined;
   /** True if the next response could not be shown. Its request alone can mark a message as read. */
   #isBlocked = false;
   /** Set if the page has stayed after a refusal or a redirect, because the reader is using it. */
@@ -183,6 +187,7 @@ export class LivePage implements Host {
 
   #createRefetcher(): Refetcher {
     const refetcher: Refetcher = new Refetcher(this.#serverUrl, {
+      kind: () => "morph",
       isBusy: (waitedMs) => {
         // Each download looks like a navigation, and a series of them must not stop the updates.
         const isLeaving = this.#reloader.isLeaving && waitedMs < LEAVING_MS;
@@ -243,7 +248,11 @@ export class LivePage implements Host {
   /** The recording is that of another URL, so only a refetch can tell what this one reads. */
   #openPushedUrl(): void {
     const view = this.#view;
+    const id = this.#refetcher.signalled.length ? undefined : this.#id;
+    const beforePush = id ? new Subscription(this.#serverUrl, id, () => {}) : this.#beforePush;
+    this.#beforePush = undefined;
     this.#close();
+    this.#beforePush = beforePush;
     this.#setRecording("");
     this.#view = view ?? new PageView(this);
     this.#isConfirmed = false;
@@ -291,13 +300,19 @@ export class LivePage implements Host {
     }
     if (this.#view) this.#visits.leave(this.#url, this.#id, this.#view);
     this.#url = pageUrl();
-    this.#isConfirmed = true;
+    this.#confirm();
     this.#isBlocked = false;
     this.#takeoverTimer = undefined;
     this.#opening = undefined;
     this.#refusal = undefined;
     this.#oldToken = undefined;
     this.#view = undefined;
+  }
+
+  #confirm(): void {
+    this.#isConfirmed = true;
+    this.#beforePush?.stop();
+    this.#beforePush = undefined;
   }
 
   #setRecording(id: string | undefined): void {
@@ -362,7 +377,9 @@ export class LivePage implements Host {
     if (!this.#isConfirmed && !liveRegions().some(hasOwnedContent)) this.#view = new PageView(this);
     const mayRebase =
       !this.#isConfirmed && !this.#view.hazards.length && !this.#fragments.all.length;
-    this.#isConfirmed = true;
+    const wasCurrent = this.#beforePush !== undefined && this.#beforePush.signal !== "changed";
+    if (mayRebase && wasCurrent) this.#view.acceptScriptsWork(next);
+    this.#confirm();
     this.#refusal = undefined;
     this.noteRefetch(reason);
     const rotated = response.headers.get("Tidings-Rotated");
@@ -409,7 +426,8 @@ export class LivePage implements Host {
     const cleared = liveRegions().filter((region) => !this.reader.drafts.includes(region));
     this.reader.removeAllButDrafts(cleared.flatMap(childrenOf));
     this.#open("");
-    if (!hasDraft && dispatch(document, "tidings:reload", refusal)) location.replace(this.#url);
+    const mayLeave = !hasDraft && dispatch(document, "tidings:reload", refusal) && !wouldPrompt();
+    if (mayLeave) location.replace(this.#url);
     else this.#refusal = refusal;
   }
 }

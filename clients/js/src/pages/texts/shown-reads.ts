@@ -15,6 +15,8 @@ export interface LoadedRead {
   shownBody?: string | undefined;
   /** True if a click has removed one of its texts from the page. */
   isClosed?: boolean;
+  /** True if it has preceded the first click on its route, unlike the read of a dialog. */
+  isInitial?: boolean;
 }
 
 /**

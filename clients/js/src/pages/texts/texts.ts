@@ -87,3 +87,12 @@ export function showsOlder(shown: string, before: Texts, after: Texts, current: 
     return removed.some(isUnexplained) || (hasGrown && [...old].every(isShown));
   });
 }
+
+/** True if `shown` has a text that `after` has gained, and none that it has lost. */
+export function showsNewer(shown: string, before: Texts, after: Texts): boolean {
+  const earlier = allOf(before);
+  const added = allOf(after).filter((text) => !earlier.includes(text) && shown.includes(text));
+  // "Tea" is a part of its replacement "Green tea".
+  const rest = added.reduce((text, part) => text.replaceAll(part, "\n"), shown);
+  return added.length > 0 && !showsOlder(rest, before, new Map(), allOf(after));
+}

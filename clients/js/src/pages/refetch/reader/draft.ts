@@ -110,9 +110,7 @@ export class Draft {
     const isReused = replaced.some(([control]) => control.isConnected);
     if (isReused && location.pathname !== this.#path) this.clear();
     const unsent = this.isSending ? [] : replaced;
-    return unsent.flatMap(([control, { texts }]) =>
-      texts.length && !control.matches("[type=password]") ? texts.join("\n") : [],
-    );
+    return unsent.flatMap(([control, { texts }]) => offerableText(control, texts));
   }
 
   clear(): void {
@@ -188,6 +186,11 @@ export class Draft {
       (this.isSubmitted && !filled.length)
     );
   }
+}
+
+/** The text of a control that the notice may show, if it has any. */
+export function offerableText(control: Element, texts: string[]): string[] {
+  return texts.length && !control.matches("[type=password]") ? [texts.join("\n")] : [];
 }
 
 /** A field's text must be a whole value. That of an editor is sent with markup around its parts. */

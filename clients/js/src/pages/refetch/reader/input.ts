@@ -4,7 +4,7 @@
  */
 
 import { FOLLOW_UP_MS, HOLD_MAX_MS, RENDER_MS } from "../delays.js";
-import { ancestorsOf, isElement, onEvents, selectAll, untraced } from "../dom.js";
+import { ancestorsOf, isElement, onEvents, selectAll, untraced, visibleText } from "../dom.js";
 import { hasHeader, type Observation, observeRequests, type SentRequest } from "../requests.js";
 import { codeEditorOf, detectCodeEditor } from "./code-editors.js";
 import {
@@ -33,7 +33,13 @@ import {
 } from "./dialogs.js";
 import { contentOf, Draft } from "./draft.js";
 import { findReordered, forgetOrder, forgetPress, watchReordering } from "./reordering.js";
-import { forgetRejectedTexts, isRead, observeSave, takeReturnedFields } from "./saves.js";
+import {
+  forgetRejectedTexts,
+  isRead,
+  observeSave,
+  takeInferredTexts,
+  takeReturnedFields,
+} from "./saves.js";
 
 const ACTIONS = ["pointerdown", "click", "keydown", "beforeinput", "cut", "paste", "drop"];
 /** Unfolds a section, as `<summary>` does. */
@@ -177,6 +183,7 @@ export function watchForLoss(): (() => string[]) | undefined {
   allDrafts();
   forgetPress();
   const lost: string[] = [];
+  const inferred = takeInferredTexts();
   const earlierPresses = pressCount;
   // After a press, such as on Cancel, the reader can have discarded them.
   const collect = (texts: string[], { isSubmitted }: Draft) =>
@@ -186,17 +193,26 @@ export function watchForLoss(): (() => string[]) | undefined {
   const focused = document.activeElement;
   const isTyped = focused?.matches(`input:not(${TICKS})`) && isEntered(focused);
   let search = isTyped && focused?.closest(SEARCH) ? stateOf(focused) : "";
-  const forgetSearch = () => {
+  const forgetOnInput = () => {
     search = "";
+    inferred.length = 0;
   };
-  inputListeners.add(forgetSearch);
+  inputListeners.add(forgetOnInput);
   return () => {
-    inputListeners.delete(forgetSearch);
+    inputListeners.delete(forgetOnInput);
     if (search) lost.push(search);
+    lost.push(...inferred.filter((text) => !isTextInPage(text)));
     allDrafts();
     lossListeners.delete(collect);
     return lost.filter((text) => ![...statesIn(document.body).values()].includes(text));
   };
+}
+
+function isTextInPage(text: string): boolean {
+  const fieldTexts = [...statesIn(document.body).keys()].map((control) =>
+    textsIn(control).join("\n"),
+  );
+  return fieldTexts.includes(text) || visibleText().includes(text);
 }
 
 function noteEvent(event: Event & { key?: string }, targets: EventTarget[]): void {

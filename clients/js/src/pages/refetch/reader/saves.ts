@@ -2,10 +2,10 @@
 
 import { reportsErrors, valuesOf } from "../bodies.js";
 import { selectAll } from "../dom.js";
-import type { Observation, SentRequest } from "../requests.js";
+import { declaresWrite, type Observation, type SentRequest } from "../requests.js";
 import type { Reply } from "../verdict.js";
 import { CONTROLS, DIALOGS, isTextField, SUBMIT, stateOf } from "./controls.js";
-import { carries, type Draft } from "./draft.js";
+import { carries, type Draft, offerableText } from "./draft.js";
 
 export function isRead({ method, added }: SentRequest): boolean {
   return method === "GET" || "Tidings-Record" in added;
@@ -32,6 +32,21 @@ export function forgetRejectedTexts(): void {
   rejectedTexts.clear();
 }
 
+/**
+ * The edits whose save is only inferred, until the next refresh. If that removes them, the request
+ * may have been a preview or a validation.
+ */
+const inferredEdits = new Map<Element, { state: string; texts: string[] }>();
+
+/** Call before a refresh. Returns the texts of inferred saves that their fields still have. */
+export function takeInferredTexts(): string[] {
+  const kept = [...inferredEdits].filter(
+    ([control, { state }]) => control.isConnected && stateOf(control) === state,
+  );
+  inferredEdits.clear();
+  return kept.flatMap(([control, { texts }]) => offerableText(control, texts));
+}
+
 /** `onSaved` receives each form of which the request has saved some input. */
 export function observeSave(
   request: SentRequest,
@@ -42,18 +57,20 @@ export function observeSave(
   const sent = drafts.flatMap((draft) => {
     const readKind = isFilter(draft) ? "filter" : "lookup";
     const end = draft.noteRequest(request.url, values, isRead(request) ? readKind : "write");
-    return end ? { draft, end, edits: [...draft.edits] } : [];
+    return end ? { draft, end, edits: [...draft.edits], isSubmitted: draft.isSubmitted } : [];
   });
   if (!sent.length) return undefined;
   return {
     onBody(reply, body) {
-      const isSuccess = reply.status > 0 && reply.status < 400;
-      for (const { draft, end, edits } of sent) {
-        const isSaved = isSuccess && (isRead(request) || isAccepted(draft, reply, body));
-        end(isSaved);
-        if (isSaved) onSaved(draft.form);
-        for (const [control, { state, original, texts }] of isSaved ? [] : edits) {
-          if (texts.length && !control.isConnected) rejectedTexts.set(state, original);
+      for (const { draft, end, edits, isSubmitted } of sent) {
+        const outcome = judge(request, draft, isSubmitted, reply, body);
+        end(outcome !== "unsaved");
+        if (outcome !== "unsaved") onSaved(draft.form);
+        for (const [control, edit] of edits) {
+          const isRemoved = edit.texts.length > 0 && !control.isConnected;
+          if (outcome === "unsaved" && isRemoved) rejectedTexts.set(edit.state, edit.original);
+          if (outcome === "inferred") inferredEdits.set(control, edit);
+          else inferredEdits.delete(control);
         }
       }
       return undefined;
@@ -61,11 +78,30 @@ export function observeSave(
   };
 }
 
-/** Many frameworks reject a form with status 200. */
-function isAccepted({ edits }: Draft, { header, isRedirected }: Reply, body: string): boolean {
-  if (header?.("Tidings-Wrote") === "0" || reportsErrors(body)) return false;
-  if (!isRedirected) return true;
-  // A redirect can also lead to a login page, or back to the unchanged form.
+/** Many frameworks reject a form with status 200, and a preview sends the same text as a save. */
+function judge(
+  request: SentRequest,
+  draft: Draft,
+  isSubmitted: boolean,
+  reply: Reply,
+  body: string,
+): "saved" | "inferred" | "unsaved" {
+  if (!reply.status || reply.status >= 400) return "unsaved";
+  if (isRead(request)) return "saved";
+  const wrote = reply.header?.("Tidings-Wrote");
+  if (wrote === "0") return "unsaved";
+  // A saved record can have a member `error`, but a rejection can also write, as to a log.
+  if (reportsErrors(body)) return wrote === "1" ? "inferred" : "unsaved";
+  if (reply.isRedirected) return showsEdits(draft, body) ? "saved" : "unsaved";
+  if (wrote === "1" || isSubmitted) return "saved";
+  const hasText = [...draft.edits.values()].some(({ texts }) => texts.length > 0);
+  const mayBePreview =
+    hasText && !declaresWrite(request) && selectAll(draft.form, SUBMIT).length > 0;
+  return mayBePreview ? "unsaved" : "inferred";
+}
+
+/** A redirect can also lead to a login page, or back to the unchanged form. */
+function showsEdits({ edits }: Draft, body: string): boolean {
   const shown = valuesOf(body);
   return [...edits].every(
     ([control, { texts }]) => !texts.length || carries(shown, control, texts),

@@ -30,6 +30,8 @@ export interface Hazard<C extends string = string> {
   conflict?: Conflict;
   /** True if only the reader may reload the page for it. */
   isManual?: boolean;
+  /** True if the page has not even fetched the change. */
+  isUnfetched?: boolean;
   /** Code that would avoid it, for the console. */
   recipe?: string | undefined;
 }
@@ -40,6 +42,8 @@ export interface Conflict {
   fields: { label: string; value: string; isEdited: boolean }[];
   /** Takes the new values of the fields that the reader has not edited. Unset if it cannot. */
   merge: (() => void) | undefined;
+  /** True if the page could not fetch a later change, so that `fields` can be out of date. */
+  isIncomplete?: boolean;
   /** Lists the fields for the notice. */
   render: () => HTMLElement;
 }

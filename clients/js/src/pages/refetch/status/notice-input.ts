@@ -11,6 +11,8 @@ import { reload } from "./reload.js";
 
 export const DISMISS = "data-tidings-dismiss";
 export const MERGE = "data-tidings-merge";
+/** An event on the document, because a page can have several bundles. */
+export const DISMISSED = "tidings.dismissed";
 
 /** The page's own notice can need these. */
 const CLICK_EVENTS = ["mousedown", "touchstart", "pointerup", "mouseup", "touchend", "click"];
@@ -41,6 +43,7 @@ export function handleInput(
     returnFocus();
     content.texts.length = 0;
     notice.remove();
+    document.dispatchEvent(new Event(DISMISSED));
   };
   const activate = (target: Element) => {
     if (target.closest(`[${MERGE}]`)) {

@@ -52,6 +52,10 @@ export function showNotice(content: Notice): void {
   });
 }
 
+export function isNoticeShown(): boolean {
+  return selectAll(document, `[${NOTICE}=""]`).length > 0;
+}
+
 /** Says that a click or a key has been ignored. */
 export function showIgnored(): void {
   const region = replaceRegion("ignored", "alert");
@@ -87,6 +91,7 @@ function defaultContent({ kind, conflict, texts }: Notice): HTMLElement {
     box.append(Object.assign(field, { readOnly: true, ariaLabel: translate("lost") }));
   } else if (conflict) {
     box.append(conflict.render());
+    if (conflict.isIncomplete) box.append(create("div", DETAILS_STYLE, translate("incomplete")));
     if (conflict.merge) addButton(translate("merge"), MERGE);
   }
   if (kind) addButton(translate(kind === "moved" ? "continue" : "reload"));

@@ -2,6 +2,7 @@
 
 import { LEAVING_MS } from "../delays.js";
 import { dispatch } from "../dom.js";
+import { onLeaving, wouldPrompt } from "../leaving.js";
 import { isPageUsed, pauseMs, watchUse } from "../reader/use.js";
 import type { Reason } from "../scheduler.js";
 import { isAnyTabWriting } from "../write-guard.js";
@@ -40,7 +41,7 @@ export class Reloader {
   constructor(page: Page) {
     watchUse();
     this.#page = page;
-    addEventListener("beforeunload", () => this.#leave());
+    onLeaving(() => this.#leave());
     addEventListener("pageshow", ({ persisted }) => persisted && this.#stay());
     addEventListener(INTERRUPTED, () => this.#stay());
   }
@@ -96,7 +97,7 @@ export class Reloader {
   #reload(cause: Hazard): void {
     this.#hasTried = true;
     report(this, "stale", cause);
-    if (!dispatch(document, "tidings:reload", cause)) return;
+    if (!dispatch(document, "tidings:reload", cause) || wouldPrompt()) return;
     const pace = afterReload(storedPace(), Date.now(), this.#isConfirmed);
     const onInterrupt = (isByReader: boolean) => {
       this.#hasTried &&= isByReader;

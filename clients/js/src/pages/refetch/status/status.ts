@@ -6,7 +6,7 @@
 import { dispatch } from "../dom.js";
 import { sharedSocket } from "../socket.js";
 import { explain, type Hazard } from "./hazard.js";
-import { NOTICE_KINDS, type Notice, showNotice } from "./notice.js";
+import { isNoticeShown, NOTICE_KINDS, type Notice, showNotice } from "./notice.js";
 
 /** By precedence. While the page is `opening`, it has no state; while `leaving`, it keeps its last. */
 const STATES = ["leaving", "stale", "opening", "offline", "live"] as const;
@@ -23,6 +23,8 @@ interface Status extends Notice {
   conflictKey?: string | undefined;
   /** False if the page has cancelled the last event. */
   isNoticeWanted?: boolean;
+  /** The parts that have a refetch in flight, or are about to start one. */
+  refetching?: Set<object>;
 }
 
 const STATUS = Symbol.for("tidings.status");
@@ -61,14 +63,30 @@ export function isOfferingText(): boolean {
   return status.texts.length > 0;
 }
 
+/** Shows the notice again if the reader has dismissed it. */
+export function restoreNotice(): void {
+  if (status.kind && !isNoticeShown()) showNotice(status);
+}
+
+export function noteRefetching(part: object, isRefetching: boolean): void {
+  status.refetching ??= new Set();
+  if (isRefetching) status.refetching.add(part);
+  else status.refetching.delete(part);
+}
+
+/** True while another front end of the page is refetching. */
+export function isOtherRefetching(own: object): boolean {
+  return [...(status.refetching ?? [])].some((part) => part !== own);
+}
+
 function publish(): void {
   isScheduled = false;
   const state = worstState();
   if (state === "leaving") return;
-  const hazards = [...status.reports.values()].flatMap((report) => report.hazard ?? []);
-  const hazard = mostUrgent(hazards);
+  const hazard = currentHazard();
   const conflict = hazard?.conflict;
-  const conflictKey = conflict && JSON.stringify([conflict.fields, !conflict.merge]);
+  const conflictKey =
+    conflict && JSON.stringify([conflict.fields, !conflict.merge, conflict.isIncomplete]);
   const hasOtherConflict = conflictKey !== status.conflictKey;
   status.conflictKey = conflictKey;
   if (hazard && hazard.message !== status.message) {
@@ -87,6 +105,17 @@ function publish(): void {
   status.kind = kind;
   status.conflict = shown?.conflict;
   if (isNew) showNotice(status);
+}
+
+function currentHazard(): Hazard | undefined {
+  const reports = [...status.reports.values()];
+  const urgent = mostUrgent(reports.flatMap(({ hazard }) => hazard ?? []));
+  const isBehind = reports.some(
+    ({ state, hazard }) => state === "offline" || (hazard?.isUnfetched && hazard.notice !== "none"),
+  );
+  if (!urgent?.conflict || !isBehind) return urgent;
+  // A merge would enter values that have been replaced since.
+  return { ...urgent, conflict: { ...urgent.conflict, merge: undefined, isIncomplete: true } };
 }
 
 function worstState(): State | undefined {

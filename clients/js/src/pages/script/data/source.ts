@@ -1,15 +1,19 @@
 /** Finds out when the response to a request of the page's own scripts is outdated. */
 
 import { parseJson } from "../../refetch/bodies.js";
+import type { PageRequest } from "../../refetch/options.js";
 import { Refetcher } from "../../refetch/refetcher.js";
-import { describeRequest } from "../../refetch/requests.js";
+import { describeRequest, isLocal } from "../../refetch/requests.js";
 import type { Reason } from "../../refetch/scheduler.js";
+import { type Reply, replyOf } from "../../refetch/verdict.js";
+import { warnNotLive, whyUnrecorded } from "../../refetch/warnings.js";
 import { withoutTokens } from "../morph/digest.js";
 import { fetchAgain } from "../response.js";
 import type { SentRequest } from "./requests.js";
 
 /** Ours, and those of the libraries whose responses are fragments. */
 const FOLLOWED_HEADER = /^(tidings|hx|turbo|x-turbo)-/;
+const RESPONSE_HEADERS = ["Content-Type", "Tidings-Recording", "Tidings-Wrote"];
 const DATA_TYPE = /^(application\/(.+\+)?json|text\/html)\b/;
 
 export interface Loaded {
@@ -38,7 +42,7 @@ export class Source extends Refetcher {
     mayRepeat: () => boolean,
     onResponse: (reason: Reason, isChanged: boolean) => void,
   ) {
-    super(url, { refetch: () => this.#load(), isBusy: () => !mayRepeat() });
+    super(url, { kind: () => "morph", refetch: () => this.#load(), isBusy: () => !mayRepeat() });
     this.url = loaded.url;
     this.#loaded = loaded;
     this.#onResponse = onResponse;
@@ -72,7 +76,16 @@ export class Source extends Refetcher {
     if (failure) return this.fail(failure);
     const id = response.headers.get("Tidings-Recording");
     const isSameRoute = response.ok && response.headers.get("Content-Type") === this.#loaded.type;
-    if (!this.#isSettled && !(id && isSameRoute)) return this.stop();
+    if (!this.#isSettled && !(id && isSameRoute)) {
+      warnNotLive(
+        "GET",
+        url.href,
+        id
+          ? "its refetch gets another response"
+          : whyUnrecorded(response.headers.get("Tidings-Skipped")),
+      );
+      return this.stop();
+    }
 
     const isChanged = this.#compare(stableBody(text));
     const reason = this.#reason;
@@ -98,33 +111,41 @@ export class Source extends Refetcher {
   }
 }
 
-/** Resolves to a successful `GET` of the page's origin, unless something else follows it. */
-export async function loadedBy([request, result]: SentRequest): Promise<Loaded | undefined> {
+export interface Exchange {
+  request: PageRequest;
+  reply: Reply;
+  /** Set if it is a successful `GET` of data or HTML, which can be repeated. */
+  loaded: Loaded | undefined;
+}
+
+/** Resolves to a request of the page's origin and its response, unless something else follows it. */
+export async function exchangeOf([args, result]: SentRequest): Promise<Exchange | undefined> {
   const isXhr = !(result instanceof Promise);
-  const {
-    method,
-    url: href,
-    headers,
-  } = isXhr
-    ? describeRequest(request[1] as string, { method: request[0] as string })
-    : describeRequest(request[0], request[1] as RequestInit);
-  const url = new URL(href);
-  const isFollowed = [...headers.keys()].some((name) => FOLLOWED_HEADER.test(name));
-  const isWanted = method === "GET" && url.origin === location.origin && !isFollowed;
-  const response = await (isXhr ? isWanted && responseOf(result) : result);
+  const request = isXhr
+    ? describeRequest(args[1] as string, { method: args[0] as string })
+    : describeRequest(args[0], args[1] as RequestInit);
+  const { method, url, headers } = request;
+  const response = await (isXhr ? isLocal(url) && responseOf(result) : result);
   if (!response) return undefined;
+  const reply = replyOf(response);
   const type = response.headers.get("Content-Type") ?? "";
-  const isRecorded = response.headers.has("Tidings-Recording");
-  if (!isWanted || !response.ok || isRecorded || !DATA_TYPE.test(type)) {
+  // Recorders record a request for HTML unasked. An XMLHttpRequest does not show who has asked.
+  const isRecordedUnasked = !isXhr && /html/.test(headers.get("Accept") ?? "");
+  const isRecordedForOther = Boolean(reply.id) && !isRecordedUnasked;
+  const hasLibrarysHeader = [...headers.keys()].some((name) => FOLLOWED_HEADER.test(name));
+  const isOurs = isLocal(url) && !isRecordedForOther;
+  if (!isOurs || hasLibrarysHeader || method !== "GET" || !response.ok || !DATA_TYPE.test(type)) {
     // The copy of a stream would keep all that the page has read.
     response.body?.cancel().catch(() => {});
-    return undefined;
+    const isFollowed = !isOurs || (hasLibrarysHeader && method === "GET");
+    return isFollowed ? undefined : { request, reply, loaded: undefined };
   }
   // The headers of an XMLHttpRequest cannot be read. These are the usual ones.
   if (isXhr) headers.set("X-Requested-With", "XMLHttpRequest");
   if (!headers.has("Accept")) headers.set("Accept", isXhr ? type.replace(/;.*/, "") : "*/*");
   const text = await response.text().catch(() => "");
-  return text ? { url, headers: Object.fromEntries(headers), type, text } : undefined;
+  const loaded = { url: new URL(url), headers: Object.fromEntries(headers), type, text };
+  return { request, reply, loaded: text ? loaded : undefined };
 }
 
 async function responseOf(xhr: XMLHttpRequest): Promise<Response | undefined> {
@@ -133,11 +154,11 @@ async function responseOf(xhr: XMLHttpRequest): Promise<Response | undefined> {
   }
   if (xhr.status !== 200) return undefined;
   const body = xhr.responseType === "json" ? JSON.stringify(xhr.response) : xhr.response;
-  const headers = ["Content-Type", "Tidings-Recording"].flatMap((name): [string, string][] => {
+  const headers = RESPONSE_HEADERS.flatMap((name): [string, string][] => {
     const value = xhr.getResponseHeader(name);
     return value ? [[name, value]] : [];
   });
-  return typeof body === "string" ? new Response(body, { headers }) : undefined;
+  return new Response(typeof body === "string" ? body : "", { headers });
 }
 
 /** An XMLHttpRequest can have parsed its JSON, and so lost the white space. */

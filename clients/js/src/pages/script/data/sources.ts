@@ -9,25 +9,43 @@
  */
 
 import { SETUP_MS } from "../../refetch/delays.js";
+import { isDevelopment } from "../../refetch/dom.js";
 import { guardUpdate } from "../../refetch/pointer/guard.js";
 import { pauseMs } from "../../refetch/reader/use.js";
 import { observeRequests } from "../../refetch/requests.js";
+import {
+  mayBeRead,
+  nameEarlierRequests,
+  nameUnfollowed,
+  watchUnfollowed,
+} from "../../refetch/unfollowed.js";
 import { type Hazard, hazard } from "../hazard.js";
 import { beginRound, currentTrace } from "../trace.js";
 import { announce } from "../updated.js";
 import type { Host } from "../view.js";
 import type { SentRequest } from "./requests.js";
 import { findRegionShowing } from "./shown.js";
-import { type Loaded, loadedBy, Source } from "./source.js";
+import { exchangeOf, type Loaded, Source } from "./source.js";
 
 /** Bounds the requests that a page with one for each row adds. */
 const SOURCES_MAX = 10;
+
+const FOR_GET =
+  "If a live element shows it, render that data in the page, or follow it with connectPage.";
+const FOR_POST =
+  "If it only reads, make it a GET that is sent at load, or render its data in the page.";
+const WITHOUT_LOADER =
+  "To follow the GETs of your scripts, use your recorder's tag, which has the loader.";
 
 interface Entry {
   source: Source;
   region: Element;
   /** The page's path. */
   pathname: string;
+  /** True if the page's listener has had the time to request it again, and has not. */
+  isIgnored?: boolean;
+  /** True once the page has sent that request. Its response replaces this entry. */
+  isRequested?: boolean;
 }
 
 export class DataSources {
@@ -42,13 +60,19 @@ export class DataSources {
 
   start(): void {
     const trace = currentTrace();
-    if (!trace) return;
+    if (!trace) {
+      nameEarlierRequests(WITHOUT_LOADER);
+      watchUnfollowed(WITHOUT_LOADER);
+      return;
+    }
     for (const request of trace.requests ?? []) this.#add(request, true);
     trace.requests = undefined;
     observeRequests({
       stage: "listeners",
       observe: ({ method, url, headers }) => {
-        if (method !== "GET" || (!trace.isOn && !this.#entries.length)) return undefined;
+        if (!headers.has("Tidings-Refetch")) this.#noteRequest(new URL(url));
+        const mayFollow = method === "GET" && (trace.isOn || this.#entries.length > 0);
+        if (!mayFollow && !isDevelopment()) return undefined;
         let resolve: (request: SentRequest) => void;
         this.#add(
           new Promise((own) => {
@@ -59,7 +83,7 @@ export class DataSources {
         return {
           onResponse({ source }) {
             if (source instanceof XMLHttpRequest) resolve([[method, url], source]);
-            else resolve([[url, { headers }], Promise.resolve(source?.clone())]);
+            else resolve([[url, { method, headers }], Promise.resolve(source?.clone())]);
           },
         };
       },
@@ -70,28 +94,47 @@ export class DataSources {
   get hazards(): Hazard[] {
     this.#remove(({ region, pathname }) => !region.isConnected || pathname !== location.pathname);
     return this.#entries
-      .filter(({ source }) => source.isOutdated && !currentTrace()?.hasOwnSetup)
+      .filter(
+        ({ source, isIgnored }) => source.isOutdated && (isIgnored || !currentTrace()?.hasOwnSetup),
+      )
       .map(({ source, region }) =>
         hazard("data", region, `shows an old response from ${source.url.pathname}`),
       );
+  }
+
+  #noteRequest({ pathname }: URL): void {
+    for (const entry of this.#entries) entry.isRequested ||= entry.source.url.pathname === pathname;
   }
 
   async #add(request: SentRequest | Promise<SentRequest>, isSetup: boolean): Promise<void> {
     const isPrompted = pauseMs() > 0;
     // The first setup can request one path for several widgets.
     const earlier = isSetup && !currentTrace()?.round ? [] : [...this.#entries];
-    const loaded = await loadedBy(await request);
-    if (!loaded) return;
+    const exchange = await exchangeOf(await request);
+    if (!exchange) return;
+    const isFollowed =
+      exchange.loaded && (await this.#follow(exchange.loaded, earlier, isSetup, isPrompted));
+    if (!isFollowed && mayBeRead(exchange.request, exchange.reply, isPrompted)) {
+      nameUnfollowed(exchange.request, exchange.request.method === "GET" ? FOR_GET : FOR_POST);
+    }
+  }
+
+  async #follow(
+    loaded: Loaded,
+    earlier: Entry[],
+    isSetup: boolean,
+    isPrompted: boolean,
+  ): Promise<boolean> {
     const isSuperseded = (entry: Entry) =>
       earlier.includes(entry) && entry.source.url.pathname === loaded.url.pathname;
     const isRepetition = earlier.some(isSuperseded);
     this.#remove(isSuperseded);
     if (isRepetition) this.#host.step();
     // The reader has turned a page or searched. Any other repetition is a poller's.
-    if (isSetup || (isRepetition && isPrompted)) await this.#followIfShown(loaded);
+    return (isSetup || (isRepetition && isPrompted)) && this.#followIfShown(loaded);
   }
 
-  async #followIfShown(loaded: Loaded): Promise<void> {
+  async #followIfShown(loaded: Loaded): Promise<boolean> {
     const { pathname } = location;
     // Scripts show a response at once, or else after a timer or an animation.
     for (const delayMs of [0, SETUP_MS]) {
@@ -104,18 +147,25 @@ export class DataSources {
         () => this.#host.mayRepeatRequests(),
         (reason, isChanged) => {
           this.#host.noteRefetch(reason);
-          if (isChanged && currentTrace()?.hasOwnSetup) this.#announce();
+          if (isChanged && currentTrace()?.hasOwnSetup) this.#announce(entry);
           this.#host.step();
         },
       );
-      this.#entries.push({ source, region, pathname });
-      return;
+      const entry: Entry = { source, region, pathname };
+      this.#entries.push(entry);
+      return true;
     }
+    return false;
   }
 
-  #announce(): void {
+  #announce(entry: Entry): void {
     beginRound();
-    setTimeout(guardUpdate(), SETUP_MS);
+    const endGuard = guardUpdate();
+    setTimeout(() => {
+      endGuard();
+      entry.isIgnored = !entry.isRequested;
+      this.#host.step();
+    }, SETUP_MS);
     announce(false);
   }
 

@@ -32,6 +32,7 @@ export class Fragment {
     this.#host = host;
     this.swap = swap;
     this.#refetcher = new Refetcher(serverUrl, {
+      kind: () => "morph",
       refetch: (reason) => this.#load(reason).finally(() => host.step()),
       isBusy: () => !this.#isIdle(),
     });

@@ -1,0 +1,9 @@
+import { connectPage } from "@tidings/client/page";
+
+const url = process.env.NEXT_PUBLIC_TIDINGS_URL;
+
+connectPage({
+  url,
+  drafts: "wait",
+  isRead: (request) => request.method === "GET" && request.url.includes("/api/"),
+});
