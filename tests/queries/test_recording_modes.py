@@ -83,7 +83,9 @@ def test_without_the_key_a_route_that_writes_is_named_once_with_lines_that_work(
     wait_for(lambda: "saves whole rows" in app.log())
     assert app.log().count("This route writes `users.visits`") == 1
 
-    site.reload(f"{RECORDINGS}{allow['fix']}\n{stop['fix']}")
+    # A change of `ignore` would expire the open pages.
+    allow_writes, _ignore = allow["fix"].split("\n\n")
+    site.reload(f"{RECORDINGS}{allow_writes}\n{stop['fix']}")
     app.sql(rename(1))
     assert [is_notified(page) for page in [*counters, saver]] == [False, False, True]
     assert report(site, "/board")["write_advice"] == report(site, "/save")["write_advice"] == []
