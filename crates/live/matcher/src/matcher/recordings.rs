@@ -10,8 +10,8 @@ use super::polling::Polling;
 use super::{Matcher, get};
 use crate::query::Query;
 use crate::recordings::{
-    OwnWrites, PollTime, Reason, RecordedResult, RequestWrites, Signal, StartPosition, Trigger,
-    WatchEvents,
+    Interest, OwnWrites, PollTime, Reason, RecordedResult, RequestWrites, Signal, StartPosition,
+    Trigger, WatchEvents,
 };
 use crate::results::guard::OutputGuard;
 use crate::routing::Id;
@@ -123,11 +123,37 @@ impl Matcher {
         results: impl IntoIterator<Item = &'a OutputGuard>,
         writes: OwnWrites,
     ) -> WatchEvents {
+        self.add_watch(start, started_at, Interest::Staleness, results, writes)
+    }
+
+    /// Like [`watch`](Self::watch), but signals only writes that follow `started_at`. The stream
+    /// must have delivered every commit before that time.
+    pub fn watch_later_writes(
+        &mut self,
+        started_at: Instant,
+        results: &[OutputGuard],
+        writes: OwnWrites,
+    ) -> WatchEvents {
+        let start = StartPosition {
+            seq: self.position(),
+            ..self.commit_log.visible
+        };
+        self.add_watch(start, started_at, Interest::LaterWrites, results, writes)
+    }
+
+    fn add_watch<'a>(
+        &mut self,
+        start: StartPosition,
+        started_at: Instant,
+        interest: Interest,
+        results: impl IntoIterator<Item = &'a OutputGuard>,
+        writes: OwnWrites,
+    ) -> WatchEvents {
         let ids = BTreeSet::from_iter(results.into_iter().map(|output| output.id));
         if let Some(first_view) = &writes.first_view {
             self.echoes.learn_columns(first_view);
         }
-        let events = self.watches.add(start, started_at, &ids, writes);
+        let events = self.watches.add(start, started_at, interest, &ids, writes);
         let head = self.position();
         for id in ids {
             let Some(instance) = self.instances.get(&id) else {
@@ -213,7 +239,13 @@ impl Matcher {
             return;
         };
         let head = self.position();
-        let can_judge = |start| recorded.can_judge(start, &self.commit_log);
+        let can_judge = |start, started_at, interest| {
+            // The next poll could find a write from before the start.
+            let needs_poll = interest == Interest::LaterWrites
+                && instance.polling.is_some()
+                && !recorded.is_polled_since(started_at);
+            !needs_poll && recorded.can_judge(start, &self.commit_log)
+        };
         let log = &self.commit_log;
         let read_set = &contents.read_set;
         let has_commits = instance.polling != Some(Polling::Stream);

@@ -137,6 +137,11 @@ impl Fingerprint {
         }
     }
 
+    /// True if a write beyond its trace has happened since the poll `earlier`.
+    pub(super) fn has_untraced_write(&self, earlier: &Self) -> bool {
+        matches!((self.untraced, earlier.untraced), (Some(own), Some(other)) if own != other)
+    }
+
     /// True if the two can differ only in how the database has broken ties. That changes with its
     /// plan, as when Postgres switches to a generic one, and with where it stores a row.
     pub(super) fn has_same_data(&self, earlier: &Self) -> bool {

@@ -52,5 +52,5 @@ pub use self::echoes::{RequestWrites, StatementWrite};
 pub(crate) use self::fingerprint::Fingerprint;
 pub(crate) use self::result::RecordedResult;
 pub use self::signal::{Origin, Reason, Signal, Trigger};
-pub(crate) use self::watches::Watches;
+pub(crate) use self::watches::{Interest, Watches};
 pub use self::watches::{OwnWrites, WatchEvent, WatchEvents};

@@ -98,8 +98,8 @@ impl RecordedResult {
         let previous = self.fingerprint.replace(fingerprint)?;
         let current = self.fingerprint.as_ref()?;
         let plan = query.plan.recorded.as_ref();
-        let is_timeless_poll = poll.is_some() && plan.is_some_and(|plan| !plan.reads_clock);
-        let comparison = if is_timeless_poll && current.has_same_data(&previous) {
+        let is_timeless = plan.is_some_and(|plan| !plan.reads_clock);
+        let comparison = if is_timeless && poll.is_some() && current.has_same_data(&previous) {
             Comparison::Equal
         } else {
             current.compare(&previous)
@@ -109,13 +109,21 @@ impl RecordedResult {
         }
         self.has_differed |= comparison != Comparison::Equal;
         let is_poll = polled_at.is_some() && !is_touched;
+        let has_other_data =
+            is_poll && comparison == Comparison::Different || current.proves_write_since(&previous);
+        let shows_write =
+            is_touched || is_timeless && has_other_data || current.has_untraced_write(&previous);
+        let new_signal = |reason, trigger| Signal {
+            shows_write,
+            ..Signal::new(reason, trigger)
+        };
         let trigger = match (comparison, was_stale) {
             (Comparison::Equal, _) | (Comparison::Unknown, false) => return None,
             // Each poll could repeat it, and pages delay an `unsure` that repeats.
             (Comparison::Unknown, _) if is_poll => {
                 let span = last_poll.filter(|_| columns.is_some()).map(Span::SincePoll);
                 let change = span.map(|span| ResultChange { span, columns });
-                return Some((Signal::new(Reason::Unsure, Trigger::Poll), change));
+                return Some((new_signal(Reason::Unsure, Trigger::Poll), change));
             }
             (Comparison::Different, _) if is_poll => Trigger::Poll,
             (Comparison::Different, false) => Trigger::Clock,
@@ -123,7 +131,7 @@ impl RecordedResult {
             (Comparison::Different, true) => Trigger::Write,
             (Comparison::Unknown, true) => Trigger::CoarseWrite,
         };
-        let mut signal = Signal::new(Reason::Changed, trigger);
+        let mut signal = new_signal(Reason::Changed, trigger);
         let mut span = polled_at.and(last_poll).map(Span::SincePoll);
         if let Some((seq, table)) = self.touch.filter(|_| is_touched) {
             self.has_changed = true;
@@ -177,6 +185,12 @@ impl RecordedResult {
         let is_before_start = |(seq, _): (u64, TableId)| seq <= start.seq;
         let is_outdated = self.is_touch_pending && self.touch.is_some_and(is_before_start);
         !is_outdated || start.history != log.visible.history
+    }
+
+    /// True if the last read was a poll that includes every write before `time`.
+    pub(crate) fn is_polled_since(&self, time: Instant) -> bool {
+        let poll = self.columns.last_read.poll;
+        poll.is_some_and(|poll| poll.began_at >= time)
     }
 
     /// Returns a signal unless all polls since one before `started_at` agree. A value that has

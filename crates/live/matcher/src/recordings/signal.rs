@@ -92,6 +92,8 @@ pub struct Signal {
     /// The columns of that table that have changed. Empty if rows were added or removed, or if the
     /// columns are unknown.
     pub columns: Vec<usize>,
+    /// False if it can have arisen without a write, as from the clock or a lack of knowledge.
+    pub shows_write: bool,
     /// `None` unless a result has caused it.
     pub origin: Option<Origin>,
     /// True for an `unsure` about a window in which no write of anyone else was seen.
@@ -108,6 +110,15 @@ impl Signal {
             table_id: None,
             columns: Vec::new(),
             origin: None,
+            shows_write: matches!(
+                trigger,
+                Trigger::Write
+                    | Trigger::CoarseWrite
+                    | Trigger::WriteDuringRequest
+                    | Trigger::NoOldValues
+                    | Trigger::RewrittenRow
+                    | Trigger::LongWindow
+            ),
             is_unconfirmed: false,
         }
     }

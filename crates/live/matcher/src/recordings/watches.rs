@@ -56,6 +56,15 @@ impl OwnWrites {
     }
 }
 
+/// What a watch signals.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Interest {
+    /// Anything that may have outdated a response. It errs towards a signal.
+    Staleness,
+    /// Only writes after its start. It errs towards silence.
+    LaterWrites,
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Watches {
     all: BTreeMap<WatchId, Watch>,
@@ -84,6 +93,7 @@ struct Undecided {
 struct Watch {
     start: StartPosition,
     started_at: Instant,
+    interest: Interest,
     results: Box<[Id]>,
     /// How many of them have no baseline yet.
     awaited: usize,
@@ -102,6 +112,7 @@ impl Watches {
         &mut self,
         start: StartPosition,
         started_at: Instant,
+        interest: Interest,
         results: &BTreeSet<Id>,
         writes: OwnWrites,
     ) -> WatchEvents {
@@ -116,6 +127,7 @@ impl Watches {
         let watch = Watch {
             start,
             started_at,
+            interest,
             results: results.iter().copied().collect(),
             awaited: results.len(),
             writes,
@@ -134,14 +146,17 @@ impl Watches {
         &mut self,
         result: Id,
         head: u64,
-        can_judge: impl Fn(StartPosition) -> bool,
+        can_judge: impl Fn(StartPosition, Instant, Interest) -> bool,
         judge: impl Fn(StartPosition, Instant, &OwnWrites) -> Option<Finding>,
     ) {
         for id in watches_of(&self.awaiting, result) {
             let Watch {
-                start, started_at, ..
+                start,
+                started_at,
+                interest,
+                ..
             } = self.all[&id];
-            if !can_judge(start) {
+            if !can_judge(start, started_at, interest) {
                 continue;
             }
             self.awaiting.remove(&(result, id));
@@ -176,11 +191,14 @@ impl Watches {
     fn signal_unless_echo(
         &mut self,
         result: Id,
-        watches: Vec<WatchId>,
+        mut watches: Vec<WatchId>,
         signal: &Signal,
         change: Option<ResultChange>,
         seq: u64,
     ) {
+        if !signal.shows_write && signal.reason != Reason::Expired {
+            watches.retain(|id| self.all[id].interest == Interest::Staleness);
+        }
         let signal = Signal {
             origin: Some(Origin { seq, result }),
             ..signal.clone()

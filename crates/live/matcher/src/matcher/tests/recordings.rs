@@ -1,5 +1,7 @@
 //! The rules of recordings that the simulator does not reach.
 
+mod later;
+
 use sql::Recorded;
 
 use super::*;
