@@ -1,9 +1,11 @@
-//! Keeps the statements of recordings until their pages subscribe.
+//! Keeps the statements of recordings until their pages subscribe, and longer where there is room.
 
 use std::collections::{HashMap, VecDeque};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use mutex::lock;
 use source::{Code, Fault};
 use tokio::sync::oneshot;
 
@@ -37,9 +39,21 @@ pub(super) struct Body {
     pub(super) delay: Duration,
 }
 
+/// Keeps a body beyond [`AGE_MAX`], until it is dropped or newer bodies need the room.
+#[derive(Debug)]
+pub(super) struct HeldBody(Mutex<Option<Bytes>>);
+
+impl HeldBody {
+    pub(super) fn json(&self) -> Option<Bytes> {
+        lock(&self.0).clone()
+    }
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Bodies {
-    by_id: HashMap<RecordingId, Body>,
+    by_id: HashMap<RecordingId, (Body, Weak<HeldBody>)>,
+    /// The held bodies that have left `by_id`, and their sizes. Oldest first.
+    held: VecDeque<(Weak<HeldBody>, usize)>,
     /// When each arrived, oldest first.
     arrivals: VecDeque<(Instant, RecordingId)>,
     bytes: usize,
@@ -58,7 +72,7 @@ impl Bodies {
         now: Instant,
     ) -> Result<bool, Fault> {
         match self.by_id.get(&id) {
-            Some(known) if known.json == json => return Ok(false),
+            Some((known, _)) if known.json == json => return Ok(false),
             Some(_) => {
                 let detail = "the recording already has other statements; send them all at once, \
                               after the request's last one";
@@ -74,14 +88,22 @@ impl Bodies {
             drop(waiter.send(body.clone()));
         }
         self.bytes += ENTRY_BYTES + body.json.len();
-        self.by_id.insert(id, body);
+        self.by_id.insert(id, (body, Weak::new()));
         self.arrivals.push_back((now, id));
         self.trim(now);
         Ok(true)
     }
 
     pub(super) fn get(&self, id: &RecordingId) -> Option<Body> {
-        self.by_id.get(id).cloned()
+        self.by_id.get(id).map(|(body, _)| body.clone())
+    }
+
+    pub(super) fn hold(&mut self, id: &RecordingId) -> Option<Arc<HeldBody>> {
+        let (body, known) = self.by_id.get_mut(id)?;
+        let create = || Arc::new(HeldBody(Mutex::new(Some(body.json.clone()))));
+        let held = known.upgrade().unwrap_or_else(create);
+        *known = Arc::downgrade(&held);
+        Some(held)
     }
 
     /// Returns a channel that gets the body, or closes if too many others are awaited.
@@ -112,18 +134,36 @@ impl Bodies {
     /// Forgets what has expired.
     pub(super) fn sweep(&mut self, now: Instant) {
         self.trim(now);
+        self.held.retain(|(held, bytes)| {
+            let is_held = held.strong_count() > 0;
+            self.bytes -= if is_held { 0 } else { *bytes };
+            is_held
+        });
         self.on_peers
             .retain(|_, received| now - *received < BODY_WAIT);
         self.awaited.retain(|(_, waiter)| !waiter.is_closed());
     }
 
     fn trim(&mut self, now: Instant) {
-        while let Some((_, id)) = self
-            .arrivals
-            .pop_front_if(|(arrived, _)| self.bytes > BYTES_MAX || now - *arrived > AGE_MAX)
-        {
-            let removed = self.by_id.remove(&id);
-            self.bytes -= ENTRY_BYTES + removed.map_or(0, |body| body.json.len());
+        loop {
+            let is_full = self.bytes > BYTES_MAX;
+            let is_due = |(arrived, _): &mut (Instant, _)| is_full || now - *arrived > AGE_MAX;
+            if let Some((held, bytes)) = self.held.pop_front_if(|_| is_full) {
+                self.bytes -= bytes;
+                if let Some(held) = held.upgrade() {
+                    *lock(&held.0) = None;
+                }
+            } else if let Some((_, id)) = self.arrivals.pop_front_if(is_due)
+                && let Some((body, held)) = self.by_id.remove(&id)
+            {
+                let bytes = ENTRY_BYTES + body.json.len();
+                match held.strong_count() {
+                    0 => self.bytes -= bytes,
+                    _ => self.held.push_back((held, bytes)),
+                }
+            } else {
+                return;
+            }
         }
     }
 }
@@ -157,6 +197,32 @@ mod tests {
         assert!(parts.iter_mut().all(|part| part.try_recv().is_ok()));
         assert_eq!(invented[1].try_recv(), Err(TryRecvError::Closed));
         assert_eq!(invented[2].try_recv(), Err(TryRecvError::Empty));
+    }
+
+    #[test]
+    fn a_held_body_stays_until_it_is_dropped_or_a_new_one_needs_the_room() {
+        let mut bodies = Bodies::default();
+        let body = Bytes::from(vec![b' '; BYTES_MAX / 3]);
+        let now = Instant::now();
+        let ids = [new_id(), new_id()];
+        let held = ids.map(|id| {
+            bodies.insert(id, body.clone(), now).unwrap();
+            bodies.hold(&id).unwrap()
+        });
+        let other_part = bodies.hold(&ids[0]).unwrap();
+        let later = now + 2 * AGE_MAX;
+        bodies.sweep(later);
+        assert!(bodies.get(&ids[0]).is_none());
+        assert!(held.iter().all(|held| held.json().is_some()));
+
+        let id = new_id();
+        bodies.insert(id, body, later).unwrap();
+        assert!(bodies.get(&id).is_some() && held[1].json().is_some());
+        assert!(held[0].json().is_none() && other_part.json().is_none());
+
+        drop(held);
+        bodies.sweep(later + 2 * AGE_MAX);
+        assert_eq!((bodies.held.len(), bodies.bytes), (0, 0));
     }
 
     #[test]

@@ -10,10 +10,8 @@ use matcher::{Caller, OutputGuard, OwnWrites, Reason, Signal, Trigger, WatchEven
 use mutex::lock;
 use source::{Code, Fault, RETRY_SOON};
 use tokio::task::AbortHandle;
-use tokio::time::sleep_until;
 
-use super::Recordings;
-use super::bodies::Body;
+use super::bodies::{Body, HeldBody};
 use super::follower::{Follower, Stop};
 use super::id::RecordingId;
 use super::lifetime::{Limits, cache_wait, expiry};
@@ -23,6 +21,7 @@ use super::signals::{Started, TRUNCATED_CLOCK_LAG, with_clock_doubt, with_replic
 use super::statements::{self, Resolved};
 use super::stats::RouteStats;
 use super::subscribe::{PREFIX, Report, parse};
+use super::{Recordings, later};
 use crate::config::{Mode, RecordingsConfig};
 use crate::fault;
 use crate::shared::Shared;
@@ -36,7 +35,9 @@ pub(super) const PLANNING_BYTES_MAX: usize = 16 << 20;
 /// A recording that has a task.
 #[derive(Debug)]
 pub(super) struct Following {
-    page: Arc<Page>,
+    pub(super) page: Arc<Page>,
+    /// Its statements, for [`later`] subscriptions.
+    pub(super) body: Option<Arc<HeldBody>>,
     task: AbortHandle,
 }
 
@@ -49,6 +50,22 @@ pub(super) fn subscribe(shared: &Arc<Shared>, scope: &Arc<str>) -> Result<Arc<Su
         end(shared, &page, expiry(Trigger::Unknown));
         return Ok(page.subscribe(recordings));
     };
+    let prefix = format!("{PREFIX}{id_text}/");
+    join(shared, scope, &prefix, id, || {
+        Page::new(shared, Some(&id), part)
+    })
+}
+
+/// Subscribes to the page of the task `scope`, and starts that task if the limits allow. The scopes
+/// with `prefix` count as the parts of one recording.
+pub(super) fn join(
+    shared: &Arc<Shared>,
+    scope: &Arc<str>,
+    prefix: &str,
+    id: RecordingId,
+    new_page: impl FnOnce() -> Arc<Page>,
+) -> Result<Arc<Subscriber>, Fault> {
+    let recordings = &shared.recordings;
     let limit = shared.limits.recordings;
     if lock(&recordings.following).len() >= limit {
         evict_idle(shared);
@@ -61,17 +78,23 @@ pub(super) fn subscribe(shared: &Arc<Shared>, scope: &Arc<str>) -> Result<Arc<Su
         let detail = format!("at most {limit} recordings (`limits.queries.recordings`)");
         return Err(Fault::detailed(Code::SubscriptionLimit, detail).retry_after(RETRY_SOON));
     }
-    let prefix = format!("{PREFIX}{id_text}/");
-    let later = following.range(Arc::from(prefix.as_str())..);
-    let mut parts = later.take_while(|(scope, _)| scope.starts_with(&prefix));
+    let later = following.range(Arc::from(prefix)..);
+    let mut parts = later.take_while(|(scope, _)| scope.starts_with(prefix));
     if parts.nth(PARTS_MAX - 1).is_some() {
         let detail = format!("at most {PARTS_MAX} parts of one recording; split the batch");
         return Err(Fault::detailed(Code::SubscriptionLimit, detail));
     }
-    let page = Page::new(shared, Some(&id), part);
+    let page = new_page();
     let subscriber = page.subscribe(recordings);
     let task = tokio::spawn(run(shared.clone(), scope.clone(), id, page.clone())).abort_handle();
-    following.insert(scope.clone(), Following { page, task });
+    following.insert(
+        scope.clone(),
+        Following {
+            page,
+            body: None,
+            task,
+        },
+    );
     Ok(subscriber)
 }
 
@@ -130,6 +153,11 @@ async fn run(shared: Arc<Shared>, scope: Arc<str>, id: RecordingId, page: Arc<Pa
         }
         Err(Stop::Forgotten) => return,
     };
+    if signal.is_sign_out() {
+        // Whoever has the ID must not learn of changes after the session's end.
+        let original_scope = page.original_scope.as_ref().unwrap_or(&scope);
+        set_body(&shared.recordings, original_scope, None);
+    }
     end(&shared, &page, signal);
     follower.lifetime.end(Instant::now());
     follower.until_stop().await;
@@ -138,10 +166,22 @@ async fn run(shared: Arc<Shared>, scope: Arc<str>, id: RecordingId, page: Arc<Pa
 /// Returns the signal of the change that ends a recording.
 async fn follow(follower: &mut Follower<'_>) -> Result<Signal, Stop> {
     // These are boxed, because each open page has this future.
+    if let Some(scope) = &follower.page.original_scope {
+        return Box::pin(later::follow(follower, scope)).await;
+    }
     let body = Box::pin(wait_for_body(follower)).await?;
+    let recordings = &follower.shared.recordings;
+    let held = lock(&recordings.bodies).hold(&follower.id);
+    set_body(recordings, follower.scope, held);
     follower.lifetime.start_planning();
     let started = Box::pin(start(follower, body)).await?;
     started.run(follower).await
+}
+
+fn set_body(recordings: &Recordings, scope: &str, body: Option<Arc<HeldBody>>) {
+    if let Some(known) = lock(&recordings.following).get_mut(scope) {
+        known.body = body;
+    }
 }
 
 /// Waits for the statements, which can still be on their way, or on another node.
@@ -184,15 +224,10 @@ async fn start(follower: &mut Follower<'_>, body: Body) -> Result<Started, Stop>
         Ok::<_, Fault>((guards, events, resolved))
     };
     let (guards, events, resolved) = loop {
-        let fault = match follower.run(Box::pin(attempt())).await? {
+        match follower.run(Box::pin(attempt())).await? {
             Ok(watched) => break watched,
-            Err(fault) => fault,
-        };
-        let retry_at = fault
-            .retry_after
-            .and_then(|_| follower.lifetime.retry_at(Instant::now()));
-        let retry_at = retry_at.ok_or(fault)?;
-        follower.run(sleep_until(retry_at.into())).await?;
+            Err(fault) => follower.wait_to_retry(fault).await?,
+        }
     };
     follower.results = guards;
     let page_stats = stats.record_followed(&resolved);
@@ -340,7 +375,7 @@ fn watch(
     })
 }
 
-fn end(shared: &Shared, page: &Page, signal: Signal) {
+pub(super) fn end(shared: &Shared, page: &Page, signal: Signal) {
     page.signal(signal, &shared.recordings);
     page.acknowledge();
 }

@@ -73,6 +73,14 @@ impl<'a> Follower<'a> {
         }
     }
 
+    /// Waits until planning can be repeated after `fault`, or fails with that.
+    pub(super) async fn wait_to_retry(&mut self, fault: Fault) -> Result<(), Stop> {
+        let retry_at = fault
+            .retry_after
+            .and_then(|_| self.lifetime.retry_at(Instant::now()));
+        self.run(sleep_until(retry_at.ok_or(fault)?.into())).await
+    }
+
     /// Performs each action when it is due. It can be cancelled.
     pub(super) async fn until_stop(&mut self) -> Stop {
         loop {
@@ -112,6 +120,10 @@ impl<'a> Follower<'a> {
             Action::Expire(signal) => return Some(Stop::Expired(signal)),
             Action::ReleaseResults => self.results = Vec::new(),
             Action::Forget => {
+                let reported_at = self.page.reported_at(now);
+                if reported_at.is_some_and(|time| self.lifetime.keep_for_report(time, now)) {
+                    return None;
+                }
                 // Subscribers join under this lock, so none is left on a page without a task.
                 let mut following = lock(&recordings.following);
                 if self.page.has_no_subscribers() {

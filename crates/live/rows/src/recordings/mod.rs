@@ -11,7 +11,7 @@
 //! `lifetime` decides when a recording expires or is forgotten, and `follower` runs that on the
 //! clock. `signals` delays a signal for the `replicas`. `refetches` reports what a refetch has
 //! written, and `permits` decides whether it bypasses caches. `policy` decides whether a page may
-//! refetch at all.
+//! refetch at all. `later` reports further changes to a page that has not refetched.
 //! `tokens` keeps a refetch from replacing a session token that its page has just created.
 //!
 //! Everything is in memory. An ID that the server does not know is `expired`, and its page makes a
@@ -22,6 +22,7 @@ mod follow;
 mod follower;
 pub(crate) mod fuzz;
 mod id;
+mod later;
 mod lifetime;
 mod occasional;
 mod pacing;

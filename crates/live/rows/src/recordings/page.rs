@@ -31,7 +31,19 @@ pub(super) struct Page {
     idle_repeats: u8,
     /// True if its subscribers can be the viewers of one cached response.
     is_shareable: bool,
+    /// For a [`later`](super::later) subscription, the scope of its recording. Its signals cause no
+    /// refetch, so they are neither paced nor counted.
+    pub(super) original_scope: Option<Arc<str>>,
+    /// Not in `state`, because a subscriber can be dropped under that lock.
+    reports: Mutex<Reports>,
     state: Mutex<PageState>,
+}
+
+/// The report subscriptions of pages that wait to refetch.
+#[derive(Debug, Default)]
+struct Reports {
+    open_count: usize,
+    last_closed_at: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -55,7 +67,7 @@ struct PageState {
 }
 
 /// What a page keeps of its request.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Request {
     pub(super) stats: Arc<RouteStats>,
     /// See [`Refetch::own_price`].
@@ -77,6 +89,8 @@ pub(super) struct Subscriber {
     pub(super) page: Arc<Page>,
     /// `None` for an observer, which receives only the mode, and keeps no results followed.
     pub(super) is_ready: Option<watch::Receiver<bool>>,
+    /// True if it is one of the page's [`Reports`].
+    is_waiting: bool,
     state: Mutex<SubscriberState>,
 }
 
@@ -118,6 +132,34 @@ struct Ticket;
 impl Page {
     /// Until its statements arrive, its refetch is paced by what its ID claims.
     pub(super) fn new(shared: &Shared, id: Option<&RecordingId>, part: Option<&str>) -> Arc<Self> {
+        Self::create(shared, id, part, None)
+    }
+
+    /// A page for one subscriber to the later changes of the recording `scope`. It has the mode
+    /// of the `original` page, or else that of a forgotten one.
+    pub(super) fn for_later_changes(
+        shared: &Shared,
+        id: Option<&RecordingId>,
+        scope: Arc<str>,
+        original: Option<&Self>,
+    ) -> Arc<Self> {
+        let page = Self::create(shared, id, None, Some(scope));
+        if let Some(original) = original {
+            let known = lock(&original.state);
+            let mut state = lock(&page.state);
+            state.route = known.route.clone();
+            state.request = known.request.clone();
+        }
+        page.note_forgotten(shared);
+        page
+    }
+
+    fn create(
+        shared: &Shared,
+        id: Option<&RecordingId>,
+        part: Option<&str>,
+        original_scope: Option<Arc<str>>,
+    ) -> Arc<Self> {
         let usual_cost = || lock(&shared.recordings.pacer).estimate(None);
         let route_digest = id.map(|id| id.route).unwrap_or_default();
         let state = PageState {
@@ -141,6 +183,8 @@ impl Page {
             route_digest,
             idle_repeats: id.map_or(0, |id| id.idle_repeats),
             is_shareable: id.is_some() && part.is_none(),
+            original_scope,
+            reports: Mutex::default(),
             state: Mutex::new(state),
         });
         shared.recordings.register(&page);
@@ -235,6 +279,14 @@ impl Page {
         self.has_new_subscriber.notified().await;
     }
 
+    /// The last time at which a page that waits to refetch had a report subscription.
+    pub(super) fn reported_at(&self, now: Instant) -> Option<Instant> {
+        let reports = lock(&self.reports);
+        (reports.open_count > 0)
+            .then_some(now)
+            .or(reports.last_closed_at)
+    }
+
     pub(super) fn has_signal(&self) -> bool {
         lock(&self.state).signal.is_some()
     }
@@ -258,11 +310,13 @@ impl Page {
 
     pub(super) fn subscribe(self: &Arc<Self>, recordings: &Recordings) -> Arc<Subscriber> {
         let mut state = lock(&self.state);
+        let stats = state.stats().filter(|_| self.original_scope.is_none());
         let subscriber = Arc::new(Subscriber {
             page: self.clone(),
             is_ready: Some(self.is_ready.subscribe()),
+            is_waiting: false,
             state: Mutex::new(SubscriberState {
-                open_page: state.stats().map(RouteStats::open_page),
+                open_page: stats.map(RouteStats::open_page),
                 ..SubscriberState::default()
             }),
         });
@@ -280,9 +334,11 @@ impl Page {
         let signal = state.signal.as_ref();
         let has_ended = signal.is_some_and(|signal| signal.reason != Reason::Unsure);
         let stats = state.stats().filter(|_| is_waiting && has_ended);
+        lock(&self.reports).open_count += usize::from(is_waiting);
         let observer = Arc::new(Subscriber {
             page: self.clone(),
             is_ready: None,
+            is_waiting,
             state: Mutex::new(SubscriberState {
                 open_page: stats.map(RouteStats::open_page),
                 ..SubscriberState::default()
@@ -321,6 +377,14 @@ impl Page {
             Reason::Unsure | Reason::Expired => Urgency::Doubt,
         };
         let mut own = lock(&subscriber.state);
+        if self.original_scope.is_some() {
+            own.due = Some(DueSignal {
+                reason: signal.reason,
+                is_unconfirmed: false,
+                is_second_unsure: false,
+            });
+            return own.wake_readers();
+        }
         if own
             .queued
             .as_ref()
@@ -368,6 +432,16 @@ impl Subscriber {
         let readers = &mut lock(&self.state).readers;
         readers.retain(|other| other.strong_count() > 0);
         readers.push(Arc::downgrade(reader));
+    }
+}
+
+impl Drop for Subscriber {
+    fn drop(&mut self) {
+        if self.is_waiting {
+            let mut reports = lock(&self.page.reports);
+            reports.open_count -= 1;
+            reports.last_closed_at = Some(Instant::now());
+        }
     }
 }
 

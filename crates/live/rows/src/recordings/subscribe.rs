@@ -21,10 +21,10 @@ use source::{
 use tokio::time::timeout;
 use wire::{Cursor, Epoch, Seq};
 
-use super::follow;
 use super::pacing::Outcome;
 use super::page::{DueSignal, Status, Subscriber};
 use super::request::is_part;
+use super::{follow, later};
 use crate::config::Mode;
 use crate::service::Rows;
 
@@ -87,6 +87,7 @@ pub(crate) fn authorize(
     let scope = Arc::<str>::from(scope);
     let subscriber = match parse_report(&scope) {
         Some((report, target)) => follow::report(&rows.0, report, target),
+        None if scope.starts_with(later::PREFIX) => later::subscribe(&rows.0, &scope)?,
         None => follow::subscribe(&rows.0, &scope)?,
     };
     let is_dev = access.grants.is_dev();

@@ -9,6 +9,8 @@
 //!  51 s   its results are released; its refetch has had time to take them over
 //! 101 s   it is forgotten; a page that reconnects earlier still gets the signal
 //! ```
+//!
+//! While its page holds a report, an ended recording is not forgotten before `max_age`.
 
 #[cfg(test)]
 mod tests;
@@ -52,6 +54,10 @@ pub(super) struct Lifetime {
     phase: Phase,
     /// When its last subscriber left, unless it has one.
     unsubscribed_at: Option<Instant>,
+    /// When it reaches `max_age`, once it is followed.
+    expires_at: Option<Instant>,
+    /// Until when a report keeps it from being forgotten.
+    kept_until: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -110,6 +116,8 @@ impl Lifetime {
         Self {
             phase,
             unsubscribed_at: None,
+            expires_at: None,
+            kept_until: None,
         }
     }
 
@@ -143,6 +151,7 @@ impl Lifetime {
     pub(super) fn start_following(&mut self, limits: Limits, age: Duration, now: Instant) {
         let max_age = limits.max_age.mul_f64(1.0 - MAX_AGE_JITTER * limits.jitter);
         let remaining = max_age.saturating_sub(age);
+        self.expires_at = Some(now + remaining);
         let (wait, trigger) = match limits.cache_wait {
             Some(wait) if wait < max_age => (wait.min(remaining), Trigger::Cache),
             _ => (remaining, Trigger::MaxAge),
@@ -177,6 +186,15 @@ impl Lifetime {
     /// Notes its last signal.
     pub(super) fn end(&mut self, now: Instant) {
         self.phase = Phase::Ended { at: now };
+    }
+
+    /// Postpones [`Action::Forget`] for a report that was open at `reported_at`. Returns false if
+    /// it is still due.
+    pub(super) fn keep_for_report(&mut self, reported_at: Instant, now: Instant) -> bool {
+        if matches!(self.phase, Phase::Ended { .. } | Phase::Released) {
+            self.kept_until = self.expires_at.min(Some(reported_at + UNSUBSCRIBED_MAX));
+        }
+        self.kept_until > Some(now)
     }
 
     pub(super) const fn has_subscribers(&self) -> bool {
@@ -241,7 +259,7 @@ impl Lifetime {
     }
 
     fn forget_at(&self) -> Option<Instant> {
-        Some(self.unsubscribed_at? + UNSUBSCRIBED_MAX)
+        Some(self.unsubscribed_at? + UNSUBSCRIBED_MAX).max(self.kept_until)
     }
 }
 

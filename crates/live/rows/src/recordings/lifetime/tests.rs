@@ -176,6 +176,40 @@ proptest! {
             Vec::from_iter(released_s.map(|time_s| 1_000 * time_s))
         );
     }
+
+    #[test]
+    fn a_report_keeps_an_ended_recording_up_to_its_max_age(
+        max_age_s in 1..600_u64,
+        report_end_s in 0..600_u64,
+        has_ended: bool,
+    ) {
+        let mut simulation = Simulation::following(max_age_s, None, 0.0, 0);
+        let Simulation { lifetime, origin, .. } = &mut simulation;
+        if has_ended {
+            lifetime.end(*origin);
+        }
+        lifetime.note_no_subscribers(*origin);
+        let report_end = *origin + Duration::from_secs(report_end_s);
+        let mut released_s = None;
+        let forgotten_s = loop {
+            let now = lifetime.next_due().unwrap();
+            let elapsed_s = (now - *origin).as_secs();
+            match lifetime.poll(now).unwrap() {
+                Action::ReleaseResults => released_s = Some(elapsed_s),
+                Action::Forget if !lifetime.keep_for_report(report_end.min(now), now) => {
+                    break elapsed_s;
+                }
+                _ => {}
+            }
+        };
+
+        if has_ended {
+            prop_assert_eq!(forgotten_s, max_age_s.clamp(60, report_end_s + 60));
+            prop_assert_eq!(released_s, Some(10));
+        } else {
+            prop_assert_eq!(forgotten_s, 60);
+        }
+    }
 }
 
 #[test]
