@@ -137,9 +137,18 @@ impl Fingerprint {
         }
     }
 
-    /// True if a write beyond its trace has happened since the poll `earlier`.
-    pub(super) fn has_untraced_write(&self, earlier: &Self) -> bool {
-        matches!((self.untraced, earlier.untraced), (Some(own), Some(other)) if own != other)
+    /// True if there has been a write since the read `earlier`. Other rows show that only if the
+    /// statement `is_timeless`, and so does not read the clock.
+    pub(super) fn shows_write_since(
+        &self,
+        earlier: &Self,
+        is_timeless: bool,
+        is_poll: bool,
+    ) -> bool {
+        let has_other_rows = self.proves_write_since(earlier)
+            || is_poll && self.compare(earlier) == Comparison::Different;
+        let untraced = self.untraced.zip(earlier.untraced);
+        is_timeless && has_other_rows || untraced.is_some_and(|(own, other)| own != other)
     }
 
     /// True if the two can differ only in how the database has broken ties. That changes with its

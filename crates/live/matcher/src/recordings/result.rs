@@ -109,14 +109,8 @@ impl RecordedResult {
         }
         self.has_differed |= comparison != Comparison::Equal;
         let is_poll = polled_at.is_some() && !is_touched;
-        let has_other_data =
-            is_poll && comparison == Comparison::Different || current.proves_write_since(&previous);
-        let shows_write =
-            is_touched || is_timeless && has_other_data || current.has_untraced_write(&previous);
-        let new_signal = |reason, trigger| Signal {
-            shows_write,
-            ..Signal::new(reason, trigger)
-        };
+        let shows_write = is_touched || current.shows_write_since(&previous, is_timeless, is_poll);
+        let new_signal = |reason, trigger| Signal::new(reason, trigger).showing_write(shows_write);
         let trigger = match (comparison, was_stale) {
             (Comparison::Equal, _) | (Comparison::Unknown, false) => return None,
             // Each poll could repeat it, and pages delay an `unsure` that repeats.

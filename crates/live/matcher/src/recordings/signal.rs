@@ -140,6 +140,13 @@ impl Signal {
                 .any(|reach| Some(reach.id) == self.table_id && !reach.session_columns.is_empty())
     }
 
+    pub(crate) fn showing_write(self, shows_write: bool) -> Self {
+        Self {
+            shows_write,
+            ..self
+        }
+    }
+
     pub(crate) fn on_table(self, table_id: Option<TableId>) -> Self {
         Self { table_id, ..self }
     }
