@@ -1,6 +1,6 @@
 /** Keeps any front end live: follows the reads that it sends, and calls its own refresh. */
 
-import { connect, watchReads } from "./pages/reads/connect.js";
+import { connect, connections, watchReads } from "./pages/reads/connect.js";
 import type { ConnectOptions, PageOptions } from "./pages/reads/options.js";
 import { checkOptions, type PageRequest } from "./pages/refetch/options.js";
 import { watchUnfollowed } from "./pages/refetch/unfollowed.js";
@@ -21,8 +21,8 @@ export function connectPage(options: ConnectOptions): () => void;
 export function connectPage(options: ConnectOptions<never>): () => void {
   if (!globalThis.document) return () => {};
   checkOptions(options);
-  watchUnfollowed(
-    "If it only reads, accept it in isRead, and list a POST in the recorder's post_reads.",
-  );
+  watchUnfollowed("If it only reads, accept it in isRead.");
+  // The page's script leaves to these what their frameworks render.
+  Object(globalThis)[Symbol.for("tidings.connections")] = connections;
   return connect(options);
 }

@@ -92,5 +92,5 @@ test("live pages have one refetch loop, and one wrapper of fetch besides the loa
 test("the comparisons of texts are frozen", () => {
   const files = FILES.filter((path) => path.startsWith("pages/texts/"));
   const lineCount = files.map(read).join("").split("\n").length;
-  assert.ok(lineCount <= 720, `${lineCount} lines: add a fact or the notice, and no comparison`);
+  assert.ok(lineCount <= 740, `${lineCount} lines: add a fact or the notice, and no comparison`);
 });

@@ -9,6 +9,7 @@ const NOW = 100_000;
 const DUE = {
   kind: "protected",
   mode: "live",
+  isHidden: false,
   dueAt: NOW,
   retryAt: -Infinity,
   busySince: undefined,
@@ -16,7 +17,7 @@ const DUE = {
   cachedCount: 0,
   isFailing: false,
 };
-const ACTIVITIES = ["isHidden", "hasDraft", "isActing", "isAiming", "isBusy"];
+const ACTIVITIES = ["hasDraft", "isActing", "isAiming", "isBusy"];
 
 /** `active` names the activities that are under way. */
 function decideWith(state, active, now = NOW) {
@@ -36,6 +37,7 @@ function combinationsOf(choices) {
 const STATES = combinationsOf({
   kind: ["morph", "refresh", "protected"],
   mode: ["live", "notify", "off"],
+  isHidden: [false, true],
   dueAt: [undefined, NOW - 1, NOW + 700],
   retryAt: [-Infinity, NOW + 3000],
   busySince: [undefined, NOW - 100, NOW - 5000],
@@ -49,7 +51,6 @@ const ACTIVE = combinationsOf(
 
 /** By activity: what a morph, a refresh and a protected refresh do. */
 const OUTCOMES = {
-  isHidden: ["hidden", "hidden", "hidden"],
   hasDraft: ["start", "start", "draft"],
   isActing: ["start", "start", "busy"],
   isAiming: ["pointer", "start", "pointer"],
@@ -90,7 +91,7 @@ test("a refetch starts only if it is due, allowed and harmless, and no wait is f
       if (action !== "start") continue;
       startCount++;
       assert.ok(state.mode === "live" && Math.max(state.dueAt, state.retryAt) <= NOW, what);
-      assert.ok(!active.includes("isHidden") && !active.includes("isBusy"), what);
+      assert.ok(!state.isHidden && !active.includes("isBusy"), what);
       assert.ok(state.kind !== "protected" || !active.includes("hasDraft"), what);
     }
   }
@@ -99,7 +100,7 @@ test("a refetch starts only if it is due, allowed and harmless, and no wait is f
 
 test("on a page at rest, the waits lead to a start at the time that is due", () => {
   for (const state of STATES.filter(
-    (own) => own.mode === "live" && own.dueAt && !own.hasLostRecorder,
+    (own) => own.mode === "live" && !own.isHidden && own.dueAt && !own.hasLostRecorder,
   )) {
     let now = NOW;
     for (
@@ -116,7 +117,7 @@ test("on a page at rest, the waits lead to a start at the time that is due", () 
 test("a page is not live while a change cannot be fetched, waits or fails", () => {
   for (const state of STATES) {
     const what = JSON.stringify(state);
-    const { cause } = decideWith(state, []);
+    const { cause } = decideWith({ ...state, isHidden: false }, []);
     const isStuck = cause === "mode" || cause === "unrecorded" || state.cachedCount > 0;
     const isLive = !isStuck && !state.isFailing && state.mode !== "off";
     assert.equal(statusOf(state, false) === "live", isLive, what);

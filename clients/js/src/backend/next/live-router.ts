@@ -14,12 +14,13 @@
 import { PREFETCH_PAUSE_MS } from "../../pages/refetch/delays.js";
 import type { CommonOptions } from "../../pages/refetch/options.js";
 import { watchInput } from "../../pages/refetch/reader/input.js";
-import { Refetcher } from "../../pages/refetch/refetcher.js";
+import { RecordingRefetcher } from "../../pages/refetch/recording-refetcher.js";
+import type { Refetcher } from "../../pages/refetch/refetcher.js";
 import { watchUnfollowed } from "../../pages/refetch/unfollowed.js";
 import { warnNotLive } from "../../pages/refetch/warnings.js";
 import { noteData, watchCopies } from "../../pages/texts/copies.js";
 import { documentRows, hasDocumentFault, withoutReferences } from "./flight.js";
-import { followPlainReads, stopPlainReads } from "./plain-reads.js";
+import { followPlainReads, isInternal, stopPlainReads } from "./plain-reads.js";
 import { Refresh } from "./refresh.js";
 import { type Load, type Observer, observeRouter } from "./requests.js";
 
@@ -34,7 +35,7 @@ export class LiveRouter implements Observer {
   #loads: Load[] = [];
   /** The `refresh` of each mounted `<Live />`. */
   #mounted: (() => void)[] = [];
-  #refetcher: Refetcher | undefined;
+  #refetcher: RecordingRefetcher | undefined;
   #refresh: Refresh | undefined;
   /** How many of the loads precede that refresh. */
   #earlierLoads = 0;
@@ -53,7 +54,10 @@ export class LiveRouter implements Observer {
   constructor() {
     observeRouter(this);
     watchInput();
-    watchUnfollowed("Read its data in a server component, or follow it with connectPage.");
+    watchUnfollowed(
+      "Read its data in a server component, or follow it with connectPage.",
+      isInternal,
+    );
   }
 
   get isRecording(): boolean {
@@ -77,9 +81,9 @@ export class LiveRouter implements Observer {
     this.#waitsForDrafts = drafts === "wait";
     if (drafts) watchCopies();
     if (drafts) followPlainReads(url);
-    const refetcher: Refetcher =
+    const refetcher: RecordingRefetcher =
       this.#refetcher ??
-      new Refetcher(url, {
+      new RecordingRefetcher(url, {
         kind: () => (this.#waitsForDrafts ? "protected" : "refresh"),
         refetch: async () => this.#startRefresh(refetcher),
         isBusy: () => this.#refresh?.isFailed === false,
@@ -172,7 +176,7 @@ export class LiveRouter implements Observer {
     noteData(refetcher, { before, after, isFollowed: () => this.#ids()[0] === id });
   }
 
-  #startRefresh(refetcher: Refetcher): void {
+  #startRefresh(refetcher: RecordingRefetcher): void {
     if (this.#refresh?.isFailed) {
       warnNotLive(
         "the page",

@@ -98,7 +98,7 @@ export class Components {
     const live = new LiveComponent(component, this.#serverUrl, this.refetcher);
     this.remove(this.find(component.id)?.component);
     if (waitsForDrafts()) watchCopies();
-    if (!this.#all.size) this.refetcher.follow([]);
+    if (!this.#all.size) this.refetcher.resume();
     this.#all.set(component.id, live);
     // A lazy component shows only a placeholder, until it sends its own request.
     if (component.snapshot.memo.lazyLoaded === false) return;

@@ -2,7 +2,7 @@
 
 import { type CommonOptions, checkOptions, type PageRequest } from "../refetch/options.js";
 import { QUIET_MAX_MS } from "../refetch/quiet.js";
-import { Refetcher } from "../refetch/refetcher.js";
+import { RecordingRefetcher } from "../refetch/recording-refetcher.js";
 import { TURN_MAX_MS } from "../refetch/turns.js";
 import { watchUnfollowed } from "../refetch/unfollowed.js";
 import { FAULT_RETRIES, retryAfterMs } from "../refetch/verdict.js";
@@ -49,7 +49,7 @@ export function configure(options: LiveOptions): void {
 export class LiveKey {
   /** True while the fetch in flight is one that no person has asked for. */
   isRefetching = false;
-  readonly #refetcher: Refetcher;
+  readonly #refetcher: RecordingRefetcher;
   readonly #source: Source;
   /** The call of each page that is shown, or undefined for data from elsewhere. */
   #calls: (Call | undefined)[] = [];
@@ -68,7 +68,7 @@ export class LiveKey {
     // Writes can follow each other without a pause.
     const waitsForWrite = (waitedMs: number) =>
       waitedMs < WRITE_WAIT_MS && (isWriting() || isAnyTabWriting());
-    this.#refetcher = new Refetcher(url, {
+    this.#refetcher = new RecordingRefetcher(url, {
       kind: () => (this.#waitsForDrafts ? "protected" : "refresh"),
       refetch: () => this.#refetch(),
       isBusy: (waitedMs) => source.isBusy() || waitsForWrite(waitedMs) || this.#waitsForTurn(),

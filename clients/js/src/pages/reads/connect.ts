@@ -11,14 +11,11 @@ import {
   type SentRequest,
 } from "../refetch/requests.js";
 import { Connection } from "./connection.js";
+import type { HazardOverrides } from "./fallback.js";
 import { observeRead } from "./observe.js";
 import type { ConnectOptions } from "./options.js";
 
-/** Has the connections of `connectPage`. The page's script leaves to these what their frameworks render. */
-const CONNECTIONS = Symbol.for("tidings.connections");
-
-const connections = new Set<Connection>();
-const authorsConnections = new Set<Connection>();
+export const connections = new Set<Connection>();
 let hasMissedRequest = false;
 let isWatching = false;
 
@@ -34,25 +31,17 @@ export function watchReads(): void {
 }
 
 /** Returns a function that disconnects. */
-export function connect(options: ConnectOptions, isImplicit = false): () => void {
-  watchReads();
-  const connection = new Connection(options, hasMissedRequest, isImplicit);
+export function connect(options: ConnectOptions, overrides?: HazardOverrides): () => void {
+  const connection = new Connection(options, hasMissedRequest, overrides);
   connections.add(connection);
-  if (!isImplicit) Reflect.set(globalThis, CONNECTIONS, authorsConnections.add(connection));
   return () => {
     connections.delete(connection);
-    authorsConnections.delete(connection);
     connection.close();
   };
 }
 
-/** True if any bundle of the page has called `connectPage`. */
-export function hasAuthorsConnection(): boolean {
-  return Reflect.get(globalThis, CONNECTIONS)?.size > 0;
-}
-
 function observe(request: SentRequest): Observation {
-  hasMissedRequest ||= !authorsConnections.size;
+  hasMissedRequest ||= !connections.size;
   noteActivity(request, request.method === "GET" ? LONG_POLL_MS : QUIET_MAX_MS);
   // The page's script and the query libraries follow their own refetches.
   const candidates = hasHeader(request, "Tidings-Refetch") ? [] : [...connections];

@@ -11,7 +11,7 @@ import { report } from "../refetch/status/status.js";
 import { Subscription } from "../refetch/subscription.js";
 import { warnNotLive } from "../refetch/warnings.js";
 import { shownReads } from "../texts/shown-reads.js";
-import { Fallback, outdatedHazard } from "./fallback.js";
+import { Fallback, type HazardOverrides, outdatedHazard } from "./fallback.js";
 import {
   addRead,
   findDue,
@@ -39,8 +39,6 @@ export class Connection {
   readonly refetcher: Refetcher;
   readonly fallback: Fallback | undefined;
   readonly hasRefresh: boolean;
-  /** True if the author has not called `connectPage`, and so has not asked for reloads. */
-  readonly isImplicit: boolean;
   /** The latest request for each target that waits to be repeated. */
   readonly held = new Map<string, PageRequest>();
   /** The reads that the running refresh is expected to repeat. */
@@ -51,8 +49,8 @@ export class Connection {
   hasRead = false;
   /** Counts the clicks and history steps, each of which can lead to another route. */
   departures = 0;
-  /** These keep their results followed until the recordings that replace them are acknowledged. */
-  readonly #retired: Subscription[] = [];
+  /** Includes those of earlier reads, until `#stopUnused` ends them. */
+  readonly #open = new Set<Subscription>();
   readonly #listening = new AbortController();
   /** Where the page was last quiet. */
   #route = "";
@@ -67,9 +65,8 @@ export class Connection {
   /** True if a response has differed from its predecessor since the last refresh began. */
   #isChanged = false;
 
-  constructor(options: ConnectOptions, hasMissedRequest: boolean, isImplicit: boolean) {
+  constructor(options: ConnectOptions, hasMissedRequest: boolean, overrides?: HazardOverrides) {
     this.options = options;
-    this.isImplicit = isImplicit;
     this.hasRefresh = (options.refresh ?? noRefresh) !== noRefresh;
     this.refetcher = new Refetcher(options.url, {
       kind: () => (options.drafts === "wait" || options.isBusy?.() ? "protected" : "refresh"),
@@ -80,9 +77,9 @@ export class Connection {
       isNeeded: () => [...this.reads].some((read) => read.signal),
       isBusy: (waitedMs) => options.isBusy?.() || !isQuiet(waitedMs) || this.#isStarting(waitedMs),
     });
-    this.refetcher.follow([]);
+    this.refetcher.resume();
     if (options.drafts || options.hasFallback || !this.hasRefresh)
-      this.fallback = new Fallback(this);
+      this.fallback = new Fallback(this, overrides);
     this.#watchNavigation();
 
     const id = document.querySelector<HTMLMetaElement>("[name=tidings-recording]")?.content;
@@ -105,10 +102,9 @@ export class Connection {
   close(): void {
     this.#listening.abort();
     this.refetcher.stop();
-    for (const read of this.reads) read.subscription?.stop();
     this.reads.clear();
-    this.#stopRetired();
-    this.#checkOmitted();
+    this.#stopUnused();
+    this.checkOmitted();
   }
 
   /** Call when the page receives a response to `refresh`. */
@@ -137,17 +133,17 @@ export class Connection {
     if (previous && !read.id && read.fault === "new") {
       // It is polled, until the mode of its last recording forbids that.
       read.subscription = previous.subscription;
-      previous.subscription = undefined;
       read.subscription?.report("failed");
     }
     if (read.id) {
       read.subscription = new Subscription(this.options.url, read.id, (event) => {
-        this.#stopRetired();
+        this.#stopUnused();
         if (event === "ack") this.refetcher.step();
         else if (this.reads.has(read) && !isIdle(read)) this.signal(read, event);
       });
+      this.#open.add(read.subscription);
     }
-    this.#retire(addRead(this.reads, read, this.due));
+    addRead(this.reads, read, this.due);
     if (reason) this.signal(read, reason);
     this.#settle();
   }
@@ -167,19 +163,17 @@ export class Connection {
     this.refetcher.signal(reason);
   }
 
-  #retire(reads: Read[]): void {
-    for (const { subscription } of reads) {
-      // During an outage, they would add up.
-      if (subscription?.isAcknowledged) this.#retired.push(subscription);
-      else subscription?.stop();
+  /** An earlier subscription keeps its results followed until the later ones are acknowledged. */
+  #stopUnused(): void {
+    // A request that is being retried needs its mode.
+    const inUse = [...this.reads].filter((read) => !isIdle(read) || read.isLoading);
+    const used = new Set(inUse.map((read) => read.subscription));
+    const isAwaiting = [...used].some((subscription) => subscription?.isAcknowledged === false);
+    for (const subscription of this.#open) {
+      if (used.has(subscription) || (isAwaiting && subscription.isAcknowledged)) continue;
+      subscription.stop();
+      this.#open.delete(subscription);
     }
-    this.#stopRetired();
-  }
-
-  #stopRetired(): void {
-    const isAwaited = (read: Read) => !isIdle(read) && read.subscription?.isAcknowledged === false;
-    if ([...this.reads].some(isAwaited)) return;
-    for (const subscription of this.#retired.splice(0)) subscription.stop();
   }
 
   /** Those that a refresh can repeat: the reads of this route, and the signalled ones if it has keys. */
@@ -187,8 +181,7 @@ export class Connection {
     const route = currentRoute();
     const reads = [...this.reads].filter((read) => !isIdle(read) || read.isLoading);
     const signalled = reads.filter((read) => read.signal || isIdle(read));
-    const isSelective =
-      signalled.length > 0 && (this.options.key !== undefined || !this.hasRefresh);
+    const isSelective = signalled.length > 0 && this.#isSelective();
     const repeated = isSelective
       ? signalled
       : reads.filter((read) => read.signal || (read.route ?? route) === route);
@@ -241,14 +234,14 @@ export class Connection {
     });
     this.#noteLocation();
     this.#isSettling = false;
+    this.#stopUnused();
     this.refetcher.step();
-    this.#checkOmitted();
+    this.checkOmitted();
   }
 
-  /** Without the fallback, the author has not asked for a reload or a notice. */
-  #checkOmitted(): void {
+  /** An omitted change makes the page stale. Only the fallback reloads it, or shows the notice. */
+  checkOmitted(): void {
     this.fallback?.scheduleCheck();
-    if (this.fallback) return;
     const omitted = shownReads(this.reads, currentRoute(), "").find((read) => read.isOmitted);
     report(this, omitted && "stale", omitted && { ...outdatedHazard(omitted), notice: "none" });
   }
@@ -279,6 +272,11 @@ export class Connection {
     if (isOtherPage && isAllCached && !this.#hasKeys()) this.#followUnseen("changed");
   }
 
+  /** True if a refresh repeats only the signalled reads. */
+  #isSelective(): boolean {
+    return this.options.key !== undefined || !this.hasRefresh;
+  }
+
   /** False if there is no key to offer, so that a refresh must load everything. */
   #hasKeys(): boolean {
     return this.options.key !== undefined && this.reads.size > 0;
@@ -287,7 +285,7 @@ export class Connection {
   async #refetch(reason: Reason): Promise<void> {
     const { options, reads } = this;
     this.#noteLocation();
-    const due = findDue(reads, options.key !== undefined || !this.hasRefresh);
+    const due = findDue(reads, this.#isSelective());
     const dueKeys = [...new Set([...due].flatMap((read) => read.key ?? []))];
     this.due = due;
     const refresh = { keys: [], startedAt: performance.now(), hasSentRequest: false };
@@ -299,7 +297,7 @@ export class Connection {
     // It has timed out, and another has begun.
     if (this.#running !== refresh) return;
     const hasFailed = !hasWorked || failures.length > 0;
-    if (!hasFailed) this.#retire(retireOmitted(reads, due, refresh.keys));
+    if (!hasFailed) retireOmitted(reads, due, refresh.keys, !this.fallback);
     due.clear();
     const isFollowing = this.fallback && [...reads].some((read) => read.target);
     if (

@@ -21,13 +21,20 @@ import type { Reason } from "../refetch/scheduler.js";
 import { type Hazard, hazard } from "../refetch/status/hazard.js";
 import { finishReload } from "../refetch/status/reload.js";
 import { Reloader } from "../refetch/status/reloader.js";
-import { isOtherRefetching } from "../refetch/status/status.js";
+import { allLoops } from "../refetch/status/status.js";
 import { type Reply, replyOf, verdictOf } from "../refetch/verdict.js";
 import { WRITE_WAIT_MS } from "../refetch/write-guard.js";
 import { watchCopies } from "../texts/copies.js";
 import { hasLastingChange } from "../texts/members.js";
 import { shownReads } from "../texts/shown-reads.js";
-import { allOf, normalize, showsNewer, showsOlder, textsOf } from "../texts/texts.js";
+import {
+  allOf,
+  normalize,
+  shownAdditions,
+  showsNewer,
+  showsOlder,
+  textsOf,
+} from "../texts/texts.js";
 import { isIdle, type Read, type Reads } from "./followed.js";
 import type { ConnectOptions } from "./options.js";
 
@@ -38,16 +45,18 @@ interface Connection {
   readonly due: Set<Read>;
   readonly refetcher: object;
   readonly hasRefresh: boolean;
-  readonly isImplicit: boolean;
   readonly isSettled: boolean;
+  checkOmitted(): void;
   follow(read: Read, reason?: Reason, previous?: Read): void;
   signal(read: Read, reason: Reason): void;
 }
 
-const IMPLICIT_RECIPE = "To reload for it, or to exclude it, call connectPage beside <Live />.";
+/** Replaces members of the hazard for an outdated read. */
+export type HazardOverrides = Partial<Hazard> | undefined;
 
 export class Fallback {
   readonly #connection: Connection;
+  readonly #overrides: HazardOverrides;
   readonly #reloader = new Reloader({
     recheck: () => this.#check(),
     refetch: () => this.#outdated && this.#connection.signal(this.#outdated, "unsure"),
@@ -61,7 +70,8 @@ export class Fallback {
   #lastClick = { route: "", time: 0 };
   #timer = 0;
 
-  constructor(connection: Connection) {
+  constructor(connection: Connection, overrides: HazardOverrides) {
+    this.#overrides = overrides;
     this.#connection = connection;
     watchCopies();
   }
@@ -149,30 +159,26 @@ export class Fallback {
 
   #check(): void {
     if (!this.#reloader.isLeaving) finishReload();
-    const { hasRefresh, isImplicit, refetcher, reads } = this.#connection;
-    if (!hasRefresh) this.#excuseShownElsewhere();
-    const outdated = this.#findOutdated();
-    this.#outdated = outdated;
-    const isAwaitingOther = Boolean(outdated) && !hasRefresh && isOtherRefetching(refetcher);
-    if (isAwaitingOther) this.scheduleCheck();
-    const hasExcused = [...reads].some((read) => read.isExcused);
-    const read = outdated ?? (hasExcused ? this.shown().find((own) => own.isExcused) : undefined);
-    if (!read) {
-      this.#reloader.consider([]);
-      return;
+    const { hasRefresh, refetcher } = this.#connection;
+    const others = allLoops().filter((loop) => !hasRefresh && loop !== refetcher);
+    if (others.length) this.#excuseShownElsewhere();
+    this.#outdated = this.#findOutdated();
+    const reason = this.#outdated && { ...outdatedHazard(this.#outdated), ...this.#overrides };
+    if (reason && others.some((loop) => loop.isRefetching)) {
+      Object.assign(reason, { isManual: true, notice: "none" });
+      this.scheduleCheck();
     }
-    const reason = outdatedHazard(read);
-    if (isImplicit) Object.assign(reason, { isManual: true, recipe: IMPLICIT_RECIPE });
-    if (isAwaitingOther || !outdated) Object.assign(reason, { isManual: true, notice: "none" });
-    this.#reloader.consider([reason]);
+    this.#reloader.consider(reason ? [reason] : []);
   }
 
   /** Another front end can have put a change into the page. That read is then followed again. */
   #excuseShownElsewhere(): void {
-    for (const read of [...this.#connection.reads].filter(({ isOutdated }) => isOutdated)) {
-      if (!showsNewer(shownText(), textsOf(read.shownBody), textsOf(read.body))) continue;
-      Object.assign(read, { isOutdated: false, isExcused: true, shownBody: read.body });
+    for (const read of this.#connection.reads) {
+      if (!read.isOutdated || !showsNewer(shownText(), textsOf(read.shownBody), textsOf(read.body)))
+        continue;
+      Object.assign(read, { isOutdated: false, isOmitted: true, shownBody: read.body });
       this.#connection.signal(read, "unsure");
+      this.#connection.checkOmitted();
     }
   }
 
@@ -203,9 +209,7 @@ export class Fallback {
 function isOwnChange(signalLagMs: number, before: string, after: string): boolean {
   if (signalLagMs <= SIGNAL_LAG_MS) return true;
   if (signalLagMs > WRITE_WAIT_MS) return false;
-  const earlier = new Set(allOf(textsOf(before)));
-  const shown = shownText();
-  return allOf(textsOf(after)).some((text) => !earlier.has(text) && shown.includes(text));
+  return shownAdditions(shownText(), textsOf(before), textsOf(after)).length > 0;
 }
 
 function mayRepeat({ subscription }: Read): boolean {

@@ -52,12 +52,10 @@ export interface Read extends LoadedRead {
   signal?: Reason | undefined;
   /** The time from the page's own write to the signal. Infinite if it was sent after that write. */
   signalLagMs?: number;
-  /** True if it has become idle although its data had changed. */
+  /** True if its data has changed, and the page has been left as it is. */
   isOmitted?: boolean;
   /** True if only the fallback has received another user's change. */
   isOutdated?: boolean;
-  /** True if another front end has shown such a change. Any other use of this response is old. */
-  isExcused?: boolean;
 }
 
 /** Oldest first. */
@@ -79,21 +77,16 @@ export function isIdle({ state }: Read): boolean {
   return state !== "followed";
 }
 
-/** Puts `read` in the place of the earlier reads that it repeats, and returns those that it removes. */
-export function addRead(reads: Reads, read: Read, due: Set<Read>): Read[] {
-  const removed: Read[] = [];
+/** Puts `read` in the place of the earlier reads that it repeats. */
+export function addRead(reads: Reads, read: Read, due: Set<Read>): void {
   for (const other of reads) {
     const isRepeated = other.headers === read.headers || due.has(other) || isIdle(other);
     const isExcess = isIdle(other) && reads.size > READS_MAX;
-    if (isExcess || (other.target === read.target && isRepeated)) {
-      removed.push(other);
-      reads.delete(other);
-    }
+    if (isExcess || (other.target === read.target && isRepeated)) reads.delete(other);
   }
   reads.add(read);
   const forgotten = { request: undefined, body: undefined, shownBody: undefined };
   Object.assign([...reads].at(-BODIES_MAX) ?? {}, forgotten);
-  return removed;
 }
 
 /** The reads that a refresh is expected to repeat. Without keys, that is all of them. */
@@ -105,18 +98,20 @@ export function findDue(reads: Reads, hasKeys: boolean): Set<Read> {
 
 /**
  * Makes the `due` reads idle that a refresh has not replaced. `sentKeys` are those of its own reads.
- * Returns the reads whose subscriptions can end.
+ * `isFinal` is false if the fallback repeats them when they are shown again.
  */
-export function retireOmitted(reads: Reads, due: Set<Read>, sentKeys: unknown[]): Read[] {
-  const omitted = [...due].filter((read) => reads.has(read));
-  for (const read of omitted) {
+export function retireOmitted(
+  reads: Reads,
+  due: Set<Read>,
+  sentKeys: unknown[],
+  isFinal: boolean,
+): void {
+  for (const read of due) {
     read.state = sentKeys.includes(read.key) ? "replaced" : "unused";
-    read.isOmitted ||= read.signal === "changed";
+    read.isOmitted ||= isFinal && read.signal === "changed";
     read.signal = undefined;
     if (!read.target) reads.delete(read);
   }
-  // A request that is being retried needs its mode.
-  return omitted.filter((read) => !read.isLoading);
 }
 
 /** True if a cache may show this idle read at `route`, although the page has read other things. */

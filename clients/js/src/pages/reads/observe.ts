@@ -26,7 +26,7 @@ import {
 } from "../refetch/requests.js";
 import { FAULT_RETRIES, hasGraphQLErrors, verdictOf } from "../refetch/verdict.js";
 import { warnNotLive, whyUnrecorded } from "../refetch/warnings.js";
-import { checkCopies, IN_DOCUMENT, noteData } from "../texts/copies.js";
+import { checkEmbeddedCopies, noteData } from "../texts/copies.js";
 import type { Connection, Refresh } from "./connection.js";
 import { isIdle, type Read } from "./followed.js";
 import type { ConnectOptions } from "./options.js";
@@ -193,8 +193,7 @@ class ObservedRead implements Observation {
     const isFollowed = () => reads.has(read) && !isIdle(read) && !read.signal;
     const update = { before: previous?.body, after: read.body, isFollowed };
     noteData(isRefreshed ? refetcher : undefined, update, isLoading);
-    if (this.#replacesDocument && read.body)
-      checkCopies(refetcher, IN_DOCUMENT, read.body, isLoading);
+    if (this.#replacesDocument && read.body) checkEmbeddedCopies(refetcher, read.body, isLoading);
     // A refresh that was overtaken while it was held can now store its other, older responses.
     const isOvertaken = this.#responses > 1 && !reads.has(previous as Read);
     this.#connection.follow(

@@ -26,6 +26,7 @@ export type Kind = "morph" | "refresh" | "protected";
 export interface LoopState {
   kind: Kind;
   mode: Mode;
+  isHidden: boolean;
   /** From when a refetch is wanted. Unset if none is, or if one is in flight. */
   dueAt: number | undefined;
   /** The end of the longest `Retry-After`. */
@@ -40,7 +41,6 @@ export interface LoopState {
 
 /** What the page is doing. Looking that up takes time, so a decision asks only for what it needs. */
 export interface Activity {
-  isHidden(): boolean;
   hasDraft(): boolean;
   /** True while an action of the reader may still begin a draft. */
   isActing(): boolean;
@@ -61,7 +61,7 @@ export type Decision =
 export function decide(state: LoopState, activity: Activity, now: number): Decision {
   const { kind, dueAt } = state;
   if (dueAt === undefined) return { action: "idle" };
-  if (activity.isHidden()) return { action: "wait", cause: "hidden" };
+  if (state.isHidden) return { action: "wait", cause: "hidden" };
   if (state.mode !== "live") return { action: "wait", cause: "mode" };
   if (state.hasLostRecorder) return { action: "wait", cause: "unrecorded" };
   if (kind === "protected" && activity.hasDraft()) return wait("draft", POLL_MS);

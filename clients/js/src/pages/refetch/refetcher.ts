@@ -2,20 +2,14 @@
  * The refetch loop of every front end. It keeps one thing live, such as a query or a page, and
  * reports its part of the page's status. `loop.ts` decides; this has the timers and the page.
  *
- *     follow(["a"])    subscribes to a
- *     a is `changed`   the reader has a draft, so the page is stale
- *     it is saved      `refetch` is called, once the scheduler allows it and the tab is visible
- *     follow(["b"])    the refetch is over, and the page is live; a is held until b is acknowledged
- *
- * `follow` drops the signals of earlier recordings. None is lost: a write either precedes the start
- * of b, so that its response includes it, or the server signals it for b.
+ *     resume()            the page is live
+ *     signal("changed")   the reader has a draft, so the page is stale
+ *     it is saved         `refetch` is called, once the scheduler allows it and the tab is visible
+ *     finish("changed")   the refetch is over, and the page is live
  */
 
 import { CONSEQUENCES_MS, FOLLOW_UP_MS, RENDER_MS } from "./delays.js";
-import { Follower } from "./follower.js";
-import { UNAVAILABLE } from "./headers.js";
 import {
-  type Activity,
   decide,
   findObstacle,
   isDeclining,
@@ -45,16 +39,10 @@ import { type Mode, sharedSocket } from "./socket.js";
 import { DIALOG_RECIPE, DIRTY_RECIPE, type Hazard, hazard } from "./status/hazard.js";
 import { showIgnored } from "./status/notice.js";
 import { DISMISSED } from "./status/notice-input.js";
-import {
-  noteRefetching,
-  offerTexts,
-  report,
-  restoreNotice,
-  watchConnection,
-} from "./status/status.js";
+import { offerTexts, report, restoreNotice, watchConnection } from "./status/status.js";
 import { commonMode, type Report, type Subscription } from "./subscription.js";
 import { takeTurn } from "./turns.js";
-import { type Reply, retryAfterMs, verdictOf } from "./verdict.js";
+import { type Reply, retryAfterMs } from "./verdict.js";
 import { WRITE_WAIT_MS } from "./write-guard.js";
 
 /** A refetch that has not ended after this time has failed. */
@@ -70,16 +58,18 @@ const OBSTACLES: Record<Obstacle, string> = {
 
 export interface FrontEnd {
   kind(): Kind;
-  /** Starts a refetch, which ends with `follow`, `finish` or `fail`, or if this rejects. */
+  /** Starts a refetch, which ends with `resume`, `finish` or `fail`, or if this rejects. */
   refetch(reason: Reason): Promise<void>;
   /** Postpones a refetch that has been due for this long. */
-  isBusy?(waitedMs: number): boolean;
+  isBusy: (waitedMs: number) => boolean;
   /** False if the page's own requests have replaced all that was signalled. */
   isNeeded?(): boolean;
-  /** Those of the requests that a refetch would repeat, if `follow` does not get them. */
-  subscriptions?(): Subscription[];
-  /** Likewise, how often in a row each has succeeded without a recording. */
+  /** Those of the requests that a refetch would repeat. */
+  subscriptions(): Subscription[];
+  /** How often in a row each of those has succeeded without a recording. */
   unrecordedCounts?(): number[];
+  /** How often in a row a refetch has returned the signalled recording. */
+  cachedCount?(): number;
   /** True if the application has started the refetch by itself. */
   delegate?(reason: Reason): boolean;
 }
@@ -92,17 +82,12 @@ export class Refetcher {
   readonly #url: string;
   readonly #frontEnd: FrontEnd;
   readonly #scheduler = new Scheduler(Math.random);
-  readonly #follower: Follower;
-  readonly #activity: Activity;
   #isStopped = true;
   #isAwaitingTurn = false;
   #isForced = false;
   /** Set while a refetch runs. */
   #end: (() => void) | undefined;
   #hasFailed = false;
-  /** The refetches in a row that have had no recording, and that have had the signalled one. */
-  #unrecordedCount = 0;
-  #cachedCount = 0;
   /** The requests that are being repeated unseen, each with the end of its `Retry-After`. */
   readonly #retries = new Map<object, number>();
   /** Why a change is withheld, until it is shown. */
@@ -115,28 +100,19 @@ export class Refetcher {
   constructor(url: string, frontEnd: FrontEnd) {
     this.#url = url;
     this.#frontEnd = frontEnd;
-    this.#follower = new Follower(url, (reason) => this.signal(reason), this.step);
-    this.#activity = {
-      isHidden: () => document.hidden,
-      hasDraft: () => this.draft !== undefined,
-      isActing,
-      isAiming,
-      isBusy: (waitedMs) => frontEnd.isBusy?.(waitedMs) ?? false,
-    };
-  }
-
-  /** The followed recordings that the server has signalled. */
-  get signalled(): string[] {
-    return this.#follower.signalled;
   }
 
   get mode(): Mode {
-    return commonMode(this.#subscriptions());
+    return commonMode(this.#frontEnd.subscriptions());
   }
 
-  /** True once the server has had the chance to forbid a refetch, and has not done so. */
-  get isConfirmedLive(): boolean {
-    return this.mode === "live" && this.#subscriptions().every((own) => own.isAcknowledged);
+  protected get isRunning(): boolean {
+    return this.#end !== undefined;
+  }
+
+  /** Also true while a refetch waits only for the pointer or the application. Other bundles read it. */
+  get isRefetching(): boolean {
+    return this.isRunning || this.#isAwaitingTurn || this.#busySince !== undefined;
   }
 
   get isFailing(): boolean {
@@ -149,24 +125,16 @@ export class Refetcher {
     return isProtected ? findDraftOrDialog() : undefined;
   }
 
-  /**
-   * Takes the recordings of what is now shown, whether or not `refetch` has loaded it. Call it for
-   * each response, even if its ID repeats, as `unavailable` does.
-   * @param isChanged False if the content is the same as before, which slows sustained refetching.
-   */
-  follow(ids: string[], isChanged = true): void {
+  /** Call when the page shows current data. It forgets the signals so far, and ends any refetch. */
+  resume(outcome: Outcome = "changed"): void {
     document.addEventListener("visibilitychange", this.step);
     document.addEventListener(DISMISSED, this.#watchLaterChanges);
     watchConnection(this.#url);
     watchPointer(showIgnored);
     if (this.#frontEnd.kind() !== "morph") watchOwnWrites();
     this.#isStopped = false;
-    this.#unrecordedCount = this.#end && !ids.length ? this.#unrecordedCount + 1 : 0;
-    this.#noteCached(ids);
-    if (!isChanged && !this.#cachedCount) for (const id of this.signalled) this.reportUnchanged(id);
-    this.#follower.follow(ids);
     this.#cancel();
-    this.finish(isChanged ? "changed" : "unchanged");
+    this.finish(outcome);
   }
 
   /** Ends the refetch in flight, if there is one. Signals that have come since its start remain. */
@@ -184,8 +152,6 @@ export class Refetcher {
   /** Ends the refetch in flight, and repeats it after a delay, which the `replies` can extend. */
   fail(...replies: Reply[]): void {
     if (this.#end) this.#reportOutcome("failed");
-    const isUnrecorded = (reply: Reply) => verdictOf(reply) === "unrecorded";
-    if (replies.length && replies.every(isUnrecorded)) this.#unrecordedCount++;
     this.finish("failed", Math.max(0, ...replies.map(retryAfterMs)));
   }
 
@@ -203,13 +169,12 @@ export class Refetcher {
     this.signal("unsure");
   }
 
-  /** Unsubscribes and stops refetching, until the next `follow`. */
+  /** Stops refetching, until the next `resume`. */
   stop(): void {
     document.removeEventListener("visibilitychange", this.step);
     document.removeEventListener(DISMISSED, this.#watchLaterChanges);
     this.#isStopped = true;
     this.#reportOutcome("declined");
-    this.#follower.follow([]);
     this.finish("cancelled");
   }
 
@@ -263,70 +228,53 @@ export class Refetcher {
     }, RENDER_MS);
   }
 
-  #subscriptions(): Subscription[] {
-    return this.#frontEnd.subscriptions?.() ?? this.#follower.current;
-  }
-
-  #hasLostRecorder(): boolean {
-    const counts = this.#frontEnd.unrecordedCounts?.() ?? [this.#unrecordedCount];
-    return counts.some((count) => count >= UNRECORDED_MAX);
-  }
-
   #reportOutcome(outcome: Report): void {
-    for (const subscription of this.#subscriptions()) subscription.report(outcome);
-  }
-
-  /** Each render has a new recording, so only a cache returns one that has ended. */
-  #noteCached(ids: string[]): void {
-    const isRepeated = ({ id, signal }: Subscription) =>
-      signal && signal !== "unsure" && !id.startsWith(UNAVAILABLE) && ids.includes(id);
-    const repeated = this.#end ? this.#follower.current.filter(isRepeated) : [];
-    this.#cachedCount = repeated.length ? this.#cachedCount + 1 : 0;
-    for (const subscription of repeated) subscription.report("cached");
+    for (const subscription of this.#frontEnd.subscriptions()) subscription.report(outcome);
   }
 
   #state(): LoopState {
+    const unrecordedCounts = this.#frontEnd.unrecordedCounts?.() ?? [];
     return {
       kind: this.#frontEnd.kind(),
       mode: this.mode,
+      isHidden: document.hidden,
       dueAt: this.#isStopped ? undefined : this.#scheduler.dueAt,
       retryAt: Math.max(...this.#retries.values()),
       busySince: this.#busySince,
-      hasLostRecorder: this.#hasLostRecorder(),
-      cachedCount: this.#cachedCount,
+      hasLostRecorder: unrecordedCounts.some((count) => count >= UNRECORDED_MAX),
+      cachedCount: this.#frontEnd.cachedCount?.() ?? 0,
       isFailing: this.isFailing,
     };
-  }
-
-  /** True while a change waits, and saving a form could undo it. */
-  #endangersDraft(): boolean {
-    if (this.#isStopped || !(this.#hazard || findObstacle(this.#state()))) return false;
-    return (this.draft ?? findDraft()) !== undefined;
   }
 
   /** A subscription ends with its signal, and only a refetch would bring the next one. */
   readonly #watchLaterChanges = (): void => {
     if (!this.#endangersDraft()) return;
-    for (const subscription of this.#subscriptions()) {
-      subscription.watchLaterChange(() => this.#noteLaterChange());
-    }
+    for (const subscription of this.#frontEnd.subscriptions())
+      subscription.watchLaterChange(this.#noteLaterChange);
   };
 
-  #noteLaterChange(): void {
+  readonly #noteLaterChange = (): void => {
     if (this.#endangersDraft()) restoreNotice();
+  };
+
+  /** True while a change waits, and saving a form could undo it. */
+  #endangersDraft(): boolean {
+    const isWaiting = this.#hazard ?? findObstacle(this.#state());
+    return Boolean(isWaiting && (this.draft ?? findDraft()));
   }
 
   /** The reader gets no notice for a doubt that no write has caused. */
   #noticeFor(reason: Reason): "changed" | "unsure" | "none" {
     if (reason === "changed") return "changed";
-    const signalled = this.#subscriptions().filter((subscription) => subscription.signal);
-    const isUnconfirmed = signalled.every((subscription) => subscription.isUnconfirmed);
-    return signalled.length > 0 && isUnconfirmed ? "none" : "unsure";
+    const subscriptions = this.#frontEnd.subscriptions();
+    const isUnconfirmed = subscriptions.every((subscription) => subscription.isUnconfirmed);
+    return isUnconfirmed && subscriptions.some(({ signal }) => signal) ? "none" : "unsure";
   }
 
-  #describe(obstacle: Obstacle): Hazard {
+  #describe(obstacle: Obstacle, { cachedCount }: LoopState): Hazard {
     // A page cache lets the next attempt pass.
-    const cacheNotice = this.#cachedCount > 1 ? "unsure" : "none";
+    const cacheNotice = cachedCount > 1 ? "unsure" : "none";
     const notice = obstacle === "cache" ? cacheNotice : this.#noticeFor(this.#scheduler.reason);
     return { ...hazard(obstacle, document.body, OBSTACLES[obstacle]), notice, isUnfetched: true };
   }
@@ -357,7 +305,7 @@ export class Refetcher {
     const state = this.#state();
     const obstacle = findObstacle(state);
     const status = statusOf(state, this.#hazard !== undefined);
-    const cause = obstacle ? this.#describe(obstacle) : this.#hazard;
+    const cause = obstacle ? this.#describe(obstacle, state) : this.#hazard;
     report(this, status, status === "stale" ? cause : undefined);
   }
 
@@ -386,14 +334,17 @@ export class Refetcher {
     if (this.#frontEnd.kind() === "morph" && findDraft()) this.#scheduler.endSlowdown();
     if (this.#scheduler.dueAt === undefined && !this.draft) this.#hazard = undefined;
     const now = performance.now();
-    const decision = decide(this.#state(), this.#activity, now);
+    const hasDraft = () => this.draft !== undefined;
+    const decision = decide(
+      this.#state(),
+      { hasDraft, isActing, isAiming, isBusy: this.#frontEnd.isBusy },
+      now,
+    );
     clearTimeout(this.#timer);
     if (decision.action === "wait") {
       this.#noteWait(decision.cause, now);
       if (decision.delayMs) this.#timer = setTimeout(this.step, decision.delayMs);
     }
-    const isImminent = decision.action === "wait" && ["pointer", "busy"].includes(decision.cause);
-    noteRefetching(this, decision.action === "start" || isImminent);
     this.#report();
     return decision.action === "start";
   }
@@ -426,17 +377,15 @@ export class Refetcher {
     const endGuard = kind === "morph" && endTurn ? undefined : guardRefresh();
     // An application's tests can mock a document without elements.
     const protectsForms = kind === "protected" && document.documentElement;
-    const releaseFocus = protectsForms ? keepFocus() : undefined;
-    const endWriteWatch = protectsForms ? watchRefreshWrites() : undefined;
+    const afterRender = protectsForms ? [keepFocus(), watchRefreshWrites()] : [];
+    if (takeLostTexts) afterRender.push(() => offerTexts(takeLostTexts()));
     this.#busySince = undefined;
     this.#timer = setTimeout(() => this.fail(), REFETCH_TIMEOUT_MS);
     this.#end = () => {
       endTurn?.();
       this.pageBefore = undefined;
       if (endGuard) setTimeout(endGuard, FOLLOW_UP_MS);
-      if (releaseFocus) setTimeout(releaseFocus, RENDER_MS);
-      if (endWriteWatch) setTimeout(endWriteWatch, RENDER_MS);
-      if (takeLostTexts) setTimeout(() => offerTexts(takeLostTexts()), RENDER_MS);
+      for (const end of afterRender) setTimeout(end, RENDER_MS);
     };
     const isOthersChange = msSinceOwnWrite(this.#signalledAt) > WRITE_WAIT_MS;
     this.pageBefore = protectsForms && isOthersChange ? takeSnapshot() : undefined;

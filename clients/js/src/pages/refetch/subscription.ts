@@ -19,8 +19,8 @@ export class Subscription {
   mode: Mode = "live";
   isAcknowledged = false;
   signal: Reason | undefined;
-  /** True if the signal is a doubt for which the server has seen no write. */
-  isUnconfirmed = false;
+  /** True while any signal has been a doubt for which the server has seen no write. */
+  isUnconfirmed = true;
   readonly #url: string;
   readonly #listener: Listener;
   #unsubscribe: () => void;
@@ -75,9 +75,7 @@ export class Subscription {
     let awaited: Mode | undefined = isResuming ? "live" : undefined;
     return sharedSocket(this.#url).subscribe(this.id, (event, mode, isUnconfirmed) => {
       if (mode && mode !== "live") awaited = undefined;
-      // A reconnection can repeat that doubt after a write has been signalled.
-      if (event !== "ack")
-        this.isUnconfirmed = Boolean(isUnconfirmed) && (this.isUnconfirmed || !this.signal);
+      this.isUnconfirmed &&= event === "ack" || Boolean(isUnconfirmed);
       if (event !== "ack" || !awaited) this.#receive(event, mode ?? awaited);
     });
   }

@@ -2,34 +2,31 @@
 
 import { isDevelopment } from "./dom.js";
 import type { PageRequest } from "./options.js";
-import { pauseMs } from "./reader/use.js";
 import { declaresWrite, hasHeader, isLocal, observeRequests } from "./requests.js";
 import type { Reply } from "./verdict.js";
+import { warnOfRequest } from "./warnings.js";
 
-/** The files of a Next.js build, and the requests of its development server. */
-export const INTERNAL_PATH = /\/(_next\/|__next)/;
-const FILE_TYPE = /^(image|font|audio|video)\/|css|javascript|wasm/;
-
-/** The bundles of a page share it, so that each path is named once. */
-const NAMED = Symbol.for("tidings.unfollowed");
-const globals = globalThis as { [NAMED]?: Set<string> };
+/** Data, markup and text, but no other files. */
+const CONTENT_TYPE = /json|html|plain|csv|\/xml|text\/x-|-data/;
 
 let isWatching = false;
 
 /** `remedy` says how this front end can follow a request. */
-export function watchUnfollowed(remedy: string): void {
+export function watchUnfollowed(
+  remedy: string,
+  isExempt?: (request: PageRequest) => boolean,
+): void {
   if (isWatching || !isDevelopment()) return;
   isWatching = true;
   observeRequests({
     stage: "listeners",
     observe(request) {
-      // A read that gets no recording has a warning of its own, and a router's prefetch needs none.
-      if (["Tidings-Record", "Tidings-Refetch", "RSC"].some((name) => hasHeader(request, name)))
-        return undefined;
-      const isPrompted = pauseMs() > 0;
+      // A read that gets no recording has a warning of its own, and a prefetch of Next.js needs none.
+      const isClaimed = hasHeader(request, "Tidings-Record") || hasHeader(request, "RSC");
+      if (isClaimed || isExempt?.(request)) return undefined;
       return {
         onResponse(reply) {
-          if (!reply.id && mayBeRead(request, reply, isPrompted)) nameUnfollowed(request, remedy);
+          if (!reply.id && mayBeRead(request, reply)) nameUnfollowed(request, remedy);
         },
       };
     },
@@ -41,32 +38,20 @@ export function nameEarlierRequests(remedy: string): void {
   const entries = performance.getEntriesByType("resource") as PerformanceResourceTiming[];
   for (const { name, initiatorType } of entries) {
     if (["fetch", "xmlhttprequest"].includes(initiatorType))
-      nameUnfollowed({ method: "", url: name }, remedy);
+      nameUnfollowed({ method: "The request to", url: name }, remedy);
   }
 }
 
-/** Without the recorder's word, a `POST` is taken for a write if the reader has caused it. */
-export function mayBeRead(
-  request: PageRequest,
-  { status, header }: Reply,
-  isPrompted: boolean,
-): boolean {
-  if (INTERNAL_PATH.test(request.url)) return false;
-  if (status !== 200 || FILE_TYPE.test(header?.("Content-Type") ?? "")) return false;
-  if (request.method === "GET") return true;
-  const wrote = header?.("Tidings-Wrote");
-  return !declaresWrite(request) && (wrote ? wrote === "0" : !isPrompted);
+/** A request counts as a read unless its method or its recorder says that it has written. */
+export function mayBeRead(request: PageRequest, { status, header }: Reply): boolean {
+  const hasWritten = declaresWrite(request) || header?.("Tidings-Wrote") === "1";
+  return status === 200 && !hasWritten && CONTENT_TYPE.test(header?.("Content-Type") ?? "");
 }
 
 export function nameUnfollowed(
   { method, url }: Pick<PageRequest, "method" | "url">,
   remedy: string,
 ): void {
-  const request = `${method} ${url.split("?")[0]}`.trim();
-  globals[NAMED] ??= new Set();
-  if (!isDevelopment() || !isLocal(url) || globals[NAMED].has(request)) return;
-  globals[NAMED].add(request);
-  console.info(
-    `Tidings: ${request} is not followed, so what the page shows of it can be out of date. ${remedy}`,
-  );
+  const finding = `is not followed, so what the page shows of it can be out of date. ${remedy}`;
+  if (isDevelopment() && isLocal(url)) warnOfRequest(method, url, finding, "info");
 }

@@ -3,9 +3,14 @@
 const warned = new Set<string>();
 
 /** Warns once for each path. `finding` continues a sentence that begins with the request. */
-export function warnOfRequest(method: string, url: string, finding: string): void {
+export function warnOfRequest(
+  method: string,
+  url: string,
+  finding: string,
+  level: "warn" | "info" = "warn",
+): void {
   const message = `Tidings: ${method} ${url.split("?")[0]} ${finding}`;
-  if (!warned.has(message)) console.warn(message);
+  if (!warned.has(message)) console[level](message);
   warned.add(message);
 }
 

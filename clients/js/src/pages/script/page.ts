@@ -10,7 +10,7 @@ import { wouldPrompt } from "../refetch/leaving.js";
 import { sleep } from "../refetch/quiet.js";
 import { endListeners } from "../refetch/reader/input.js";
 import { isPageUsed, pauseMs } from "../refetch/reader/use.js";
-import { Refetcher } from "../refetch/refetcher.js";
+import { RecordingRefetcher } from "../refetch/recording-refetcher.js";
 import type { Reason } from "../refetch/scheduler.js";
 import { mayShowRefusal } from "../refetch/status/reload.js";
 import { Reloader } from "../refetch/status/reloader.js";
@@ -61,7 +61,7 @@ export class LivePage implements Host {
   #visits = new Visits(this);
   #serverUrl: string;
   /** Each page that the document shows has its own. */
-  #refetcher: Refetcher;
+  #refetcher: RecordingRefetcher;
   #fragments: Fragments;
   #data: DataSources;
   /** Unset while the page is not live, or its first response is being looked for. */
@@ -185,8 +185,8 @@ export class LivePage implements Host {
     return this.#view ? [this.#view, ...this.#fragments.all.map((fragment) => fragment.view)] : [];
   }
 
-  #createRefetcher(): Refetcher {
-    const refetcher: Refetcher = new Refetcher(this.#serverUrl, {
+  #createRefetcher(): RecordingRefetcher {
+    const refetcher: RecordingRefetcher = new RecordingRefetcher(this.#serverUrl, {
       kind: () => "morph",
       isBusy: (waitedMs) => {
         // Each download looks like a navigation, and a series of them must not stop the updates.

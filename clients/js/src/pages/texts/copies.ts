@@ -28,7 +28,7 @@ import {
   textsIn,
 } from "../refetch/reader/controls.js";
 import { inputListeners, isEntered, wasSavedByWrite } from "../refetch/reader/input.js";
-import { currentRoute, measureText } from "../refetch/reader/use.js";
+import { currentRoute, measureText, type Snapshot } from "../refetch/reader/use.js";
 import type { Refetcher } from "../refetch/refetcher.js";
 import { type Hazard, hazard } from "../refetch/status/hazard.js";
 import { Reloader } from "../refetch/status/reloader.js";
@@ -50,9 +50,6 @@ const WIDGETS = `[role=combobox], [aria-haspopup], [aria-checked], [aria-valueno
 
 /** The author's word that fields follow their data, so only an old value is evidence against it. */
 const BOUND = "[data-tidings-bound]";
-
-/** Stands for the data of a first render, which has come without a request. */
-export const IN_DOCUMENT = Symbol();
 
 interface Copy {
   /** Refreshes the data that it has copied. */
@@ -107,30 +104,49 @@ export async function checkCopies(
   isLoading?: () => boolean,
 ): Promise<void> {
   if (!reloader) return;
-  const { reason, pageBefore } = refetcher;
+  const { pageBefore } = refetcher;
+  await waitForRender(refetcher, before !== after, isLoading);
+  const refresh = { refetcher, before, after };
+  noteOldInForms(refresh, pageBefore);
+  if (pageBefore && before !== after) noteOldTexts(refresh, pageBefore.text);
+  recheck();
+}
+
+/** The same for the data of a first render, which the document has for all responses together. */
+export async function checkEmbeddedCopies(
+  refetcher: Refetcher,
+  body: string,
+  isLoading: () => boolean,
+): Promise<void> {
+  if (!reloader) return;
+  const { pageBefore } = refetcher;
+  await waitForRender(refetcher, true, isLoading);
+  const after = [body, ...versions.latest()];
+  noteOldFields(fieldsWithData().filter(hasText), { refetcher, before: embeddedStrings(), after });
+  noteOldInForms({ refetcher, before: embeddedObjects(), after }, pageBefore);
+  recheck();
+}
+
+async function waitForRender(
+  { reason }: Refetcher,
+  isChanged: boolean,
+  isLoading?: () => boolean,
+): Promise<void> {
   // A framework can render its responses together.
   await waitForQuiet(isLoading);
-  reloader.noteRefetch(before === after ? "unsure" : reason);
+  reloader?.noteRefetch(isChanged ? reason : "unsure");
   await sleep(RENDER_MS);
-  if (isLoading?.()) {
-    // The signals of one write can come apart, and the form can follow a later response.
-    await waitForQuiet(isLoading);
-    await sleep(RENDER_MS);
-  }
+  if (!isLoading?.()) return;
+  // The signals of one write can come apart, and the form can follow a later response.
+  await waitForQuiet(isLoading);
+  await sleep(RENDER_MS);
+}
+
+function noteOldInForms(refresh: Refresh, pageBefore: Snapshot | undefined): void {
   const fields = fieldsWithData();
-  if (fields.length) {
-    const refresh = { refetcher, before, after };
-    if (before === IN_DOCUMENT) {
-      // The document has the data of all responses together.
-      refresh.before = embeddedObjects();
-      refresh.after = [after, ...versions.latest()];
-      noteOldFields(fields.filter(hasText), { ...refresh, before: embeddedStrings() });
-    }
-    noteOldFields(fields, refresh);
-    noteOldForms(fields, refresh, pageBefore?.checksums);
-  }
-  if (pageBefore && before !== after) noteOldTexts({ refetcher, before, after }, pageBefore.text);
-  recheck();
+  if (!fields.length) return;
+  noteOldFields(fields, refresh);
+  noteOldForms(fields, refresh, pageBefore?.checksums);
 }
 
 /** Called before each action of the reader takes effect. */

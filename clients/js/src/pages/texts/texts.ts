@@ -88,10 +88,15 @@ export function showsOlder(shown: string, before: Texts, after: Texts, current: 
   });
 }
 
+/** The texts that `after` has gained, and that are in `shown`. */
+export function shownAdditions(shown: string, before: Texts, after: Texts): string[] {
+  const earlier = new Set(allOf(before));
+  return allOf(after).filter((text) => !earlier.has(text) && shown.includes(text));
+}
+
 /** True if `shown` has a text that `after` has gained, and none that it has lost. */
 export function showsNewer(shown: string, before: Texts, after: Texts): boolean {
-  const earlier = allOf(before);
-  const added = allOf(after).filter((text) => !earlier.includes(text) && shown.includes(text));
+  const added = shownAdditions(shown, before, after);
   // "Tea" is a part of its replacement "Green tea".
   const rest = added.reduce((text, part) => text.replaceAll(part, "\n"), shown);
   return added.length > 0 && !showsOlder(rest, before, new Map(), allOf(after));

@@ -14,7 +14,6 @@
 
 import { ancestorsOf, FIELDS, isElement, selectAll, textOf } from "../dom.js";
 import { isTextField, SUBMIT, TICKS } from "../reader/controls.js";
-import { recordOf } from "../records.js";
 import { mayBeToken } from "../tokens.js";
 
 const ROWS = "tr, li, article, [role=row]";
@@ -95,7 +94,11 @@ export function isSameTarget(target: Target, element: Element): boolean {
 /** The name of the record that `row` shows, if it has one. The document needs none. */
 function keyOf(row: Node | undefined): string | undefined {
   if (!isElement(row)) return "";
-  return recordOf(row) ?? (mayBePosition(row) ? undefined : (row.getAttribute("id") ?? undefined));
+  return dataIdOf(row) ?? (mayBePosition(row) ? undefined : `${row.getAttribute("id")}`);
+}
+
+function dataIdOf(element: Element): string | null {
+  return element.getAttribute("data-id") ?? element.getAttribute("data-pk");
 }
 
 /** True for `row-0`, for `row-21` after `row-20`, and for an ID that does not end in a number. */
@@ -131,9 +134,8 @@ function labelOf(element: Element): string {
   const name = element.getAttribute("name")?.replace(/\d+/g, "");
   // React writes what the reader types into the markup.
   if (isEditable(element)) return `${name}`;
-  const words = element.matches(LINKS) ? "" : stableText(element).replace(COUNTS, "");
-  const images = selectAll(element, "img").map((image) => image.getAttribute("src"));
-  return [element.localName, name, ...attributes, words, ...images, requestOf(element)].join();
+  const words = element.matches(LINKS) ? "" : contextOf(element).replace(COUNTS, "");
+  return [element.localName, name, ...attributes, words, requestOf(element)].join();
 }
 
 function isEditable(element: Element): boolean {
@@ -153,7 +155,7 @@ function requestOf(element: Element): string {
 function contextOf(scope: Node | undefined): string {
   if (!isElement(scope) || scope.matches(FIELDS)) return "";
   const images = selectAll(scope, "img").map((image) => image.getAttribute("src"));
-  return [stableText(scope), images, recordOf(scope)].join();
+  return [stableText(scope), images, dataIdOf(scope)].join();
 }
 
 /** An age, such as "1 minute ago", counts by its date. */

@@ -3,14 +3,10 @@
 /** Utility classes would fill the console. */
 const ATTRIBUTE_CHARS_MAX = 60;
 
-const ADVICE = {
+const ADVICE: Partial<Record<Cause, string>> = {
   draft: 'If its input may be lost, as that of a filter, give it data-tidings-draft="off".',
-  busy: "",
   copy: "To update in place, have the refresh reach that component, and let it follow the result.",
-  refused: "",
-  notify: "",
   cache: "Have the proxy or CDN pass requests with Tidings-Refetch or the cookie tidings-reload.",
-  unrecorded: "",
 };
 
 export const DIRTY_RECIPE =
@@ -18,7 +14,7 @@ export const DIRTY_RECIPE =
 export const DIALOG_RECIPE =
   'If it looks its record up by ID, data-tidings-draft="input" keeps it live until it has input.';
 
-export type Cause = keyof typeof ADVICE;
+export type Cause = "draft" | "busy" | "copy" | "refused" | "notify" | "cache" | "unrecorded";
 
 /** The page's script has causes of its own. */
 export interface Hazard<C extends string = string> {
@@ -28,6 +24,8 @@ export interface Hazard<C extends string = string> {
   /** What the reader is told. By default, that the page has changed. */
   notice?: "changed" | "unsure" | "moved" | "conflict" | "none";
   conflict?: Conflict;
+  /** Takes its place once a later change cannot be fetched. */
+  whenBehind?: Hazard;
   /** True if only the reader may reload the page for it. */
   isManual?: boolean;
   /** True if the page has not even fetched the change. */
@@ -58,7 +56,7 @@ export function hazard(cause: Cause, element: Element, finding: string): Hazard 
   return { cause, element, message: messageFor(element, finding, ADVICE[cause]) };
 }
 
-export function messageFor(element: Element, finding: string, advice: string): string {
+export function messageFor(element: Element, finding: string, advice = ""): string {
   const attributes = ["id", "name", "class"]
     .filter((name) => element.getAttribute?.(name))
     .map((name) => ` ${name}="${element.getAttribute(name)?.slice(0, ATTRIBUTE_CHARS_MAX)}"`);

@@ -8,7 +8,6 @@ const ENGLISH = {
   gone: "This page is gone, or your sign-in has changed.",
   moved: "This page now leads to another one.",
   conflict: "This form was changed while you were editing it.",
-  incomplete: "There may be later changes, which are not listed.",
   lost: "An update has removed what you typed:",
   ignored: "The page has just changed, so nothing was done. Check, and try again.",
   reload: "Reload",

@@ -91,7 +91,6 @@ function defaultContent({ kind, conflict, texts }: Notice): HTMLElement {
     box.append(Object.assign(field, { readOnly: true, ariaLabel: translate("lost") }));
   } else if (conflict) {
     box.append(conflict.render());
-    if (conflict.isIncomplete) box.append(create("div", DETAILS_STYLE, translate("incomplete")));
     if (conflict.merge) addButton(translate("merge"), MERGE);
   }
   if (kind) addButton(translate(kind === "moved" ? "continue" : "reload"));

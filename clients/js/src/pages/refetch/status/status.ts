@@ -23,8 +23,6 @@ interface Status extends Notice {
   conflictKey?: string | undefined;
   /** False if the page has cancelled the last event. */
   isNoticeWanted?: boolean;
-  /** The parts that have a refetch in flight, or are about to start one. */
-  refetching?: Set<object>;
 }
 
 const STATUS = Symbol.for("tidings.status");
@@ -68,15 +66,11 @@ export function restoreNotice(): void {
   if (status.kind && !isNoticeShown()) showNotice(status);
 }
 
-export function noteRefetching(part: object, isRefetching: boolean): void {
-  status.refetching ??= new Set();
-  if (isRefetching) status.refetching.add(part);
-  else status.refetching.delete(part);
-}
-
-/** True while another front end of the page is refetching. */
-export function isOtherRefetching(own: object): boolean {
-  return [...(status.refetching ?? [])].some((part) => part !== own);
+/** The refetch loops of the page, in any bundle. */
+export function allLoops(): { isRefetching: boolean }[] {
+  return [...status.reports.keys()].filter((part) => "isRefetching" in part) as {
+    isRefetching: boolean;
+  }[];
 }
 
 function publish(): void {
@@ -113,9 +107,7 @@ function currentHazard(): Hazard | undefined {
   const isBehind = reports.some(
     ({ state, hazard }) => state === "offline" || (hazard?.isUnfetched && hazard.notice !== "none"),
   );
-  if (!urgent?.conflict || !isBehind) return urgent;
-  // A merge would enter values that have been replaced since.
-  return { ...urgent, conflict: { ...urgent.conflict, merge: undefined, isIncomplete: true } };
+  return (isBehind && urgent?.whenBehind) || urgent;
 }
 
 function worstState(): State | undefined {

@@ -2,7 +2,7 @@
 
 import { parseJson } from "../../refetch/bodies.js";
 import type { PageRequest } from "../../refetch/options.js";
-import { Refetcher } from "../../refetch/refetcher.js";
+import { RecordingRefetcher } from "../../refetch/recording-refetcher.js";
 import { describeRequest, isLocal } from "../../refetch/requests.js";
 import type { Reason } from "../../refetch/scheduler.js";
 import { type Reply, replyOf } from "../../refetch/verdict.js";
@@ -23,7 +23,7 @@ export interface Loaded {
   text: string;
 }
 
-export class Source extends Refetcher {
+export class Source extends RecordingRefetcher {
   isOutdated = false;
   readonly url: URL;
   #loaded: Loaded;

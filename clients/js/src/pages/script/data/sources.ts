@@ -114,7 +114,7 @@ export class DataSources {
     if (!exchange) return;
     const isFollowed =
       exchange.loaded && (await this.#follow(exchange.loaded, earlier, isSetup, isPrompted));
-    if (!isFollowed && mayBeRead(exchange.request, exchange.reply, isPrompted)) {
+    if (!isFollowed && mayBeRead(exchange.request, exchange.reply)) {
       nameUnfollowed(exchange.request, exchange.request.method === "GET" ? FOR_GET : FOR_POST);
     }
   }

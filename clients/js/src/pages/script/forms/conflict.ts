@@ -10,8 +10,28 @@ export function conflictHazard(
   fields: Conflict["fields"],
   merge: Conflict["merge"],
 ): Hazard {
-  const conflict = { fields, merge, render: () => listFields(fields) };
-  return { ...hazard("edited", form, "has changed, and is edited"), notice: "conflict", conflict };
+  const withConflict = (conflict: Conflict): Hazard => ({
+    ...hazard("edited", form, "has changed, and is edited"),
+    notice: "conflict",
+    conflict,
+  });
+  // A merge would then enter values that have been replaced since.
+  const incomplete = {
+    fields,
+    merge: undefined,
+    isIncomplete: true,
+    render: () => listIncomplete(fields),
+  };
+  const current = withConflict({ fields, merge, render: () => listFields(fields) });
+  return { ...current, whenBehind: withConflict(incomplete) };
+}
+
+function listIncomplete(fields: Conflict["fields"]): HTMLElement {
+  const warning =
+    translationOf("incomplete") ?? "There may be later changes, which are not listed.";
+  const list = listFields(fields);
+  list.prepend(create("div", "margin-bottom: 6px; color: #fcd34d", warning));
+  return list;
 }
 
 function listFields(fields: Conflict["fields"]): HTMLElement {

@@ -1,7 +1,7 @@
 /** Keeps one response of Turbo or htmx live, by repeating its request. */
 
 import { childrenOf, isContent } from "../../refetch/dom.js";
-import { Refetcher } from "../../refetch/refetcher.js";
+import { RecordingRefetcher } from "../../refetch/recording-refetcher.js";
 import type { Reason } from "../../refetch/scheduler.js";
 import { hazard } from "../hazard.js";
 import { diff } from "../morph/diff.js";
@@ -20,7 +20,7 @@ export class Fragment {
   #host: Host;
   /** With the latest response. */
   swap: Swap;
-  #refetcher: Refetcher;
+  #refetcher: RecordingRefetcher;
   #request = new AbortController();
   /** False until a response has had a recording. A route that has none is not polled. */
   #isRecorded = false;
@@ -31,7 +31,7 @@ export class Fragment {
     this.slots = slots;
     this.#host = host;
     this.swap = swap;
-    this.#refetcher = new Refetcher(serverUrl, {
+    this.#refetcher = new RecordingRefetcher(serverUrl, {
       kind: () => "morph",
       refetch: (reason) => this.#load(reason).finally(() => host.step()),
       isBusy: () => !this.#isIdle(),

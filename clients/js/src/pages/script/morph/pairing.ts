@@ -13,13 +13,13 @@
  */
 
 import { childrenOf, isContent, isElement, selectWithin } from "../../refetch/dom.js";
-import { recordOf } from "../../refetch/records.js";
 import { componentOf } from "../libraries.js";
 import { append } from "../lists.js";
 import { type Digest, stableCode, stableValue } from "./digest.js";
 
 /** An element with more links than this is a column of the layout, rather than a record. */
 const ROW_CLUES_MAX = 20;
+const ID_FIELD = /(^|[-_[])(id|pk)]?$/;
 const ID_ATTRIBUTE = /^data-(.+-)?(id|pk|key|uuid)$/;
 
 /** Returns the texts in a subtree that can identify it. */
@@ -44,6 +44,20 @@ const textsIn = clue("*", (element) =>
 
 function clue(selector: string, read: (element: Element) => string | null): Clue {
   return (root) => [...new Set(selectWithin(root, selector).flatMap((own) => read(own) || []))];
+}
+
+/** The database record that an element names, if any. */
+function recordOf(element: Element): string | null {
+  if (element instanceof HTMLInputElement && element.hasAttribute("value")) {
+    const { type, name, defaultValue } = element;
+    const isId = type === "hidden" ? ID_FIELD.test(name) : type === "checkbox" || type === "radio";
+    // The number in `form-0-id` is the row's position.
+    if (isId) return `${type === "hidden" ? name.replace(/\d+/g, "") : name}=${defaultValue}`;
+  }
+  if (element instanceof HTMLButtonElement && element.name && /\d/.test(element.value)) {
+    return `${element.name}=${element.value}`;
+  }
+  return element.getAttribute("data-id") ?? element.getAttribute("data-pk");
 }
 
 /** Nodes with different keys are never paired. */
