@@ -41,7 +41,9 @@ function stage(commit, files, folder) {
     fs.cpSync(join(ROOT, path), prepare(path), { recursive: true });
   }
   for (const [before, today] of Object.entries(MOVED_FOLDERS)) {
-    for (const tree of ["src", "dist"]) fs.symlinkSync(today, join(folder, CLIENT, tree, before));
+    for (const tree of ["src", "dist"]) {
+      linkFiles(join(folder, CLIENT, tree, today), join(folder, CLIENT, tree, before));
+    }
   }
   for (const path of [`${CLIENT}/node_modules`, "clients/php"]) {
     fs.symlinkSync(join(ROOT, path), prepare(path));
@@ -50,7 +52,18 @@ function stage(commit, files, folder) {
     linkPackages(join(ROOT, project), dirname(prepare(`${project}/node_modules`)));
   }
   for (const [path, source] of Object.entries(RELEASES[commit].modules)) {
+    // An import without an extension would prefer the link to today's module.
+    fs.rmSync(prepare(path).replace(/\.js$/, ".ts"), { force: true });
     fs.writeFileSync(prepare(path), source);
+  }
+}
+
+/** Links each file, because a stand-in in a linked folder would also replace today's module. */
+function linkFiles(from, to) {
+  fs.mkdirSync(to);
+  for (const entry of fs.readdirSync(from, { withFileTypes: true })) {
+    const link = entry.isDirectory() ? linkFiles : fs.symlinkSync;
+    link(join(from, entry.name), join(to, entry.name));
   }
 }
 
