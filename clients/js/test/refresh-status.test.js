@@ -94,6 +94,16 @@ const withIndex = pageWith(
   { reads: { "/index": (_request, { record }) => json([record.title, record.notes]) } },
 );
 
+/** It has no refresh. After a reload it stays busy, so that the page never counts as rendered. */
+const reloadingList = pageWith(async ({ connectPage, url, drafts, readRecord, show }) => {
+  const isReloaded = Boolean(sessionStorage.getItem("tidings:reloads"));
+  connectPage({ url, drafts, isBusy: () => isReloaded });
+  const { title, tags } = await readRecord();
+  const rows = tags.map((tag) => `<li><button onclick="deleted = '${tag}'">Delete</button> ${tag}`);
+  document.body.insertAdjacentHTML("afterbegin", `<ul>${rows.join("")}</ul>`);
+  show("h1", title);
+});
+
 describe("a refresh", { skip, concurrency: 3 }, () => {
   let browser;
   before(async () => {
@@ -129,6 +139,17 @@ describe("a refresh", { skip, concurrency: 3 }, () => {
       await tab.keeps({ ...STALE, ...OLD, notes: DRAFT });
     });
   }
+
+  test("a click on another record is ignored as soon as a reload has shown it", async (t) => {
+    const { app, page, tab } = await openTab(browser, t, reloadingList);
+    await page.getByRole("button").first().hover();
+    app.change({ title: "New title", tags: ["blue", "red"] });
+    await tab.until(() => app.requests.filter(({ path }) => path === "/").length === 2);
+    await page.getByRole("heading", { name: NEW.heading }).waitFor();
+    await page.mouse.down();
+    await page.mouse.up();
+    assert.equal(await page.evaluate(() => globalThis.deleted), undefined);
+  });
 
   test("an omitted read reloads the page only for a change that no other front end shows", async (t) => {
     const { app, tab } = await openTab(browser, t, withIndex);

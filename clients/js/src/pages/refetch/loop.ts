@@ -56,14 +56,14 @@ export type Decision =
   | { action: "idle" }
   | { action: "start" }
   /** Without `delayMs`, only an event ends the wait. */
-  | { action: "wait"; cause: WaitCause; delayMs?: number };
+  | { action: "wait"; cause: WaitCause; delayMs: number | undefined };
 
 export function decide(state: LoopState, activity: Activity, now: number): Decision {
   const { kind, dueAt } = state;
   if (dueAt === undefined) return { action: "idle" };
-  if (state.isHidden) return { action: "wait", cause: "hidden" };
-  if (state.mode !== "live") return { action: "wait", cause: "mode" };
-  if (state.hasLostRecorder) return { action: "wait", cause: "unrecorded" };
+  if (state.isHidden) return wait("hidden");
+  if (state.mode !== "live") return wait("mode");
+  if (state.hasLostRecorder) return wait("unrecorded");
   if (kind === "protected" && activity.hasDraft()) return wait("draft", POLL_MS);
 
   const remainingMs = Math.max(dueAt, state.retryAt) - now;
@@ -79,7 +79,7 @@ export function decide(state: LoopState, activity: Activity, now: number): Decis
   return isOverdue ? wait("overdue", POLL_MS) : wait("busy", TICK_MS);
 }
 
-function wait(cause: WaitCause, delayMs: number): Decision {
+function wait(cause: WaitCause, delayMs?: number): Decision {
   return { action: "wait", cause, delayMs };
 }
 

@@ -35,6 +35,7 @@ export function watchUnfollowed(
 
 /** For the requests that have ended before this script ran, whose methods are unknown. */
 export function nameEarlierRequests(remedy: string): void {
+  if (!isDevelopment()) return;
   const entries = performance.getEntriesByType("resource") as PerformanceResourceTiming[];
   for (const { name, initiatorType } of entries) {
     if (["fetch", "xmlhttprequest"].includes(initiatorType))
@@ -48,10 +49,11 @@ export function mayBeRead(request: PageRequest, { status, header }: Reply): bool
   return status === 200 && !hasWritten && CONTENT_TYPE.test(header?.("Content-Type") ?? "");
 }
 
+/** Call only in development. */
 export function nameUnfollowed(
   { method, url }: Pick<PageRequest, "method" | "url">,
   remedy: string,
 ): void {
   const finding = `is not followed, so what the page shows of it can be out of date. ${remedy}`;
-  if (isDevelopment() && isLocal(url)) warnOfRequest(method, url, finding, "info");
+  if (isLocal(url)) warnOfRequest(method, url, finding, "info");
 }

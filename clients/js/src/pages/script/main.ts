@@ -4,7 +4,7 @@
  */
 
 import { untraced } from "../refetch/dom.js";
-import { finishReload } from "../refetch/status/reload.js";
+import { finishReload, guardPointedTarget } from "../refetch/status/reload.js";
 import { watchFilledForms } from "./forms/filled.js";
 import { finishRestore } from "./forms/restore.js";
 import { reportTurboWrites } from "./libraries.js";
@@ -20,6 +20,7 @@ if (!(STARTED in globalThis)) {
   Object.assign(globalThis, { [STARTED]: true });
   const { src } = document.currentScript as HTMLScriptElement;
   const start = () => {
+    guardPointedTarget();
     finishReload();
     finishRestore();
     new LivePage(new URL("../..", src).href).start();

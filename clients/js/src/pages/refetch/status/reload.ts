@@ -87,7 +87,13 @@ export function reload(message = ""): void {
   (location.reload as (isForced: boolean) => void)(true);
 }
 
-/** Call in each new document. */
+/** Call as early as possible in each new document, since its rows can have moved under the pointer. */
+export function guardPointedTarget(): void {
+  const handover = load<Handover>(HANDOVER_KEY);
+  if (handover?.pointed && handover.url === location.href) guardAfterReload(handover.pointed);
+}
+
+/** Call in each new document, once it is rendered. */
 export function finishReload(): void {
   firstRecording ??= selectAll<HTMLMetaElement>(document, "meta[name=tidings-recording]")[0]
     ?.content;
@@ -98,7 +104,6 @@ export function finishReload(): void {
   const isKnown = Boolean(firstRecording) && firstRecording !== UNAVAILABLE;
   wasCached = isKnown && handover.message !== "" && handover.recording === firstRecording;
   if (handover.message) console.info(`Tidings: reloaded the page: ${handover.message}`);
-  if (handover.pointed) guardAfterReload(handover.pointed);
   for (const [selector, left, top] of handover.scrolled) {
     selectAll(document, selector)[0]?.scrollTo({ left, top, behavior: "instant" });
   }

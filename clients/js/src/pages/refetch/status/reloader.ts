@@ -7,7 +7,7 @@ import { isPageUsed, pauseMs, watchUse } from "../reader/use.js";
 import type { Reason } from "../scheduler.js";
 import { isAnyTabWriting } from "../write-guard.js";
 import { explain, type Hazard, hazard } from "./hazard.js";
-import { isReloadCached, reloadAsRefetch, storedPace } from "./reload.js";
+import { guardPointedTarget, isReloadCached, reloadAsRefetch, storedPace } from "./reload.js";
 import { AGE_MAX_MS, afterReload, nextReloadAt } from "./reload-pace.js";
 import { isOfferingText, mostUrgent, report } from "./status.js";
 
@@ -40,6 +40,7 @@ export class Reloader {
 
   constructor(page: Page) {
     watchUse();
+    guardPointedTarget();
     this.#page = page;
     onLeaving(() => this.#leave());
     addEventListener("pageshow", ({ persisted }) => persisted && this.#stay());

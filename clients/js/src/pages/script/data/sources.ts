@@ -33,7 +33,7 @@ const SOURCES_MAX = 10;
 const FOR_GET =
   "If a live element shows it, render that data in the page, or follow it with connectPage.";
 const FOR_POST =
-  "If it only reads, make it a GET that is sent at load, or render its data in the page.";
+  "If it only reads, make it a GET that is sent at load, or render its data in the page. If it writes, list its path in the recorder's post_reads.";
 const WITHOUT_LOADER =
   "To follow the GETs of your scripts, use your recorder's tag, which has the loader.";
 
@@ -114,7 +114,7 @@ export class DataSources {
     if (!exchange) return;
     const isFollowed =
       exchange.loaded && (await this.#follow(exchange.loaded, earlier, isSetup, isPrompted));
-    if (!isFollowed && mayBeRead(exchange.request, exchange.reply)) {
+    if (!isFollowed && isDevelopment() && mayBeRead(exchange.request, exchange.reply)) {
       nameUnfollowed(exchange.request, exchange.request.method === "GET" ? FOR_GET : FOR_POST);
     }
   }

@@ -29,7 +29,7 @@ export function recipeFor(changes: Change[], trace: Trace): string | undefined {
     return `    ${matches}.forEach((element) => { /* as in ${scripts} */ });`;
   });
   return [
-    "This listener turns the checks of scripts' work off. Complete or delete each inner line:",
+    "With this listener, Tidings leaves the setup of new elements to you. Complete or delete each inner line:",
     'document.addEventListener("tidings:updated", ({ detail }) => {',
     "  for (const root of detail.added) { // such as a new row, which can need setup itself",
     ...lines,
