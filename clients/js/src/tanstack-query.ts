@@ -116,6 +116,11 @@ class Connection {
   }
 }
 
+/** True if a call was refused for good. After a 401, a retry can have a new token. */
+function isForbidden(failure: Call | undefined): boolean {
+  return !!failure?.isRefused && failure.exchanges.every(({ status }) => status !== 401);
+}
+
 /** Our wrappers of query functions. An application can pass a query's options back to it. */
 const wrappers = new WeakSet<object>();
 
@@ -188,9 +193,23 @@ class LiveQuery {
     const { client } = this.#connection;
     // In version 4, a hydrated query has no function before its first fetch.
     if (typeof query.options.queryFn !== "function") query.setOptions(this.#observerOptions());
-    const retry = (failures: number, error: unknown) =>
-      !this.key.isForbidden && !this.key.isThrottled && allowsRetry(query.options, failures, error);
-    const options = { ...query.options, _type: query.queryType, initialData: undefined, retry };
+    let lastError: unknown;
+    const retry = (failures: number, error: unknown) => {
+      lastError = error;
+      const isFinal = isForbidden(this.key.failure) || this.key.isThrottled;
+      return !isFinal && allowsRetry(query.options, failures, error);
+    };
+    const original = query.options.queryFn as QueryFunction;
+    // The mode can change while the library waits for its next attempt.
+    const queryFn: QueryFunction = (context) =>
+      lastError && !this.key.isLive ? Promise.reject(lastError) : original(context);
+    const options = {
+      ...query.options,
+      _type: query.queryType,
+      initialData: undefined,
+      retry,
+      queryFn,
+    };
     const config = { ...query, client, cache: client.getQueryCache(), options };
     const copy: Query = new query.constructor(config);
     this.#copy = copy;

@@ -49,13 +49,13 @@ export function configure(options: LiveOptions): void {
 export class LiveKey {
   /** True while the fetch in flight is one that no person has asked for. */
   isRefetching = false;
+  /** The last call, if it has failed. */
+  failure: Call | undefined;
   readonly #refetcher: RecordingRefetcher;
   readonly #source: Source;
   /** The call of each page that is shown, or undefined for data from elsewhere. */
   #calls: (Call | undefined)[] = [];
   #data: unknown;
-  /** The last call, if it has failed. */
-  #failure: Call | undefined;
   /** The call that has left the key without data. Its part of a batch can have a recording. */
   #refusal: Call | undefined;
   /** True if it may follow the requests of other keys, so that it is refetched alone. */
@@ -77,25 +77,24 @@ export class LiveKey {
 
   /** True if we are going to refetch it. The library's own refetch would not wait for a draft. */
   get isPending(): boolean {
-    const { signalled, mode, isFailing } = this.#refetcher;
-    return this.#waitsForDrafts && signalled.length > 0 && mode === "live" && !isFailing;
+    const { signalled, isFailing } = this.#refetcher;
+    return this.#waitsForDrafts && signalled.length > 0 && this.isLive && !isFailing;
   }
 
-  /** True if its last call was refused for good. After a 401, a retry can have a new token. */
-  get isForbidden(): boolean {
-    const failure = this.#failure;
-    return !!failure?.isRefused && failure.exchanges.every(({ status }) => status !== 401);
+  /** False while the route's mode forbids a refetch. */
+  get isLive(): boolean {
+    return this.#refetcher.mode === "live";
   }
 
   /** True if a refetch has got `Retry-After`, which the library's own retries would ignore. */
   get isThrottled(): boolean {
-    const failure = this.#failure;
+    const failure = this.failure;
     return !!failure?.isRefetch && failure.exchanges.some((reply) => retryAfterMs(reply) > 0);
   }
 
   /** True if we repeat its failed refetch. Endless retries by the library could not be turned off. */
   get isRetried(): boolean {
-    return this.isThrottled || (!!this.#failure?.isRefetch && !this.#failure.isRefused);
+    return this.isThrottled || (!!this.failure?.isRefetch && !this.failure.isRefused);
   }
 
   /** Runs the query function of one page. `previous` is the call that the page shows now. */
@@ -118,7 +117,7 @@ export class LiveKey {
         await refetcher.waitForDraft();
       } else {
         if (!call.isRefetch) refetcher.noteOwnRead();
-        this.#failure = isFailed ? call : undefined;
+        this.failure = isFailed ? call : undefined;
         onEnd(isFailed ? undefined : call);
         return outcome;
       }
@@ -150,8 +149,8 @@ export class LiveKey {
 
   /** Reports that a fetch has failed. Returns true if the caller must remove the key's data. */
   fail(canRemove: boolean): boolean {
-    const failure = this.#failure;
-    this.#failure = undefined;
+    const failure = this.failure;
+    this.failure = undefined;
     if (canRemove && failure?.isRefused && (failure.isRefetch || !this.#calls.length)) {
       this.#refusal = failure;
       this.#calls = [];
