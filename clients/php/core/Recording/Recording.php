@@ -13,7 +13,7 @@ abstract class Recording
 {
     /** A page keeps its content after this status. */
     public const REFUSAL_STATUS = 503;
-    /** A refusal lacks these, and has no body. */
+    /** The 503 response lacks these, and has no body. */
     public const CONTENT_HEADERS = [
         'Tidings-Recording', 'Tidings-Rotated', 'Content-Encoding', 'Transfer-Encoding',
     ];

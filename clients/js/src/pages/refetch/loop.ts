@@ -99,7 +99,7 @@ export function findObstacle(state: LoopState): Obstacle | undefined {
   return state.cachedCount > 0 ? "cache" : undefined;
 }
 
-/** `isWithholding` says that a change waits for a draft, or for the application. */
+/** `isWithholding` is true while a change waits for a draft, or for the application. */
 export function statusOf(state: LoopState, isWithholding: boolean): "live" | "stale" | "offline" {
   if (state.mode === "off") return "offline";
   if (isWithholding || findObstacle(state)) return "stale";

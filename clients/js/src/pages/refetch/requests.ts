@@ -85,7 +85,7 @@ export function hasHeader({ headers, added }: SentRequest, name: string): boolea
   return headers.has(name) || name in added;
 }
 
-/** A `POST` can be a read or a report, whereas these methods say that they write. */
+/** A `POST` can be a read or a report, whereas these methods imply a write. */
 export function declaresWrite({ method }: PageRequest): boolean {
   return /^(PUT|PATCH|DELETE)$/.test(method);
 }

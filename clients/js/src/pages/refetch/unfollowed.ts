@@ -11,7 +11,7 @@ const CONTENT_TYPE = /json|html|plain|csv|\/xml|text\/x-|-data/;
 
 let isWatching = false;
 
-/** `remedy` says how this front end can follow a request. */
+/** `remedy` describes how this front end can follow a request. */
 export function watchUnfollowed(
   remedy: string,
   isExempt?: (request: PageRequest) => boolean,
@@ -43,7 +43,7 @@ export function nameEarlierRequests(remedy: string): void {
   }
 }
 
-/** A request counts as a read unless its method or its recorder says that it has written. */
+/** A request counts as a read unless its method or `Tidings-Wrote` marks it as a write. */
 export function mayBeRead(request: PageRequest, { status, header }: Reply): boolean {
   const hasWritten = declaresWrite(request) || header?.("Tidings-Wrote") === "1";
   return status === 200 && !hasWritten && CONTENT_TYPE.test(header?.("Content-Type") ?? "");

@@ -27,7 +27,7 @@ NAME_CHARS_MAX = 200
 REFUSAL_STATUS = 503
 """A page keeps its content after this status."""
 CONTENT_HEADERS = (RESPONSE_HEADER, ROTATED_HEADER, "Content-Encoding", "Transfer-Encoding")
-"""A refusal lacks these, and has no body."""
+"""The 503 response lacks these, and has no body."""
 
 # Bounds how long a page stays stale if one of its statements could not be sent.
 _INCOMPLETE_MAX_AGE_S = 60

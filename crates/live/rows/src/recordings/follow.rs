@@ -154,7 +154,7 @@ async fn run(shared: Arc<Shared>, scope: Arc<str>, id: RecordingId, page: Arc<Pa
         Err(Stop::Forgotten) => return,
     };
     if signal.is_sign_out() {
-        // Whoever has the ID must not learn of changes after the session's end.
+        // A holder of the ID must not learn of changes after the session's end.
         let original_scope = page.original_scope.as_ref().unwrap_or(&scope);
         set_body(&shared.recordings, original_scope, None);
     }

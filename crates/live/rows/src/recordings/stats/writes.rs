@@ -86,7 +86,7 @@ fn ignore_effects(entries: &BTreeSet<&(IgnoreKind, String)>) -> String {
     };
     let mut text =
         " Without `ignore`, each view also changes the other tabs that read those rows. \
-                    With it, no page refetches for what it lists, whoever writes that, so remove \
+                    With it, no page refetches for any write to what it lists, so remove \
                     what a page must show at once."
             .to_owned();
     if let Some(columns) = names(IgnoreKind::Automatic) {
