@@ -263,6 +263,27 @@ mod tests {
         (names.join(" "), effects.rewrites)
     }
 
+    proptest::proptest! {
+        #[test]
+        fn any_sequence_of_tokens_is_parsed_without_a_panic(
+            tokens in proptest::collection::vec(proptest::sample::select(tokens()), 0..40),
+            start in "|create table t \\(|create trigger x after update on t begin",
+        ) {
+            let text = format!("{start} {}", tokens.join(" "));
+            for dialect in [Dialect::Postgres, Dialect::Mysql, Dialect::Sqlite] {
+                let (columns, rewrites) = effects(dialect, &[&text]);
+                proptest::prop_assert!(rewrites == 0 || text.contains("update t"), "{columns}");
+            }
+        }
+    }
+
+    /// Each word and sign that the parser looks for, and the table's columns.
+    fn tokens() -> Vec<&'static str> {
+        let tokens = "begin|end|end if|if|elsif|else|then|loop|update t|set|where|as (|(|)|,|;|=|\
+            :=|new.|old.|new.a|new.a :=|a|b|id|seen|now()|+ 1|tg_op = 'insert'|::|on";
+        tokens.split('|').collect()
+    }
+
     #[test]
     fn a_generated_column_changes_only_with_its_inputs() {
         let table = "CREATE TABLE t (id integer primary key, seen, name, b as (a + 1), \
