@@ -66,6 +66,8 @@ def test_the_first_visitor_can_save_after_a_change(
     with browser(tmp_path) as devtools:
         tab = Tab(devtools, url + "?rotate" * rotates)
         wait_for(lambda: "first" in tab.text())
+        # Tidings cannot see a write to this table before the page has subscribed.
+        wait_for(lambda: tab.read("document.documentElement.dataset.tidings"))
         app.sql("update settings set title = 'second'")
         if rotates:
             wait_for(lambda: "changed" in tab.read(NOTICE))
