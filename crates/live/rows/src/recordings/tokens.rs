@@ -5,7 +5,7 @@
 //!
 //! ```text
 //! view 1      adds `token` to the session     that is no write, so the page is `live`
-//! refetch 2   replaces recording 1            its recorder is told to keep `token`
+//! refetch 2   replaces recording 1            `keep_session_keys` lists `token`
 //!             the view rotates `token`        the recorder keeps the old one, and sends 503
 //!             its PUT reports that write      page 1 becomes `notify`
 //! ```
