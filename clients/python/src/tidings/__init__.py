@@ -1,6 +1,6 @@
 """Client for the queries, mutations, event log, channels and held streams of a Tidings server."""
 
-from .client import AsyncClient, Client, HoldPublished
+from .client import AsyncClient, ChannelMessage, Client
 from .errors import (
     AggregateDeleted,
     AggregateRecreated,
@@ -14,12 +14,14 @@ from .errors import (
     MultipleShards,
     NotFound,
     NotPermitted,
+    StreamCancelled,
     TidingsError,
     UnexpectedResponse,
     UnsupportedQuery,
     VersionConflict,
 )
 from .event_log import AsyncEventLog, EventLog
+from .holds import AsyncStreamWriter, HoldMessage, HoldPublished, HoldStatus, StreamWriter
 from .live import LiveOptions
 from .messages import (
     AggregatePage,
@@ -51,9 +53,11 @@ __all__ = [
     "AppendedAtomically",
     "AsyncClient",
     "AsyncEventLog",
+    "AsyncStreamWriter",
     "AsyncSubscription",
     "Batch",
     "ChannelEvent",
+    "ChannelMessage",
     "Client",
     "Conflict",
     "ConnectionFailed",
@@ -64,7 +68,9 @@ __all__ = [
     "EventLog",
     "EventsTrimmed",
     "Gap",
+    "HoldMessage",
     "HoldPublished",
+    "HoldStatus",
     "IdempotencyKeyReused",
     "IdempotencyKeySuperseded",
     "ListPage",
@@ -82,6 +88,8 @@ __all__ = [
     "Projection",
     "Records",
     "Step",
+    "StreamCancelled",
+    "StreamWriter",
     "Subscription",
     "TidingsError",
     "UnexpectedResponse",

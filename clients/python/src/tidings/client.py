@@ -3,15 +3,25 @@
 import math
 import os
 import ssl
-from collections.abc import Awaitable, Callable, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from dataclasses import KW_ONLY, dataclass
 from functools import partial
 from time import monotonic
-from typing import Self, TypeVar, Unpack
+from typing import Any, Self, TypeVar, Unpack
 from uuid import uuid4
 
-from .errors import TidingsError, retry_after_ms
+from .errors import ApiError, TidingsError, retry_after_ms
 from .event_log import AsyncEventLog, EventLog
+from .holds import (
+    AsyncStreamWriter,
+    HoldPublished,
+    HoldStatus,
+    StreamWriter,
+    create_stream,
+    decode_batch,
+    encode_batch,
+    hold_path,
+)
 from .live import LiveOptions, parse_response, reader_of, request_body, warn_once
 from .queries import Mutated, Params, Rows, snapshot_rows, to_json, with_params
 from .runtime import Runtime, Tasks, Threads, blocking, delegate
@@ -25,28 +35,23 @@ _T = TypeVar("_T")
 
 # The server keeps an event's key for five minutes, and a retry has to arrive within them.
 _PUBLISH_RETRY_TIME_S = 120.0
+# It keeps a held message's key for one minute. This allows a retry after the default timeout.
+_HOLD_RETRY_TIME_S = 35.0
 
 
 @dataclass(frozen=True, slots=True)
-class HoldPublished:
-    """The result of publishing to held streams. A repeated message has no ID or receivers.
+class ChannelMessage:
+    """An event of a batch for declared channels, with the arguments of `publish`."""
 
-    With several channels, `id` is the last channel's and `receivers` is the sum.
-    """
+    channel: str
+    event: str
+    data: Any = None
+    _: KW_ONLY
+    params: Mapping[str, str | int] | None = None
 
-    id: str | None
-    receivers: int
-    repeated: bool
-
-    @classmethod
-    def _from_json(cls, json: Json) -> Self:
-        results = json.get("items") or [json]
-        published = [it for it in results if not (it.get("repeated") or it.get("waiting"))]
-        return cls(
-            id=published[-1]["id"] if published else None,
-            receivers=sum(it["receivers"] for it in published),
-            repeated=not published,
-        )
+    def _to_json(self) -> Json:
+        topic = with_params(self.channel, self.params)
+        return {"channel": topic, "event": self.event, "data": self.data}
 
 
 class AsyncClient:
@@ -189,9 +194,29 @@ class AsyncClient:
         send = partial(
             self._transport.request, "POST", path, _published_cursor, params, body, idempotency_key
         )
-        if idempotency_key is None:
-            return await send()
-        return await self._with_retries(send, retries, _PUBLISH_RETRY_TIME_S)
+        return await self._with_retries(
+            send, retries if idempotency_key else 0, _PUBLISH_RETRY_TIME_S
+        )
+
+    async def publish_batch(
+        self,
+        messages: Iterable[ChannelMessage],
+        *,
+        idempotency_key: str | None = None,
+        retries: int = 6,
+    ) -> list[str | None]:
+        """Publishes on any declared channels in order, and returns each event's cursor or `None`.
+
+        If one event is invalid, none is published. The key covers the batch, as in `publish`.
+        """
+        body = {"events": [message._to_json() for message in messages]}
+        path = "/v1/channels"
+        send = partial(
+            self._transport.request, "POST", path, _published_cursors, None, body, idempotency_key
+        )
+        return await self._with_retries(
+            send, retries if idempotency_key else 0, _PUBLISH_RETRY_TIME_S
+        )
 
     async def publish_hold(
         self,
@@ -202,29 +227,107 @@ class AsyncClient:
         id: str | None = None,
         also: Sequence[str] = (),
         must_reach: bool = False,
+        idempotency_key: str | None = None,
+        retries: int = 6,
     ) -> HoldPublished:
         """Publishes a string or another JSON value to the streams held on `channel` and `also`.
 
         A message that repeats a recent `id` is not delivered again. With `must_reach`, a message
         without subscribers fails with the code `nobody-listens`.
+
+        With an `idempotency_key`, it retries after a transient error, and the same call within a
+        minute publishes nothing. Without one, it makes a single attempt.
         """
         params = {"also": also, "must_reach": must_reach}
         body = {"event": event, "data": data, "id": id}
-        path = _hold_path(channel)
-        return await self._transport.request("POST", path, HoldPublished._from_json, params, body)
+        return await self._write_hold(
+            "POST", channel, HoldPublished._from_json, params, body, idempotency_key, retries
+        )
+
+    async def publish_hold_batch(
+        self,
+        channel: str,
+        messages: Iterable[object],
+        *,
+        idempotency_key: str | None = None,
+        retries: int = 6,
+    ) -> list[HoldPublished]:
+        """Publishes messages in order. Each is a `HoldMessage`, or only its data.
+
+        The key covers the batch, as in `publish_hold`.
+        """
+        body = encode_batch(messages)
+        return await self._write_hold(
+            "POST", channel, decode_batch, None, body, idempotency_key, retries
+        )
 
     async def hold_position(self, channel: str) -> str:
         """Returns the ID that a page passes as `since` to receive every later message."""
-        path = _hold_path(channel)
-        return str((await self._transport.request("GET", path, HoldPublished._from_json)).id)
+        return (await self.hold_status(channel)).id
 
-    async def end_holds(self, channel: str, session: Mapping[str, str | int] | None = None) -> None:
-        """Ends the streams on `channel` whose `Tidings-Session` matches `session`, or all."""
+    async def hold_status(self, name: str) -> HoldStatus:
+        """Returns the position and readers of a hold channel, and the state of a finite stream."""
+        return await self._transport.request("GET", hold_path(name), HoldStatus._from_json)
+
+    async def end_holds(
+        self,
+        channel: str,
+        session: Mapping[str, str | int] | None = None,
+        *,
+        idempotency_key: str | None = None,
+        retries: int = 6,
+    ) -> None:
+        """Ends the streams on `channel` whose `Tidings-Session` matches `session`, or all.
+
+        It retries only with an `idempotency_key`, which spares the streams that have opened since.
+        """
         # An omitted parameter would widen the match, so `None` is sent as text too.
         params = {name: str(value) for name, value in (session or {}).items()}
-        await self._transport.request(
-            "DELETE", _hold_path(channel), HoldPublished._from_json, params
+        await self._write_hold(
+            "DELETE", channel, HoldPublished._from_json, params, None, idempotency_key, retries
         )
+
+    async def create_stream(
+        self, name: str, *, idle_ms: int | None = None, keep_ms: int | None = None, retries: int = 6
+    ) -> HoldStatus:
+        """Creates a finite stream, or returns the status of the existing one without changing it.
+
+        It fails after `idle_ms` without a publication, and is removed `keep_ms` after its end.
+        """
+        send = partial(create_stream, self._transport, name, idle_ms, keep_ms)
+        return await self._with_retries(send, retries)
+
+    def stream(
+        self, name: str, *, idle_ms: int | None = None, keep_ms: int | None = None
+    ) -> AsyncStreamWriter:
+        """Returns a context manager that creates a finite stream if necessary, and produces it.
+
+        Leaving the block closes the stream, and an exception fails it. After `close_stream`, the
+        next publication raises `StreamCancelled`, which only ends the block.
+        """
+        retry = partial(self._with_retries, retries=math.inf)
+        return AsyncStreamWriter(self._transport, retry, name, idle_ms, keep_ms)
+
+    async def close_stream(
+        self, name: str, data: object = ..., *, event: str | None = None, retries: int = 6
+    ) -> bool:
+        """Closes a finite stream, which cancels its producer. `data` is an optional last message.
+
+        Returns false if the stream had ended or does not exist. That includes a retry whose first
+        attempt closed it.
+        """
+        body: Json = {"close": True, "event": event}
+        if data is not ...:
+            body["data"] = data
+        try:
+            result = await self._write_hold(
+                "POST", name, HoldPublished._from_json, None, body, uuid4().hex, retries
+            )
+        except ApiError as error:
+            if error.code in ("stream-closed", "not-finite"):
+                return False
+            raise
+        return not result.repeated
 
     async def aclose(self) -> None:
         """Closes the client's watches, projections and connections."""
@@ -236,10 +339,25 @@ class AsyncClient:
     async def __aexit__(self, *exception: object) -> None:
         await self.aclose()
 
-    async def _with_retries(
-        self, send: Callable[[], Awaitable[_T]], retries: int, time_limit_s: float = math.inf
+    async def _write_hold(
+        self,
+        method: str,
+        channel: str,
+        decode: Callable[[Json], _T],
+        params: Mapping[str, object] | None,
+        body: object,
+        key: str | None,
+        retries: int,
     ) -> _T:
-        """Repeats a request that has an idempotency key. No retry starts after the time limit."""
+        """Sends a request to a hold channel, and retries it only if it has a key."""
+        path = hold_path(channel)
+        send = partial(self._transport.request, method, path, decode, params, body, key)
+        return await self._with_retries(send, retries if key else 0, _HOLD_RETRY_TIME_S)
+
+    async def _with_retries(
+        self, send: Callable[[], Awaitable[_T]], retries: float, time_limit_s: float = math.inf
+    ) -> _T:
+        """Retries a request that is safe to repeat. No retry starts after the time limit."""
         deadline = monotonic() + time_limit_s
         failures = 0
         while True:
@@ -283,9 +401,15 @@ class Client:
     watch_documents = delegate(AsyncClient.watch_documents, Subscription)
     live = blocking(AsyncClient.live)
     publish = blocking(AsyncClient.publish)
+    publish_batch = blocking(AsyncClient.publish_batch)
     publish_hold = blocking(AsyncClient.publish_hold)
+    publish_hold_batch = blocking(AsyncClient.publish_hold_batch)
     hold_position = blocking(AsyncClient.hold_position)
+    hold_status = blocking(AsyncClient.hold_status)
     end_holds = blocking(AsyncClient.end_holds)
+    create_stream = blocking(AsyncClient.create_stream)
+    stream = delegate(AsyncClient.stream, StreamWriter)
+    close_stream = blocking(AsyncClient.close_stream)
     close = blocking(AsyncClient.aclose)
 
     def __enter__(self) -> Self:
@@ -299,5 +423,5 @@ def _published_cursor(json: Json) -> str | None:
     return None if json == {} else str(json["cursor"])
 
 
-def _hold_path(channel: str) -> str:
-    return f"/v1/holds/{path_segment(channel)}"
+def _published_cursors(json: Json) -> list[str | None]:
+    return [_published_cursor(result) for result in json["results"]]

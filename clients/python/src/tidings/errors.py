@@ -32,6 +32,10 @@ class AggregateRecreated(TidingsError):
     """The aggregate was deleted and created again between two pages of a read."""
 
 
+class StreamCancelled(TidingsError):
+    """Someone else closed the finite stream, so its producer should stop."""
+
+
 class UnsupportedQuery(TidingsError):
     """A live query would not have the rows that the ORM returns. The message gives the fix."""
 

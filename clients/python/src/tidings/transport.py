@@ -110,7 +110,7 @@ class Transport:
                 response = await self._send(http, request, resources)
                 return _parse(await self._read_body(response), decode, parse_float)
 
-        is_repeatable = is_read or method == "GET" or idempotency_key is not None
+        is_repeatable = is_read or method in ("GET", "PUT") or idempotency_key is not None
         return await self._with_failover(send, is_repeatable)
 
     async def watch(self, scope: str, options: Json) -> "Stream":
