@@ -55,13 +55,20 @@ pub struct JournalConfig {
 #[derive(Debug)]
 pub struct JournalBroker {
     span: u64,
-    queue: mpsc::Sender<Queued>,
+    queue: mpsc::Sender<Request>,
     queued_bytes: Arc<AtomicUsize>,
     poison: Arc<Poison>,
     /// True if the last write failed for lack of disk space.
     is_full: Arc<AtomicBool>,
     /// The writer and the retained entries, until it starts.
     unstarted: Mutex<Option<(Writer, Vec<Stored>)>>,
+}
+
+#[derive(Debug)]
+enum Request {
+    Store(Queued),
+    /// Discards the records below this number.
+    Discard(Seq, oneshot::Sender<Result<(), BrokerError>>),
 }
 
 #[derive(Debug)]
@@ -83,7 +90,7 @@ struct Stored {
 struct Writer {
     journal: Journal,
     config: JournalConfig,
-    queue: mpsc::Receiver<Queued>,
+    queue: mpsc::Receiver<Request>,
     queued_bytes: Arc<AtomicUsize>,
     /// The first record and the size of each run of records, which is about a segment.
     runs: VecDeque<(Seq, u64)>,
@@ -175,12 +182,19 @@ impl Broker for JournalBroker {
             return Box::pin(ready(Err(BrokerError::Full)));
         }
         // If the writer has stopped, this drops `reply`.
-        let _ = self.queue.send(queued);
+        let _ = self.queue.send(Request::Store(queued));
         Box::pin(async { result.await.unwrap_or_else(|_| Err(stopped())) })
     }
 
     fn catch_up(&self) -> Pending<()> {
         Box::pin(ready(Ok(())))
+    }
+
+    fn discard(&self, last: &Cursor) -> Pending<()> {
+        let first_kept = Seq::new(last.seq.get() / self.span).next();
+        let (reply, result) = oneshot::channel();
+        let _ = self.queue.send(Request::Discard(first_kept, reply));
+        Box::pin(async { result.await.unwrap_or_else(|_| Err(stopped())) })
     }
 
     fn outage(&self) -> Option<Outage> {
@@ -209,9 +223,36 @@ impl Writer {
         }
         let _ = started.send(());
         while let Ok(first) = self.queue.recv() {
-            let group: Vec<_> = [first].into_iter().chain(self.queue.try_iter()).collect();
-            self.commit(group, &mut applier);
+            let requests: Vec<_> = [first].into_iter().chain(self.queue.try_iter()).collect();
+            let mut group = Vec::with_capacity(requests.len());
+            for request in requests {
+                match request {
+                    Request::Store(queued) => group.push(queued),
+                    Request::Discard(first_kept, reply) => _ = reply.send(self.discard(first_kept)),
+                }
+            }
+            if !group.is_empty() {
+                self.commit(group, &mut applier);
+            }
         }
+    }
+
+    fn discard(&mut self, first_kept: Seq) -> Result<(), BrokerError> {
+        let unavailable = |error: JournalError| BrokerError::Unavailable(error.to_string());
+        // This comes first, because a new segment needs room.
+        self.journal.retain_from(first_kept).map_err(unavailable)?;
+        if first_kept > self.journal.last() {
+            self.journal.begin_segment().map_err(unavailable)?;
+            self.journal.retain_from(first_kept).map_err(unavailable)?;
+        }
+        while self
+            .runs
+            .get(1)
+            .is_some_and(|(first, _)| *first <= first_kept)
+        {
+            self.runs.pop_front();
+        }
+        Ok(())
     }
 
     fn commit(&mut self, group: Vec<Queued>, applier: &mut Applier) {
@@ -322,20 +363,20 @@ fn stopped() -> BrokerError {
 }
 
 /// Passes entries to a sink, except those that repeat an id.
-struct Applier {
+pub(crate) struct Applier {
     sink: Arc<dyn Sink>,
     ids: Deduplicator,
 }
 
 impl Applier {
     /// Resets `sink` to `floor`.
-    fn new(sink: Arc<dyn Sink>, floor: &Cursor) -> Self {
+    pub(crate) fn new(sink: Arc<dyn Sink>, floor: &Cursor) -> Self {
         sink.reset(floor);
         let ids = Deduplicator::default();
         Self { sink, ids }
     }
 
-    fn apply(&mut self, entry: Entry, id: Option<&str>) -> Published {
+    pub(crate) fn apply(&mut self, entry: Entry, id: Option<&str>) -> Published {
         let mut cursor = entry.cursor.clone();
         let repeated = id.filter(|id| !self.ids.insert(id, cursor.seq, entry.time));
         match repeated.and_then(|id| self.ids.get(id)) {

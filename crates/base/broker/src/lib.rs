@@ -6,6 +6,7 @@
 
 mod dedup;
 mod disk;
+mod memory;
 
 use std::fmt::Debug;
 use std::pin::Pin;
@@ -18,6 +19,7 @@ use wire::{Cursor, Seq};
 
 pub use dedup::{DEDUP_IDS_MAX, DEDUP_WINDOW, Deduplicator};
 pub use disk::{JournalBroker, JournalConfig};
+pub use memory::MemoryBroker;
 
 /// How long an outage lasts before subscriptions end. A NATS leader election takes up to 9 s.
 pub const OUTAGE_GRACE: Duration = Duration::from_secs(12);
@@ -40,6 +42,12 @@ pub trait Broker: Debug + Send + Sync {
 
     /// Resolves when this node has applied every entry that any node acknowledged before the call.
     fn catch_up(&self) -> Pending<()>;
+
+    /// Frees the storage of the entries up to and including `last`, which no node needs again. It
+    /// may keep some of them.
+    fn discard(&self, _last: &Cursor) -> Pending<()> {
+        Box::pin(std::future::ready(Ok(())))
+    }
 
     /// Why this node cannot be sure that it receives new entries, or can no longer store any.
     fn outage(&self) -> Option<Outage>;

@@ -140,6 +140,12 @@ impl Writer {
         self.roll_owed = true;
     }
 
+    /// Begins a segment now, unless the current one is empty. Returns where it begins.
+    pub(crate) fn roll(&mut self, place: &Place<'_>) -> io::Result<Option<Seq>> {
+        self.roll_owed |= self.segment.len > HEADER_LEN as u64;
+        self.make_room(place, 0)
+    }
+
     /// Writes and syncs a batch; returns where a new segment begins if one was begun for it.
     pub(crate) fn write(
         &mut self,

@@ -206,6 +206,18 @@ impl Journal {
         }
     }
 
+    /// Begins an empty segment, so that [`retain_from`](Self::retain_from) can free every record.
+    pub fn begin_segment(&self) -> Result<(), JournalError> {
+        self.check_poison()?;
+        let mut writer = lock(&self.writer);
+        let begun = writer.roll(&self.place());
+        let begun = begun.map_err(|cause| JournalError::Write {
+            cause: Arc::new(cause),
+        })?;
+        lock(&self.segments).extend(begun);
+        Ok(())
+    }
+
     /// The epoch of all records.
     pub fn epoch(&self) -> &Epoch {
         &self.epoch
@@ -277,17 +289,19 @@ impl Journal {
     }
 
     fn write(&self, taken: &mut Taken) -> Result<(), WriteFailure> {
-        let place = Place {
+        let mut writer = lock(&self.writer);
+        let begun = writer.write(&self.place(), &mut taken.bytes, taken.last)?;
+        lock(&self.segments).extend(begun);
+        Ok(())
+    }
+
+    fn place(&self) -> Place<'_> {
+        Place {
             storage: &*self.storage,
             dir: &self.config.dir,
             epoch: &self.epoch,
             segment_bytes_max: self.config.segment_bytes_max,
-        };
-        let begun = lock(&self.writer).write(&place, &mut taken.bytes, taken.last)?;
-        if let Some(first_seq) = begun {
-            lock(&self.segments).push_back(first_seq);
         }
-        Ok(())
     }
 
     /// Tells everyone whom the end of a batch concerns, and hands the lead on.

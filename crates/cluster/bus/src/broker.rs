@@ -139,6 +139,20 @@ impl Broker for JetStreamBroker {
         self.spawn(async move { shared.catch_up().await })
     }
 
+    fn discard(&self, last: &Cursor) -> Pending<()> {
+        let log = self.shared.log.clone();
+        // The next entry may be in a record of several messages, whose number is that of the last.
+        let messages_max = (GROUP_BYTES + QUEUE_BYTES_MAX).div_ceil(log.part_bytes()) as u64;
+        let record = (last.seq.get() / RECORD_STRIDE).saturating_sub(messages_max);
+        let last = Cursor::new(last.epoch.clone(), Seq::new(record));
+        self.spawn(async move {
+            if last.seq == Seq::ZERO {
+                return Ok(());
+            }
+            Ok(log.purge(&last).await?)
+        })
+    }
+
     fn outage(&self) -> Option<Outage> {
         self.shared.log.outage()
     }

@@ -198,8 +198,7 @@ impl Log {
     }
 
     async fn store(&self, record: Bytes, after: Option<&Cursor>) -> Result<Cursor, AppendError> {
-        let size = self.0.bus.client().max_payload();
-        let size = size.saturating_sub(HEADER_BYTES).max(1);
+        let size = self.part_bytes();
         let parts = record::split(record, size);
         if parts.len() > PARTS_MAX {
             return Err(AppendError::TooLarge(size * PARTS_MAX));
@@ -252,6 +251,12 @@ impl Log {
         let (base, count) = old.as_str().split_once('.').unwrap_or((old.as_str(), "0"));
         let next = format!("{base}.{}", count.parse::<u64>().unwrap_or_default() + 1);
         set_epoch(&self.0.bus, info, next).await
+    }
+
+    /// How much of a record fits in one message.
+    pub(crate) fn part_bytes(&self) -> usize {
+        let size = self.0.bus.client().max_payload();
+        size.saturating_sub(HEADER_BYTES).max(1)
     }
 
     pub(crate) fn known_head(&self) -> Head {
