@@ -30,9 +30,10 @@ const TOKENS_FILE: &str = ".tidings/tokens.toml";
 const PROTECTED_FILE: &str = ".tidings/closed.toml";
 pub(crate) const IDEMPOTENCY_DIR: &str = ".tidings/idempotency";
 const HOLDS_DIR: &str = ".tidings/holds";
+pub(crate) const STREAMS_DIR: &str = ".tidings/streams";
 
 /// The journals whose sequence numbers are cursors, and which need a new epoch after a restore.
-pub(crate) const HISTORY_DIRS: [&str; 2] = [HOLDS_DIR, ".tidings/channels"];
+pub(crate) const HISTORY_DIRS: [&str; 3] = [HOLDS_DIR, ".tidings/channels", STREAMS_DIR];
 
 /// Arguments of `tidings backup`.
 #[derive(Args, Debug)]

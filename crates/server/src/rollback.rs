@@ -19,6 +19,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::Context;
 use documents::FileStore;
+use holds::finite::Streams;
 use journal::Inspected;
 use sqlite::ResumeFile;
 use storage::Disk;
@@ -107,7 +108,8 @@ pub(crate) fn keep_renewing(root: PathBuf, sources: &Sources) -> impl Future<Out
     let heads = move || {
         let shards = events.iter().flat_map(|log| log.stats().shards);
         let others = [documents.feed().head(), channels.head(), holds.head()];
-        Vec::from_iter(shards.map(|shard| shard.cursor).chain(others))
+        let finite = holds.finite().map(Streams::head);
+        Vec::from_iter(shards.map(|shard| shard.cursor).chain(others).chain(finite))
     };
     async move {
         let mut renewed_at = Vec::new();

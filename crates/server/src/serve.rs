@@ -481,7 +481,7 @@ async fn open_sources(
         tokio::spawn(bus.monitor_quotas());
     }
     let (bus, began) = (connected.as_ref(), Instant::now());
-    Ok(Sources {
+    let sources = Sources {
         disks: Disks::new(settings),
         documents: documents::open(settings, bus, status, authority).await?,
         opening: began.elapsed(),
@@ -490,10 +490,13 @@ async fn open_sources(
         holds: holds::open(settings, bus).await?,
         rows: queries::start(prepared.database, settings, bus, registry).await?,
         authority: authority.clone(),
-        bus: connected,
+        bus: connected.clone(),
         certificate: certificate.clone(),
         memory: Memory::new(memory::budget_bytes(settings.memory_bytes)),
-    })
+    };
+    // Last, so that it takes no room in NATS that another source needs to start.
+    holds::finite::open(settings, bus, &sources.holds).await?;
+    Ok(sources)
 }
 
 #[cfg(target_os = "linux")]

@@ -306,7 +306,7 @@ impl WebServer {
     /// Serves until `leave` is cancelled, then drains and returns.
     ///
     /// Not cancel-safe: dropping the future closes nothing in order. A drain takes at most the
-    /// closing window, the stall limit and the drain timeout of [`Limits`] together.
+    /// closing window, the stall limit and twice the drain timeout of [`Limits`] together.
     pub async fn run(&self, leave: CancellationToken) {
         let accepting = self.accept();
         tokio::pin!(accepting);
@@ -316,7 +316,7 @@ impl WebServer {
                 info!(held = self.context.held.len(), "draining HTTP listeners");
                 tokio::select! {
                     () = &mut accepting => {}
-                    () = self.close_held() => {}
+                    _ = async { tokio::join!(self.close_held(), self.finish_finite()) } => {}
                 }
                 self.finish().await;
             }
@@ -415,6 +415,13 @@ impl WebServer {
                 "timed out waiting for streams to close"
             );
         }
+    }
+
+    /// Lets finite streams finish. The listeners still accept, so their producers can publish.
+    async fn finish_finite(&self) {
+        let context = &self.context;
+        context.finite.close();
+        let _ = timeout(context.limits.drain_timeout, context.finite.wait()).await;
     }
 
     /// Lets requests finish, then closes all connections.

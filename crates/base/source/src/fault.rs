@@ -132,6 +132,9 @@ codes! {
     EventsTrimmed "events-trimmed" GONE
         "the requested version was trimmed"
         "read from the floor or a later version";
+    FiniteStream "finite-stream" CONFLICT
+        "the hold channel is a finite stream"
+        "read it with `M0-Hold: finite`, and publish to it alone with POST /v1/holds/CHANNEL";
     ForeignHost "foreign-host" MISDIRECTED_REQUEST
         "a development server accepts only local host names"
         "use localhost or 127.0.0.1, or run with tokens instead of --dev";
@@ -202,6 +205,9 @@ codes! {
     NobodyListens "nobody-listens" CONFLICT
         "the channel has no subscribers and `must_reach` is set"
         "retry later, or publish without `must_reach`";
+    NotFinite "not-finite" CONFLICT
+        "the hold channel is not a finite stream, or has expired"
+        "create a finite stream with PUT before its first use; end an ordinary channel with DELETE";
     NotFound "not-found" NOT_FOUND
         "not found"
         "check the path and that you have permission to read it";
@@ -238,6 +244,15 @@ codes! {
     StoreUnavailable "store-unavailable" SERVICE_UNAVAILABLE
         "the document store is unreachable"
         "retry, with the same Idempotency-Key for a write; if it persists, check /readyz/documents";
+    StreamClosed "stream-closed" CONFLICT
+        "the finite stream has ended"
+        "stop producing: it was completed or cancelled, or has failed, as `state` shows";
+    StreamFailed "stream-failed" GONE
+        "the finite stream has failed, and has no further events"
+        "treat what was received as incomplete, and start a new stream";
+    StreamTaken "stream-taken" CONFLICT
+        "the finite stream has another producer"
+        "give each stream a name of its own";
     SubscriptionLimit "subscription-limit" TOO_MANY_REQUESTS
         "subscription limit reached"
         "unsubscribe from unused scopes";

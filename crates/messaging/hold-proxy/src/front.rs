@@ -28,7 +28,7 @@ use crate::config::{Front, SignedUrls};
 use crate::response::Hinted;
 use crate::state::HoldProxy;
 use crate::upstream::{Asked, collect, reply, told};
-use crate::{encoding, present, response, session, signed, socket, stream, trust};
+use crate::{encoding, finite, present, response, session, signed, socket, stream, trust};
 
 /// Responds to a request on the proxy listener. Never returns if it takes the socket.
 pub async fn serve(
@@ -63,7 +63,7 @@ async fn pass_on(
     state: &Arc<HoldProxy>,
     front: &Front,
     peer: Peer,
-    link: &Link,
+    link: &Arc<Link>,
     mut request: Request<Incoming>,
 ) -> Result<Answer, Fault> {
     if trust::is_internal(request.uri().path()) {
@@ -124,6 +124,19 @@ async fn respond(
     }
     let (hold, body) = match instruction {
         Instruction::Pass => return Ok(Some(asked.pass(head, body))),
+        Instruction::Resumable(_) if asked.method == Method::HEAD => {
+            return Ok(Some(asked.pass(head, body)));
+        }
+        Instruction::Resumable(hold) => {
+            let response = finite::Streamed {
+                head,
+                body,
+                is_delimited: forwarded.is_delimited,
+            };
+            return finite::produce(state, asked, response, *hold)
+                .await
+                .map(Some);
+        }
         Instruction::Void(fault) => {
             warn!(back_end, path, %fault, "hold instruction ignored; forwarding the response");
             return Ok(Some(asked.pass(head, body)));
@@ -159,9 +172,12 @@ async fn respond(
 /// False if `instruction` requires reading a body whose encoding is not supported.
 fn can_decode(instruction: &Instruction, headers: &HeaderMap) -> bool {
     let reads_body = match instruction {
-        Instruction::Hold(hold) => hold.mode == Mode::Stream || hold.next.is_some(),
+        Instruction::Hold(hold) => {
+            matches!(hold.mode, Mode::Finite | Mode::Stream) || hold.next.is_some()
+        }
         Instruction::InBody => true,
-        Instruction::Pass | Instruction::Void(_) => false,
+        // Repeating a resumable response would start its work twice.
+        Instruction::Pass | Instruction::Resumable(_) | Instruction::Void(_) => false,
     };
     !reads_body || encoding::is_supported(headers)
 }
@@ -186,7 +202,11 @@ async fn keep(
     if asked.method == Method::HEAD || is_stream && !present::has_body(head.status) {
         return Ok(Some(reply(head, answer::nothing())));
     }
+    if hold.mode != Mode::Finite {
+        state.check_not_finite(&hold)?;
+    }
     let answer = match hold.mode {
+        Mode::Finite => finite::hold(state, asked, head, body, hold).await,
         Mode::Link if hold.next.is_none() => Ok(reply(head, body.into_body())),
         Mode::Response => return response::hold(state, asked, head, body, hold, hinted).await,
         Mode::Stream if hold.is_plain() => stream::hold(state, asked, head, body, hold).await,

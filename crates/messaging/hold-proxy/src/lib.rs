@@ -3,11 +3,12 @@
 //! `front` forwards each request and inspects the response headers. If they contain a hold
 //! instruction, the back end is released and the client stays connected: on the shared fan-out
 //! (`stream`), with its own filters and links (`session`), as a long poll (`response`) or as a
-//! WebSocket (`socket`). A signed URL opens a stream without a back-end request (`signed`). Back
-//! ends send their items to `publish`.
+//! WebSocket (`socket`). A finite stream has a body that can be aborted (`finite`). A signed URL
+//! opens a stream without a back-end request (`signed`). Back ends send their items to `publish`.
 
 mod config;
 mod encoding;
+mod finite;
 mod format;
 mod front;
 mod link;

@@ -231,7 +231,7 @@ async fn fetch(links: &Links, key: &Key) -> Reply {
         Err(fault) => return refused(fault.text()),
     };
     let (hold, words) = match instruction {
-        Ok(Instruction::Pass | Instruction::Void(_)) => (None, words),
+        Ok(Instruction::Pass | Instruction::Resumable(_) | Instruction::Void(_)) => (None, words),
         Ok(Instruction::Hold(hold)) => (Some(hold), words),
         Ok(Instruction::InBody) => match Hold::from_body(&words) {
             Ok((hold, carried)) => (hold.map(Box::new), carried.body),

@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use holds::{Command, Hub, Outcome, PublishError, Refusal, parse_items};
+use holds::{Channel, Command, Hub, Outcome, PublishError, Refusal, parse_items};
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use hyper::body::{Body as _, Incoming};
 use hyper::header::{ACCEPT, ALLOW, CONNECTION, HeaderValue};
@@ -35,7 +35,7 @@ pub struct Publisher {
     pub hub: Option<Hub>,
 }
 
-/// The result for one channel, or one result per channel in `items`.
+/// The result for one channel, or one result per channel or event in `items`.
 #[derive(Debug, Default, Serialize, JsonSchema)]
 pub struct HoldPublished {
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -53,6 +53,36 @@ pub struct HoldPublished {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Vec<serde_json::Map<String, serde_json::Value>>")]
     items: Option<Vec<Self>>,
+    /// Of a finite stream: `open`, `closed` or `failed`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "String")]
+    state: Option<&'static str>,
+}
+
+impl HoldPublished {
+    /// One result for each of `outcomes`, even if there is only one.
+    pub fn items(outcomes: &[Outcome]) -> Self {
+        Self {
+            items: Some(outcomes.iter().map(Into::into).collect()),
+            ..Self::default()
+        }
+    }
+
+    /// The position and the receivers of `channel` on this node, and its state if it is finite.
+    pub fn status(hub: &Hub, channel: &Channel) -> Self {
+        let stream = hub
+            .finite()
+            .ok()
+            .and_then(|streams| streams.status(channel));
+        let state = stream.as_ref().map(|status| status.state.as_str());
+        let cursor = stream.map_or_else(|| hub.head(), |status| status.cursor);
+        Self {
+            id: Some(cursor.event_id()),
+            receivers: Some(hub.receivers(channel)),
+            state,
+            ..Self::default()
+        }
+    }
 }
 
 impl From<&Outcome> for HoldPublished {
@@ -74,10 +104,7 @@ impl From<&[Outcome]> for HoldPublished {
     fn from(outcomes: &[Outcome]) -> Self {
         match outcomes {
             [outcome] => outcome.into(),
-            _ => Self {
-                items: Some(outcomes.iter().map(Into::into).collect()),
-                ..Self::default()
-            },
+            _ => Self::items(outcomes),
         }
     }
 }
@@ -192,6 +219,7 @@ pub async fn execute(
     hub: &Hub,
     command: Command,
 ) -> Result<Vec<Outcome>, Fault> {
+    hub.check_not_finite(command.channels())?;
     if hub.node().is_some() {
         return hub.submit(command).await;
     }

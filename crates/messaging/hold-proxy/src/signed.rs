@@ -54,7 +54,9 @@ pub(super) async fn open(
         return Ok(answer::bare(head.status, head.headers).into());
     }
     let left = Duration::try_from(grant.expires - now).unwrap_or_default();
-    let mut stream = stream::subscribe(state, asked, Hold::on(grant.channel), is_sse).await?;
+    let hold = Hold::on(grant.channel);
+    state.check_not_finite(&hold)?;
+    let mut stream = stream::subscribe(state, asked, hold, is_sse).await?;
     stream.deadline = Instant::now().checked_add(left);
     let response = Response::from_parts(head, words);
     state

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use fanout::{Fanout, FrameKind};
 use feed::Outlet;
 use holds::limits::HOLD_CHANNELS_DEFAULT;
-use holds::{Hub, Tally};
+use holds::{Hold, Hub, Tally};
 use source::{Code, Fault};
 use tidings_http::Context;
 use tokio::time::timeout;
@@ -49,6 +49,14 @@ impl HoldProxy {
         let hub = self.hub.clone().ok_or(Code::Internal)?;
         hub.catch_up().await?;
         Ok(hub)
+    }
+
+    /// Fails if an ordinary `hold` names a finite stream.
+    pub(crate) fn check_not_finite(&self, hold: &Hold) -> Result<(), Fault> {
+        let channels = hold.channels.iter().map(|joining| &joining.channel);
+        self.hub
+            .as_ref()
+            .map_or(Ok(()), |hub| hub.check_not_finite(channels))
     }
 
     /// Waits until a reader of `outlet` has something to read. In a cluster it waits for at most a

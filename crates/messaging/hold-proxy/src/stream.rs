@@ -95,7 +95,7 @@ pub(super) async fn begun(
 }
 
 /// Makes the head one of a stream without end; true if it is one of server-sent events.
-fn set_fields(headers: &mut HeaderMap, dialect: Dialect) -> bool {
+pub(super) fn set_fields(headers: &mut HeaderMap, dialect: Dialect) -> bool {
     for name in [CONTENT_LENGTH, CONTENT_ENCODING, ETAG, LAST_MODIFIED] {
         headers.remove(name);
     }

@@ -1,6 +1,7 @@
 //! A request that was forwarded to a back end, and the body of its response.
 
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::{Bytes, BytesMut};
@@ -24,7 +25,6 @@ use tracing::{debug, warn};
 pub(super) struct ForClient(pub(super) AnswerBody);
 
 /// What is left of a request once it was passed on.
-#[derive(Debug)]
 pub(super) struct Asked {
     pub(super) method: Method,
     pub(super) uri: Uri,
@@ -37,12 +37,13 @@ pub(super) struct Asked {
     pub(super) aside: Option<Aside>,
     /// It is a GET without a body, so it can be sent to the back end again.
     pub(super) is_repeatable: bool,
-    version: Version,
+    pub(super) version: Version,
+    pub(super) link: Arc<Link>,
 }
 
 impl Asked {
     /// What is known of `request`, whose upgrade is taken out of it.
-    pub(super) fn new(peer: Peer, link: &Link, request: &mut Request<Incoming>) -> Self {
+    pub(super) fn new(peer: Peer, link: &Arc<Link>, request: &mut Request<Incoming>) -> Self {
         let is_whole = request.method() == Method::GET && request.body().is_end_stream();
         let is_http11 = request.version() == Version::HTTP_11;
         Self {
@@ -58,6 +59,7 @@ impl Asked {
             aside: is_http11.then(|| link.aside.clone()),
             is_repeatable: is_whole,
             version: request.version(),
+            link: link.clone(),
         }
     }
 

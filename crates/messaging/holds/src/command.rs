@@ -19,6 +19,17 @@ pub enum Command {
     GapAll,
 }
 
+impl Command {
+    /// The channels to which it publishes.
+    pub fn channels(&self) -> Vec<&Channel> {
+        match self {
+            Self::Publish(items) => items.iter().map(|item| &item.channel).collect(),
+            Self::PublishTo(channels, _) => channels.iter().collect(),
+            Self::Gap(_) | Self::GapAll => Vec::new(),
+        }
+    }
+}
+
 impl Hub {
     /// Runs `command` on this node, and returns the outcome of each item. Blocks on the disk if the
     /// hub is durable. A cluster uses [`submit`](crate::Hub::submit) instead.

@@ -30,9 +30,11 @@ use crate::store::Store;
 use crate::watch::Watch;
 
 mod cluster;
+mod finite;
 mod follow;
 
 pub use cluster::Peers;
+pub use finite::ChannelStatus;
 
 /// Where a hold begins.
 #[derive(Clone, Copy, Debug)]
@@ -111,6 +113,7 @@ struct Shared {
     cluster: OnceLock<cluster::Cluster>,
     epoch: Epoch,
     feed: Feed<Placed>,
+    finite: OnceLock<crate::finite::Streams>,
     limits: Limits,
     receivers: Mutex<HashMap<Channel, usize>>,
     state: Mutex<State>,
@@ -206,6 +209,7 @@ impl Hub {
                 channels_per_hold: HOLD_CHANNELS_DEFAULT.into(),
                 cluster: OnceLock::new(),
                 feed: Feed::new(epoch.clone(), last, limits.ring_len),
+                finite: OnceLock::new(),
                 epoch,
                 limits,
                 receivers: Mutex::default(),

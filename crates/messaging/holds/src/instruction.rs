@@ -15,7 +15,7 @@ mod parameters;
 use std::time::Duration;
 
 use http::StatusCode;
-use http::header::{HeaderMap, HeaderName};
+use http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use thiserror::Error;
 use wire::Scope;
 
@@ -44,6 +44,8 @@ pub enum Instruction {
     Hold(Box<Hold>),
     /// The instruction is the answer's body, for [`Hold::from_body`].
     InBody,
+    /// The body is published to the hold's finite stream, which the client reads.
+    Resumable(Box<Hold>),
     /// The answer goes to the client.
     Pass,
     /// So it does, though its back end wanted a hold of ours: this is why there is none.
@@ -80,6 +82,8 @@ pub struct Hold {
 /// What is held.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
+    /// A finite stream, which is the hold's only channel.
+    Finite,
     /// Nothing: the body goes on with that of the next link.
     Link,
     /// A request, until there is an answer for it.
@@ -143,6 +147,12 @@ pub enum Fault {
     /// Nobody could publish to it.
     #[error("hold has no channel; set Grip-Channel or M0-Channel")]
     NoChannel,
+    /// A finite hold names several channels.
+    #[error("a finite hold reads one stream; name only one in M0-Channel")]
+    NotOneStream,
+    /// `Tidings-Resumable` is on a response that it cannot apply to.
+    #[error("Tidings-Resumable needs Content-Type: text/event-stream")]
+    NotResumable,
     /// It is in a body whose status is not 200.
     #[error("an application/grip-instruct response must have status 200")]
     Status,
@@ -150,13 +160,16 @@ pub enum Fault {
     #[error("unknown filter {0:?}")]
     UnknownFilter(Box<str>),
     /// The mode is not known.
-    #[error("hold mode must be one of `stream`, `response` (GRIP) or `websocket` (M0-Hold)")]
+    #[error(
+        "hold mode must be one of `stream`, `response` (GRIP), `finite` or `websocket` (M0-Hold)"
+    )]
     UnknownMode,
 }
 
 const M0_HOLD: &str = "m0-hold";
 const M0_CHANNEL: &str = "m0-channel";
 const TIDINGS_HOLD: &str = "tidings-hold";
+const TIDINGS_RESUMABLE: &str = "tidings-resumable";
 const TIDINGS_SESSION: &str = "tidings-session";
 
 impl Instruction {
@@ -174,7 +187,11 @@ impl Instruction {
         match (is_grip, is_own) {
             (true, true) => Err(Fault::BothDialects),
             (true, false) => grip::read(&fields),
-            (false, true) if status == StatusCode::OK => Ok(own(&fields)),
+            (false, true) if status == StatusCode::OK => own(&fields),
+            (false, false) if status == StatusCode::OK && fields.has(TIDINGS_RESUMABLE) => {
+                let hold = resumable(&fields, headers).map(Box::new);
+                Ok(hold.map_or_else(Self::Void, Self::Resumable))
+            }
             (false, _) => match (grip::status(&fields)?, grip::exposed(&fields)?) {
                 (None, None) => Ok(Self::Pass),
                 (status, exposed) => Ok(Self::Hold(Box::new(Hold {
@@ -281,6 +298,7 @@ impl Fields {
             name.starts_with("m0-")
                 || name.starts_with("grip-")
                 || name.starts_with("tidings-hold")
+                || name == TIDINGS_RESUMABLE
                 || name == TIDINGS_SESSION
         };
         let names: Vec<HeaderName> = headers.keys().filter(is_ours).cloned().collect();
@@ -306,31 +324,56 @@ impl Fields {
 }
 
 /// An instruction in the words of M0 or our own.
-fn own(fields: &Fields) -> Instruction {
+fn own(fields: &Fields) -> Result<Instruction, Fault> {
     let hold = match fields.has(TIDINGS_HOLD) {
         true => scopes(fields),
         false => m0(fields),
     };
     match hold.and_then(Hold::checked) {
-        Ok(hold) => Instruction::Hold(Box::new(hold)),
-        Err(fault) => Instruction::Void(fault),
+        Ok(hold) => Ok(Instruction::Hold(Box::new(hold))),
+        // A client would take the view's empty body for a whole stream.
+        Err(fault) if m0_mode(fields) == Ok(Mode::Finite) => Err(fault),
+        Err(fault) => Ok(Instruction::Void(fault)),
+    }
+}
+
+fn resumable(fields: &Fields, headers: &HeaderMap) -> Result<Hold, Fault> {
+    let content_type = headers.get(CONTENT_TYPE).map(HeaderValue::as_bytes);
+    let media_type = content_type.and_then(|value| value.split(|byte| *byte == b';').next());
+    if !media_type.is_some_and(|name| name.trim_ascii().eq_ignore_ascii_case(b"text/event-stream"))
+    {
+        return Err(Fault::NotResumable);
+    }
+    let [name] = fields.texts(TIDINGS_RESUMABLE)[..] else {
+        return Err(Fault::Field("Tidings-Resumable"));
+    };
+    Ok(Hold {
+        mode: Mode::Finite,
+        session: session(fields)?,
+        ..Hold::on(Channel::new(name.trim())?)
+    })
+}
+
+fn m0_mode(fields: &Fields) -> Result<Mode, Fault> {
+    match fields.texts(M0_HOLD)[..] {
+        [mode] if mode.trim().eq_ignore_ascii_case("finite") => Ok(Mode::Finite),
+        [mode] if mode.trim().eq_ignore_ascii_case("stream") => Ok(Mode::Stream),
+        [mode] if mode.trim().eq_ignore_ascii_case("websocket") => Ok(Mode::Socket),
+        _ => Err(Fault::UnknownMode),
     }
 }
 
 fn m0(fields: &Fields) -> Result<Hold, Fault> {
-    let modes = fields.texts(M0_HOLD);
-    let mode = match modes[..] {
-        [mode] if mode.trim().eq_ignore_ascii_case("stream") => Mode::Stream,
-        [mode] if mode.trim().eq_ignore_ascii_case("websocket") => Mode::Socket,
-        _ => return Err(Fault::UnknownMode),
-    };
-    let mut hold = Hold::new(Dialect::M0, mode);
+    let mut hold = Hold::new(Dialect::M0, m0_mode(fields)?);
     let texts = fields.texts(M0_CHANNEL);
     for name in texts.into_iter().flat_map(parameters::names) {
         hold.join(Joining::new(Channel::new(&name)?));
     }
     if hold.channels.is_empty() {
         return Err(Fault::NoChannel);
+    }
+    if hold.mode == Mode::Finite && hold.channels.len() > 1 {
+        return Err(Fault::NotOneStream);
     }
     hold.session = session(fields)?;
     Ok(hold)

@@ -9,6 +9,7 @@ mod json;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use thiserror::Error;
 
@@ -61,13 +62,37 @@ pub enum Variant {
     Socket(SocketAction),
 }
 
-/// A server-sent event whose id is ours.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// A server-sent event whose id is ours. Its fields are part of the format of finite streams.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 pub struct Event {
     /// Its name; without one it is a `message`.
     pub name: Option<Box<str>>,
     /// Its data, of any number of lines.
     pub data: Box<str>,
+}
+
+impl Event {
+    /// Fails if `name` is not one line.
+    pub fn new(name: Option<&str>, data: &str) -> serde_json::Result<Self> {
+        if name.is_some_and(|name| name.contains(['\r', '\n', '\0'])) {
+            return Err(serde::de::Error::custom(
+                "event name contains CR, LF or NUL",
+            ));
+        }
+        Ok(Self {
+            name: name.map(Into::into),
+            data: data.into(),
+        })
+    }
+
+    /// An event from a JSON publication: string data is unquoted, other JSON is sent as written.
+    pub fn from_json(name: Option<&str>, data: &RawValue) -> serde_json::Result<Self> {
+        let json = data.get();
+        match json.starts_with('"') {
+            true => Self::new(name, &serde_json::from_str::<String>(json)?),
+            false => Self::new(name, json),
+        }
+    }
 }
 
 /// What becomes of a stream.
@@ -158,26 +183,9 @@ impl Item {
         Self::new(channel, Variant::Event(event))
     }
 
-    /// An event from a JSON publication: string data is unquoted, other JSON is sent as written.
-    pub fn json_event(
-        channel: Channel,
-        name: Option<&str>,
-        data: &RawValue,
-    ) -> serde_json::Result<Self> {
-        if name.is_some_and(|name| name.contains(['\r', '\n', '\0'])) {
-            return Err(serde::de::Error::custom(
-                "event name contains CR, LF or NUL",
-            ));
-        }
-        let json = data.get();
-        let text = json
-            .starts_with('"')
-            .then(|| serde_json::from_str::<String>(json));
-        Ok(Self::event(
-            channel,
-            name,
-            text.transpose()?.as_deref().unwrap_or(json),
-        ))
+    /// An item that every kind of hold receives as `event`.
+    pub fn with_event(channel: Channel, event: Event) -> Self {
+        Self::new(channel, Variant::Event(event))
     }
 
     /// The item under its publisher's own name for it. An empty one is none: all items without a

@@ -11,6 +11,8 @@
 //! on an M0 hold they are ours, on a GRIP hold the published bytes are the back end's own and stay
 //! as they are ([`Terms`]).
 //!
+//! A channel can also be a [`finite`] stream, which has its own log and is kept whole.
+//!
 //! There is no runtime, socket or clock in here: the time is an argument. Publishing blocks on the
 //! disk if there is a store; everything else takes short locks. Nothing is kept per stream but its
 //! place (P14).
@@ -54,6 +56,7 @@ mod terms;
 mod waiting;
 mod watch;
 
+pub mod finite;
 pub mod limits;
 pub mod socket;
 
@@ -62,7 +65,9 @@ pub use command::Command;
 pub use counters::Stats;
 pub use frame::{Content, Frame};
 pub use grant::{Grant, GrantError, GrantKeys};
-pub use hub::{Following, Hub, Outcome, Peers, PublishError, Receiver, Refusal, Since};
+pub use hub::{
+    ChannelStatus, Following, Hub, Outcome, Peers, PublishError, Receiver, Refusal, Since,
+};
 pub use instruction::{Answer, Dialect, Fault, Hold, Instruction, Joining, Link, Mode, Status};
 pub use item::{
     Event, Item, ItemError, LongId, Meta, Response, ResponseBody, SocketAction, StreamAction,

@@ -47,10 +47,12 @@ impl Source for Hub {
         let channels: Result<Arc<[Channel]>, _> = scopes.iter().map(parse).collect();
         let channels = channels.map_err(|it| Fault::detailed(Code::BadScope, it.to_string()))?;
         let audience = Audience::admit(&client.principal, &channels, access)?;
-        let subscription: Arc<dyn Subscription> = HoldSubscription::new(self, channels, audience);
+        let subscription: Arc<dyn Subscription> =
+            HoldSubscription::new(self, channels.clone(), audience);
         let hub = self.clone();
         Ok(Box::pin(async move {
-            hub.catch_up().await.map(|()| subscription)
+            hub.catch_up().await?;
+            hub.check_not_finite(channels.iter()).map(|()| subscription)
         }))
     }
 

@@ -90,6 +90,8 @@ pub struct Context {
     pub connection_slots: Arc<Semaphore>,
     /// Settings for proxies and health checks.
     pub deployment: Deployment,
+    /// Readers and producers of finite streams. A drain gives them time to finish.
+    pub finite: TaskTracker,
     /// Long-lived responses. A drain waits for them first.
     pub held: TaskTracker,
     /// The configured limits.
@@ -148,6 +150,7 @@ impl Context {
             connections: TaskTracker::new(),
             connection_slots: Arc::new(Semaphore::new(limits.connections)),
             deployment,
+            finite: TaskTracker::new(),
             held: TaskTracker::new(),
             metrics: Metrics::register(registry),
             origins,
@@ -185,6 +188,12 @@ impl Context {
             let after = window.returns_after(self.ticket());
             return Err(Fault::new(Code::Draining).retry_after(after));
         }
+        self.admit_finite_stream()
+    }
+
+    /// Admits a response that ends by itself. A drain admits it too, because the backend has
+    /// already begun the work.
+    pub fn admit_finite_stream(&self) -> Result<Admitted, Fault> {
         let spare = SPARE_CONNECTIONS_MAX.min(self.limits.connections / SPARE_CONNECTIONS_DIVISOR);
         let admitted = if self.memory.is_over() {
             Err(Refusal::Memory)

@@ -52,6 +52,8 @@ pub struct Link {
     wish: Mutex<Option<(Holder, HeaderMap)>>,
     /// The kernel did not take the last bytes that were written.
     blocked: AtomicBool,
+    /// Set by [`Link::reset_unless_complete`], until the connection has applied it.
+    wants_reset: AtomicBool,
     /// What an HTTP/1 client is told beside the library's words.
     pub aside: proxy::Aside,
 }
@@ -70,6 +72,16 @@ impl Link {
         }
         let mut wish = self.wish.lock().unwrap_or_else(PoisonError::into_inner);
         wish.take()
+    }
+
+    /// Makes the connection end with a TCP reset unless its response is complete, even if the
+    /// process is killed. HTTP/1.0 has no other way to show that a streamed body was cut.
+    pub fn reset_unless_complete(&self) {
+        self.wants_reset.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn take_wants_reset(&self) -> bool {
+        self.wants_reset.swap(false, Ordering::Relaxed)
     }
 
     /// Notes whether the kernel took what was written.

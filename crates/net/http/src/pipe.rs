@@ -11,12 +11,13 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use proxy::Beside;
+use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Sleep;
 
 use crate::grammar;
 use crate::guard::Guard;
-use crate::held::Link;
+use crate::held::{Link, Socket};
 use crate::limits::Limits;
 use crate::timeouts::{Linger, WriteTimeout};
 
@@ -72,6 +73,8 @@ pub(crate) struct Pipe<T> {
     link: Arc<Link>,
     timeout: WriteTimeout,
     linger: Linger,
+    /// True if closing the socket resets the connection.
+    resets_on_close: bool,
     /// What is written in place of an answer of the library's own.
     retold: Option<Bytes>,
 }
@@ -91,6 +94,7 @@ impl<T> Pipe<T> {
             link,
             timeout: WriteTimeout::new(limits.write_stall),
             linger: Linger::default(),
+            resets_on_close: false,
             retold: None,
         }
     }
@@ -161,7 +165,18 @@ impl<T: AsyncRead + Unpin> AsyncRead for Pipe<T> {
     }
 }
 
-impl<T: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Pipe<T> {
+impl Pipe<Socket> {
+    fn set_resets_on_close(&mut self, resets: bool) -> io::Result<()> {
+        let socket = match self.io.get_ref() {
+            Socket::Left(plain) => plain,
+            Socket::Right(tls) => tls.socket(),
+        };
+        self.resets_on_close = resets;
+        SockRef::from(socket).set_linger(resets.then_some(Duration::ZERO))
+    }
+}
+
+impl AsyncWrite for Pipe<Socket> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -193,11 +208,18 @@ impl<T: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Pipe<T> {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if self.link.take_wants_reset() {
+            self.set_resets_on_close(true)?;
+        }
         let flushed = Pin::new(&mut self.io).poll_flush(cx);
         self.judge(cx, flushed)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        // hyper shuts a connection down only after a complete response.
+        if self.resets_on_close {
+            self.set_resets_on_close(false)?;
+        }
         if !self.linger.is_started() {
             ready!(Pin::new(&mut self.io).poll_shutdown(cx))?;
         }

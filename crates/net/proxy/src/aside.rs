@@ -218,6 +218,11 @@ impl<T> Beside<T> {
         }
     }
 
+    /// The underlying connection.
+    pub const fn get_ref(&self) -> &T {
+        &self.io
+    }
+
     /// The connection, with nothing beside.
     pub fn into_inner(self) -> T {
         self.io

@@ -69,6 +69,8 @@ pub struct Forwarded {
     pub upgrade: Option<Tunnel>,
     /// Which back end answered, for the log.
     pub back_end: Arc<str>,
+    /// False if the body ends with the connection, so that a crash looks like its end.
+    pub is_delimited: bool,
 }
 
 impl Proxy {
@@ -372,6 +374,9 @@ impl Proxy {
     ) -> Forwarded {
         let back_end = turn.back_end().origin.text();
         let (mut head, body) = response.into_parts();
+        let is_delimited = head.version == Version::HTTP_2
+            || head.headers.contains_key(CONTENT_LENGTH)
+            || head.headers.contains_key(TRANSFER_ENCODING);
         // What a back end speaks is between it and us.
         head.version = Version::HTTP_11;
         heads::strip_hops(&mut head.headers);
@@ -380,6 +385,7 @@ impl Proxy {
             response: Response::from_parts(head, body),
             upgrade: None,
             back_end,
+            is_delimited,
         }
     }
 

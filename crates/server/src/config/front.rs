@@ -49,6 +49,7 @@ pub(crate) struct Holds {
     pub(crate) notify_channel: String,
     pub(crate) channels_per_hold: usize,
     pub(crate) limits: holds::Limits,
+    pub(crate) finite: holds::finite::Limits,
 }
 
 /// Who vouches for the database of the notifications.
@@ -89,6 +90,7 @@ impl Default for Holds {
             notify_channel: "tidings".to_owned(),
             channels_per_hold: holds::limits::HOLD_CHANNELS_DEFAULT,
             limits: holds::Limits::default(),
+            finite: holds::finite::Limits::default(),
         }
     }
 }

@@ -37,11 +37,12 @@ pub(super) fn examine(settings: &Settings, found: &mut Vec<Finding>) {
     let Ok(disk) = Disk::open(&settings.data) else {
         return;
     };
-    let [holds, channels] = HISTORY_DIRS;
+    let [holds, channels, streams] = HISTORY_DIRS;
     let gap = "discards this history; subscribers will receive a gap";
     for (subject, dir, effect) in [
         ("channels", channels, gap),
         ("holds", holds, gap),
+        ("streams", streams, "discards these finite streams"),
         (
             "idempotency",
             IDEMPOTENCY_DIR,

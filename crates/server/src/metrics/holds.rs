@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use holds::Hub;
+use holds::finite::{self, Streams};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 use proxy::Proxy;
@@ -53,8 +54,30 @@ impl Collector for HoldMetrics {
         ] {
             to.counter(name, help, value)?;
         }
-        Ok(())
+        let finite = self.0.finite().map(Streams::stats).unwrap_or_default();
+        encode_finite(&mut to, &finite)
     }
+}
+
+fn encode_finite(to: &mut Encoder<'_>, stats: &finite::Stats) -> fmt::Result {
+    let help = "Finite streams that have not expired.";
+    let states = [
+        ("open", stats.open),
+        ("closed", stats.closed),
+        ("failed", stats.failed),
+    ];
+    to.gauges(("finite_streams", "state"), help, states)?;
+    let help = "Size of the finite streams in bytes.";
+    to.gauge("finite_bytes", help, stats.bytes)?;
+    to.counters(
+        ("finite_refused", "limit"),
+        "Finite streams and publications refused at a limit.",
+        [
+            ("finite_streams", stats.refused_streams),
+            ("finite_stream_bytes", stats.refused_stream_bytes),
+            ("finite_bytes", stats.refused_bytes),
+        ],
+    )
 }
 
 /// The proxy in front of back ends.

@@ -40,11 +40,31 @@ impl Encoder<'_> {
         help: &str,
         values: [(&'static str, u64); N],
     ) -> fmt::Result {
-        let kind = ConstCounter::new(0u64).metric_type();
+        self.family((name, label), help, values, ConstCounter::new)
+    }
+
+    /// A gauge with one series per value of `label`.
+    pub(super) fn gauges<const N: usize>(
+        &mut self,
+        (name, label): (&str, &'static str),
+        help: &str,
+        values: [(&'static str, u64); N],
+    ) -> fmt::Result {
+        self.family((name, label), help, values, ConstGauge::new)
+    }
+
+    fn family<M: EncodeMetric, const N: usize>(
+        &mut self,
+        (name, label): (&str, &'static str),
+        help: &str,
+        values: [(&'static str, u64); N],
+        metric: fn(u64) -> M,
+    ) -> fmt::Result {
+        let kind = metric(0).metric_type();
         let mut family = self.0.encode_descriptor(name, help, None, kind)?;
         for (of, value) in values {
             let labels = [(label, of)];
-            ConstCounter::new(value).encode(family.encode_family(&labels)?)?;
+            metric(value).encode(family.encode_family(&labels)?)?;
         }
         Ok(())
     }

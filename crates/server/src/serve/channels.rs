@@ -60,7 +60,7 @@ pub(super) async fn open(settings: &Settings, bus: Option<&Bus>) -> anyhow::Resu
     Ok(hub)
 }
 
-fn new_epoch() -> anyhow::Result<Epoch> {
+pub(super) fn new_epoch() -> anyhow::Result<Epoch> {
     let mut random = [0; 6];
     getrandom::fill(&mut random).context("generate random bytes")?;
     Ok(Epoch::from_random(random))

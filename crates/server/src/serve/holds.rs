@@ -2,6 +2,7 @@
 //! proxy that stands in front of them.
 
 mod cluster;
+pub(super) mod finite;
 mod grip_key;
 
 use std::path::Path;
@@ -20,8 +21,8 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 use web::Front;
-use wire::Epoch;
 
+use super::channels::new_epoch;
 use crate::config::Settings;
 use crate::metrics::ProxyMetrics;
 use crate::sources::Sources;
@@ -45,9 +46,7 @@ pub(super) async fn open(settings: &Settings, bus: Option<&Bus>) -> anyhow::Resu
 }
 
 fn open_hub(settings: &Settings) -> anyhow::Result<Hub> {
-    let mut random = [0; 6];
-    getrandom::fill(&mut random).context("generate random bytes")?;
-    let epoch = Epoch::from_random(random);
+    let epoch = new_epoch()?;
     let limits = settings.holds.limits;
     if !settings.holds.journal {
         return Ok(Hub::new(epoch, limits));

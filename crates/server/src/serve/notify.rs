@@ -19,7 +19,7 @@ use std::time::Duration;
 use anyhow::{Context, anyhow, ensure};
 use bus::Bus;
 use client::Backoff;
-use holds::{Command, Hub};
+use holds::{Channel, Command, Hub};
 use postgres::notify::{Listener, Server};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
@@ -201,7 +201,8 @@ impl Notices {
             if let Some(bus) = &self.bus {
                 ensure!(is_leader(bus).await?, "this node lost the lease `{LEASE}`");
             }
-            for command in payload::commands(&payloads, &self.malformed) {
+            let is_finite = |channel: &Channel| self.hub.check_not_finite([channel]).is_err();
+            for command in payload::commands(&payloads, &self.malformed, is_finite) {
                 self.execute(command).await?;
             }
             payloads.clear();

@@ -17,6 +17,7 @@ use wire::{Cursor, Epoch, Seq};
 use super::{Hub, Outcome, Refusal, Shared, State};
 use crate::channel::Channel;
 use crate::command::Command;
+use crate::finite::Streams;
 use crate::frame::{Content, Frame, MARKER};
 use crate::item::Item;
 use crate::limits::Limits;
@@ -104,10 +105,15 @@ impl Hub {
         let Some(cluster) = self.cluster() else {
             return Ok(());
         };
-        match !self.is_cut_off() && cluster.broker.catch_up().await.is_ok() {
-            true => Ok(()),
+        // It begins at once, so that the two logs are asked together.
+        let finite = self.shared.finite.get().map(Streams::catch_up);
+        if self.is_cut_off() || cluster.broker.catch_up().await.is_err() {
             // Subscribers may be anonymous, so the error has no details.
-            false => Err(Fault::new(Code::BusUnavailable).retry_after(RETRY_SOON)),
+            return Err(Fault::new(Code::BusUnavailable).retry_after(RETRY_SOON));
+        }
+        match finite {
+            Some(caught_up) => caught_up.await,
+            None => Ok(()),
         }
     }
 

@@ -1,5 +1,6 @@
 //! What stands in front of back ends, and what is held for them.
 
+use holds::finite;
 use holds::limits::HOLD_CHANNELS_MAX;
 
 use super::super::key::{Key, Kind, key};
@@ -203,5 +204,26 @@ pub(super) const KEYS: &[Key] = &[
         "ring_len",
         Kind::PowerOfTwo(16, 1 << 20, |s| &mut s.holds.limits.ring_len),
         "Number of messages that a stream can lag before it must catch up from the replay buffer.",
+    ),
+    key(
+        "holds",
+        "finite_streams",
+        Kind::Count(1, MANY, |s| &mut s.holds.finite.streams),
+        "Maximum finite streams that have not expired. A further one gets 503.",
+    ),
+    key(
+        "holds",
+        "finite_stream_bytes",
+        Kind::Count(1 << 10, finite::Limits::STREAM_BYTES_MAX as u64, |s| {
+            &mut s.holds.finite.stream_bytes
+        }),
+        "Maximum size of one finite stream. A publication beyond it gets 413.",
+    ),
+    key(
+        "holds",
+        "finite_bytes",
+        Kind::Count(1 << 20, BYTES_MAX, |s| &mut s.holds.finite.bytes),
+        "Maximum total size of the finite streams, which are kept in memory. New streams get 503 \
+         from three quarters of it, and publications at the limit.",
     ),
 ];

@@ -1,6 +1,7 @@
 //! The payload of a Postgres notification: an event if it is valid, otherwise a gap.
 
-use holds::{Channel, Command, Item};
+use anyhow::ensure;
+use holds::{Channel, Command, Event, Item};
 use prometheus_client::metrics::counter::Counter;
 use serde::Deserialize;
 use serde_json::Value;
@@ -15,10 +16,14 @@ struct Payload {
 
 /// The commands that publish `payloads` in order. An invalid one is a gap on its channel, or on all
 /// channels if it names none.
-pub(super) fn commands(payloads: &[String], malformed: &Counter) -> Vec<Command> {
+pub(super) fn commands(
+    payloads: &[String],
+    malformed: &Counter,
+    is_finite: impl Fn(&Channel) -> bool,
+) -> Vec<Command> {
     let (mut commands, mut items) = (Vec::new(), Vec::new());
     for payload in payloads {
-        let Err(error) = parse(payload).map(|item| items.push(item)) else {
+        let Err(error) = parse(payload, &is_finite).map(|item| items.push(item)) else {
             continue;
         };
         let total = malformed.inc() + 1;
@@ -38,14 +43,18 @@ pub(super) fn commands(payloads: &[String], malformed: &Counter) -> Vec<Command>
     commands
 }
 
-fn parse(json: &str) -> anyhow::Result<Item> {
+fn parse(json: &str, is_finite: impl Fn(&Channel) -> bool) -> anyhow::Result<Item> {
     let payload: Payload = serde_json::from_str(json)?;
     let name = payload.event.as_deref().filter(|name| !name.is_empty());
-    Ok(Item::json_event(
-        Channel::new(&payload.channel)?,
-        name,
-        &payload.data,
-    )?)
+    let channel = Channel::new(&payload.channel)?;
+    ensure!(
+        !is_finite(&channel),
+        "`{channel}` is a finite stream, which NOTIFY cannot publish to"
+    );
+    Ok(Item::with_event(
+        channel,
+        Event::from_json(name, &payload.data)?,
+    ))
 }
 
 fn channel_of(json: &str) -> Option<Channel> {
