@@ -35,9 +35,11 @@ from contract_situations import (
 )
 from tidings import (
     AggregateDeleted,
+    ApiError,
     Append,
     AsyncClient,
     AsyncEventLog,
+    ChannelMessage,
     Client,
     ConnectionFailed,
     Event,
@@ -172,21 +174,88 @@ def replay_hold(trial: Trial) -> list[str]:
     return received
 
 
-def hold_position_precedes_later_messages(event: Cell) -> Cell:
+def position_read(method: Callable[[Any, Trial], Any], position: Callable[[Any], str]) -> Row:
+    """The position that a method returns precedes exactly the later messages."""
+
+    def precedes_later_messages(event: Cell) -> Cell:
+        def cell(trial: Trial) -> None:
+            worker = trial.connect()
+            trial.backend.publish_hold(trial.name, "earlier")
+            result = trial.interrupt(
+                "responses", lambda: worker.call(lambda client: method(client, trial)), event
+            )
+            trial.hold_position = position(result)
+            trial.backend.publish_hold(trial.name, "later")
+            assert replay_hold(trial) == ["later"]
+
+        return cell
+
+    return {
+        "response_lost": precedes_later_messages(nothing),
+        "user_changes": ONE_USER,
+        "credential_expires": is_refused_after_expiry(method),
+        "second_worker": precedes_later_messages(
+            lambda trial: trial.backend.publish_hold(trial.name, "meanwhile")
+        ),
+        "server_restarts": precedes_later_messages(await_column),
+        "schema_changes": OPAQUE,
+    }
+
+
+def create_stream(trial: Trial) -> None:
+    trial.backend.create_stream(trial.name)
+
+
+def stream_state(trial: Trial) -> tuple[str | None, int]:
+    """The state of a finite stream, and the number of its messages."""
+    status = trial.backend.hold_status(trial.name)
+    return status.state, int(status.id.partition("-")[2])
+
+
+def enter_stream(trial: Trial) -> Callable[..., Any]:
+    """Enters a writer, and returns a function that calls one of its methods."""
+    worker = trial.connect()
+    writer = worker.call(lambda client: client.stream(trial.name))
+    prefix = "__" if trial.client_type is Client else "__a"
+
+    def call(method: str, *arguments: object) -> Any:
+        name = f"{prefix}{method}__" if method in ("enter", "exit") else method
+        return worker.call(lambda _client: getattr(writer, name)(*arguments))
+
+    call("enter")
+    return call
+
+
+def writer_continues_after(event: Cell) -> Cell:
     def cell(trial: Trial) -> None:
-        worker = trial.connect()
-        trial.backend.publish_hold(trial.name, "earlier")
-        trial.hold_position = trial.interrupt(
-            "responses", lambda: worker.call(lambda client: client.hold_position(trial.name)), event
-        )
-        trial.backend.publish_hold(trial.name, "later")
-        assert replay_hold(trial) == ["later"]
+        call = enter_stream(trial)
+        trial.interrupt("responses", lambda: call("publish", "first"), event)
+        trial.interrupt("responses", lambda: call("publish_batch", ["second", "third"]), nothing)
+        trial.interrupt("responses", lambda: call("keep_alive"), nothing)
+        trial.interrupt("responses", lambda: call("exit", None, None, None), nothing)
+        assert stream_state(trial) == ("closed", 3)
 
     return cell
 
 
+def writer_is_refused_after_expiry(trial: Trial) -> None:
+    call = enter_stream(trial)
+    trial.column_event()
+    assert_unauthorized(lambda: call("publish", "late"))
+    assert_unauthorized(lambda: call("exit", None, None, None))
+    assert stream_state(trial) == ("open", 0)
+
+
+def second_writer_is_refused(trial: Trial) -> None:
+    call = enter_stream(trial)
+    with pytest.raises(ApiError, match="stream-taken"):
+        enter_stream(trial)
+    call("publish", "first")
+    assert stream_state(trial) == ("open", 1)
+
+
 def end_is_not_repeated(event: Cell) -> Cell:
-    """It has no key, and a repetition would end the streams that have opened since."""
+    """Without a key, a repetition would end the streams that have opened since."""
 
     def cell(trial: Trial) -> None:
         worker = trial.connect()
@@ -253,16 +322,42 @@ TABLE: dict[str, Row | str] = {
         schema=OPAQUE,
         prepare=mark_hold,
     ),
-    "hold_position": {
-        "response_lost": hold_position_precedes_later_messages(nothing),
+    "publish_batch": write(
+        lambda client, trial: client.publish_batch(
+            [ChannelMessage("chat", "message", params=topic(trial))], idempotency_key=trial.name
+        ),
+        count_messages,
+        schema=OPAQUE,
+    ),
+    "publish_hold_batch": write(
+        lambda client, trial: client.publish_hold_batch(
+            trial.name, ["mine"], idempotency_key=trial.name
+        ),
+        lambda trial: len(replay_hold(trial)),
+        schema=OPAQUE,
+        prepare=mark_hold,
+    ),
+    "hold_position": position_read(lambda client, trial: client.hold_position(trial.name), str),
+    "hold_status": position_read(
+        lambda client, trial: client.hold_status(trial.name), lambda status: status.id
+    ),
+    "create_stream": write(
+        lambda client, trial: client.create_stream(trial.name),
+        lambda trial: int(trial.backend.hold_status(trial.name).state == "open"),
+        schema=OPAQUE,
+    ),
+    "close_stream": write(
+        lambda client, trial: client.close_stream(trial.name, "stopped"),
+        lambda trial: stream_state(trial)[1],
+        schema=OPAQUE,
+        prepare=create_stream,
+    ),
+    "stream": {
+        "response_lost": writer_continues_after(nothing),
         "user_changes": ONE_USER,
-        "credential_expires": is_refused_after_expiry(
-            lambda client, trial: client.hold_position(trial.name)
-        ),
-        "second_worker": hold_position_precedes_later_messages(
-            lambda trial: trial.backend.publish_hold(trial.name, "meanwhile")
-        ),
-        "server_restarts": hold_position_precedes_later_messages(await_column),
+        "credential_expires": writer_is_refused_after_expiry,
+        "second_worker": second_writer_is_refused,
+        "server_restarts": writer_continues_after(await_column),
         "schema_changes": OPAQUE,
     },
     "end_holds": {

@@ -98,6 +98,62 @@ def test_only_a_publication_with_a_key_is_retried(server, intercept, monkeypatch
     assert [event["data"] for event in history] == ["retried", "no key", "no retries", "too late"]
 
 
+def test_a_batch_for_channels_is_published_whole_or_not_at_all(server):
+    def message(room, event, data):
+        return tidings.ChannelMessage("room", event, data, params={"id": room})
+
+    def history(room):
+        events = httpx.get(f"{server.url}/v1/channels/room/history?id={room}").json()["events"]
+        return [(event["data"], event["cursor"]) for event in events]
+
+    with pytest.raises(tidings.ApiError, match="undeclared-event"):
+        server.client.publish_batch([message(1, "message", "a"), message(1, "typing", "b")])
+    cursors = server.client.publish_batch([message(1, "message", "c"), message(2, "message", None)])
+    assert history(1) + history(2) == list(zip(["c", None], cursors, strict=True))
+
+
+@pytest.mark.parametrize(
+    "send",
+    [
+        lambda client, **options: client.publish_hold("retries", "a", **options),
+        lambda client, **options: client.publish_hold_batch("retries", ["a", "b"], **options),
+        lambda client, **options: client.end_holds("retries", **options),
+    ],
+)
+def test_a_hold_request_is_retried_only_while_its_key_is_kept(server, intercept, monkeypatch, send):
+    monkeypatch.setattr(tidings.client, "retry_delay", lambda *_: 0)
+    replays = []
+    outages_s = []
+
+    def lose_response(_request, forward):
+        response = forward()
+        replays.append("Idempotency-Replayed" in response.headers)
+        if outages_s:
+            response.close()
+            outage_s = outages_s.pop()
+            monkeypatch.setattr(tidings.client, "monotonic", lambda: monotonic() + outage_s)
+            raise httpx.ReadError("connection reset")
+        return response
+
+    intercept(lose_response)
+    outages_s.append(0)
+    send(server.client, idempotency_key="a")
+    assert replays == [False, True]
+    for outage_s, key in [(0, None), (60, "b")]:
+        outages_s.append(outage_s)
+        with pytest.raises(tidings.ConnectionFailed):
+            send(server.client, idempotency_key=key)
+
+
+def test_a_batch_for_holds_has_a_result_for_each_message(server):
+    first = tidings.HoldMessage("a", event="tick", id="1")
+    results = server.client.publish_hold_batch("batch", [first, None, first])
+    assert [result.repeated for result in results] == [False, False, True]
+    assert server.client.hold_status("batch") == tidings.HoldStatus(results[1].id, 0, None)
+    with pytest.raises(TypeError, match="expected a list"):
+        server.client.publish_hold_batch("batch", "text")
+
+
 def test_publish_to_held_streams_and_end_them(start_server, backend_port):
     server = start_server(PROXY.format(port=backend_port))
     client = server.client
