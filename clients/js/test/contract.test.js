@@ -14,10 +14,12 @@ import * as drizzle from "../dist/backend/adapters/drizzle.js";
 import * as kysely from "../dist/backend/adapters/kysely.js";
 import * as prisma from "../dist/backend/adapters/prisma.js";
 import * as backend from "../dist/backend/adapters/server.js";
+import { StreamWriter } from "../dist/backend/adapters/stream-writer.js";
 import * as events from "../dist/events.js";
 import * as main from "../dist/index.js";
 import * as persist from "../dist/persist.js";
 import * as stores from "../dist/store.js";
+import * as publishing from "./contract/publishing.js";
 import { SharedServer } from "./contract/server.js";
 import { read, subscription, write } from "./contract/situations.js";
 import * as special from "./contract/special-cells.js";
@@ -125,6 +127,17 @@ const TABLE = {
     userChanges: special.handleIsPrivate,
     credentialExpires: special.expiredBackendTokenIsReported,
   },
+  "server.createPublisher": LOCAL,
+  "Publisher.publish": publishing.publish,
+  "Publisher.publishBatch": publishing.publishBatch,
+  "Publisher.publishHold": publishing.publishHold,
+  "Publisher.publishHoldBatch": publishing.publishHoldBatch,
+  "Publisher.endHolds": publishing.endHolds,
+  "Publisher.holdStatus": publishing.holdStatus,
+  "Publisher.createStream": publishing.createStream,
+  "Publisher.closeStream": publishing.closeStream,
+  "Publisher.stream StreamWriter.publish StreamWriter.publishBatch StreamWriter.keepAlive":
+    publishing.stream,
   "drizzle.live kysely.live prisma.live": POSTS_SQL,
   "prisma.capture": "It only wraps the application's Prisma adapter, and sends nothing to Tidings.",
 };
@@ -138,7 +151,9 @@ function publicMethods() {
       .filter((name) => name !== "constructor")
       .map((name) => `${type.name}.${name}`);
   const OfflineStore = persist.createOfflineStore().constructor;
-  const exported = Object.values({ ...main, ...stores, ...persist, ...events, OfflineStore });
+  const Publisher = backend.createPublisher().constructor;
+  const classes = { OfflineStore, Publisher, StreamWriter };
+  const exported = Object.values({ ...main, ...stores, ...persist, ...events, ...classes });
   const adapters = Object.entries({ server: backend, drizzle, kysely, prisma });
   return [
     ...exported

@@ -3,7 +3,7 @@
 import { delayAfter, directedDelay } from "./backoff.js";
 import { after, REQUEST_TIMEOUT_MS, withDeadline } from "./deadline.js";
 import { TidingsError, temporary } from "./errors.js";
-import { fieldsOf } from "./frames.js";
+import { type Fields, fieldsOf } from "./frames.js";
 import type { Link } from "./link.js";
 import { readBody, readRefusal } from "./response.js";
 import { errorOf } from "./subscription.js";
@@ -12,7 +12,16 @@ import { errorOf } from "./subscription.js";
 const RETRIES_MAX = 6;
 
 export type Requester = Pick<Link, "clock" | "random" | "request"> &
-  Partial<Pick<Link, "expireToken">>;
+  Partial<Pick<Link, "expireToken">> & {
+    /** Recognises the server's result, in place of {@link hasPosition}. */
+    isResult?: (body: Fields) => boolean;
+    /** No retry starts after this time of `clock`. */
+    retryUntil?: number;
+  };
+
+function hasPosition(body: Fields): boolean {
+  return "cursor" in body || "cursors" in body;
+}
 
 /**
  * Sends a request, which must be safe to repeat unless `retriesMax` is 0. Rejects with the reason
@@ -38,9 +47,9 @@ export async function request<T>(
         response = await send();
       }
       if (response.ok) {
-        // Every result has a position. A success without one is from a proxy or a captive portal.
+        // A success without a result is from a proxy or a captive portal.
         const body = fieldsOf(await response.json());
-        if ("cursor" in body || "cursors" in body) return body as T;
+        if ((link.isResult ?? hasPosition)(body)) return body as T;
         throw new Error("unexpected response body");
       }
       const frame = await readRefusal(response);
@@ -57,7 +66,8 @@ export async function request<T>(
           : temporary("connection-lost", `no response from ${path}`, cause);
     }
     signal.throwIfAborted();
-    if (!error.retry || failures === retriesMax) throw error;
+    const isTooLate = link.clock.now() + delayMs > (link.retryUntil ?? Infinity);
+    if (!error.retry || failures === retriesMax || isTooLate) throw error;
     await new Promise<void>((resolve) => after(link.clock, delayMs, signal, resolve));
   }
 }

@@ -27,9 +27,7 @@ export async function callServer(
   token: string | undefined,
   options: ServerOptions,
 ): Promise<Row> {
-  const urls = String(options.url || environment("TIDINGS_URL") || DEFAULT_URL)
-    .split(",")
-    .map((server) => endpointOf(server, path));
+  const urls = serversOf(options).map((server) => endpointOf(server, path));
   let failure: unknown;
   for (const url of urls) {
     let response: Response;
@@ -59,6 +57,11 @@ export async function callServer(
     if (response.status < 502) break;
   }
   throw failure;
+}
+
+/** The addresses of the nodes. */
+export function serversOf(options: ServerOptions): string[] {
+  return String(options.url || environment("TIDINGS_URL") || DEFAULT_URL).split(",");
 }
 
 export function environment(name: string): string | undefined {

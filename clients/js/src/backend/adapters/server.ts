@@ -1,4 +1,4 @@
-/** Makes plain SQL live, and preloads declared queries. Import this only in a backend. */
+/** Makes plain SQL live, preloads declared queries, and publishes. Import this only in a backend. */
 
 import type { LiveQuery } from "../../store/live/query.js";
 import type { Row } from "../../store/rows.js";
@@ -7,6 +7,16 @@ import { type LiveOptions, post, refusal } from "./post.js";
 
 export type { PreloadedQuery } from "../../store/bindings/preloaded.js";
 export { type PreloadOptions, preload } from "./preload.js";
+export {
+  type ChannelMessage,
+  createPublisher,
+  type HoldStatus,
+  type KeyOptions,
+  type Publisher,
+  type PublisherOptions,
+  type StreamOptions,
+} from "./publisher.js";
+export type { HoldMessage, HoldPublished, StreamWriter } from "./stream-writer.js";
 export type { LiveOptions, LiveQuery };
 
 /** SQL with `$1` placeholders, or `?` on SQLite. `{ text, values }` is as in node-postgres. */
