@@ -26,13 +26,14 @@ pub(crate) struct Deployment {
 impl Deployment {
     /// Starts the nodes in order, so that the first holds the leases.
     pub(crate) fn start(binary: &Path, settings: &str) -> anyhow::Result<Self> {
-        Self::start_with(binary, settings, &[])
+        Self::start_with(binary, settings, |_| Vec::new())
     }
 
-    fn start_with(
+    /// Gives each node the environment variables that `environment` returns for its index.
+    pub(crate) fn start_with(
         binary: &Path,
         settings: &str,
-        environment: &[(String, String)],
+        environment: impl Fn(usize) -> Vec<(String, String)>,
     ) -> anyhow::Result<Self> {
         let (nats, directory) = (Nats::start(NODES), TempDir::new()?);
         let config = directory.path().join("tidings.toml");
@@ -42,7 +43,7 @@ impl Deployment {
         let start = |index| {
             let data = directory.path().join(format!("node-{index}"));
             let flags = ["--dev", "--config", &config];
-            ServerProcess::start_with_env(&binary, &data, &flags, environment)
+            ServerProcess::start_with_env(&binary, &data, &flags, &environment(index))
         };
         Ok(Self {
             nodes: (0..NODES).map(start).collect(),

@@ -4,6 +4,7 @@
 //! stores in `results.jsonl`. [`page`] renders the benchmark page from that file alone. Peers and
 //! floors are measured in the same run, because absolute figures depend on the machine.
 
+mod answers;
 mod bare;
 mod blaster;
 mod browser;
@@ -96,6 +97,8 @@ fn target_dir() -> PathBuf {
 enum Part {
     /// Every part that the benchmark page shows, except `soak`.
     All,
+    /// A language model's answers: delay, CPU beside `resumable-stream`, faults and expiry.
+    Answers,
     /// Views, idle pages, crowds and locks, in a Django application with the default settings.
     Browsing,
     /// Every `cluster-*` part, and `relay`.
@@ -248,7 +251,7 @@ impl Part {
         events-append query-restart events-watch latency cluster-latency cluster-failover \
         cluster-append query-matcher comeback proxy throughput library restore client live-page \
         query-replication query-moves peers events-embedded cluster-channels fan-out relay \
-        webhook herd";
+        webhook answers herd";
 
     /// The parts that its name selects.
     fn members(self) -> Vec<Self> {
@@ -374,6 +377,7 @@ async fn measure(part: Part, arguments: &Arguments) -> anyhow::Result<Section> {
     };
     let progress: &dyn Fn(&str) = &|text| eprintln!("  {text}");
     let section = match part {
+        Part::Answers => on_one_thread(answers::measure(binary, is_quick))?,
         Part::Browsing => browsing::browsing(arguments)?,
         Part::Client => browser::client(binary, is_quick)?,
         Part::ClusterAppend => {

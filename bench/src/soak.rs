@@ -3,7 +3,7 @@
 
 pub(crate) mod chart;
 mod connection;
-mod resources;
+pub(crate) mod resources;
 mod subscriber;
 mod writer;
 

@@ -38,7 +38,7 @@ pub(crate) async fn measure(binary: &Path, is_quick: bool) -> anyhow::Result<Sec
          [channels.kept]\npolicy = \"true\"\nevents = [\"word\"]\nhistory = 100\n",
         fixture.settings()
     );
-    let deployment = Deployment::start_with(binary, &settings, &minio.environment())?;
+    let deployment = Deployment::start_with(binary, &settings, |_| minio.environment())?;
     // Neither node holds a lease, so each write takes the longest path.
     let (nodes, mut figures) = (deployment.addresses(), Vec::new());
     for (name, scope) in SOURCES {

@@ -107,7 +107,7 @@ fn read(run: &Run, tracker: &ServerProcess) -> [f64; 10] {
 }
 
 /// Reports the allocated bytes of everything below `directory`. Files may vanish meanwhile.
-fn visit(directory: &Path, report: &mut impl FnMut(&Path, u64)) {
+pub(crate) fn visit(directory: &Path, report: &mut impl FnMut(&Path, u64)) {
     for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
         let Ok(metadata) = entry.metadata() else {
             continue;
