@@ -1,4 +1,5 @@
-//! The HTTP API: requests, subscriptions, documents, live queries and the [event log](events).
+//! The HTTP API: requests, subscriptions, documents, live queries, channels, [held streams](holds)
+//! and the [event log](events).
 //!
 //! ```no_run
 //! # async fn follow() -> Result<(), Box<dyn std::error::Error>> {
@@ -16,16 +17,20 @@
 //! ```
 
 mod api;
+mod channels;
 pub(crate) mod documents;
 pub mod events;
+pub mod holds;
 mod lines;
 pub mod mcp;
 mod query;
 mod rows;
 mod subscription;
+mod target;
 mod url;
 
 pub use api::{ApiError, HttpClient, escaped};
+pub use channels::ChannelEvent;
 pub use lines::Lines;
 pub use query::{QueryUpdate, QueryWatch};
 pub use rows::{QueryResult, Record};

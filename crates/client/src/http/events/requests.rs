@@ -1,7 +1,5 @@
 //! The event log's reads. They are retried only as [`HttpClient::fallback`] describes.
 
-use std::fmt::Display;
-
 use bytes::Bytes;
 use hyper::{Method, Request};
 use serde::Deserialize;
@@ -11,10 +9,8 @@ use wire::Cursor;
 use wire::events::{ListPage, LogPage};
 
 use super::super::api::{ApiError, HttpClient, escaped};
+use super::super::target::{RESPONSE_LEN_MAX, Target};
 use super::messages::AggregatePage;
-
-/// Several times the largest page.
-pub(super) const RESPONSE_LEN_MAX: usize = 256 << 20;
 
 /// A server's event log. Aggregates are named `ORG/TYPE/ID`.
 ///
@@ -161,9 +157,6 @@ impl EventLog {
     }
 }
 
-/// A path and its query string.
-pub(super) struct Target(pub(super) String);
-
 impl Target {
     fn log(scope: &str) -> Self {
         Self("/v1/event-log".into()).with("scope", [scope])
@@ -190,13 +183,5 @@ impl Target {
             )));
         }
         Ok(Self(format!("/v1/events/{}", parts.join("/"))))
-    }
-
-    pub(super) fn with(mut self, name: &str, values: impl IntoIterator<Item: Display>) -> Self {
-        for value in values {
-            let separator = if self.0.contains('?') { '&' } else { '?' };
-            self.0 += &format!("{separator}{name}={}", escaped(&value.to_string()));
-        }
-        self
     }
 }

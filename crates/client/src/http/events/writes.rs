@@ -3,15 +3,15 @@
 //! [`HttpClient::fallback`]: super::super::api::HttpClient::fallback
 
 use bytes::Bytes;
-use hyper::header::CONTENT_TYPE;
-use hyper::{Method, Request};
+use hyper::Method;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use wire::events::Event;
 
 use super::super::api::ApiError;
+use super::super::target::Target;
 use super::messages::{Append, Appended, AppendedAtomically};
-use super::requests::{EventLog, RESPONSE_LEN_MAX, Target};
+use super::requests::EventLog;
 
 /// The conditions of an append. [`WriteOptions`] also has the incarnation.
 #[derive(Clone, Debug, Default)]
@@ -308,14 +308,7 @@ impl EventLog {
         let target = target
             .with("expect", options.expect)
             .with("incarnation", options.incarnation);
-        let mut request = Request::builder().method(method);
-        if !body.is_empty() {
-            request = request.header(CONTENT_TYPE, "application/json");
-        }
-        if let Some(key) = &options.idempotency_key {
-            request = request.header("idempotency-key", key);
-        }
-        let response = self.0.call(&target.0, request, body, RESPONSE_LEN_MAX);
-        Ok(serde_json::from_slice(&response.await?)?)
+        let key = options.idempotency_key.as_deref();
+        self.0.call_json(method, &target, body, key).await
     }
 }

@@ -8,6 +8,7 @@
 
 mod calls;
 mod proxy;
+mod publishing;
 mod situations;
 mod table;
 
@@ -42,7 +43,14 @@ const COLUMNS: [Column; 6] = [
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Every method of these types needs a row, and so does each `async` method of another type.
-const CLIENTS: [&str; 5] = ["Client", "EventLog", "HttpClient", "Mailbox", "Message"];
+const CLIENTS: [&str; 6] = [
+    "Client",
+    "EventLog",
+    "HoldChannel",
+    "HttpClient",
+    "Mailbox",
+    "Message",
+];
 
 const SCHEMA: &str =
     "create table notes (id integer primary key, topic text, text text, colour text)";

@@ -3,11 +3,13 @@
 use std::time::Duration;
 
 use client::http::events::{self, ListOptions, ReadOptions, Recreate};
+use client::http::holds::{HoldEvent, StreamOptions, StreamState};
 use client::mailbox::DEFAULT_LEASE;
 use client::{ListQuery, Which};
 use wire::Metadata;
 
 use super::calls::*;
+use super::publishing::*;
 use super::situations::{Row, Write};
 
 const LOCAL: &str = "It only reads or changes the client's own state.";
@@ -170,6 +172,53 @@ pub(super) static TABLE: &[(&str, Row)] = rows! { |trial|
         unaffected("It passes its caller's request on once, and returns the response or failure."),
     "HttpClient::new HttpClient::fallback HttpClient::token HttpClient::trust" => unaffected(LOCAL),
     "HttpClient::documents HttpClient::events" => unaffected(LOCAL),
+
+    // Channels
+    "HttpClient::publish_event" => write {
+        send: trial.http.publish_event(&trial.chat_event(), Some(&trial.name)),
+        effects: count_chat_events(trial),
+    },
+    "HttpClient::publish_events" => write {
+        send: trial.http.publish_events(&[trial.chat_event()], Some(&trial.name)),
+        effects: count_chat_events(trial),
+    },
+
+    // Hold channels
+    "HoldChannel::create" => write {
+        send: trial.stream().create(&StreamOptions::default()),
+        effects: count_streams(trial, StreamState::Open),
+        recreate: cancel_stream(trial),
+    },
+    "HoldChannel::publish" => write {
+        send: trial.stream().publish(&HoldEvent::new("mine"), Some(&trial.name)),
+        effects: count_stream_events(trial),
+        prepare: create_stream(trial),
+    },
+    "HoldChannel::publish_batch" => write {
+        send: trial.stream().publish_batch(&[HoldEvent::new("mine")], Some(&trial.name)),
+        effects: count_stream_events(trial),
+        prepare: create_stream(trial),
+    },
+    "HoldChannel::close" => write {
+        send: trial.stream().close(),
+        effects: count_streams(trial, StreamState::Closed),
+        prepare: create_stream(trial),
+    },
+    "HoldChannel::fail" => write {
+        send: trial.stream().fail(),
+        effects: count_streams(trial, StreamState::Failed),
+        prepare: create_stream(trial),
+    },
+    "HoldChannel::end" => write {
+        send: trial.stream().end(&[], Some(&trial.name)),
+        effects: count_streams(trial, StreamState::Closed),
+        prepare: create_stream(trial),
+    },
+    "HoldChannel::status" => read(STREAM_EVENTS, {
+        let count = event_count(&trial.stream().status().await?)?;
+        (1..=count).map(|number| format!("t{number}")).collect()
+    }),
+    "HttpClient::hold HoldChannel::producer" => unaffected(LOCAL),
 
     // The event log. A write without a key is sent once.
     "EventLog::append EventLog::append_with EventLog::append_json EventLog::append_json_with" =>
