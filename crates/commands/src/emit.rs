@@ -1,9 +1,8 @@
 //! `tidings emit`: publishes an event on a channel, over HTTP.
 
 use clap::Args;
-use hyper::Request;
-use hyper::header::CONTENT_TYPE;
-use serde::{Deserialize, Serialize};
+use client::http::ChannelEvent;
+use serde_json::json;
 use serde_json::value::RawValue;
 use wire::{ChannelScope, Scope};
 
@@ -14,9 +13,6 @@ use super::source::read_data;
 
 /// More than the data of any event; the server has the word.
 const DATA_LEN_MAX: usize = 1 << 20;
-
-/// An answer holds a cursor.
-const ANSWER_LEN_MAX: usize = 4_096;
 
 /// Arguments of `tidings emit`.
 #[derive(Args, Debug)]
@@ -37,41 +33,16 @@ pub struct EmitArgs {
     connection: Connection,
 }
 
-#[derive(Serialize)]
-struct Event<'a> {
-    event: &'a str,
-    data: Box<RawValue>,
-}
-
-/// What the server answers, and what is printed.
-#[derive(Debug, Deserialize, Serialize)]
-struct Published {
-    #[serde(skip_serializing_if = "Option::is_none")]
-    cursor: Option<String>,
-}
-
 pub(super) async fn run(args: &EmitArgs) -> Result<(), Failure> {
     let server = args.connection.web().await?;
-    let event = Event {
-        event: &args.event,
-        data: args.data()?,
-    };
-    let text = Scope::Channel(args.channel.clone()).to_string();
-    let path = text.strip_prefix("channel:").unwrap_or(&text);
-    let path = format!("/v1/channels/{path}");
-    let mut request = Request::post("/").header(CONTENT_TYPE, "application/json");
-    if let Some(key) = &args.idempotency_key {
-        request = request.header("idempotency-key", key);
-    }
-    let body = server
-        .call(&path, request, serde_json::to_vec(&event)?, ANSWER_LEN_MAX)
-        .await?;
-    let published: Published = serde_json::from_slice(&body)?;
+    let event = ChannelEvent::new(&args.channel.to_string(), &args.event, &args.data()?)?;
+    let key = args.idempotency_key.as_deref();
+    let cursor = server.publish_event(&event, key).await?;
     let mut output = Output::new(args.connection.json);
-    match &published.cursor {
-        Some(cursor) => output.line(&published, &[cursor]),
+    match cursor {
+        Some(cursor) => output.line(&json!({ "cursor": cursor }), &[&cursor.to_string()]),
         // Without a history there is no position to print.
-        None if output.is_json() => output.line(&published, &[]),
+        None if output.is_json() => output.line(&json!({}), &[]),
         None => Ok(()),
     }
 }

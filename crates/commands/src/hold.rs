@@ -1,21 +1,44 @@
-//! `tidings hold publish` and `tidings hold end`.
+//! `tidings hold create`, `end`, `publish` and `status`.
+
+use std::time::Duration;
 
 use clap::Args;
-use hyper::Request;
-use hyper::header::CONTENT_TYPE;
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use serde::{Deserialize, Serialize};
+use client::http::holds::{HoldChannel, HoldEvent, HoldStatus, Published, StreamOptions};
 
 use super::connect::Connection;
 use super::failure::Failure;
 use super::output::Output;
 use super::source::read_data;
+use crate::value::parse_duration;
 
-/// More than the data of any publication; the server has the word.
+/// More than the data of any publication; the server checks the real limit.
 const DATA_LEN_MAX: usize = 4 << 20;
 
-/// An answer holds an id and a count.
-const ANSWER_LEN_MAX: usize = 4_096;
+/// Arguments of `tidings hold create`.
+#[derive(Args, Debug)]
+pub struct CreateArgs {
+    /// Hold channel name.
+    #[arg(value_name = "CHANNEL")]
+    channel: String,
+    /// Fail the stream when nothing is published for this long [default: 60s].
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    idle: Option<Duration>,
+    /// Keep the stream readable for this long after its end [default: 1h].
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    keep: Option<Duration>,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+/// Arguments of `tidings hold status`.
+#[derive(Args, Debug)]
+pub struct StatusArgs {
+    /// Hold channel name.
+    #[arg(value_name = "CHANNEL")]
+    channel: String,
+    #[command(flatten)]
+    connection: Connection,
+}
 
 /// Arguments of `tidings hold publish`.
 #[derive(Args, Debug)]
@@ -29,9 +52,16 @@ pub struct PublishArgs {
     /// Event name.
     #[arg(long, value_name = "NAME")]
     event: Option<String>,
-    /// Deduplication ID: a repeat within one minute is not published.
+    /// Deduplication ID: a repeat within one minute, or while a finite stream is open, is not
+    /// published.
     #[arg(long, value_name = "ID")]
     id: Option<String>,
+    /// Then close the finite stream. Without DATA or --event, no message is published.
+    #[arg(long, conflicts_with = "fail")]
+    close: bool,
+    /// Like --close, but fail the stream, which aborts its readers' connections.
+    #[arg(long)]
+    fail: bool,
     #[command(flatten)]
     connection: Connection,
 }
@@ -49,85 +79,73 @@ pub struct EndArgs {
     connection: Connection,
 }
 
-#[derive(Serialize)]
-struct Event<'a> {
-    #[serde(skip_serializing_if = "Option::is_none")]
-    event: Option<&'a str>,
-    data: &'a str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    id: Option<&'a str>,
+impl CreateArgs {
+    pub(crate) async fn execute(&self) -> Result<(), Failure> {
+        let options = StreamOptions::default().idle(self.idle).keep(self.keep);
+        let channel = connect(&self.connection, &self.channel).await?;
+        print_status(&self.connection, &channel.create(&options).await?)
+    }
 }
 
-/// What the server answers, and what is printed.
-#[derive(Debug, Deserialize, Serialize)]
-struct Published {
-    #[serde(skip_serializing_if = "Option::is_none")]
-    id: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    receivers: Option<u64>,
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    repeated: bool,
+impl StatusArgs {
+    pub(crate) async fn execute(&self) -> Result<(), Failure> {
+        let channel = connect(&self.connection, &self.channel).await?;
+        print_status(&self.connection, &channel.status().await?)
+    }
 }
 
 impl PublishArgs {
     pub(crate) async fn execute(&self) -> Result<(), Failure> {
-        let data = match self.data.as_deref() {
-            Some("-") => read_data(DATA_LEN_MAX)?,
-            data => data.unwrap_or_default().to_owned(),
+        let event = self.hold_event()?;
+        let channel = connect(&self.connection, &self.channel).await?;
+        print_published(&self.connection, &channel.publish(&event, None).await?)
+    }
+
+    fn hold_event(&self) -> Result<HoldEvent, Failure> {
+        let mut event = match self.data.as_deref() {
+            Some("-") => HoldEvent::new(read_data(DATA_LEN_MAX)?),
+            None if (self.close || self.fail) && self.event.is_none() => HoldEvent::default(),
+            data => HoldEvent::new(data.unwrap_or_default()),
         };
-        let event = Event {
-            event: self.event.as_deref(),
-            data: &data,
-            id: self.id.as_deref(),
-        };
-        let request = Request::post("/").header(CONTENT_TYPE, "application/json");
-        let path = path(&self.channel);
-        ask(
-            &self.connection,
-            &path,
-            request,
-            serde_json::to_vec(&event)?,
-        )
-        .await
+        if let Some(name) = &self.event {
+            event = event.name(name);
+        }
+        if let Some(id) = &self.id {
+            event = event.id(id);
+        }
+        Ok(match (self.close, self.fail) {
+            (true, _) => event.close(),
+            (_, true) => event.fail(),
+            _ => event,
+        })
     }
 }
 
 impl EndArgs {
     pub(crate) async fn execute(&self) -> Result<(), Failure> {
-        let mut path = path(&self.channel);
-        for (place, pair) in self.session.iter().enumerate() {
-            let Some((name, value)) = pair.split_once('=') else {
-                return Err(Failure::usage(format!("{pair}: expected NAME=VALUE")));
-            };
-            path.push(if place == 0 { '?' } else { '&' });
-            path += &format!("{}={}", encoded(name), encoded(value));
-        }
-        ask(&self.connection, &path, Request::delete("/"), Vec::new()).await
+        let labels = self.session.iter().map(|pair| {
+            pair.split_once('=')
+                .ok_or_else(|| Failure::usage(format!("{pair}: expected NAME=VALUE")))
+        });
+        let labels = labels.collect::<Result<Vec<_>, _>>()?;
+        let channel = connect(&self.connection, &self.channel).await?;
+        print_published(&self.connection, &channel.end(&labels, None).await?)
     }
 }
 
-async fn ask(
-    connection: &Connection,
-    path: &str,
-    request: hyper::http::request::Builder,
-    body: Vec<u8>,
-) -> Result<(), Failure> {
-    let server = connection.web().await?;
-    let body = server.call(path, request, body, ANSWER_LEN_MAX).await?;
-    let published: Published = serde_json::from_slice(&body)?;
-    let mut output = Output::new(connection.json);
-    let id = published
-        .id
-        .clone()
-        .unwrap_or_else(|| "repeated".to_owned());
+async fn connect(connection: &Connection, channel: &str) -> Result<HoldChannel, Failure> {
+    Ok(connection.web().await?.hold(channel))
+}
+
+fn print_status(connection: &Connection, status: &HoldStatus) -> Result<(), Failure> {
+    let receivers = status.receivers.to_string();
+    let mut fields = vec![status.id.as_str(), &receivers];
+    fields.extend(status.state.map(|state| state.as_str()));
+    Output::new(connection.json).line(status, &fields)
+}
+
+fn print_published(connection: &Connection, published: &Published) -> Result<(), Failure> {
+    let id = published.id.as_deref().unwrap_or("repeated");
     let receivers = published.receivers.unwrap_or_default().to_string();
-    output.line(&published, &[&id, &receivers])
-}
-
-fn path(channel: &str) -> String {
-    format!("/v1/holds/{}", encoded(channel))
-}
-
-fn encoded(text: &str) -> String {
-    utf8_percent_encode(text, NON_ALPHANUMERIC).to_string()
+    Output::new(connection.json).line(published, &[id, &receivers])
 }

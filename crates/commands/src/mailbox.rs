@@ -14,7 +14,7 @@ use super::failure::Failure;
 use super::output::Output;
 use super::source::{Description, check, parse_path, read_input};
 use crate::stderr::say;
-use crate::value;
+use crate::value::parse_duration;
 
 const INPUT_HINT: &str = "pass a file, or text on stdin";
 
@@ -208,12 +208,6 @@ fn read_text(file: Option<&PathBuf>) -> Result<Vec<u8>, Failure> {
 }
 
 /// Parses a duration with a unit, or a number of seconds.
-fn parse_duration(text: &str) -> Result<Duration, &'static str> {
-    let seconds = text.parse().ok().map(Duration::from_secs);
-    let duration = seconds.or_else(|| value::duration(text)?.try_into().ok());
-    duration.ok_or("expected a duration such as 30s, 10m or 2h")
-}
-
 impl From<MailboxError> for Failure {
     fn from(error: MailboxError) -> Self {
         match error {

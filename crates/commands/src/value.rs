@@ -1,6 +1,7 @@
 //! Reads paths and durations as people type them, in flags and in the configuration.
 
 use std::path::Path;
+use std::time::Duration;
 
 use jiff::{SignedDuration, Span, SpanRelativeTo};
 
@@ -14,6 +15,13 @@ pub fn duration(text: &str) -> Option<SignedDuration> {
     let span: Span = text.parse().ok()?;
     let duration = span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?;
     (!duration.is_negative()).then_some(duration)
+}
+
+/// The value of a flag: a [`duration`], or a number of seconds.
+pub(crate) fn parse_duration(text: &str) -> Result<Duration, &'static str> {
+    let seconds = text.parse().ok().map(Duration::from_secs);
+    let parsed = seconds.or_else(|| duration(text)?.try_into().ok());
+    parsed.ok_or("expected a duration such as 30s, 10m or 2h")
 }
 
 /// Expands `~` and removes a line ending, unless a file has exactly the given name: it may hold

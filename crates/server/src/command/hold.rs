@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 
 use clap::{Args, Subcommand};
-use commands::hold::{EndArgs, PublishArgs};
+use commands::hold::{CreateArgs, EndArgs, PublishArgs, StatusArgs};
 use commands::{Failure, Run};
 use holds::Channel;
 use jiff::Timestamp;
@@ -14,12 +14,19 @@ use crate::token::{Expiry, parse_expiry};
 /// What to do with held streams.
 #[derive(Debug, Subcommand)]
 pub(crate) enum HoldCommand {
+    /// Create a finite stream, and print its status. An existing one is left unchanged.
+    Create(CreateArgs),
     /// Close the held streams of a channel.
+    ///
+    /// A finite stream is closed for good, which cancels its producer. With NAME=VALUE it stays
+    /// open, and only the matching readers' connections are aborted.
     End(EndArgs),
     /// Print a URL that opens a stream on a channel, signed with `proxy.grant_key`.
     Grant(GrantArgs),
     /// Publish a message to the held streams of a channel.
     Publish(PublishArgs),
+    /// Print a channel's latest event ID, its readers on that node, and a finite stream's state.
+    Status(StatusArgs),
 }
 
 /// Arguments of `tidings hold grant`.
@@ -41,9 +48,11 @@ pub(crate) struct GrantArgs {
 
 pub(super) async fn run(command: &HoldCommand) -> Result<(), Failure> {
     match command {
+        HoldCommand::Create(args) => args.run().await,
         HoldCommand::End(args) => args.run().await,
         HoldCommand::Grant(args) => args.run(),
         HoldCommand::Publish(args) => args.run().await,
+        HoldCommand::Status(args) => args.run().await,
     }
 }
 

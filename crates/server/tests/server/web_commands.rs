@@ -1,4 +1,6 @@
-//! `tidings watch` and `tidings emit` over HTTP.
+//! `tidings watch`, `emit` and `hold` over HTTP, and the client's calls behind them.
+
+mod publishing;
 
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
