@@ -7,6 +7,7 @@ import shlex
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from itertools import pairwise
 from threading import Thread
+from unittest.mock import ANY
 from urllib.parse import quote
 
 import pytest
@@ -44,7 +45,7 @@ policy = "false"
 events = ["message"]
 history = 5
 """
-REPORTS = ["activity", "declarations", "indexes", "plan?name=board", "query?name=board"]
+REPORTS = ["activity", "declarations", "holds", "indexes", "plan?name=board", "query?name=board"]
 
 
 class Operator:
@@ -192,6 +193,38 @@ def test_an_operator_has_exactly_a_users_rights_until_the_permission_ends(app):
         tokens.write_text(tokens.read_text().replace("console = true", "sql = true"))
         with pytest.raises(ConnectionClosed):
             list(frames)
+
+
+@only("sqlite")
+def test_the_report_of_holds_is_bounded_and_names_only_what_the_token_covers(app):
+    operator = Operator(app)
+    everything = operator.backend.add_token("--console", "--publish=/.holds/**", "--label=all")
+    news = operator.backend.add_token("--console", "--read=/.holds/news/**", "--label=news")
+    app.stop()
+    app.start()
+    headers = authorization(everything)
+    names = [f"answer-{number:02}" for number in range(51)]
+    for name in [*names, "news%2Fdigest"]:
+        app.http.put(f"/v1/holds/{name}", headers=headers).raise_for_status()
+    app.http.delete(f"/v1/holds/{names[0]}", headers=headers).raise_for_status()
+
+    def report(bearer):
+        return app.http.get("/v1/console/holds", headers=authorization(bearer)).json()
+
+    streams = report(everything)["streams"]
+    assert ([row["name"] for row in streams["rows"]], streams["total"]) == (names[1:], 52)
+    watch = "/v1/watch?scope=hold:news/today"
+    with app.http.stream("GET", watch, headers=authorization(news)) as response:
+        lines = response.raise_for_status().iter_lines()
+        next(lines)
+        digest = {"name": "news/digest", "readers": 0, "state": "open", "events": 0, "bytes": ANY}
+        assert report(news) == {
+            "channels": {"rows": [{"name": "news/today", "readers": 1}], "total": 1},
+            "streams": {"rows": [digest], "total": 1},
+            "hidden": 51,
+        }
+        empty = {"rows": [], "total": 0}
+        assert report(operator.token) == {"channels": empty, "streams": empty, "hidden": 53}
 
 
 @only("sqlite")

@@ -45,12 +45,13 @@ test("an operator diagnoses two queries, and acts as a user", { skip }, async (t
   const [browser] = await Promise.all([launch(), server.start(SCHEMA)]);
   t.after(() => Promise.all([browser.close(), server.stop()]));
   const add = ["token", "--data", server.data, "add", "--console", "--sql", "--publish", "/**"];
+  add.push("--read", "/.holds/**");
   const { stdout } = await promisify(execFile)(resolve(process.env.TIDINGS_BIN), add);
   const token = stdout.trim();
-  const call = async (path, body) => {
+  const call = async (path, body, method = "POST") => {
     const response = await fetch(server.url + path, {
       headers: { authorization: `Bearer ${token}` },
-      ...(body && { method: "POST", body: JSON.stringify(body) }),
+      ...(body && { method, body: JSON.stringify(body) }),
     });
     assert.ok(response.ok, await response.text());
   };
@@ -144,6 +145,31 @@ test("an operator diagnoses two queries, and acts as a user", { skip }, async (t
   await call("/v1/events/acme/orders/42", [{ type: "placed", data: { total: 30 } }]);
   for (const name of ["Event streams", "acme", "orders", "42"]) await follow(name);
   await shown("table", '{"total":30}');
+
+  const stream = `<i>answer</i>-${"7".repeat(60)}`;
+  const streamPath = `/v1/holds/${encodeURIComponent(stream)}`;
+  await call(streamPath, { idle_ms: 600_000 }, "PUT");
+  await call(streamPath, [{ data: "Green" }, { data: "tea" }]);
+  const reader = await fetch(`${server.url}/v1/watch?scope=hold:prices`, {
+    headers: { authorization: `Bearer ${token}` },
+  });
+  await follow("Overview");
+  await page.locator("#cards .card", { hasText: "Subscribers" }).getByRole("link").click();
+  await shown("table", stream);
+  const cells = (name) => page.locator("tr", { hasText: name }).locator("td").allInnerTexts();
+  assert.deepEqual(await cells("prices"), ["prices", "1"]);
+  assert.match((await cells(stream)).slice(1).join(" "), /^open 0 2 [1-9]\d* B$/);
+  await reader.body.cancel();
+  await call(streamPath, { fail: true });
+  await shown("table", "failed");
+  await shown("main", "No hold channel to show");
+  const desktop = page.viewportSize();
+  await page.setViewportSize({ width: 360, height: 740 });
+  const overflow = (box) => box.scrollWidth - box.clientWidth;
+  for (const selector of ["html", ".scroll"]) {
+    assert.equal(await page.locator(selector).evaluate(overflow), 0, `${selector} fits a phone`);
+  }
+  await page.setViewportSize(desktop);
 
   await follow("API");
   await follow("Append events, or trim an aggregate");

@@ -140,6 +140,7 @@
  * @typedef {object} Reports
  * @property {Activity} activity
  * @property {{ queries: Query[], mutations: Mutation[], channels: Channel[] }} declarations
+ * @property {import("./holds.js").Holds} holds
  * @property {Record<string, MissingIndex[]>} indexes
  * @property {string[]} plan
  * @property {QueryReport} query

@@ -43,7 +43,7 @@ const SOURCES = {
   },
   events: { title: "Event log", page: "console/events", figures: { aggregates: "Aggregates" } },
   documents: { title: "Documents", page: "library/", figures: { documents: "Documents" } },
-  holds: { title: "Held streams", figures: { held: "Subscribers" } },
+  holds: { title: "Held streams", page: "console/holds", figures: { held: "Subscribers" } },
 };
 
 const TRANSPORTS = {

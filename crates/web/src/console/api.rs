@@ -28,6 +28,7 @@ async fn serve(call: Call) -> Result<Answer, Fault> {
     let report = match call.param("report") {
         "activity" => activity(&call),
         "declarations" => declarations(&call),
+        "holds" => super::holds::report(&call),
         "indexes" => json!(call.app.rows()?.missing_indexes().await?),
         "plan" => json!(call.app.rows()?.database_plan(name).await?),
         "query" => json!(call.app.rows()?.report(name)?),

@@ -5,6 +5,7 @@
 //! and mutations.
 
 pub(crate) mod api;
+mod holds;
 
 use source::{Code, Fault};
 use tidings_http::answer::Answer;
@@ -14,13 +15,14 @@ use crate::app::{Call, Route};
 use crate::{library, navigation};
 
 /// The path and title of each view, in the order of the sidebar, and the script that renders it.
-const VIEWS: [(&str, &str, &str); 7] = [
+const VIEWS: [(&str, &str, &str); 8] = [
     ("/console", "Overview", "overview.js"),
     ("/console/pages", "Live pages", "pages.js"),
     ("/console/queries", "Queries", "queries.js"),
     ("/queries", "Live results", "results.js"),
     ("/console/mutations", "Mutations", "mutations.js"),
     ("/console/channels", "Channels", "channels.js"),
+    ("/console/holds", "Held streams", "holds.js"),
     ("/console/events", "Event streams", "events.js"),
 ];
 
@@ -41,6 +43,7 @@ const FILES: &[(&str, &str)] = embed!["../../assets/console/":
     "events.js",
     "findings.js",
     "format.js",
+    "holds.js",
     "inputs.js",
     "mutations.js",
     "overview.js",
@@ -80,7 +83,7 @@ pub(crate) const PAGES: &[Route] = &[
         summary: "View a part of the console",
         parameters: &[Parameter::path(
             "view",
-            "`pages`, `queries`, `mutations`, `channels` or `events`.",
+            "`pages`, `queries`, `mutations`, `channels`, `holds` or `events`.",
         )],
         open_query: true,
         errors: &[Code::NotFound],
