@@ -27,7 +27,7 @@ class Handler(BaseHTTPRequestHandler):
     server: Backend
 
     def do_GET(self) -> None:
-        """Holds `/stream/CHANNEL` or `/websocket/CHANNEL`."""
+        """Holds `/stream/CHANNEL`, `/finite/CHANNEL` or `/websocket/CHANNEL`."""
         _, hold, channel = self.path.partition("?")[0].split("/")
         self.respond(200, {"M0-Hold": hold, "M0-Channel": channel})
 

@@ -7,6 +7,7 @@ import uuid
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
+from itertools import islice
 from typing import Any
 
 import httpx
@@ -137,6 +138,19 @@ def hold_replay(case: Case) -> list[str]:
     case.heard = []
     assert holds(case)
     return [data for data in case.heard if data == "tea"]
+
+
+def finite_stream(case: Case) -> list[str]:
+    """The data that a new reader receives, and then the state. Empty if there is no such stream."""
+    status = case.get(f"/v1/holds/{case.name}")
+    if "state" not in status:
+        return []
+    count = int(status["id"].rpartition("-")[2])
+    with case.node.http.stream("GET", f"{case.node.proxy}/finite/{case.name}") as response:
+        lines = (line for line in response.iter_lines() if line.startswith("data: "))
+        # Only a closed stream ends cleanly.
+        events = lines if status["state"] == "closed" else islice(lines, count)
+        return [*(line.removeprefix("data: ") for line in events), status["state"]]
 
 
 def _read_streams(case: Case, publish_target: str) -> None:

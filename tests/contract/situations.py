@@ -48,6 +48,7 @@ class Row:
     other_write: Write | None = None
     private_text: str | None = None
     is_redundant: bool = False
+    is_final: bool = False
     has_precondition: bool = False
     is_by_user: bool = False
     records_author: bool = False
@@ -163,6 +164,22 @@ def backend_response_is_lost(lost: Write) -> Situation:
     return check
 
 
+def another_user_changes_nothing(is_accepted: bool) -> Situation:
+    """For a write that can happen only once, whichever user sends it."""
+
+    def check(row: Row, case: Case) -> Check:
+        write_once(row, case)
+        yield
+        before = create_more(row, case)
+        reply = send(row.write, case, case.node.tokens["bob"])
+        assert reply.is_ok == is_accepted, reply.text
+        assert row.state(case) == before
+        for outsider in row.outsiders:
+            assert_refused(row, case, row.write, outsider)
+
+    return check
+
+
 def write_once(row: Row, case: Case) -> Reply:
     run(row.prepare, case)
     assert (row.state(case) == row.once) == row.is_redundant, "`prepare` does not suit the write"
@@ -195,6 +212,11 @@ def retry(row: Row, case: Case, node: Node) -> None:
 
 def create_more(row: Row, case: Case) -> list[str]:
     before = row.state(case)
+    if row.is_final:
+        for write in row.since:
+            assert not callable(write), "a final write is followed only by writes that must fail"
+            assert_refused(row, case, write, case.node.tokens["admin"])
+        return before
     run(row.since, case)
     after = row.state(case)
     assert after != before, "`since` has changed nothing"

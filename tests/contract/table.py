@@ -7,6 +7,7 @@ from effects import (
     aggregates,
     backend_writes,
     documents,
+    finite_stream,
     heard,
     history,
     hold,
@@ -25,6 +26,7 @@ from situations import (
     OUTSIDER,
     Row,
     Situation,
+    another_user_changes_nothing,
     backend_response_is_lost,
     credential_expires,
     from_bob,
@@ -419,7 +421,16 @@ MUTATION_ROWS = [
     ),
 ]
 
-SEND_TO_HOLDS = Http("POST", "/v1/holds/$name", {"data": "tea"})
+TEA = {"data": "tea"}
+BAD_EVENT = {"event": "two\nlines", "data": "tea"}
+CLOSE = {"close": True}
+
+
+def to_holds(body: object, query: str = "", key: str | None = KEY) -> Http:
+    return Http("POST", f"/v1/holds/$name{query}", body, key)
+
+
+SEND_TO_HOLDS = to_holds(TEA, key=None)
 ITEM = {"channel": "$name", "id": KEY, "formats": {"http-stream": {"content": "data: tea\n\n"}}}
 NO_CREDENTIAL = "the GRIP listener does not authenticate its requests"
 
@@ -439,6 +450,20 @@ HOLD_ROWS = [
     ),
     replace(
         SENDING_TO_HOLDS,
+        variant="batch",
+        write=to_holds([TEA, TEA]),
+        once=["tea", "tea"],
+        refused=[
+            to_holds([TEA, BAD_EVENT]),
+            to_holds([TEA, CLOSE]),
+            to_holds([TEA] * 1025),
+            to_holds([TEA], "?also=other"),
+            to_holds([TEA], "?producer=first"),
+        ],
+        other_write=to_holds([TEA, TEA, TEA]),
+    ),
+    replace(
+        SENDING_TO_HOLDS,
         path="grip /publish",
         write=Http("POST", "/publish", {"items": [ITEM]}, listener="grip"),
         refused=[Http("POST", "/publish", {"items": [ITEM, {"channel": "x"}]}, listener="grip")],
@@ -453,6 +478,81 @@ HOLD_ROWS = [
         observe=[holds],
         once=[],
         since=[hold],
+    ),
+]
+
+# A stream waits while all other rows of its column run.
+CREATE_STREAM = Http("PUT", "/v1/holds/$name", {"idle_ms": 600_000})
+PRODUCE = to_holds(TEA, "?producer=first", key=None)
+REPEAT_IS_ACCEPTED = another_user_changes_nothing(is_accepted=True)
+
+STREAMING = Row(
+    path="route publishToHolds",
+    variant="finite",
+    prepare=[CREATE_STREAM],
+    write=to_holds(TEA),
+    observe=[finite_stream],
+    once=["tea", "open"],
+    since=[SEND_TO_HOLDS],
+    refused=[to_holds(BAD_EVENT)],
+)
+CLOSING = replace(
+    STREAMING,
+    variant="finite close",
+    prepare=[CREATE_STREAM, PRODUCE],
+    write=to_holds(CLOSE, key=None),
+    once=["tea", "closed"],
+    is_final=True,
+    since=[PRODUCE, to_holds({"fail": True})],
+    refused=[to_holds(CLOSE | BAD_EVENT), to_holds(CLOSE, "?producer=second")],
+    cells={user_changes: REPEAT_IS_ACCEPTED},
+)
+FINITE_STREAM_ROWS = [
+    Row(
+        path="route createFiniteStream",
+        write=CREATE_STREAM,
+        observe=[finite_stream],
+        once=["open"],
+        since=[to_holds([TEA, CLOSE])],
+        refused=[replace(CREATE_STREAM, body={"idle_ms": "soon"})],
+        cells={user_changes: REPEAT_IS_ACCEPTED},
+    ),
+    replace(STREAMING, other_write=to_holds({"data": "coffee"})),
+    replace(
+        STREAMING,
+        variant="finite batch",
+        prepare=[CREATE_STREAM, PRODUCE],
+        write=to_holds([{"data": "milk"}, {"data": "sugar"}], "?producer=first"),
+        once=["tea", "milk", "sugar", "open"],
+        since=[PRODUCE],
+        refused=[
+            to_holds([TEA, BAD_EVENT], "?producer=first"),
+            to_holds([TEA, CLOSE, TEA], "?producer=first"),
+            to_holds([TEA], "?producer=second"),
+            to_holds([TEA]),
+        ],
+    ),
+    CLOSING,
+    replace(
+        CLOSING,
+        variant="finite close after a last event",
+        write=to_holds([{"data": "milk"}, CLOSE | {"data": "sugar"}], "?producer=first"),
+        once=["tea", "milk", "sugar", "closed"],
+        cells={user_changes: another_user_changes_nothing(is_accepted=False)},
+    ),
+    replace(
+        CLOSING,
+        variant="finite fail",
+        write=to_holds({"fail": True}, key=None),
+        once=["tea", "failed"],
+        since=[PRODUCE, to_holds(CLOSE)],
+    ),
+    replace(
+        CLOSING,
+        path="route endHolds",
+        variant="finite",
+        write=Http("DELETE", "/v1/holds/$name"),
+        refused=[],
     ),
 ]
 
@@ -499,5 +599,6 @@ ROWS = [
     *CHANNEL_ROWS,
     *MUTATION_ROWS,
     *HOLD_ROWS,
+    *FINITE_STREAM_ROWS,
     *HELD_SOCKET_ROWS,
 ]
