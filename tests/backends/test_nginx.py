@@ -4,6 +4,7 @@ import json
 import re
 import subprocess
 import tomllib
+from contextlib import contextmanager
 from pathlib import Path
 from urllib.parse import urlencode
 
@@ -77,8 +78,14 @@ def proxy(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def site(proxy, tmp_path_factory):
-    """The URL of nginx. Only the addresses and the certificate's directory are replaced."""
-    folder, port = tmp_path_factory.mktemp("nginx"), free_port()
+    with nginx(proxy, tmp_path_factory.mktemp("nginx")) as url:
+        yield url
+
+
+@contextmanager
+def nginx(proxy, folder):
+    """Yields nginx's URL. Only the addresses and the certificate's directory are replaced."""
+    port = free_port()
     config = CONFIG
     for old, new in {
         "listen 443": f"listen 127.0.0.1:{port}",

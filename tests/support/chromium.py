@@ -57,10 +57,11 @@ def browser(home, *flags):
 class Tab:
     """A page, opened through the browser's DevTools WebSocket."""
 
-    def __init__(self, devtools, url, is_visible=True):
+    def __init__(self, devtools, url, is_visible=True, is_private=False):
         self.devtools = devtools
         self.session = {}
-        target = self.call("Target.createTarget", url="about:blank")
+        context = self.call("Target.createBrowserContext") if is_private else {}
+        target = self.call("Target.createTarget", url="about:blank", **context)
         self.session = self.call("Target.attachToTarget", flatten=True, **target)
         self.set_visible(is_visible)
         navigation = self.call("Page.navigate", url=url)

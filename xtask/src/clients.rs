@@ -12,20 +12,28 @@ use crate::steps::{root, run, target};
 use crate::{cpu_time, download, skipped};
 
 pub(crate) const JS_DIR: &str = "clients/js";
+pub(crate) const ASSISTANT_DIR: &str = "examples/assistant";
+pub(crate) const SSE_CLIENTS_DIR: &str = "tests/backends/sse_clients";
 pub(crate) const PYTHON_DIR: &str = "tests";
 pub(crate) const PYTHON_CLIENT_DIR: &str = "clients/python";
 
-/// Installs the npm packages. Returns false if npm is missing.
+/// Installs the client's npm packages. Returns false if npm is missing.
 pub(crate) fn install_js() -> anyhow::Result<bool> {
+    install_npm(JS_DIR)
+}
+
+/// Installs the packages of the lock file in `dir`. Returns false if npm is missing.
+pub(crate) fn install_npm(dir: &str) -> anyhow::Result<bool> {
     if skipped::need("node")?.is_none() || skipped::need("npm")?.is_none() {
         return Ok(false);
     }
-    let dir = root().join(JS_DIR);
+    let dir = root().join(dir);
     install_if_changed(
         &dir.join("package-lock.json"),
         &dir.join("node_modules"),
         || {
-            let mut install = npm(&["ci", "--no-audit", "--no-fund"]);
+            let mut install = npm(&["ci", "--no-audit", "--no-fund", "--loglevel=error"]);
+            install.current_dir(&dir);
             // better-sqlite3 compiles SQLite where it cannot download a build.
             install.env("CFLAGS", "-O0").env("CXXFLAGS", "-O0");
             download::run("npm packages", install)

@@ -50,6 +50,10 @@ pub(crate) fn clients() -> anyhow::Result<Vec<Job>> {
     let mut jobs = Vec::new();
     if clients::install_js()? {
         jobs.push(Job::new("Biome and tsc", npm(&["run", "lint"])));
+        clients::install_npm(clients::ASSISTANT_DIR)?;
+        let mut tsc = npm(&["exec", "--", "tsc", "--project"]);
+        tsc.arg(root().join(clients::ASSISTANT_DIR));
+        jobs.push(Job::new("tsc for the assistant", tsc));
     }
     if clients::Venv::Pinned.install()? {
         let format = python(&["ruff", "format", "--check", "--no-cache"]);

@@ -38,6 +38,10 @@ pub(super) fn jobs(selection: &Selection, venv: Venv) -> anyhow::Result<Vec<Job>
         ) {
             clients::build_js()?;
         }
+        if suite == "backends" {
+            clients::install_npm(clients::ASSISTANT_DIR)?;
+            clients::install_npm(clients::SSE_CLIENTS_DIR)?;
+        }
         // In one process, it would outlast all other suites.
         let shards = if suite == "queries" { 3 } else { 1 };
         for shard in 1..=shards {
