@@ -26,6 +26,7 @@ FIRST_PAGES = {
     "docs/guide/orm-queries.md",
     "docs/guide/php.md",
     "docs/guide/rails.md",
+    "docs/guide/streaming-answers.md",
     "docs/guide/tanstack-query.md",
 }
 # `test_django_admin.py` and the tests of Laravel and Rails in `recorders` run these blocks.
