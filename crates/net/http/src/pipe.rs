@@ -166,6 +166,14 @@ impl<T: AsyncRead + Unpin> AsyncRead for Pipe<T> {
 }
 
 impl Pipe<Socket> {
+    /// Applies [`Link::reset_unless_complete`] before the client can see any of the response.
+    fn arm_reset(&mut self) -> io::Result<()> {
+        match self.link.take_wants_reset() {
+            true => self.set_resets_on_close(true),
+            false => Ok(()),
+        }
+    }
+
     fn set_resets_on_close(&mut self, resets: bool) -> io::Result<()> {
         let socket = match self.io.get_ref() {
             Socket::Left(plain) => plain,
@@ -182,6 +190,7 @@ impl AsyncWrite for Pipe<Socket> {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
+        self.arm_reset()?;
         if let Some(written) = self.retell(cx, bytes) {
             return written;
         }
@@ -194,6 +203,7 @@ impl AsyncWrite for Pipe<Socket> {
         cx: &mut Context<'_>,
         parts: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        self.arm_reset()?;
         if let [bytes] = parts
             && let Some(written) = self.retell(cx, bytes)
         {
@@ -208,9 +218,6 @@ impl AsyncWrite for Pipe<Socket> {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        if self.link.take_wants_reset() {
-            self.set_resets_on_close(true)?;
-        }
         let flushed = Pin::new(&mut self.io).poll_flush(cx);
         self.judge(cx, flushed)
     }
