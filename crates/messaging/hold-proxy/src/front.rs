@@ -124,9 +124,6 @@ async fn respond(
     }
     let (hold, body) = match instruction {
         Instruction::Pass => return Ok(Some(asked.pass(head, body))),
-        Instruction::Resumable(_) if asked.method == Method::HEAD => {
-            return Ok(Some(asked.pass(head, body)));
-        }
         Instruction::Resumable(hold) => {
             let response = finite::Streamed {
                 head,

@@ -12,7 +12,7 @@ use holds::{Channel, Dialect, Hold, Hub};
 use http_body_util::BodyExt;
 use hyper::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE};
 use hyper::http::response::Parts;
-use hyper::{StatusCode, Version};
+use hyper::{Method, StatusCode, Version};
 use source::{Code, Fault};
 use tidings_http::admission::Admitted;
 use tidings_http::answer::{self, Answer};
@@ -50,13 +50,16 @@ pub(super) async fn hold(
     subscription.respond(state, request, head, preface)
 }
 
-/// Publishes the events of `response` to the stream that `hold` names, and responds with that stream.
+/// Publishes the events of `response` to the stream that `hold` names, and responds with it.
 pub(super) async fn produce(
     state: &Arc<HoldProxy>,
     request: &Asked,
     response: Streamed,
     hold: Hold,
 ) -> Result<Answer, Fault> {
+    if request.method == Method::HEAD {
+        return Ok(request.pass(response.head, response.body));
+    }
     let admitted = state.context.admit_finite_stream()?;
     let hub = state.hub().await?;
     let streams = hub.finite()?;

@@ -22,7 +22,7 @@ use proxy::Cut;
 use source::{Code, Fault};
 use tidings_http::Context;
 use tokio::sync::oneshot;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 use tracing::warn;
 
 use crate::encoding::StreamDecoder;
@@ -34,6 +34,10 @@ const KEEP_ALIVE: Duration = Duration::from_secs(4);
 /// The other nodes fail the stream this long after its node was lost. It outlasts a keep-alive that
 /// waits for a NATS leader election.
 const IDLE_MS: u64 = 20_000;
+
+/// All producers publish at the same multiples of this, so that they share a sync to disk or a NATS
+/// message. It is less than a frame on a screen.
+const PUBLISH_INTERVAL_MS: u64 = 10;
 
 /// No more of the response is read while this much waits to be published.
 const BATCH_BYTES: usize = 256 << 10;
@@ -55,6 +59,8 @@ pub(super) struct Producer {
     is_delimited: bool,
 }
 
+type NextFrame = Option<Result<Frame<Bytes>, Cut>>;
+
 /// How much of the response has been read.
 enum Progress {
     Continues,
@@ -71,7 +77,7 @@ impl Producer {
         name: &Channel,
         response: Streamed,
     ) -> Result<Parts, Fault> {
-        let parser = EventParser::new(streams.limits().stream_bytes);
+        let parser = EventParser::new(streams.limits().finite_stream_bytes);
         let producer = Self {
             context: context.clone(),
             streams: streams.clone(),
@@ -130,7 +136,7 @@ impl Producer {
                     State::Closed | State::Failed => return Ok(()),
                 },
                 () = &mut keep_alive => Progress::Continues,
-                frame = self.body.frame() => self.read_available(frame),
+                frame = self.body.frame() => self.read_batch(frame).await,
             };
             let events = self.decoder.get_mut().take().into_iter();
             let mut parts: Vec<Part> = events.map(Part::from).collect();
@@ -153,24 +159,39 @@ impl Producer {
         }
     }
 
-    /// Parses `frame`, and the frames that can be read without waiting.
-    fn read_available(&mut self, mut frame: Option<Result<Frame<Bytes>, Cut>>) -> Progress {
+    /// Parses `frame`, and what follows it until the next publication is due.
+    async fn read_batch(&mut self, frame: NextFrame) -> Progress {
+        if let Some(progress) = self.read_available(frame) {
+            return progress;
+        }
+        sleep_until(self.next_publication()).await;
+        let frame = self.body.frame().now_or_never();
+        let progress = frame.and_then(|frame| self.read_available(frame));
+        progress.unwrap_or(Progress::Continues)
+    }
+
+    fn next_publication(&self) -> Instant {
+        let started = Instant::from_std(self.context.started);
+        let elapsed_ms = started.elapsed().as_millis() as u64;
+        started + Duration::from_millis((elapsed_ms + 1).next_multiple_of(PUBLISH_INTERVAL_MS))
+    }
+
+    /// Parses `frame`, and the frames that can be read without waiting. Returns `None` if the batch
+    /// has room for more.
+    fn read_available(&mut self, mut frame: NextFrame) -> Option<Progress> {
         loop {
             let bytes = match frame {
                 Some(Ok(frame)) => frame.into_data().unwrap_or_default(),
-                Some(Err(cut)) => return Progress::Broken(cut.to_string()),
-                None => return Progress::Complete,
+                Some(Err(cut)) => return Some(Progress::Broken(cut.to_string())),
+                None => return Some(Progress::Complete),
             };
             if let Err(error) = self.decoder.push(&bytes) {
-                return Progress::Broken(error.to_string());
+                return Some(Progress::Broken(error.to_string()));
             }
             if self.decoder.get_mut().ready_bytes() >= BATCH_BYTES {
-                return Progress::Continues;
+                return Some(Progress::Continues);
             }
-            match self.body.frame().now_or_never() {
-                Some(next) => frame = next,
-                None => return Progress::Continues,
-            }
+            frame = self.body.frame().now_or_never()?;
         }
     }
 
