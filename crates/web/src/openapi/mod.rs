@@ -293,14 +293,14 @@ mod tests {
             schemas.keys().cloned().collect::<Vec<_>>().join(" "),
             "Affected AggregatePage Anything Appended AppendedAtomically AppendedBatch \
              AtomicAppend Change ChannelBatch ChannelHistory ColumnInfo Compacted Cursor \
-             DatabasePosition Declaration Deletion Disconnect DocumentLinks Error Event \
-             EventBatch Hash History HoldEvent HoldPublished KeyedRow ListPage Listed \
-             Listing LiveColumn LiveConnection LiveRequest LiveResponse LogEntry LogPage LogStats \
-             Matches MovedDocument Mutated NewBatch NewEvent NewRecording Omitted \
+             DatabasePosition Declaration Deletion Disconnect DocumentLinks Error Event EventBatch \
+             FiniteStreamOptions Hash History HoldEvent HoldEvents HoldPublished KeyedRow ListPage \
+             Listed Listing LiveColumn LiveConnection LiveRequest LiveResponse LogEntry LogPage \
+             LogStats Matches MovedDocument Mutated NewBatch NewEvent NewRecording Omitted \
              ParamInfo Parameters Published PublishedBatch Queries QueryInfo Reading RecordOrigin \
-             RecordedConnection RecordedStatement RecordingRequest Roster SearchResults \
-             ShardStats Snapshot StartedRecording StoredEvent StringOrInteger Subset \
-             TopicPage TopicRecords WebTransport WhoAmI Written"
+             RecordedConnection RecordedStatement RecordingRequest Roster SearchResults ShardStats \
+             Snapshot StartedRecording StoredEvent StringOrInteger Subset TopicPage TopicRecords \
+             WebTransport WhoAmI Written"
         );
     }
 

@@ -63,7 +63,11 @@ impl EventParser {
 
     /// Call it at the end of the input.
     pub fn finish(&mut self) -> Remainder {
-        if self.line.first().is_some_and(|first| *first != b':') {
+        let line = self
+            .line
+            .strip_prefix(BYTE_ORDER_MARK)
+            .unwrap_or(&self.line);
+        if line.first().is_some_and(|first| *first != b':') {
             return Remainder::PartialLine;
         }
         self.end_event()

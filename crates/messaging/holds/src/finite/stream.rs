@@ -242,6 +242,10 @@ impl Stream {
         Duration::from_millis(self.settings.idle_ms)
     }
 
+    pub(super) const fn keep_time(&self) -> Duration {
+        Duration::from_millis(self.settings.keep_ms)
+    }
+
     pub(super) fn is_expired(&self, time: Timestamp) -> bool {
         let keep_ms = self.settings.keep_ms;
         let expiry = |ending: &Ending| ending.unix_ms.saturating_add_unsigned(keep_ms);

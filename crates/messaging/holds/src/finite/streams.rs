@@ -22,16 +22,16 @@ use crate::item::Meta;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
     /// Streams that have not expired.
-    pub streams: usize,
+    pub finite_streams: usize,
     /// The size of one stream's events.
-    pub stream_bytes: usize,
+    pub finite_stream_bytes: usize,
     /// The size of all streams. New ones are refused from three quarters of it, so that the open
     /// ones can finish.
-    pub bytes: usize,
+    pub finite_bytes: usize,
 }
 
 impl Limits {
-    /// The highest value of `stream_bytes`. A copy of a stream must fit in the broker's queue.
+    /// The highest value of `finite_stream_bytes`. A stream's copy must fit in the broker's queue.
     pub const STREAM_BYTES_MAX: usize = broker::QUEUE_BYTES_MAX / 2;
 }
 
@@ -39,9 +39,9 @@ impl Default for Limits {
     /// A stream has room for 50,000 of OpenAI's chunks, which take about 300 bytes each.
     fn default() -> Self {
         Self {
-            streams: 100_000,
-            stream_bytes: 16 << 20,
-            bytes: 512 << 20,
+            finite_streams: 100_000,
+            finite_stream_bytes: 16 << 20,
+            finite_bytes: 512 << 20,
         }
     }
 }
@@ -73,13 +73,13 @@ pub struct Stats {
     pub closed: u64,
     /// Streams in the state `failed`.
     pub failed: u64,
-    /// What counts against [`Limits::bytes`].
+    /// What counts against [`Limits::finite_bytes`].
     pub bytes: u64,
-    /// Requests that this node refused because of [`Limits::streams`].
+    /// Requests that this node refused because of [`Limits::finite_streams`].
     pub refused_streams: u64,
-    /// The same for [`Limits::stream_bytes`].
+    /// The same for [`Limits::finite_stream_bytes`].
     pub refused_stream_bytes: u64,
-    /// The same for [`Limits::bytes`].
+    /// The same for [`Limits::finite_bytes`].
     pub refused_bytes: u64,
 }
 
@@ -200,7 +200,7 @@ impl Streams {
         publication: Publication,
     ) -> Result<Vec<Option<Cursor>>, Fault> {
         let bytes: usize = publication.events().map(|event| event.data.len()).sum();
-        let limit = self.0.limits.bytes;
+        let limit = self.0.limits.finite_bytes;
         if bytes > 0 && self.table().memory_bytes() + bytes > limit {
             lock(&self.0.refusals).refused_bytes += 1;
             return Err(busy(&format!(
@@ -234,7 +234,10 @@ impl Streams {
         }
         let tasks = self.table().maintenance(now, time);
         let written = self.write_maintenance(tasks).await;
-        let discardable = self.table().discardable();
+        let discardable = match written {
+            Err(BrokerError::StorageFull) => self.table().discardable_when_full(now, time),
+            _ => self.table().discardable(),
+        };
         if lock(&self.0.discarded).as_ref() != Some(&discardable) {
             let discarded = broker.discard(&discardable).await;
             discarded.map_err(|error| self.fault(&error))?;
@@ -282,14 +285,15 @@ impl Streams {
             epoch: self.table().epoch().to_string(),
             idle_ms: timeouts.idle_ms,
             keep_ms: timeouts.keep_ms,
-            bytes_max: self.0.limits.stream_bytes as u64,
+            bytes_max: self.0.limits.finite_stream_bytes as u64,
         };
         let created = self.write(name, Operation::Create(settings, proxy)).await;
         created.map(drop)
     }
 
     fn admit_stream(&self) -> Result<(), Fault> {
-        let Limits { streams, bytes, .. } = self.0.limits;
+        let streams = self.0.limits.finite_streams;
+        let bytes = self.0.limits.finite_bytes;
         if self.table().iter().len() >= streams {
             lock(&self.0.refusals).refused_streams += 1;
             return Err(busy(&format!(

@@ -173,9 +173,22 @@ impl Table {
 
     /// The last entry that no stream needs.
     pub(super) fn discardable(&self) -> Cursor {
-        let origins = self.slots.values().map(|slot| slot.origin.after);
-        let last = origins.min().unwrap_or(self.position.seq);
-        Cursor::new(self.epoch().clone(), last)
+        self.before_oldest(self.slots.values())
+    }
+
+    /// The same as if every overdue stream had been failed and removed. A log that is full would
+    /// otherwise stay full, because those entries cannot be written.
+    pub(super) fn discardable_when_full(&self, now: Duration, time: Timestamp) -> Cursor {
+        self.before_oldest(
+            self.slots
+                .values()
+                .filter(|slot| !slot.is_overdue(now, time)),
+        )
+    }
+
+    fn before_oldest<'a>(&self, slots: impl Iterator<Item = &'a Slot>) -> Cursor {
+        let last = slots.map(|slot| slot.origin.after).min();
+        Cursor::new(self.epoch().clone(), last.unwrap_or(self.position.seq))
     }
 
     /// Aborts the readers of all open streams.
@@ -256,6 +269,16 @@ impl Slot {
         }
         let idle_time = now.saturating_sub(*self.idle_since.get_or_insert(now));
         (idle_time >= stream.idle_limit()).then_some(Maintenance::Fail)
+    }
+
+    /// True if it has expired, or would have if it had failed in time.
+    fn is_overdue(&self, now: Duration, time: Timestamp) -> bool {
+        let stream = &lock(&self.watched).stream;
+        let idle_time = now.saturating_sub(self.idle_since.unwrap_or(now));
+        match stream.state() {
+            State::Open => idle_time >= stream.idle_limit() + stream.keep_time(),
+            State::Closed | State::Failed => stream.is_expired(time),
+        }
     }
 
     fn memory_bytes(&self) -> usize {

@@ -208,21 +208,21 @@ pub(super) const KEYS: &[Key] = &[
     key(
         "holds",
         "finite_streams",
-        Kind::Count(1, MANY, |s| &mut s.holds.finite.streams),
+        Kind::Count(1, MANY, |s| &mut s.holds.finite.finite_streams),
         "Maximum finite streams that have not expired. A further one gets 503.",
     ),
     key(
         "holds",
         "finite_stream_bytes",
         Kind::Count(1 << 10, finite::Limits::STREAM_BYTES_MAX as u64, |s| {
-            &mut s.holds.finite.stream_bytes
+            &mut s.holds.finite.finite_stream_bytes
         }),
         "Maximum size of one finite stream. A publication beyond it gets 413.",
     ),
     key(
         "holds",
         "finite_bytes",
-        Kind::Count(1 << 20, BYTES_MAX, |s| &mut s.holds.finite.bytes),
+        Kind::Count(1 << 20, BYTES_MAX, |s| &mut s.holds.finite.finite_bytes),
         "Maximum total size of the finite streams, which are kept in memory. New streams get 503 \
          from three quarters of it, and publications at the limit.",
     ),

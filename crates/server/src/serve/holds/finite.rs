@@ -30,7 +30,7 @@ pub(in crate::serve) async fn open(
             Ok(log) => Arc::new(JetStreamBroker::new(log)),
             // An account that has just enough room for the other sources must still start.
             Err(error @ (bus::Error::Refused(_) | bus::Error::Full(_))) => {
-                warn!(%error, "finite streams are unavailable until this is fixed and the server restarts");
+                warn!(%error, "finite streams are unavailable; fix this, and restart the server");
                 return Ok(());
             }
             Err(error) => return Err(error).context("open the log of finite streams"),
