@@ -14,7 +14,8 @@ fuzz_target!(|input: &[u8]| {
     let lines = input.split(|byte| *byte == b'\n').take(100);
     let pairs = lines.filter_map(header);
     let mut headers: HeaderMap = pairs.clone().collect();
-    if let Ok(Instruction::Hold(hold)) = Instruction::take(StatusCode::OK, &mut headers) {
+    let instruction = Instruction::take(StatusCode::OK, &mut headers);
+    if let Ok(Instruction::Hold(hold) | Instruction::Resumable(hold)) = instruction {
         check(&hold);
     }
     let others: HeaderMap = pairs.filter(|(name, _)| !is_instruction(name)).collect();
@@ -28,7 +29,8 @@ fn header(line: &[u8]) -> Option<(HeaderName, HeaderValue)> {
 
 fn is_instruction(name: &HeaderName) -> bool {
     let has_prefix = |prefix| name.as_str().starts_with(prefix);
-    name == "tidings-session" || ["grip-", "m0-", "tidings-hold"].into_iter().any(has_prefix)
+    ["tidings-resumable", "tidings-session"].contains(&name.as_str())
+        || ["grip-", "m0-", "tidings-hold"].into_iter().any(has_prefix)
 }
 
 fn check(hold: &Hold) {

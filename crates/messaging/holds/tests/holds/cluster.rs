@@ -1,81 +1,15 @@
 //! Hubs that apply one log, with a simulated clock.
 
-use std::pin::pin;
-use std::sync::{Arc, Mutex};
-use std::task::{Context, Poll, Waker};
+use std::sync::Arc;
 
-use broker::{Broker, Entry, Outage, Pending, Published, Sink};
-use bytes::Bytes;
+use broker::Broker;
 use feed::Outlet;
-use holds::{Channel, Command, Hub, Limits, Next, Outcome, Peers, Since, Watch, parse_items};
-use jiff::Timestamp;
+use holds::{Channel, Command, Hub, Limits, Next, Outcome, Since, Watch, parse_items};
 use proptest::prelude::*;
 use serde_json::json;
 use source::{Code, Fault};
-use wire::{Cursor, Epoch, Seq};
 
-const SPAN: u64 = 1000;
-
-/// A broker for one hub. The test can also pass it the entries of another.
-#[derive(Default)]
-struct Log {
-    entries: Mutex<Vec<Entry>>,
-    sink: Mutex<Option<Arc<dyn Sink>>>,
-    now_ms: Mutex<i64>,
-}
-
-impl std::fmt::Debug for Log {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Log")
-    }
-}
-
-impl Broker for Log {
-    fn start(&self, sink: Arc<dyn Sink>) -> Pending<()> {
-        sink.reset(&cursor(0));
-        *self.sink.lock().unwrap() = Some(sink);
-        self.catch_up()
-    }
-
-    fn publish(&self, payload: Bytes, _: Option<&str>) -> Pending<Published> {
-        let mut entries = self.entries.lock().unwrap();
-        let entry = Entry {
-            cursor: cursor((entries.len() as u64 + 1) * SPAN),
-            time: Timestamp::from_millisecond(*self.now_ms.lock().unwrap()).unwrap(),
-            payload,
-        };
-        entries.push(entry.clone());
-        self.sink().apply(entry.clone());
-        Box::pin(std::future::ready(Ok(Published {
-            cursor: entry.cursor,
-            is_duplicate: false,
-        })))
-    }
-
-    fn catch_up(&self) -> Pending<()> {
-        Box::pin(async { Ok(()) })
-    }
-
-    fn outage(&self) -> Option<Outage> {
-        None
-    }
-
-    fn span(&self) -> u64 {
-        SPAN
-    }
-}
-
-impl Peers for Log {
-    fn have_receivers(&self, _: &[Channel]) -> Pending<bool> {
-        Box::pin(async { Ok(false) })
-    }
-}
-
-impl Log {
-    fn sink(&self) -> Arc<dyn Sink> {
-        self.sink.lock().unwrap().clone().unwrap()
-    }
-}
+use crate::log::{Log, SPAN, cursor, now};
 
 /// A hub with one hold on the channels `a` and `b`.
 struct Node {
@@ -123,17 +57,6 @@ impl Node {
 
     fn names(&mut self) -> String {
         Vec::from_iter(self.read().into_iter().map(|it| it.1)).join(" ")
-    }
-}
-
-fn cursor(seq: u64) -> Cursor {
-    Cursor::new(Epoch::from_random([1; 6]), Seq::new(seq))
-}
-
-fn now<T>(future: impl Future<Output = T>) -> T {
-    match pin!(future).poll(&mut Context::from_waker(Waker::noop())) {
-        Poll::Ready(value) => value,
-        Poll::Pending => panic!("the test's broker never waits"),
     }
 }
 

@@ -4,6 +4,7 @@ mod bus;
 mod channels;
 mod documents;
 mod events;
+mod finite;
 pub(crate) mod holds;
 mod joins;
 pub(crate) mod live_query;
