@@ -12,7 +12,7 @@ import { expect as expectIn } from "./support/offline.js";
 async function startBoard(t) {
   const database = process.env.BOARD_TEST_DATABASE;
   const settings = database ? { TIDINGS_DATABASE_URL: database } : {};
-  const { url, env, cwd } = await startExample(t, "board", settings);
+  const { url, env, cwd } = await startExample(t, "examples/board", settings);
   return { url, sql: (text) => execFileSync(env.TIDINGS_BIN, ["sql", text], { env, cwd }) };
 }
 

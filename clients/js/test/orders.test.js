@@ -29,7 +29,7 @@ const SLOW_CHECKPOINT = `
 
 async function startOrders(t, shards, workers = 1) {
   const settings = { TIDINGS_EVENTS_SHARDS: shards, PROJECTORS: workers };
-  const example = await startExample(t, "orders", settings);
+  const example = await startExample(t, "examples/orders", settings);
   const log = connectEventLog({ url: `http://${example.env.TIDINGS_SERVE_HTTP}` });
   const projectors = () =>
     [...example.output().matchAll(/process ID (\d+)\./g)].map(([, id]) => Number(id));

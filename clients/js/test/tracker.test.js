@@ -35,7 +35,7 @@ test("two users see each other's edits until one signs out", { skip }, async (t)
   build();
   const browser = await launch();
   t.after(() => browser.close());
-  const { url } = await startExample(t, "tracker", { TIDINGS_AUTH_SESSION_TTL: "2s" });
+  const { url } = await startExample(t, "examples/tracker", { TIDINGS_AUTH_SESSION_TTL: "2s" });
   const errors = [];
   const open = async (context) => {
     const tab = await context.newPage();

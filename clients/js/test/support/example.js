@@ -5,7 +5,7 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
-import { join, resolve } from "node:path";
+import { basename, join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 
 import { until } from "./clock.js";
@@ -15,9 +15,10 @@ import { freePort } from "./tidings.js";
 /** Makes the kernel stop the example if the test process is killed at its deadline. */
 const LAUNCHER = process.platform === "linux" ? ["setpriv", "--pdeathsig", "TERM"] : [];
 
-/** Runs it on free ports and in a temporary folder, until the test `t` ends. */
-export async function startExample(t, name, settings = {}) {
-  const cwd = fileURLToPath(new URL(`../../../../examples/${name}`, import.meta.url));
+/** Runs the one in `directory` on free ports and in a temporary folder, until the test `t` ends. */
+export async function startExample(t, directory, settings = {}) {
+  const cwd = fileURLToPath(new URL(`../../../../${directory}`, import.meta.url));
+  const name = basename(directory);
   const folder = await mkdtemp(join(tmpdir(), `tidings-${name}-`));
   const database = join(folder, `${name}.db`);
   const env = {
