@@ -112,13 +112,13 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture(scope="module")
 def proxy(folder: Path, model: Model) -> Iterator[Tidings]:
-    back_end = BackEnd("assistant.wsgi", folder, PYTHON_PATH)
+    backend = BackEnd("assistant.wsgi", folder, PYTHON_PATH)
     settings = documented_settings()
-    proxy = Tidings(folder, back_end, LIMITS_WEB_DRAIN_TIMEOUT_MS="500", **settings)
+    proxy = Tidings(folder, backend, LIMITS_WEB_DRAIN_TIMEOUT_MS="500", **settings)
     proxy.start()
-    back_end.start(TIDINGS_URL=proxy.api, **model.environment)
+    backend.start(TIDINGS_URL=proxy.api, **model.environment)
     yield proxy
-    stop_both(proxy, back_end)
+    stop_both(proxy, backend)
 
 
 @pytest.fixture(scope="module")
@@ -170,8 +170,7 @@ def sql(folder: Path, statement: str) -> list[tuple[str, ...]]:
 
 def expect_saved(folder: Path, tokens: list[str], state: str) -> None:
     first = "select answer, state from assistant_turn order by id limit 1"
-    wait_for(lambda: sql(folder, first)[0][1] != "streaming")
-    assert sql(folder, first) == [("".join(tokens), state)]
+    wait_for(lambda: sql(folder, first) == [("".join(tokens), state)], lambda: sql(folder, first))
 
 
 def test_an_answer_continues_after_a_reload_and_on_a_second_device(
@@ -258,14 +257,23 @@ def test_the_answer_of_a_dead_producer_looks_failed(
     # Its stream has expired.
     laptop.reload()
     laptop.expect([], "failed")
+    expect_saved(folder, [], "failed")
 
+    sql(folder, "update assistant_turn set state = 'streaming'")
     stream = f"{proxy.api}/v1/holds/answer-1-dead"
     client.put(stream).raise_for_status()
+    chunks = [
+        {"type": "start", "messageId": "dead-answer", "messageMetadata": {"state": "streaming"}},
+        {"type": "text-start", "id": "text"},
+        {"type": "text-delta", "id": "text", "delta": TOKENS[0]},
+    ]
+    client.post(stream, json=[{"data": json.dumps(chunk)} for chunk in chunks]).raise_for_status()
     laptop.reload()
-    wait_for(lambda: client.get(stream).json()["receivers"] == 1)
+    laptop.expect(TOKENS[:1], "streaming")
     # The end of the idle time has the same effect.
     client.post(stream, json={"fail": True}).raise_for_status()
-    laptop.expect([], "failed")
+    laptop.expect(TOKENS[:1], "failed")
+    expect_saved(folder, [], "failed")
 
 
 def test_another_user_can_neither_read_nor_stop_an_answer(
@@ -307,14 +315,14 @@ def test_without_a_url_the_scripted_model_answers(
     devtools: Any, folder: Path, tmp_path: Path
 ) -> None:
     sql(folder, "delete from assistant_turn")
-    back_end = BackEnd("assistant.wsgi", folder, PYTHON_PATH)
-    proxy = Tidings(tmp_path, back_end)
+    backend = BackEnd("assistant.wsgi", folder, PYTHON_PATH)
+    proxy = Tidings(tmp_path, backend)
     proxy.start()
-    back_end.start(TIDINGS_URL=proxy.api, OPENAI_BASE_URL="")
+    backend.start(TIDINGS_URL=proxy.api, OPENAI_BASE_URL="")
     try:
         device = Device(devtools, proxy.url, "ann")
         device.ask("fail")
         expected = [["fail", "question"], ["I am a scripted model, ", "failed"]]
         wait_for(lambda: device.messages() == expected, device.text)
     finally:
-        stop_both(proxy, back_end)
+        stop_both(proxy, backend)

@@ -45,9 +45,11 @@ def current_state(turn: Turn) -> str:
     """A producer that was killed has saved nothing, but its stream fails, and later expires."""
     if turn.state != "streaming":
         return turn.state
-    return (
-        "failed" if tidings.hold_status(turn.stream_name).state in ("failed", None) else "streaming"
-    )
+    if tidings.hold_status(turn.stream_name).state in ("open", "closed"):
+        return "streaming"
+    # Only the state, because a producer that is alive may be saving its text.
+    Turn.objects.filter(id=turn.id, state="streaming").update(state="failed")
+    return "failed"
 
 
 def opening(turn: Turn) -> list[Chunk]:

@@ -53,7 +53,7 @@ function Chat() {
         <ol>
           {messages.map((message) => (
             <li key={message.id} className={message.role} data-state={message.metadata?.state}>
-              <p>{textOf(message)}</p>
+              <Text text={textOf(message)} />
               <small>{NOTES[message.metadata?.state ?? "done"]}</small>
             </li>
           ))}
@@ -82,6 +82,13 @@ function Chat() {
       </form>
     </>
   );
+}
+
+/** Keeps the words on the page when a message becomes empty: a killed producer has saved none. */
+function Text({ text }: { text: string }) {
+  const [shown, setShown] = useState(text);
+  if (text && text !== shown) setShown(text);
+  return <p>{shown}</p>;
 }
 
 function lastQuestion(messages: Message[]) {
