@@ -1,22 +1,28 @@
 """The FastAPI and Next.js routes of the guide to streaming answers."""
 
 import json
+import os
 import signal
 import subprocess
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from itertools import islice
 from pathlib import Path
+from typing import Any
 from uuid import uuid4
 
+import chromium
 import pytest
 from live_site import PYTHON_PATH
 from processes import BackEnd, Tidings, client, events, stop_both
 from scripted_model import TOKENS, Completion, Model, serving
-from sse_readers import FOLDER, NodeReader, need_packages, node_process
-from waiting import wait_for
+from sse_readers import FOLDER, need_packages
+from waiting import PATIENCE_S, wait_for
 
+ROOT = Path(__file__).parents[2]
+BEGINNING = "Because "
+INCOMPLETE = "This answer is incomplete."
 ANN = {"User": "1"}
 BOB = {"User": "2"}
 
@@ -25,35 +31,38 @@ class Program(BackEnd):
     """A command whose last argument is the listening socket's descriptor."""
 
     farewell = signal.SIGKILL
+    environment: dict[str, str]
 
-    def start(self, **environment: str) -> None:
+    def start(self) -> None:
         descriptor = self.socket.fileno()
         command = [*self.application, str(descriptor)]
-        environment["PYTHONPATH"] = str(PYTHON_PATH)
-        self.process = subprocess.Popen(command, env=environment, pass_fds=[descriptor])
+        self.process = subprocess.Popen(command, env=self.environment, pass_fds=[descriptor])
 
 
-@pytest.fixture
+@pytest.fixture(scope="module")
 def model() -> Iterator[Model]:
     with serving() as model:
         yield model
 
 
 @contextmanager
-def behind_proxy(command: list[str | Path], model: Model, folder: Path) -> Iterator[Tidings]:
-    back_end = Program(command, folder)
-    proxy = Tidings(folder, back_end)
+def behind_proxy(
+    command: list[str | Path], folder: Path, environment: dict[str, str]
+) -> Iterator[Tidings]:
+    backend = Program(command, folder)
+    proxy = Tidings(folder, backend)
     proxy.start()
-    back_end.start(TIDINGS_URL=proxy.api, TIDINGS_TOKEN="ignored-with-dev", **model.environment)
+    backend.environment = environment | {"TIDINGS_URL": proxy.api, "PYTHONPATH": str(PYTHON_PATH)}
+    backend.start()
     try:
         yield proxy
     finally:
-        stop_both(proxy, back_end)
+        stop_both(proxy, backend)
 
 
 def test_fastapi_resumes_and_stops_only_the_users_own_answer(model: Model, tmp_path: Path) -> None:
     uvicorn = [sys.executable, "-m", "uvicorn", "streaming:app", "--log-level=warning", "--fd"]
-    with behind_proxy(uvicorn, model, tmp_path) as proxy:
+    with behind_proxy(uvicorn, tmp_path, model.environment) as proxy:
         url = f"{proxy.url}/answers/{uuid4()}"
         with client.stream("POST", url, json={"question": "Why?"}, headers=ANN) as response:
             completion = model.next_completion()
@@ -72,47 +81,149 @@ def test_fastapi_resumes_and_stops_only_the_users_own_answer(model: Model, tmp_p
         wait_for(completion.is_cancelled)
 
 
-def test_the_ai_sdk_resumes_stops_saves_and_reports_a_failure(model: Model, tmp_path: Path) -> None:
-    server = [need_packages(FOLDER), FOLDER / "next-app/serve.js"]
-    with behind_proxy(server, model, tmp_path) as proxy, node_process() as node:
-        chat = f"{proxy.url}/api/chat/chat"
+class ChatPage(chromium.Tab):
+    """The page of `next-app`. Its user is the one without a `User` header."""
 
-        def read(user: dict[str, str], is_first: bool = False) -> NodeReader:
-            return NodeReader(node, "ai", url=proxy.url, headers=user, isFirst=is_first)
+    VIEW = """JSON.stringify([
+        document.querySelector("main")?.dataset.status,
+        [...document.querySelectorAll(".assistant")].map((answer) => answer.textContent),
+    ])"""
 
-        def saved_answer() -> str:
-            last = client.get(chat, headers=ANN).json()["messages"][-1]
-            return "".join(part.get("text", "") for part in last["parts"])
+    def expect(self, status: str, *answers: str) -> None:
+        def view() -> list[Any]:
+            return json.loads(self.read(self.VIEW))
 
-        first = read(ANN, is_first=True)
-        completion = model.next_completion()
-        completion.send_tokens(TOKENS[:200])
-        first.expect(TOKENS[:200])
-        first.leave()
-        completion.send_tokens(TOKENS[200:])
-        reloaded = read(ANN)
-        reloaded.expect(TOKENS)
-        stranger = read(BOB)
-        assert (stranger.outcome(), stranger.view()["text"]) == ("done", "")
-        assert not completion.is_cancelled()
+        wait_for(lambda: view() == [status, list(answers)], view)
 
-        client.delete(f"{chat}/stream", headers=ANN).raise_for_status()
-        assert reloaded.outcome() == "done"
-        wait_for(completion.is_cancelled)
-        wait_for(lambda: saved_answer() == "".join(TOKENS), saved_answer)
+    def press(self, button: str) -> None:
+        self.evaluate(f"document.getElementById({button!r}).click()")
 
-        def ask_again() -> tuple[NodeReader, Completion]:
-            reader = read(ANN, is_first=True)
-            completion = model.next_completion()
-            completion.send_tokens(TOKENS[:3])
-            reader.expect(TOKENS[:3])
-            return reader, completion
 
-        reader, completion = ask_again()
-        completion.fail()
-        assert (reader.outcome(), reader.view()["finishReason"]) == ("done", "interrupted")
+def bundle(entry: str, output: Path, *flags: str) -> Path:
+    """Uses the assistant example's esbuild and React, and the source of our client."""
+    need_packages(ROOT / "examples/assistant")
+    modules = ROOT / "examples/assistant/node_modules"
+    command = [modules / ".bin/esbuild", FOLDER / "next-app" / entry, f"--outfile={output}"]
+    command += ["--bundle", "--jsx=automatic", "--log-level=error", *flags]
+    environment = os.environ | {"NODE_PATH": str(modules)}
+    subprocess.run(command, env=environment, check=True, timeout=PATIENCE_S)
+    return output
 
-        reader, _ = ask_again()
-        proxy.expected_warnings = ["upstream response body was interrupted"]
-        proxy.back_end.process.kill()
-        assert reader.outcome() == "error"
+
+@pytest.fixture(scope="module")
+def next_app(model: Model, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Tidings]:
+    node = need_packages(FOLDER)
+    folder = tmp_path_factory.mktemp("next-app")
+    alias = f"--alias:@tidings/client/server={ROOT}/clients/js/src/backend/adapters/server.ts"
+    server = bundle("serve.js", folder / "serve.cjs", "--platform=node", alias)
+    script = bundle("render.jsx", folder / "page.js", "--format=esm", "--minify")
+    files = {"PAGE_SCRIPT": str(script), "CHATS_FILE": str(folder / "chats.json")}
+    with behind_proxy([node, server], folder, model.environment | files) as proxy:
+        yield proxy
+
+
+@pytest.fixture(scope="module")
+def tab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ChatPage]:
+    with chromium.browser(tmp_path_factory.mktemp("chromium")) as devtools:
+        yield ChatPage(devtools, "about:blank")
+
+
+@pytest.fixture
+def chat_url(next_app: Tidings) -> str:
+    return f"{next_app.url}/api/chat/{uuid4()}"
+
+
+@pytest.fixture
+def page(tab: ChatPage, chat_url: str) -> ChatPage:
+    tab.navigate("Page.navigate", url=chat_url.replace("/api/", "/"))
+    tab.expect("ready")
+    return tab
+
+
+@pytest.fixture
+def completion(page: ChatPage, model: Model) -> Completion:
+    """The model's response to the page's question, after its first token."""
+    page.press("ask")
+    completion = model.next_completion()
+    completion.send_tokens([BEGINNING])
+    page.expect("streaming", BEGINNING)
+    return completion
+
+
+def expect_saved(page: ChatPage, chat_url: str, *answers: str) -> None:
+    """Checks that no stream is left to replay, and what a reload shows."""
+    wait_for(lambda: client.get(chat_url).json()["streamName"] is None)
+    assert client.get(f"{chat_url}/stream").status_code == 204
+    page.reload()
+    page.expect("ready", *answers)
+
+
+def test_next_resumes_only_the_users_own_answer_and_saves_it_as_complete(
+    page: ChatPage, completion: Completion, chat_url: str
+) -> None:
+    page.reload()
+    assert client.get(f"{chat_url}/stream", headers=BOB).status_code == 204
+    assert client.delete(f"{chat_url}/stream", headers=BOB).status_code == 204
+    completion.send_tokens(TOKENS)
+    whole = BEGINNING + "".join(TOKENS)
+    page.expect("streaming", whole)
+    completion.send_finish()
+    page.expect("ready", whole)
+    expect_saved(page, chat_url, whole)
+
+
+def test_next_saves_a_stopped_answer_as_incomplete(
+    page: ChatPage, completion: Completion, chat_url: str
+) -> None:
+    page.press("stop")
+    page.expect("ready", BEGINNING + INCOMPLETE)
+    wait_for(completion.is_cancelled)
+    expect_saved(page, chat_url, BEGINNING + INCOMPLETE)
+
+
+@pytest.mark.parametrize("end", [Completion.fail, Completion.close], ids=["broken", "cut-short"])
+def test_next_saves_an_answer_that_the_model_did_not_finish_as_incomplete(
+    page: ChatPage, completion: Completion, chat_url: str, end: Callable[[Completion], None]
+) -> None:
+    end(completion)
+    wait_for(lambda: INCOMPLETE in page.text(), page.text)
+    expect_saved(page, chat_url, BEGINNING + INCOMPLETE)
+
+
+def test_next_saves_an_answer_as_incomplete_when_tidings_crashes(
+    page: ChatPage, completion: Completion, chat_url: str, next_app: Tidings
+) -> None:
+    next_app.kill()
+    next_app.start()
+    page.expect("error", BEGINNING + INCOMPLETE)
+    wait_for(completion.is_cancelled)
+    expect_saved(page, chat_url, BEGINNING + INCOMPLETE)
+
+
+def test_next_keeps_a_newer_questions_stream_when_an_older_answer_ends(
+    page: ChatPage, completion: Completion, chat_url: str, model: Model, next_app: Tidings
+) -> None:
+    question = {"id": "newer", "role": "user", "parts": [{"type": "text", "text": "How?"}]}
+    body = {"id": chat_url.rpartition("/")[2], "messages": [question]}
+    with client.stream("POST", f"{next_app.url}/api/chat", json=body):
+        newer = model.next_completion()
+    completion.send_finish()
+    page.expect("ready", BEGINNING)
+    page.reload()
+    newer.send_tokens(["Newer"])
+    page.expect("streaming", "Newer")
+    newer.send_finish()
+    expect_saved(page, chat_url, "Newer")
+
+
+@pytest.mark.usefixtures("completion")
+def test_next_replays_the_answer_of_a_killed_application_as_incomplete(
+    page: ChatPage, next_app: Tidings
+) -> None:
+    next_app.expected_warnings = ["upstream response body was interrupted"]
+    next_app.back_end.process.kill()
+    next_app.back_end.process.wait()
+    page.expect("error", BEGINNING + INCOMPLETE)
+    next_app.back_end.start()
+    page.reload()
+    page.expect("error", BEGINNING + INCOMPLETE)

@@ -23,13 +23,9 @@ class Chat extends AbstractChat {
 }
 
 const clients = {
-  ai({ url, headers, isFirst }) {
-    const transport = new DefaultChatTransport({ api: `${url}/api/chat`, headers });
-    let finishReason;
-    const onFinish = (result) => {
-      finishReason = result.finishReason;
-    };
-    const chat = new Chat({ id: "chat", transport, onFinish });
+  ai({ url, isFirst }) {
+    const transport = new DefaultChatTransport({ api: `${url}/api/chat` });
+    const chat = new Chat({ id: "chat", transport });
     const request = isFirst ? chat.sendMessage({ text: "Why?" }) : chat.resumeStream();
     const answers = () => chat.messages.filter(({ role }) => role === "assistant");
     return {
@@ -38,7 +34,6 @@ const clients = {
         answers()
           .flatMap(({ parts }) => parts.map(({ text }) => text))
           .join(""),
-      finishReason: () => finishReason,
       leave: () => chat.stop(),
     };
   },
@@ -68,8 +63,8 @@ const commands = {
     return readers.push(reader) - 1;
   },
   view(index) {
-    const { state, error, text, finishReason } = readers[index];
-    return { state, error, text: text(), finishReason: finishReason?.() };
+    const { state, error, text } = readers[index];
+    return { state, error, text: text() };
   },
   leave: (index) => readers[index].leave(),
 };

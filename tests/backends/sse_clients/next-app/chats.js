@@ -1,10 +1,21 @@
 /** Stands for an application's login and database. The header `User` names the user. */
 
-globalThis.chats ??= new Map();
+import { existsSync, readFileSync, writeFileSync } from "node:fs";
+
+const FILE = process.env.CHATS_FILE;
+const rows = existsSync(FILE) ? JSON.parse(readFileSync(FILE, "utf8")) : {};
 
 export async function findOwnChat(request, id) {
   const key = `${request.headers.get("User")} ${id}`;
-  const chat = globalThis.chats.get(key) ?? { update: (fields) => Object.assign(chat, fields) };
-  globalThis.chats.set(key, chat);
-  return chat;
+  rows[key] ??= { messages: [], streamName: null };
+  const row = rows[key];
+  return {
+    ...row,
+    /** Like SQL's `UPDATE`, it changes nothing unless the current row matches `where`. */
+    async update(fields, { where = {} } = {}) {
+      if (Object.entries(where).some(([column, value]) => row[column] !== value)) return;
+      Object.assign(row, fields);
+      writeFileSync(FILE, JSON.stringify(rows));
+    },
+  };
 }

@@ -26,7 +26,12 @@ export async function POST(request) {
     stream: result.stream,
     originalMessages: messages,
     generateMessageId: generateId,
-    onEnd: ({ messages }) => chat.update({ messages }),
+    messageMetadata({ part }) {
+      if (part.type !== "start" && part.type !== "finish") return;
+      return { complete: ["stop", "tool-calls"].includes(part.finishReason) };
+    },
+    onEnd: ({ messages }) =>
+      chat.update({ messages, streamName: null }, { where: { streamName: name } }),
   });
   return createUIMessageStreamResponse({ stream, headers: { "Tidings-Resumable": name } });
 }

@@ -1,5 +1,6 @@
 /** Resumes or stops a chat's last answer. The guide to streaming answers quotes this file. */
 
+import { createPublisher } from "@tidings/client/server";
 import { findOwnChat } from "../../../../../chats.js";
 
 export async function GET(request, { params }) {
@@ -10,9 +11,6 @@ export async function GET(request, { params }) {
 
 export async function DELETE(request, { params }) {
   const { streamName } = await findOwnChat(request, (await params).id);
-  const { ok } = await fetch(`${process.env.TIDINGS_URL}/v1/holds/${streamName}`, {
-    method: "DELETE",
-    headers: { Authorization: `Bearer ${process.env.TIDINGS_TOKEN}` },
-  });
-  return new Response(null, { status: ok ? 204 : 502 });
+  if (streamName) await createPublisher().closeStream(streamName);
+  return new Response(null, { status: 204 });
 }
