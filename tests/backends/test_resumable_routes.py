@@ -151,9 +151,8 @@ def completion(page: ChatPage, model: Model) -> Completion:
 
 
 def expect_saved(page: ChatPage, chat_url: str, *answers: str) -> None:
-    """Checks that no stream is left to replay, and what a reload shows."""
-    wait_for(lambda: client.get(chat_url).json()["streamName"] is None)
-    assert client.get(f"{chat_url}/stream").status_code == 204
+    """Waits until the answer is saved, and checks what a reload shows."""
+    wait_for(lambda: client.get(chat_url).json()["messages"][-1]["role"] == "assistant")
     page.reload()
     page.expect("ready", *answers)
 
@@ -170,6 +169,8 @@ def test_next_resumes_only_the_users_own_answer_and_saves_it_as_complete(
     completion.send_finish()
     page.expect("ready", whole)
     expect_saved(page, chat_url, whole)
+    # A page that was rendered just before the end resumes just after it.
+    assert client.get(f"{chat_url}/stream").text.endswith("data: [DONE]\n\n")
 
 
 def test_next_saves_a_stopped_answer_as_incomplete(

@@ -30,8 +30,7 @@ export async function POST(request) {
       if (part.type !== "start" && part.type !== "finish") return;
       return { complete: ["stop", "tool-calls"].includes(part.finishReason) };
     },
-    onEnd: ({ messages }) =>
-      chat.update({ messages, streamName: null }, { where: { streamName: name } }),
+    onEnd: ({ messages }) => chat.update({ messages }, { where: { streamName: name } }),
   });
   return createUIMessageStreamResponse({ stream, headers: { "Tidings-Resumable": name } });
 }
