@@ -74,6 +74,8 @@ impl Service {
 pub(super) enum Producer {
     /// The backend streams its response with `Tidings-Resumable`.
     Header,
+    /// The backend streams its response without that header, so nothing is stored.
+    Forwarded,
     /// Events are posted with IDs, and one request is in flight at a time.
     Api { batch_len: usize },
 }
@@ -136,12 +138,11 @@ impl Answer {
             aborts: 0,
             stream: stream.clone(),
         };
+        let is_streamed = matches!(plan.producer, Producer::Header | Producer::Forwarded);
         let run = async {
             let retries = stream.create(plan).await?;
-            let (publish_retries, end) = tokio::try_join!(
-                stream.publish(plan),
-                answer.read(plan.producer == Producer::Header, plan.reloads)
-            )?;
+            let (publish_retries, end) =
+                tokio::try_join!(stream.publish(plan), answer.read(is_streamed, plan.reloads))?;
             anyhow::Ok((retries + publish_retries, end))
         };
         let result = timeout(ANSWER_TIMEOUT, run).await;
@@ -198,7 +199,11 @@ impl Answer {
         let script = self.plan.script;
         let request = match &self.reader.last_id {
             _ if must_start => {
-                Request::post(format!("{url}?{},{}", script.tokens, script.interval_ms))
+                let url = format!("{url}?{},{}", script.tokens, script.interval_ms);
+                match self.plan.producer {
+                    Producer::Forwarded => Request::put(url),
+                    Producer::Header | Producer::Api { .. } => Request::post(url),
+                }
             }
             Some(id) => Request::get(url).header("last-event-id", id),
             None => Request::get(url),
@@ -245,7 +250,7 @@ impl Stream {
         let body = match (plan.keep_ms, plan.producer) {
             (Some(keep_ms), _) => json!({"keep_ms": keep_ms}),
             (None, Producer::Api { .. }) => json!({}),
-            (None, Producer::Header) => return Ok(0),
+            (None, Producer::Header | Producer::Forwarded) => return Ok(0),
         };
         self.call(Method::PUT, "", body.to_string().into()).await
     }

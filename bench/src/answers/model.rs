@@ -1,7 +1,7 @@
 //! The scripted model, and the backend that serves it.
 //!
-//! `POST /NAME?TOKENS,INTERVAL_MS` streams an answer with `Tidings-Resumable`, and `GET /NAME`
-//! responds with a finite hold.
+//! `POST /NAME?TOKENS,INTERVAL_MS` streams an answer with `Tidings-Resumable`, and `PUT` without it.
+//! `GET /NAME` responds with a finite hold.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -127,6 +127,9 @@ fn respond(request: &Request<Incoming>) -> anyhow::Result<Response<Body>> {
             }
         }
     });
-    let resumable = response.header("tidings-resumable", name);
-    Ok(resumable.body(Either::Left(StreamBody::new(frames)))?)
+    let response = match *request.method() {
+        Method::POST => response.header("tidings-resumable", name),
+        _ => response,
+    };
+    Ok(response.body(Either::Left(StreamBody::new(frames)))?)
 }

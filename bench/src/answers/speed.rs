@@ -168,6 +168,12 @@ pub(super) async fn cpu(
             Figure::new(format!("{name}, delay, p99"), "ms", ours.p99_ms()).floor(theirs.p99_ms()),
         ]);
     }
+    let forwarded = Load::new(answers, tokens, Producer::Forwarded, Reloads::Never);
+    let cpu_us = forwarded
+        .run(&tidings.service, &pids)
+        .await?
+        .cpu_per_token_us;
+    figures.push(Figure::new("only forwarded, CPU per token", "µs", cpu_us));
     Ok(figures)
 }
 

@@ -1,7 +1,7 @@
 //! A finite stream as a response body.
 //!
 //! The connection polls it directly. The shared delivery loop ends a stream by closing the socket,
-//! and a client could not tell that from the end of the answer.
+//! and a client could not distinguish that from the end of the answer.
 
 use std::pin::Pin;
 use std::sync::Arc;
