@@ -81,7 +81,8 @@ impl Link {
     }
 
     pub(crate) fn take_wants_reset(&self) -> bool {
-        self.wants_reset.swap(false, Ordering::Relaxed)
+        // Every write calls this, and a load costs less than a swap.
+        self.wants_reset.load(Ordering::Relaxed) && self.wants_reset.swap(false, Ordering::Relaxed)
     }
 
     /// Notes whether the kernel took what was written.
