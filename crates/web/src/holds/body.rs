@@ -136,6 +136,9 @@ impl FiniteStreamOptions {
         if json.trim_ascii().is_empty() {
             return Ok(defaults);
         }
+        if json.trim_ascii_start().starts_with(b"[") {
+            return Err(bad_body("expected an object with `idle_ms` or `keep_ms`"));
+        }
         let options: Self = serde_json::from_slice(json).map_err(bad_body)?;
         let idle_ms = options.idle_ms.unwrap_or(defaults.idle_ms);
         let keep_ms = options.keep_ms.unwrap_or(defaults.keep_ms);
