@@ -1,7 +1,7 @@
 //! The scripted model, and the backend that serves it.
 //!
-//! `POST /NAME?TOKENS,INTERVAL_MS` streams an answer with `Tidings-Resumable`, and `PUT` without it.
-//! `GET /NAME` responds with a finite hold.
+//! `POST /NAME?TOKENS,INTERVAL_MS` streams an answer with `Tidings-Resumable`, and `PUT` without
+//! it. `GET /NAME` responds with a finite hold.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
