@@ -94,6 +94,8 @@ struct Writer {
     queued_bytes: Arc<AtomicUsize>,
     /// The first record and the size of each run of records, which is about a segment.
     runs: VecDeque<(Seq, u64)>,
+    /// The open segment has no record before this one.
+    segment_start: Seq,
     is_failing: bool,
     is_full: Arc<AtomicBool>,
     poison: Arc<Poison>,
@@ -126,6 +128,7 @@ impl JournalBroker {
         let ((sender, queue), queued_bytes) = (mpsc::channel(), Arc::<AtomicUsize>::default());
         let (span, runs) = (config.span, VecDeque::new());
         let writer = Writer {
+            segment_start: journal.oldest(),
             journal,
             config,
             queue,
@@ -241,8 +244,10 @@ impl Writer {
         let unavailable = |error: JournalError| BrokerError::Unavailable(error.to_string());
         // This comes first, because a new segment needs room.
         self.journal.retain_from(first_kept).map_err(unavailable)?;
-        if first_kept > self.journal.last() {
+        // Only whole segments can be deleted, so the open one ends once it has a discarded record.
+        if first_kept > self.segment_start {
             self.journal.begin_segment().map_err(unavailable)?;
+            self.segment_start = self.journal.last().next();
             self.journal.retain_from(first_kept).map_err(unavailable)?;
         }
         while self

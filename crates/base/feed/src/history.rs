@@ -124,6 +124,29 @@ impl<T: Clone + Eq + Hash, C: Kept> History<T, C> {
         }
     }
 
+    /// Forgets the changes that are `expired`, in the topics that it `applies` to. It visits the
+    /// topics by their oldest change, from `*next` on, and stops at the first that has not expired.
+    /// `next` lets the following call skip the other topics. Returns the newest forgotten change.
+    pub fn expire(
+        &mut self,
+        next: &mut Seq,
+        applies: impl Fn(&T) -> bool,
+        is_expired: impl Fn(&C) -> bool,
+    ) -> Option<Seq> {
+        let mut newest = None;
+        while let Some((&seq, topic)) = self.oldest.range(*next..).next() {
+            if applies(topic) {
+                if !self.topics[topic].kept.front().is_some_and(&is_expired) {
+                    break;
+                }
+                self.drop_oldest(&topic.clone());
+                newest = Some(seq);
+            }
+            *next = seq.next();
+        }
+        newest
+    }
+
     /// Forgets everything: whoever comes back from before `seq` is told so.
     pub fn forget_all(&mut self, seq: Seq) {
         self.topics.clear();

@@ -32,7 +32,10 @@ pub struct Declaration {
     events: BTreeSet<Arc<str>>,
     /// How many events each topic keeps; without it, they are at most once.
     history: Option<usize>,
-    has_presence: bool,
+    /// How long they are kept.
+    history_age_ms: Option<u64>,
+    presence: PresenceMode,
+    tracks_occupancy: bool,
     admits_anonymous: bool,
     catch_up: Option<String>,
     /// Events of which a subscriber needs only each sender's latest.
@@ -42,6 +45,16 @@ pub struct Declaration {
     id: u64,
     /// A [`Phase`].
     phase: AtomicU8,
+}
+
+/// How subscribers learn of each other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum PresenceMode {
+    Off,
+    /// In batches. A new roster replaces the changes that a slow subscriber has lost.
+    Batched,
+    /// See [`Builder::incremental_presence`].
+    Incremental,
 }
 
 /// What a reload has done to a declaration.
@@ -81,9 +94,27 @@ impl Declaration {
         self.history
     }
 
+    /// The age at which an event leaves the history, if there is one.
+    pub const fn history_age_ms(&self) -> Option<u64> {
+        self.history_age_ms
+    }
+
     /// True if members are told of each other.
     pub const fn has_presence(&self) -> bool {
-        self.has_presence
+        !matches!(self.presence, PresenceMode::Off)
+    }
+
+    pub(crate) const fn has_incremental_presence(&self) -> bool {
+        matches!(self.presence, PresenceMode::Incremental)
+    }
+
+    pub(crate) const fn tracks_occupancy(&self) -> bool {
+        self.tracks_occupancy
+    }
+
+    /// True if each node counts as one member, since the subscribers themselves are not listed.
+    pub(crate) const fn has_stand_ins(&self) -> bool {
+        self.tracks_occupancy && !self.has_presence()
     }
 
     /// True if a back end or a closure is asked about the anonymous too.
@@ -266,6 +297,12 @@ pub enum Fault {
     /// The history is not a number of events that can be kept.
     #[error("history {0} must be between 1 and {HISTORY_MAX}; omit it to disable history")]
     History(i64),
+    /// The age of the history is not positive.
+    #[error("history_age_ms {0} must be at least 1; omit it to keep events regardless of age")]
+    HistoryAge(i64),
+    /// An age is set for a history that does not exist.
+    #[error("history_age_ms needs `history`, the number of events to keep")]
+    HistoryAgeWithoutHistory,
     /// The channel has a bad name.
     #[error("name must be 1 to 64 characters of A-Z a-z 0-9 _ -")]
     Name,

@@ -228,10 +228,15 @@ impl Kept for Event {
     }
 
     fn bytes(&self) -> usize {
-        // Comings and goings are not kept.
-        let data = self
-            .message()
-            .map_or(0, |message| message.data.as_str().len());
+        let data = match self.content() {
+            Content::Message(message) => message.data.as_str().len(),
+            Content::Presence(delta) if self.topic().declaration().has_incremental_presence() => {
+                let metas = delta.members.iter().flat_map(|member| &member.meta);
+                metas.map(|meta| meta.as_str().len()).sum()
+            }
+            // Only the ring has them.
+            Content::Presence(_) => 0,
+        };
         let actor = self.sender().actor.as_deref().map_or(0, str::len);
         OVERHEAD_BYTES + COPIES * (data + actor)
     }

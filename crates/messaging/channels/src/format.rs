@@ -167,6 +167,9 @@ struct MemberState {
     at: u64,
     client: Option<Arc<str>>,
     generation: u64,
+    /// Only for the stand-in of a node. Otherwise it is 1.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    subscriptions: Option<usize>,
 }
 
 /// A payload that is embedded unchanged, and validated when it is decoded.
@@ -278,6 +281,7 @@ impl MemberJson {
             at: it.at_ms,
             client: it.client.clone(),
             generation: it.generation,
+            subscriptions: (it.subscriptions != 1).then_some(it.subscriptions),
         });
         let topic = topic.to_string();
         Self { topic, id, state }
@@ -285,7 +289,7 @@ impl MemberJson {
 
     pub(crate) fn into_member(self) -> Option<Member> {
         let state = self.state?;
-        let parse = |meta: Arc<str>| Payload::parse_meta(meta.as_bytes()).ok();
+        let parse = |meta: Arc<str>| Payload::parse(meta.as_bytes()).ok();
         Some(Member {
             id: self.id,
             actor: state.actor,
@@ -294,6 +298,7 @@ impl MemberJson {
             stamp: 0,
             client: state.client,
             generation: state.generation,
+            subscriptions: state.subscriptions.unwrap_or(1),
         })
     }
 

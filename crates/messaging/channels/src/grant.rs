@@ -29,12 +29,7 @@ impl Grant {
         let Some(token) = access.grants.allowed(&principal.caller, access.now) else {
             return Self::None;
         };
-        // The prefix must be literal, so that a document pattern such as `/*/*` opens no channel.
-        let names = |pattern: &Pattern| {
-            let path = [Some(".channels"), Some(channel), None];
-            pattern.as_str().starts_with("/.channels/")
-                && (pattern.covers(&path[..2]) || pattern.covers(&path))
-        };
+        let names = |pattern: &Pattern| names(pattern, ".channels", channel);
         let covers_all = |pattern: &Pattern| pattern.covers_below(&DocPath::root());
         if token.publish.iter().any(|it| names(it) || covers_all(it)) {
             Self::Publish
@@ -44,4 +39,25 @@ impl Grant {
             Self::None
         }
     }
+
+    /// The caller's permission for `/FOLDER/NAME`, from only those patterns that name the folder.
+    /// Development mode grants everything.
+    pub fn explicit(principal: &Principal, folder: &str, name: &str, access: &Access) -> Self {
+        let names = |pattern: &Pattern| names(pattern, folder, name);
+        match access.grants.allowed(&principal.caller, access.now) {
+            _ if access.grants.is_dev() => Self::Publish,
+            Some(token) if token.publish.iter().any(names) => Self::Publish,
+            Some(token) if token.read.iter().any(names) => Self::Read,
+            _ => Self::None,
+        }
+    }
+}
+
+/// The folder must be literal, so that a document pattern such as `/*/*` opens no channel.
+fn names(pattern: &Pattern, folder: &str, name: &str) -> bool {
+    let path = [Some(folder), Some(name), None];
+    let rest = pattern.as_str().strip_prefix('/');
+    let rest = rest.and_then(|rest| rest.strip_prefix(folder));
+    rest.is_some_and(|rest| rest.starts_with('/'))
+        && (pattern.covers(&path[..2]) || pattern.covers(&path))
 }

@@ -5,6 +5,7 @@ mod gaps;
 mod log;
 mod publish;
 mod reload;
+mod retention;
 
 use std::fmt;
 use std::slice;
@@ -61,6 +62,8 @@ struct Shared {
     sockets: AtomicU64,
     /// The head at the time when a watch last lost events, plus one.
     lost_before: AtomicU64,
+    /// The time of the last sweep, in Unix milliseconds.
+    swept_at_ms: AtomicU64,
     log: Option<Log>,
     cluster: Option<Cluster>,
     /// The idempotency keys of publications that bypass the log.
@@ -74,7 +77,7 @@ impl Shared {
     fn new(declarations: Declarations, epoch: Epoch, limits: Limits, users: UserSettings) -> Self {
         Self {
             timeline: Timeline::new(epoch, &limits),
-            rooms: Mutex::new(Rooms::new(limits.topics, false)),
+            rooms: Mutex::new(Rooms::new(limits.topics, None)),
             users: Users::new(users),
             declarations: RwLock::new(declarations.into()),
             limits,
@@ -82,6 +85,7 @@ impl Shared {
             is_draining: AtomicBool::new(false),
             sockets: AtomicU64::new(0),
             lost_before: AtomicU64::new(0),
+            swept_at_ms: AtomicU64::new(0),
             log: None,
             cluster: None,
             local_keys: Mutex::default(),
@@ -245,7 +249,8 @@ impl Hub {
         let message = Message {
             name: RECORDS.into(),
             data: Payload(frame.into()),
-            at_ms: 0,
+            // Only its expiry reads this.
+            at_ms: self.shared.swept_at_ms.load(Ordering::Relaxed),
         };
         let (_, evicted) = self.timeline().publish(topic, Content::Message(message));
         self.counters().history_evicted.add(evicted);
@@ -276,6 +281,7 @@ impl Hub {
     /// [`SWEEP_INTERVAL`](crate::limits::SWEEP_INTERVAL).
     pub fn sweep(&self, now: Now) {
         self.sweep_backend(now);
+        self.expire_histories(now);
         self.timeline().expire_overflow(now.elapsed);
         let mut rooms = self.rooms();
         let expired = rooms.expire(now.elapsed, false, usize::MAX);
@@ -314,7 +320,19 @@ impl Hub {
     /// A watch of `topic` without a seat, from after `from`: for whoever fans it out to many
     /// seats. It checks no right and never ends by itself.
     pub fn follow(&self, topic: &Topic, from: &Cursor, outlet: &Arc<Outlet>) -> Watch {
-        Watch::resume(self, slice::from_ref(topic), &[], from, outlet)
+        self.follow_all(slice::from_ref(topic), from, outlet)
+    }
+
+    /// Like [`follow`](Self::follow), for several topics at one position.
+    pub fn follow_all(&self, topics: &[Topic], from: &Cursor, outlet: &Arc<Outlet>) -> Watch {
+        Watch::resume(self, topics, &[], from, outlet)
+    }
+
+    /// The topic that covers all others of `channel`, if that is declared and has params.
+    pub fn wildcard(&self, channel: &str) -> Option<Topic> {
+        let declarations = self.declarations();
+        let declaration = declarations.get(channel)?;
+        (declaration.params().count() > 0).then(|| Topic::wildcard(declaration))
     }
 
     /// The position of the newest change of any topic.

@@ -42,6 +42,7 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
+mod bridge;
 mod cluster;
 mod connection;
 mod counters;
@@ -72,6 +73,7 @@ mod watch;
 
 pub mod limits;
 
+pub use bridge::{Authorized, Codec};
 pub use cluster::Transport;
 pub use counters::Stats;
 pub use declaration::{
@@ -82,12 +84,13 @@ pub use format::Target;
 pub use grant::Grant;
 pub use hub::{Backend, Hub, Published, Receipt, Reload};
 pub use limits::Limits;
-pub use member::{Delta, Member, Movement, Roster};
+pub use member::{Delta, Member, Movement, Roster, User};
 pub use moment::Now;
 pub use payload::{Payload, PayloadError};
 pub use policy::{Check, Decision, Question, Right, Rule, Undecided, Verdict};
 pub use publish::{PUBLISH_DENIED, Publisher};
 pub use refusal::Refusal;
+pub use rooms::Occupancy;
 pub use seat::Settled;
 pub use socket::{Joined, Recheck, Reservation, Reserved, Socket, Start};
 pub use subscribe::{ChannelSource, Environment, Outcome, PolicyQueries};

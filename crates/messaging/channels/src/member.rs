@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use serde::Serialize;
 use wire::Seq;
 
 use crate::payload::Payload;
@@ -28,9 +29,40 @@ pub struct Member {
     pub(crate) client: Option<Arc<str>>,
     /// Of the members of one client, only the one with the highest generation is listed.
     pub(crate) generation: u64,
+    /// One, except for the stand-in of another node on a channel without presence.
+    pub(crate) subscriptions: usize,
+}
+
+/// The members of a topic that have the same actor.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct User {
+    /// The user's ID.
+    pub actor: Arc<str>,
+    /// The number of those members on all nodes. In a delta, 0 means that the user has left.
+    pub connections: usize,
+    /// True in the delta that adds the user's first connection.
+    #[serde(rename = "arrived", skip_serializing_if = "std::ops::Not::not")]
+    pub has_arrived: bool,
+    /// The `meta` of one of those members.
+    #[serde(skip)]
+    pub meta: Option<Payload>,
 }
 
 impl Member {
+    /// Represents a node's `subscriptions` to a topic without presence.
+    pub(crate) const fn stand_in(node: Arc<str>, subscriptions: usize) -> Self {
+        Self {
+            id: node,
+            actor: None,
+            meta: None,
+            at_ms: 0,
+            stamp: 0,
+            client: None,
+            generation: 0,
+            subscriptions,
+        }
+    }
+
     /// Appends the member as JSON: `{"id":…,"actor":…,"meta":…,"at":…}` on one line, without what
     /// is not known.
     pub fn write_json(&self, json: &mut Vec<u8>) {
@@ -86,6 +118,8 @@ pub struct Delta {
     pub movement: Movement,
     /// The members; never empty, at most [`DELTA_MEMBERS_MAX`](crate::limits::DELTA_MEMBERS_MAX).
     pub members: Vec<Arc<Member>>,
+    /// The users whose number of connections this changes.
+    pub users: Vec<User>,
 }
 
 /// The members of a topic at one position: the deltas after it apply to it exactly, so that a
@@ -95,21 +129,16 @@ pub struct Roster {
     pub members: Vec<Arc<Member>>,
     /// How many are here.
     pub total: usize,
+    /// The users of `members`.
+    pub users: Vec<User>,
+    /// How many users are here.
+    pub total_users: usize,
     /// The last delta that it contains.
     pub(crate) as_of: Seq,
-    encoded: OnceLock<Bytes>,
+    pub(crate) encoded: OnceLock<Bytes>,
 }
 
 impl Roster {
-    pub(crate) const fn new(members: Vec<Arc<Member>>, total: usize, as_of: Seq) -> Self {
-        Self {
-            members,
-            total,
-            as_of,
-            encoded: OnceLock::new(),
-        }
-    }
-
     /// Its bytes, made on first use and shared by all who join between two deltas.
     pub fn encoded(&self, encode: impl FnOnce(&Self) -> Bytes) -> Bytes {
         self.encoded.get_or_init(|| encode(self)).clone()
@@ -139,6 +168,7 @@ mod tests {
             stamp: 0,
             client: None,
             generation: 0,
+            subscriptions: 1,
         };
         let mut json = Vec::new();
         member.write_json(&mut json);

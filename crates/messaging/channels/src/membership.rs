@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 use std::task::Poll;
 use std::time::Duration;
 
+use bytes::Bytes;
 use feed::Outlet;
 use source::{
     Access, Batch, BoxFuture, Code, Fault, Opened, Principal, Reader, Recheck, Replacement,
@@ -16,6 +17,7 @@ use wire::{Cursor, GapReason};
 
 use crate::connection::Connection;
 use crate::grant::Grant;
+use crate::member::Roster;
 use crate::policy::{Decision, Verdict};
 use crate::reader::{Audience, PRESENCE, add_member, roster_frames};
 use crate::refusal::Refusal;
@@ -147,6 +149,22 @@ impl Membership {
         Box::new(watch)
     }
 
+    /// The frames that list the members of `topic` when the subscription starts.
+    fn first_roster(&self, topic: &Topic, roster: &Roster) -> Vec<Bytes> {
+        if let Some(codec) = self.audience.codec {
+            return vec![(codec.roster)(topic, roster)];
+        }
+        let mut frames = roster_frames(&self.connection.source.hub, topic, roster, &self.audience);
+        if !self.audience.is_observer {
+            for frame in &mut frames {
+                let mut json = frame.to_vec();
+                add_member(&mut json, "self", self.connection.socket.session());
+                *frame = json.into();
+            }
+        }
+        frames
+    }
+
     /// Calls the authorisation endpoint of the topic `index` again, if it has one.
     fn ask_again(&self, index: usize) -> Option<BoxFuture<Settled>> {
         let (connection, state) = (self.connection.clone(), self.states[index].clone());
@@ -196,17 +214,9 @@ impl Subscription for Membership {
         let mut snapshots = Vec::new();
         for (scope, roster) in entered.rosters.iter().enumerate() {
             let Some(roster) = roster else { continue };
-            let hub = &self.connection.source.hub;
-            for data in roster_frames(hub, &self.topics[scope], roster, &self.audience) {
-                let mut json = data.to_vec();
-                if !self.audience.is_observer {
-                    add_member(&mut json, "self", socket.session());
-                }
-                snapshots.push(Snapshot {
-                    kind: PRESENCE,
-                    data: json.into(),
-                    scope,
-                });
+            for data in self.first_roster(&self.topics[scope], roster) {
+                let kind = PRESENCE;
+                snapshots.push(Snapshot { kind, data, scope });
             }
         }
         let start = source::Start {

@@ -6,12 +6,15 @@
 //! the announced roster: with the deltas after it they arrive at the same members and the same
 //! total as everybody else.
 
+mod users;
+
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use wire::Seq;
 
+use self::users::UserCounts;
 use crate::limits::{ANNOUNCE_INTERVAL, DELTA_MEMBERS_MAX, ROSTER_MAX};
 use crate::member::{Delta, Member, Movement, Roster};
 use crate::payload::Payload;
@@ -24,6 +27,7 @@ pub(crate) struct Presence {
     announced: HashMap<Id, (Place, Arc<Member>)>,
     /// The announced members, those who are here for longest first.
     by_place: BTreeMap<Place, Arc<Member>>,
+    users: UserCounts,
     /// Members that may differ between `current` and `announced`.
     touched: BTreeSet<Id>,
     /// The current members of each client, by generation.
@@ -133,25 +137,15 @@ impl Presence {
 
     /// Announces the news: each delta is given to `publish`, which says where it was published.
     pub(crate) fn announce(&mut self, elapsed: Duration, mut publish: impl FnMut(Delta) -> Seq) {
-        let mut news = [Vec::new(), Vec::new(), Vec::new()];
-        for id in std::mem::take(&mut self.touched) {
-            if let Some((movement, member)) = self.settle(&id) {
-                // Those who come are told of first, so that whoever changed sockets never seems
-                // to be away.
-                let order = match movement {
-                    Movement::Join => 0,
-                    Movement::Update => 1,
-                    Movement::Leave => 2,
-                };
-                news[order].push(member);
-            }
-        }
-        let movements = [Movement::Join, Movement::Update, Movement::Leave];
-        for (movement, members) in movements.into_iter().zip(news) {
-            for members in members.chunks(DELTA_MEMBERS_MAX) {
+        let mut transitions = self.settle_all();
+        // Joins come first, so that a user who changes sockets never appears to be away.
+        for movement in [Movement::Join, Movement::Update, Movement::Leave] {
+            let alike = transitions.extract_if(.., |change| change.movement() == movement);
+            for chunk in Vec::from_iter(alike).chunks(DELTA_MEMBERS_MAX) {
                 self.as_of = publish(Delta {
                     movement,
-                    members: members.to_vec(),
+                    members: chunk.iter().filter_map(Transition::latest).collect(),
+                    users: self.users.apply(chunk),
                 });
                 self.announced_at = Some(elapsed);
                 self.roster = None;
@@ -161,54 +155,84 @@ impl Presence {
 
     /// Brings the roster up to date without deltas.
     pub(crate) fn announce_silently(&mut self) {
-        for id in std::mem::take(&mut self.touched) {
-            self.settle(&id);
-        }
+        let transitions = self.settle_all();
+        self.users.apply(&transitions);
         self.roster = None;
     }
 
-    /// Makes the announced member `id` what the current one is; says how it moved, if it did.
-    fn settle(&mut self, id: &Id) -> Option<(Movement, Arc<Member>)> {
+    fn settle_all(&mut self) -> Vec<Transition> {
+        let touched = std::mem::take(&mut self.touched);
+        touched.iter().filter_map(|id| self.settle(id)).collect()
+    }
+
+    /// Makes the announced member `id` equal to the current one, unless it already is.
+    fn settle(&mut self, id: &Id) -> Option<Transition> {
         let is_listed = |it: &&Arc<Member>| self.newest(it).is_none_or(|(_, own)| own == id);
-        let current = self.current.get(id).filter(is_listed);
-        match (current, self.announced.get_mut(id)) {
-            (Some(current), Some((place, announced))) => {
-                if current == announced {
-                    return None;
-                }
-                *announced = current.clone();
-                self.by_place.insert(*place, current.clone());
-                Some((Movement::Update, current.clone()))
-            }
-            (Some(current), None) => {
-                self.places += 1;
-                self.by_place.insert(self.places, current.clone());
-                self.announced
-                    .insert(id.clone(), (self.places, current.clone()));
-                Some((Movement::Join, current.clone()))
-            }
-            (None, Some((place, _))) => {
-                self.by_place.remove(place);
-                self.announced
-                    .remove(id)
-                    .map(|(_, member)| (Movement::Leave, member))
-            }
-            (None, None) => None,
+        let after = self.current.get(id).filter(is_listed).cloned();
+        if after.as_ref() == self.announced.get(id).map(|(_, member)| member) {
+            return None;
         }
+        let (place, before) = self.announced.remove(id).unzip();
+        let place = place.unwrap_or_else(|| {
+            self.places += 1;
+            self.places
+        });
+        match &after {
+            Some(member) => {
+                self.by_place.insert(place, member.clone());
+                self.announced.insert(id.clone(), (place, member.clone()));
+            }
+            None => _ = self.by_place.remove(&place),
+        }
+        Some(Transition { before, after })
     }
 
     /// The announced members.
     pub(crate) fn roster(&mut self) -> Arc<Roster> {
-        let members = || self.by_place.values().take(ROSTER_MAX).cloned().collect();
-        let (total, as_of) = (self.announced.len(), self.as_of);
-        self.roster
-            .get_or_insert_with(|| Arc::new(Roster::new(members(), total, as_of)))
-            .clone()
+        let cached = self.roster.take();
+        let roster = cached.unwrap_or_else(|| Arc::new(self.list(ROSTER_MAX)));
+        self.roster.insert(roster).clone()
     }
 
     pub(crate) fn complete_roster(&self) -> Roster {
-        let members = self.by_place.values().cloned().collect();
-        Roster::new(members, self.announced.len(), self.as_of)
+        self.list(usize::MAX)
+    }
+
+    fn list(&self, members_max: usize) -> Roster {
+        let members = Vec::from_iter(self.by_place.values().take(members_max).cloned());
+        Roster {
+            users: self.users.of(&members),
+            members,
+            total: self.announced.len(),
+            total_users: self.users.len(),
+            as_of: self.as_of,
+            encoded: OnceLock::new(),
+        }
+    }
+
+    /// The current members, whether or not they have been announced.
+    pub(crate) fn members(&self) -> impl Iterator<Item = &Member> {
+        self.current.values().map(|member| &**member)
+    }
+}
+
+/// How one announced member changes. It exists on at least one side.
+struct Transition {
+    before: Option<Arc<Member>>,
+    after: Option<Arc<Member>>,
+}
+
+impl Transition {
+    const fn movement(&self) -> Movement {
+        match (&self.before, &self.after) {
+            (None, _) => Movement::Join,
+            (_, None) => Movement::Leave,
+            _ => Movement::Update,
+        }
+    }
+
+    fn latest(&self) -> Option<Arc<Member>> {
+        self.after.as_ref().or(self.before.as_ref()).cloned()
     }
 }
 

@@ -6,11 +6,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use feed::{Encoding, Token};
-use serde_json::json;
+use serde::Serialize;
 use source::{Access, Batch, Item, Kind, ReadStatus, Reader};
 use wire::Cursor;
 use wire::sync::{self, Member, PresenceKind};
 
+use crate::bridge::Codec;
 use crate::event::{Content, Event, Origin, RECORDS};
 use crate::hub::Hub;
 use crate::member::{Movement, Roster};
@@ -31,6 +32,8 @@ pub(crate) struct Audience {
     pub(crate) is_observer: bool,
     /// True if `ROSTER_MAX` does not apply.
     pub(crate) has_complete_rosters: bool,
+    /// Replaces our JSON.
+    pub(crate) codec: Option<&'static Codec>,
 }
 
 impl Audience {
@@ -161,7 +164,7 @@ impl Watch {
                 }
                 (_, Next::Event(event)) if !self.audience.includes(&event) => {}
                 (scope, Next::Event(event)) => {
-                    let mut item = item(&event, scope);
+                    let mut item = item(&event, scope, self.audience.codec);
                     if self.topics[scope].is_wildcard() {
                         item.data = with_topic(&item.data, event.topic());
                     }
@@ -184,7 +187,7 @@ impl Watch {
     }
 }
 
-fn item(event: &Event, scope: usize) -> Item {
+fn item(event: &Event, scope: usize, codec: Option<&Codec>) -> Item {
     Item {
         kind: match event.content() {
             Content::Message(_) if event.is_named(RECORDS) => Kind::Frame("records"),
@@ -192,7 +195,7 @@ fn item(event: &Event, scope: usize) -> Item {
             Content::Presence(_) => Kind::Frame(PRESENCE),
         },
         cursor: event.cursor().clone(),
-        data: event.to_json(),
+        data: codec.map_or_else(|| event.to_json(), |codec| codec.encode(event)),
         scope,
     }
 }
@@ -245,10 +248,12 @@ fn with_topic(object: &[u8], topic: &Topic) -> Bytes {
     object.into()
 }
 
-/// Adds a string member to a JSON object that has others.
-pub(crate) fn add_member(object: &mut Vec<u8>, name: &str, value: &str) {
+/// Adds a member to a JSON object that has others.
+pub(crate) fn add_member(object: &mut Vec<u8>, name: &str, value: impl Serialize) {
     object.pop();
-    object.extend_from_slice(format!(r#","{name}":{}}}"#, json!(value)).as_bytes());
+    object.extend_from_slice(format!(r#","{name}":"#).as_bytes());
+    serde_json::to_writer(&mut *object, &value).expect("all keys are strings");
+    object.push(b'}');
 }
 
 impl Event {
@@ -285,6 +290,9 @@ fn encode(event: &Event) -> Bytes {
             let members = delta.members.iter();
             let members: Vec<_> = members.map(|member| to_wire(member)).collect();
             sync::presence(kind, &members, None, &mut json);
+            if !delta.users.is_empty() {
+                add_member(&mut json, "users", &delta.users);
+            }
         }
     }
     json.into()
@@ -301,6 +309,10 @@ impl Roster {
                 .collect();
             let mut json = Vec::new();
             sync::presence(PresenceKind::Sync, &members, Some(roster.total), &mut json);
+            if roster.total_users > 0 {
+                add_member(&mut json, "users", &roster.users);
+                add_member(&mut json, "total_users", roster.total_users);
+            }
             json.into()
         })
     }

@@ -19,17 +19,22 @@ pub(crate) struct Registration {
 }
 
 impl Registration {
+    /// It counts against nobody until it is [updated](Self::update).
+    pub(crate) fn unowned(connection: &Arc<Connection>, topic: &Topic) -> Self {
+        Self {
+            connection: connection.clone(),
+            topic: topic.clone(),
+            client: None,
+            owner: Mutex::new(None),
+        }
+    }
+
     pub(crate) fn new(
         connection: &Arc<Connection>,
         topic: &Topic,
         access: &Access,
     ) -> Result<Self, Fault> {
-        let registration = Self {
-            connection: connection.clone(),
-            topic: topic.clone(),
-            client: None,
-            owner: Mutex::new(None),
-        };
+        let registration = Self::unowned(connection, topic);
         // An endpoint may name the user, who must not be refused for what their address has used.
         let channel = topic.declaration();
         let is_named_later = channel.forwards_credentials()

@@ -6,7 +6,8 @@
 //! touches only what has run out or has news.
 //!
 //! In a cluster the members of other nodes are here too. They have no lease, and their topics do
-//! not count against the limit.
+//! not count against the limit. On a channel that tracks occupancy without presence, each node has
+//! one member, its *stand-in*, which carries its number of subscriptions.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -14,6 +15,7 @@ use std::time::Duration;
 
 use wire::Seq;
 
+use crate::format::NodeId;
 use crate::limits::{LEASE, RENEWAL_INTERVAL};
 use crate::member::{Delta, Member, Roster};
 use crate::payload::Payload;
@@ -37,6 +39,19 @@ pub(crate) struct Rooms {
     news: HashSet<Topic>,
     /// In a cluster, the local members whose state is still to be sent to the other nodes.
     unsent: Option<HashSet<MemberKey>>,
+    /// The ID of this node's stand-ins.
+    node: NodeId,
+    /// The topics whose occupancy is tracked, and may have changed.
+    changed: HashSet<Topic>,
+}
+
+/// Who subscribes to a topic, on all nodes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Occupancy {
+    /// The number of subscriptions.
+    pub subscriptions: usize,
+    /// The IDs of their users, on a channel with presence.
+    pub users: BTreeSet<Arc<str>>,
 }
 
 /// A topic and the id of one of its members.
@@ -59,11 +74,13 @@ struct Lease {
 pub(crate) struct Full;
 
 impl Rooms {
-    pub(crate) fn new(topics_max: usize, is_clustered: bool) -> Self {
+    pub(crate) fn new(topics_max: usize, node: Option<NodeId>) -> Self {
         Self {
             topics: HashMap::new(),
             held: 0,
-            unsent: is_clustered.then(HashSet::new),
+            unsent: node.is_some().then(HashSet::new),
+            node: node.unwrap_or_default(),
+            changed: HashSet::new(),
             topics_max,
             leases: HashMap::new(),
             deadlines: BTreeSet::new(),
@@ -92,6 +109,7 @@ impl Rooms {
         }
         room.holders += 1;
         self.topics.insert(shared.clone(), room);
+        self.record_occupancy_change(&shared);
         Ok(shared)
     }
 
@@ -108,6 +126,47 @@ impl Rooms {
             }
             self.remove_if_unused(topic);
         }
+        self.record_occupancy_change(topic);
+    }
+
+    fn record_occupancy_change(&mut self, topic: &Topic) {
+        self.mark_changed(topic);
+        if let Some(unsent) = &mut self.unsent
+            && topic.declaration().has_stand_ins()
+        {
+            unsent.insert((topic.clone(), self.node.clone()));
+        }
+    }
+
+    fn mark_changed(&mut self, topic: &Topic) {
+        if topic.declaration().tracks_occupancy() {
+            self.changed.insert(topic.clone());
+        }
+    }
+
+    /// Takes the topics whose occupancy may have changed since the last call.
+    pub(crate) fn take_changed(&mut self) -> Vec<Topic> {
+        std::mem::take(&mut self.changed).into_iter().collect()
+    }
+
+    pub(crate) fn occupancy(&self, topic: &Topic) -> Occupancy {
+        let mut occupancy = Occupancy::default();
+        let Some(room) = self.topics.get(topic) else {
+            return occupancy;
+        };
+        if !topic.declaration().has_presence() {
+            occupancy.subscriptions = room.holders;
+        }
+        for member in room.presence.members() {
+            occupancy.subscriptions += member.subscriptions;
+            occupancy.users.extend(member.actor.clone());
+        }
+        occupancy
+    }
+
+    /// The topics that have subscribers on this node, or members on any.
+    pub(crate) fn all_topics(&self) -> impl Iterator<Item = &Topic> {
+        self.topics.keys()
     }
 
     fn is_observed(&self, topic: &Topic) -> bool {
@@ -132,6 +191,7 @@ impl Rooms {
             None => presence.leave(id),
         }
         self.news.insert(topic.clone());
+        self.mark_changed(topic);
         self.remove_if_unused(topic);
     }
 
@@ -140,6 +200,11 @@ impl Rooms {
         if let Some(unsent) = &mut self.unsent {
             for lease in self.leases.values() {
                 unsent.extend(lease.topics.iter().map(|it| (it.clone(), lease.id.clone())));
+            }
+            for (topic, room) in &self.topics {
+                if room.holders > 0 && topic.declaration().has_stand_ins() {
+                    unsent.insert((topic.clone(), self.node.clone()));
+                }
             }
         }
     }
@@ -152,7 +217,11 @@ impl Rooms {
         let keys = unsent.extract_if(|_| true).take(max);
         let changes = keys.map(|key| {
             let room = self.topics.get(&key.0);
-            let member = room.and_then(|it| it.presence.get(&key.1)).cloned();
+            let member = room.and_then(|room| match key.0.declaration().has_stand_ins() {
+                true if room.holders == 0 => None,
+                true => Some(Member::stand_in(self.node.clone(), room.holders).into()),
+                false => room.presence.get(&key.1).cloned(),
+            });
             (key, member)
         });
         let changes = changes.collect();
@@ -264,11 +333,14 @@ impl Rooms {
         publish: impl FnMut(Delta) -> Seq,
     ) {
         let is_observed = self.is_observed(topic);
+        let channel = topic.declaration();
+        let is_batched = !channel.has_incremental_presence();
         let room = self.topics.get_mut(topic);
         match room.filter(|room| room.presence.has_news()) {
             // Nobody here receives its deltas, so they need no position.
             Some(room) if room.holders == 0 && !is_observed => room.presence.announce_silently(),
-            Some(room) if !room.presence.may_announce(now) => return,
+            Some(room) if channel.has_stand_ins() => room.presence.announce_silently(),
+            Some(room) if is_batched && !room.presence.may_announce(now) => return,
             Some(room) => room.presence.announce(now, publish),
             None => {}
         }
@@ -284,7 +356,11 @@ impl Rooms {
 
     /// The announced roster of `topic`, if anybody follows it.
     pub(crate) fn roster(&mut self, topic: &Topic) -> Option<Arc<Roster>> {
-        Some(self.topics.get_mut(topic)?.presence.roster())
+        let presence = &mut self.topics.get_mut(topic)?.presence;
+        Some(match topic.declaration().has_incremental_presence() {
+            true => presence.complete_roster().into(),
+            false => presence.roster(),
+        })
     }
 
     /// Like [`roster`](Self::roster), without a limit on its length.
@@ -311,7 +387,7 @@ impl Rooms {
     }
 
     /// Each subscribed topic with the number of its subscriptions.
-    pub(crate) fn occupancy(&self) -> impl Iterator<Item = (&Topic, usize)> {
+    pub(crate) fn subscribed(&self) -> impl Iterator<Item = (&Topic, usize)> {
         self.topics
             .iter()
             .filter(|(_, room)| room.holders > 0)
@@ -320,7 +396,7 @@ impl Rooms {
 
     /// The subscribed topics whose declaration is retired.
     pub(crate) fn retired_topics(&self) -> Vec<Topic> {
-        let topics = self.occupancy().map(|(topic, _)| topic);
+        let topics = self.subscribed().map(|(topic, _)| topic);
         topics.filter(|topic| topic.is_retired()).cloned().collect()
     }
 
@@ -340,6 +416,7 @@ impl Rooms {
             change(&mut room.presence);
             self.news.insert(topic.clone());
         }
+        self.mark_changed(topic);
     }
 }
 

@@ -449,6 +449,7 @@ impl Shared {
             stamp: 0,
             client: seat.client.get().cloned(),
             generation: 0,
+            subscriptions: 1,
         }
     }
 }

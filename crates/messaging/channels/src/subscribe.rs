@@ -124,10 +124,7 @@ impl ChannelSource {
 
     /// The wildcard of a channel with params, if `scope` names it without any.
     fn wildcard(&self, scope: &ChannelScope) -> Option<Topic> {
-        let declarations = self.hub.declarations();
-        let declaration = declarations.get(scope.name())?;
-        let is_wildcard = scope.params().count() == 0 && declaration.params().count() > 0;
-        is_wildcard.then(|| Topic::wildcard(declaration))
+        (scope.params().count() == 0).then(|| self.hub.wildcard(scope.name()))?
     }
 
     /// Counts a subscription against every limit, before anything is awaited.
@@ -151,12 +148,22 @@ impl ChannelSource {
         if options.observe {
             connection.socket.forget_denial(&topic);
         }
-        let reserved = connection.socket.reserve_topic(topic, connection.now());
-        let Reserved::New(reservation) = reserved.map_err(|refusal| self.explain(refusal))? else {
-            return Err(Code::SubscriptionTaken.into());
-        };
+        let reservation = self.reserve_topic(topic, connection)?;
         let registration = Registration::new(connection, reservation.topic(), access)?;
         Ok((reservation, registration))
+    }
+
+    /// Counts a subscription against the limits of its connection and of this node.
+    pub(crate) fn reserve_topic(
+        &self,
+        topic: Topic,
+        connection: &Connection,
+    ) -> Result<Reservation, Fault> {
+        let reserved = connection.socket.reserve_topic(topic, connection.now());
+        match reserved.map_err(|refusal| self.explain(refusal))? {
+            Reserved::New(reservation) => Ok(reservation),
+            Reserved::Seated(_) => Err(Code::SubscriptionTaken.into()),
+        }
     }
 
     /// The error for `refusal`, with the value of the limit that was reached.
@@ -229,6 +236,7 @@ impl Source for ChannelSource {
                 client: client_id,
                 is_observer: options.observe,
                 has_complete_rosters: options.complete_rosters,
+                codec: None,
             },
             last: options.last.try_into().unwrap_or(usize::MAX),
             min_gap,

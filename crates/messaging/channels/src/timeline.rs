@@ -12,6 +12,7 @@
 //! Publishing wakes tasks under this lock, so a waker must not publish.
 
 mod blocks;
+mod expiry;
 mod overflow;
 
 use std::collections::{HashMap, VecDeque};
@@ -24,6 +25,7 @@ use source::Page;
 use wire::{Cursor, Epoch, GapReason, Seq};
 
 use self::blocks::Block;
+use self::expiry::ExpiryPositions;
 use self::overflow::Overflow;
 use crate::event::{Content, DISCONNECT, Event, GAP, NewEvent, RECORDS, Sender};
 use crate::limits::{Limits, RING_BYTES_MAX};
@@ -46,6 +48,7 @@ struct State {
     block: Option<Block>,
     /// For channels whose events were not always logged, the first position that can be resumed.
     floors: HashMap<String, Seq>,
+    expiry_positions: ExpiryPositions,
 }
 
 /// Where a join begins.
@@ -70,6 +73,7 @@ impl Timeline {
                 overflow: None,
                 block: None,
                 floors: HashMap::new(),
+                expiry_positions: ExpiryPositions::new(),
             }),
         }
     }

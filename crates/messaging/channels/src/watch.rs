@@ -147,7 +147,9 @@ impl Watch {
             while let Some(topic) = self.topics.get(self.next_roster) {
                 let index = self.next_roster;
                 self.next_roster += 1;
-                if let Some(roster) = self.hub.roster(topic) {
+                if !topic.declaration().has_incremental_presence()
+                    && let Some(roster) = self.hub.roster(topic)
+                {
                     self.rosters_as_of[index] = roster.as_of;
                     return (index, Next::Roster(roster));
                 }

@@ -17,7 +17,7 @@ use serde_json::value::{RawValue, to_raw_value};
 type Object = BTreeMap<String, Box<RawValue>>;
 
 /// The arrays that can be divided, in the order in which a receiver applies them.
-const ARRAYS: [&str; 4] = ["rows", "drop", "set", "members"];
+const ARRAYS: [&str; 5] = ["rows", "drop", "set", "members", "users"];
 
 /// What an element can gain: a comma, and the index of a row.
 const ELEMENT_OVERHEAD_BYTES: usize = r#","at":4294967295,"#.len();
@@ -82,9 +82,11 @@ fn part(emptied: &Object, name: &str, start: usize, elements: &[Box<RawValue>]) 
         part.insert("set".into(), encode(&entries));
         return Some(part);
     }
-    if start > 0 && part.get("kind").map(|kind| kind.get()) == Some(r#""sync""#) {
+    let is_first = start == 0 && name != "users";
+    if !is_first && part.get("kind").map(|kind| kind.get()) == Some(r#""sync""#) {
         part.insert("kind".into(), encode(&"join"));
         part.remove("total");
+        part.remove("total_users");
     }
     part.insert(name.into(), encode(&elements));
     Some(part)

@@ -138,6 +138,15 @@ schema::component!(Roster, |_| {
             },
         } },
         "total": { "type": "integer", "minimum": 0 },
+        "users": { "type": "array", "items": {
+            "type": "object",
+            "required": ["actor", "connections"],
+            "properties": {
+                "actor": { "type": "string" },
+                "connections": { "type": "integer", "minimum": 1 },
+            },
+        } },
+        "total_users": { "type": "integer", "minimum": 0 },
         "scope": { "type": "string" },
     },
 });

@@ -4,6 +4,7 @@ use super::{Cluster, Peer, Progress, State, chunks, remove_members};
 use crate::format::{self, Broadcast, Envelope, MemberJson, NodeId, Reply};
 use crate::hub::Hub;
 use crate::limits::NODE_REQUEST_TIMEOUT;
+use crate::topic::Topic;
 
 impl Cluster {
     pub(crate) fn receive(&self, hub: &Hub, bytes: &[u8]) {
@@ -153,7 +154,11 @@ impl State {
 impl Peer {
     fn apply(&mut self, hub: &Hub, change: MemberJson) {
         let topic = format::topic(&hub.declarations(), &change.topic);
-        let Some(topic) = topic.filter(|it| it.declaration().has_presence()) else {
+        let has_members = |topic: &Topic| {
+            let channel = topic.declaration();
+            channel.has_presence() || channel.has_stand_ins()
+        };
+        let Some(topic) = topic.filter(has_members) else {
             return;
         };
         let (key, member) = ((topic, change.id.clone()), change.into_member());

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use auth::policy::{Expression, ExpressionError};
 use wire::is_channel_name;
 
-use super::{Declaration, DeclarationError, Fault, ParamKind, Phase};
+use super::{Declaration, DeclarationError, Fault, ParamKind, Phase, PresenceMode};
 use crate::limits::{EVENT_NAME_LEN_MAX, EVENTS_MAX, HISTORY_MAX, PARAMS_MAX};
 use crate::policy::{Policy, Rule};
 
@@ -22,7 +22,9 @@ pub struct Builder {
     publish: Option<Rule>,
     events: Vec<String>,
     history: Option<i64>,
-    has_presence: bool,
+    history_age_ms: Option<i64>,
+    presence: PresenceMode,
+    tracks_occupancy: bool,
     admits_anonymous: bool,
     catch_up: Option<String>,
     conflated: BTreeSet<String>,
@@ -39,7 +41,9 @@ impl Builder {
             publish: None,
             events: Vec::new(),
             history: None,
-            has_presence: false,
+            history_age_ms: None,
+            presence: PresenceMode::Off,
+            tracks_occupancy: false,
             admits_anonymous: false,
             catch_up: None,
             conflated: BTreeSet::new(),
@@ -83,10 +87,32 @@ impl Builder {
         self
     }
 
+    /// Drops events from the history once they are this old.
+    #[must_use]
+    pub const fn history_age_ms(mut self, age_ms: i64) -> Self {
+        self.history_age_ms = Some(age_ms);
+        self
+    }
+
     /// Tells members of each other.
     #[must_use]
     pub const fn presence(mut self) -> Self {
-        self.has_presence = true;
+        self.presence = PresenceMode::Batched;
+        self
+    }
+
+    /// Presence for clients that cannot replace their roster. A subscriber receives one complete
+    /// roster, which includes itself, and then every change or a gap.
+    #[must_use]
+    pub const fn incremental_presence(mut self) -> Self {
+        self.presence = PresenceMode::Incremental;
+        self
+    }
+
+    /// Counts the subscriptions of all nodes, for [`Hub::occupancy`](crate::Hub::occupancy).
+    #[must_use]
+    pub const fn track_occupancy(mut self) -> Self {
+        self.tracks_occupancy = true;
         self
     }
 
@@ -149,13 +175,15 @@ impl Builder {
                 .transpose()?,
             events: events(self.events)?,
             history: self.history.map(history).transpose()?,
+            history_age_ms: self.history_age_ms.map(history_age_ms).transpose()?,
             catch_up: self
                 .catch_up
                 .map(|place| catch_up(place, &params))
                 .transpose()?,
             name: self.name,
             params,
-            has_presence: self.has_presence,
+            presence: self.presence,
+            tracks_occupancy: self.tracks_occupancy,
             admits_anonymous: self.admits_anonymous,
             conflated: self.conflated,
             forwarded_cookies: self.forwarded_cookies,
@@ -166,6 +194,9 @@ impl Builder {
     }
 
     fn check_options(&self) -> Result<(), Fault> {
+        if self.history_age_ms.is_some() && self.history.is_none() {
+            return Err(Fault::HistoryAgeWithoutHistory);
+        }
         if let Some(event) = self.conflated.iter().find(|it| !self.events.contains(it)) {
             return Err(Fault::Conflate(event.clone()));
         }
@@ -261,6 +292,11 @@ fn history(events: i64) -> Result<usize, Fault> {
     } else {
         Err(Fault::History(events))
     }
+}
+
+fn history_age_ms(age_ms: i64) -> Result<u64, Fault> {
+    let positive = u64::try_from(age_ms).ok().filter(|age_ms| *age_ms > 0);
+    positive.ok_or(Fault::HistoryAge(age_ms))
 }
 
 fn catch_up(place: String, params: &[(String, ParamKind)]) -> Result<String, Fault> {

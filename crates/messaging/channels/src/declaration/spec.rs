@@ -23,6 +23,8 @@ pub struct Spec {
     pub events: Vec<String>,
     /// How many events are kept; absent, none.
     pub history: Option<i64>,
+    /// The age at which they are dropped.
+    pub history_age_ms: Option<i64>,
     /// Members are told of each other.
     #[serde(default)]
     pub presence: bool,
@@ -84,6 +86,9 @@ impl Spec {
         }
         if let Some(history) = self.history {
             builder = builder.history(history);
+        }
+        if let Some(age_ms) = self.history_age_ms {
+            builder = builder.history_age_ms(age_ms);
         }
         if self.presence {
             builder = builder.presence();

@@ -14,6 +14,7 @@ use crate::event::{Event, Sender};
 use crate::format::{Broadcast, Entry, Reply, Target};
 use crate::keys::{Key, digest};
 use crate::moment::Now;
+use crate::rooms::Occupancy;
 use crate::topic::Topic;
 
 impl Hub {
@@ -80,11 +81,35 @@ impl Hub {
     /// Fetches the other nodes' latest member changes for [`roster`](Self::roster). Cancel-safe.
     pub async fn refresh_roster(&self, topic: &Topic, now: Now) -> Result<(), Fault> {
         if self.is_clustered() {
-            self.query(|request| Broadcast::FlushMembers { request })
-                .await?;
+            self.refresh_occupancy().await?;
             self.announce(&mut self.rooms(), topic, now);
         }
         Ok(())
+    }
+
+    /// Fetches the other nodes' latest changes for [`occupancy`](Self::occupancy). Cancel-safe.
+    pub async fn refresh_occupancy(&self) -> Result<(), Fault> {
+        let replies = self.query(|request| Broadcast::FlushMembers { request });
+        replies.await.map(drop)
+    }
+
+    /// Who subscribes to `topic`, whose channel must track its occupancy.
+    pub fn occupancy(&self, topic: &Topic) -> Occupancy {
+        self.rooms().occupancy(topic)
+    }
+
+    /// The topics that may be occupied, and whose scope starts with one of `prefixes`.
+    pub fn topics_with_prefix(&self, prefixes: &[String]) -> Vec<Topic> {
+        let matches = |topic: &&Topic| {
+            let scope = topic.as_str();
+            prefixes.iter().any(|prefix| scope.starts_with(prefix))
+        };
+        self.rooms().all_topics().filter(matches).cloned().collect()
+    }
+
+    /// The topics whose occupancy may have changed since the last call. They accumulate until then.
+    pub fn take_occupancy_changes(&self) -> Vec<Topic> {
+        self.rooms().take_changed()
     }
 
     /// Ends the subscriptions of `user` to `target` on every node, and returns their number. They
@@ -197,7 +222,7 @@ impl Hub {
         limit: usize,
     ) -> Vec<(String, usize)> {
         let (rooms, target) = (self.rooms(), Target::Channels(channels));
-        let topics = rooms.occupancy().filter(|(topic, _)| !topic.is_wildcard());
+        let topics = rooms.subscribed().filter(|(topic, _)| !topic.is_wildcard());
         let topics = topics.filter(|(it, _)| it.as_str() > after && target.contains(it));
         let mut topics: Vec<_> = topics.map(|(it, count)| (it.clone(), count)).collect();
         drop(rooms);

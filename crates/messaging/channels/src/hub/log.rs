@@ -7,6 +7,7 @@ use source::{Code, Fault, RETRY_SOON};
 use wire::{Cursor, Epoch, Seq};
 
 use super::gaps::{self, Gaps};
+use super::retention::Retention;
 use super::{Hub, Shared};
 use crate::cluster::{Cluster, Transport};
 use crate::declaration::Declarations;
@@ -31,6 +32,7 @@ pub(super) struct Log {
     pub(super) broker: Arc<dyn Broker>,
     keys: Mutex<Keys>,
     pub(super) gaps: Mutex<Gaps>,
+    pub(super) retention: Mutex<Retention>,
 }
 
 /// The reference is weak because the hub owns the broker.
@@ -46,10 +48,15 @@ impl Hub {
     ) -> Self {
         let mut shared = Shared::new(declarations, Epoch::from_random([0; 6]), limits, users);
         shared.timeline = shared.timeline.with_blocks(cluster.is_some());
-        shared.rooms = Mutex::new(Rooms::new(limits.topics, cluster.is_some()));
         shared.cluster = cluster.map(|(node, transport)| Cluster::new(node.into(), transport));
-        let (keys, gaps) = (Mutex::default(), Mutex::default());
-        shared.log = Some(Log { broker, keys, gaps });
+        let node = shared.cluster.as_ref().map(Cluster::node).cloned();
+        shared.rooms = Mutex::new(Rooms::new(limits.topics, node));
+        shared.log = Some(Log {
+            broker,
+            keys: Mutex::default(),
+            gaps: Mutex::default(),
+            retention: Mutex::default(),
+        });
         Self {
             shared: Arc::new(shared),
         }
@@ -102,7 +109,7 @@ impl Hub {
     }
 
     /// Fails if a subscriber of this node could be missing events.
-    pub(crate) fn check_available(&self) -> Result<(), Fault> {
+    pub fn check_available(&self) -> Result<(), Fault> {
         if self.shared.log.is_none() {
             return Ok(());
         }

@@ -15,6 +15,7 @@ fn member(name: &str) -> Member {
         stamp: 0,
         client: None,
         generation: 0,
+        subscriptions: 1,
     }
 }
 

@@ -143,6 +143,7 @@ impl Timeline {
         state.history = empty(self.limits.history_bytes);
         state.local = state.local.take().map(|_| empty(RING_BYTES_MAX));
         state.overflow = None;
+        state.expiry_positions.clear();
         let block = state.block.get_or_insert_default();
         (block.logged, block.has_dropped) = (seq, false);
     }

@@ -65,11 +65,12 @@ impl Overflow {
         }
     }
 
-    /// Skips presence changes and disconnects, because a reader that recovers reloads both.
+    /// Skips disconnects and batched presence changes, because a reader that recovers reloads both.
     pub(super) fn push(&mut self, event: &Event) {
         let name = event.topic().as_str();
         let is_marker = event.is_named(DISCONNECT) || name == UNNAMED && !event.is_general_gap();
-        if event.message().is_none() || is_marker {
+        let channel = event.topic().declaration();
+        if is_marker || event.message().is_none() && !channel.has_incremental_presence() {
             return;
         }
         let queue = match self.queues.get_mut(name) {
