@@ -6,7 +6,6 @@ use std::time::Instant;
 use bytes::Bytes;
 use gate::Seat;
 use source::{Credential, ForwardedCookies, Since, Subscription};
-use sync::Session;
 use tidings_http::admission::Admitted;
 use tidings_http::held::Place;
 use tokio_util::task::task_tracker::TaskTrackerToken;
@@ -52,20 +51,18 @@ impl Stream {
     }
 }
 
-/// A sync session with WebSocket framing, which WebTransport streams use too.
+/// A session with WebSocket framing, which WebTransport streams use too.
 #[derive(Debug)]
 pub(crate) struct WebSocket {
-    /// The label in metrics.
-    pub(crate) transport: &'static str,
-    pub(crate) is_compressed: bool,
     pub(crate) decoder: Decoder,
-    pub(crate) session: Session,
+    pub(crate) session: Box<dyn sync::Protocol>,
 }
 
 #[derive(Debug)]
 pub(crate) enum Protocol {
     Stream(Box<Stream>),
-    WebSocket(Box<WebSocket>, Option<Credential>),
+    /// The format is that of its subscriptions.
+    WebSocket(Box<WebSocket>, Arc<dyn Format>, Option<Credential>),
 }
 
 #[derive(Debug)]

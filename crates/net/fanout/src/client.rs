@@ -145,6 +145,7 @@ impl<'a> Client<'a> {
         if revalidate {
             peer.unvalidated_ms = 0;
         }
+        self.with_websocket(|socket, io| socket.session.reauthorize(io));
         for watch in self.0.watch_keys() {
             if is_valid && revalidate {
                 self.0.revalidate(watch);
@@ -199,7 +200,7 @@ impl<'a> Client<'a> {
         let awaited = withheld.iter().map(|(_, seq)| *seq);
         peer.grouped_seq = awaited.fold(peer.grouped_seq, Ord::max);
         let is_included = |watch: Key| withheld.iter().all(|(key, _)| *key != watch);
-        self.with_websocket(|socket, io| socket.session.send_positions(is_included, io));
+        self.with_websocket(|socket, io| socket.session.send_positions(&is_included, io));
     }
 
     /// Runs `run` if the connection is a WebSocket that is not closing.
@@ -333,7 +334,7 @@ impl<'a> Client<'a> {
                 let share = |tail: &[u8]| watches.large_frames.share(tail, &shared.context.memory);
                 connection.share_tail(start + CURSOR_BYTES_MAX, share);
             }
-            let (transport, copies) = (connection.state().transport, batch.span().is_some().into());
+            let (transport, copies) = (cohort.encoder.format.name(), batch.span().is_some().into());
             shared.metrics.sent(transport, FrameKind::Changes, copies);
             if status == ReadStatus::Idle {
                 watches.go_live(key, &cohort_position);

@@ -8,14 +8,13 @@ use source::{BoxFuture, Credential, ForwardedCookies, Login};
 
 use crate::arrival::{Permits, WebSocket};
 use crate::connection::Connection;
+use crate::format::Format;
 use crate::lifetime::Lifetime;
 
 /// What a worker knows about the client on a connection.
 pub(crate) struct Peer {
-    /// The label in metrics.
-    pub(crate) transport: &'static str,
-    /// True for a WebSocket with `permessage-deflate`.
-    pub(crate) is_compressed: bool,
+    /// The encoding of its subscriptions.
+    pub(crate) format: Arc<dyn Format>,
     pub(crate) watches: Vec<Key>,
     /// The position that it waits for, after a [grouped](source::Batch::is_grouped) batch.
     pub(crate) grouped_seq: wire::Seq,

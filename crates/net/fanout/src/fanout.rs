@@ -27,6 +27,7 @@ use wire::websocket::Decoder;
 use crate::arrival::{Arrival, Permits, Protocol, Stream, WebSocket};
 use crate::backpressure::Backpressure;
 use crate::body::BodyPipe;
+use crate::format::{Format, SyncFrames};
 use crate::io::Io;
 use crate::metrics::StreamMetrics;
 use crate::shared::Shared;
@@ -75,6 +76,7 @@ impl Fanout {
             context,
             metrics: StreamMetrics::register(registry),
             build: watch::Sender::new(None),
+            rechecks: watch::Sender::new(()),
         });
         let mut backpressure = Backpressure::default();
         let spawn = |_| {
@@ -148,7 +150,31 @@ impl Fanout {
         let is_compressed = headers.contains_key(SEC_WEBSOCKET_EXTENSIONS);
         let config = restriction.map_or(&self.sessions, |restriction| &restriction.0);
         let protocol = self.session(config, "websocket", is_compressed, principal, build);
-        let (status, permits) = (StatusCode::SWITCHING_PROTOCOLS, self.permits(admitted));
+        self.upgrade(headers, protocol, admitted)
+    }
+
+    /// Like [`websocket`](Self::websocket), for another protocol, which has no compression and
+    /// authenticates its client by itself.
+    pub fn foreign_websocket(
+        self: &Arc<Self>,
+        session: Box<dyn sync::Protocol>,
+        format: Arc<dyn Format>,
+        headers: HeaderMap,
+        admitted: Admitted,
+    ) -> Answer {
+        let decoder = Decoder::new(SYNC_FRAME_LEN_MAX);
+        let socket = Box::new(WebSocket { decoder, session });
+        self.upgrade(headers, Protocol::WebSocket(socket, format, None), admitted)
+    }
+
+    fn upgrade(
+        self: &Arc<Self>,
+        headers: HeaderMap,
+        protocol: Protocol,
+        admitted: Admitted,
+    ) -> Answer {
+        let status = StatusCode::SWITCHING_PROTOCOLS;
+        let permits = self.permits(admitted);
         self.take_socket(status, headers, Bytes::new(), protocol, permits)
     }
 
@@ -184,6 +210,16 @@ impl Fanout {
         self.shared.build.send_if_modified(replace);
     }
 
+    /// Checks the permissions of every connection now, instead of at its next heartbeat.
+    pub fn recheck_permissions(&self) {
+        self.shared.rechecks.send_replace(());
+    }
+
+    /// The limits and timeouts of WebSockets.
+    pub const fn session_config(&self) -> &Arc<sync::Config> {
+        &self.sessions
+    }
+
     /// What clients can subscribe to.
     pub fn sources(&self) -> &Sources {
         &self.sessions.sources
@@ -216,13 +252,12 @@ impl Fanout {
         if is_compressed {
             decoder = decoder.with_deflate();
         }
-        let socket = Box::new(WebSocket {
+        let session = Box::new(Session::new(config.clone(), client, build, Instant::now()));
+        let format = Arc::new(SyncFrames {
             transport,
-            is_compressed,
-            decoder,
-            session: Session::new(config.clone(), client, build, Instant::now()),
+            compressor: is_compressed.then(|| self.shared.context.compressor.clone()),
         });
-        Protocol::WebSocket(socket, credential)
+        Protocol::WebSocket(Box::new(WebSocket { decoder, session }), format, credential)
     }
 
     fn permits(&self, mut admitted: Admitted) -> Permits {

@@ -35,6 +35,11 @@ pub trait Format: Debug + Send + Sync {
     /// Encodes a gap. If the format cannot express one, it appends nothing and the stream ends.
     fn gap(&self, scopes: &Scopes, gap: &Gap<'_>, out: &mut Vec<u8>);
 
+    /// True if the connection closes after a gap, because the client cannot recover from one.
+    fn closes_after_gap(&self) -> bool {
+        false
+    }
+
     /// Encodes the first bytes of a stream, which precede an initial gap or snapshot.
     fn opening(&self, _scopes: &Scopes, _opening: &Opening<'_>, _out: &mut Vec<u8>) {}
 

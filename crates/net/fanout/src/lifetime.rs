@@ -45,6 +45,15 @@ impl Lifetime {
         }
     }
 
+    /// Lasts until a drain.
+    pub(crate) fn unlimited() -> Self {
+        const TEN_YEARS: Duration = Duration::from_hours(10 * 365 * 24);
+        Self {
+            deadline: Instant::now() + TEN_YEARS,
+            drain: None,
+        }
+    }
+
     /// Takes a turn in the drain window, the first time that `phase` has one.
     pub fn observe(&mut self, context: &Context, phase: Phase) {
         if let (Phase::Closing(window), None) = (phase, self.drain) {

@@ -8,7 +8,14 @@ use tidings_http::metrics::add;
 use wire::GapReason;
 
 /// The values of the `face` label.
-const TRANSPORTS: [&str; 5] = ["hold", "ndjson", "sse", "websocket", "webtransport"];
+const TRANSPORTS: [&str; 6] = [
+    "hold",
+    "ndjson",
+    "pusher",
+    "sse",
+    "websocket",
+    "webtransport",
+];
 
 type Labels<const N: usize> = [(&'static str, &'static str); N];
 

@@ -18,6 +18,8 @@ pub(crate) struct Shared {
     pub(crate) metrics: StreamMetrics,
     /// The application's current build.
     pub(crate) build: watch::Sender<Option<Arc<str>>>,
+    /// Each change makes the workers check the permissions of all connections.
+    pub(crate) rechecks: watch::Sender<()>,
 }
 
 impl Shared {

@@ -99,6 +99,9 @@ impl Subscriber<'_> {
 
     /// Queues a gap, or closes a stream that cannot express one.
     pub(crate) fn send_gap(&mut self, key: Key, gap: Gap<'_>) {
+        if self.connection.is_closing() {
+            return;
+        }
         let encoder = self.watches.encoder(key);
         let catch_up = &self.catch_up_urls(key);
         let gap = Gap { catch_up, ..gap };
@@ -110,6 +113,9 @@ impl Subscriber<'_> {
             out.extend_from_slice(&bytes);
             self.shared.metrics.gap(gap.reason);
         });
+        if encoder.format.closes_after_gap() {
+            self.connection.close();
+        }
     }
 
     /// The catch-up URL of each scope of a watch.

@@ -1,4 +1,4 @@
-//! Runs a sync session over WebSocket framing.
+//! Runs a session over WebSocket framing.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -15,7 +15,6 @@ use wire::websocket::{self, CloseCode, Message};
 
 use crate::arrival::WebSocket;
 use crate::connection::Sent;
-use crate::format::SyncFrames;
 use crate::subscriber::Subscriber;
 
 /// Decodes and handles bytes from the client.
@@ -86,18 +85,14 @@ impl Transport for Subscriber<'_> {
             Close::Policy => CloseCode::POLICY,
             Close::Reconnect => CloseCode::LEAVING,
             Close::TryLater => CloseCode::TRY_LATER,
+            Close::Code(code) => code,
         };
         close(code, reason, self);
     }
 
     fn open(&mut self, subscription: Arc<dyn Subscription>, since: &Since) -> (Key, Start) {
-        let peer = self.connection.state();
-        let compressor = &self.shared.context.compressor;
-        let format = SyncFrames {
-            transport: peer.transport,
-            compressor: peer.is_compressed.then(|| compressor.clone()),
-        };
-        self.add(subscription, Arc::new(format), since)
+        let format = self.connection.state().format.clone();
+        self.add(subscription, format, since)
     }
 
     fn start(&mut self, watch: Key, start: Start) {

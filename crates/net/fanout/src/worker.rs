@@ -74,6 +74,7 @@ impl Worker {
             self.tables.watches.outlet.clone(),
         );
         let (mut signal, mut build) = (shared.context.signal.subscribe(), shared.build.subscribe());
+        let mut rechecks = shared.rechecks.subscribe();
         let mut seen = *signal.borrow_and_update();
         let mut stopping = pin!(shared.context.stopping.cancelled());
         let mut timer = pin!(sleep_until(Instant::now().into()));
@@ -98,6 +99,7 @@ impl Worker {
                     self.handle_signal(seen, previous);
                 }
                 _ = build.changed() => self.drive_all(|client| client.announce_build()),
+                _ = rechecks.changed() => self.drive_all(|client| client.check_permissions(false)),
                 () = &mut timer, if deadline.is_some() => self.handle_timers().await,
                 Some(received) = barriers.recv() => {
                     barrier = Some(received);
@@ -183,26 +185,25 @@ impl Worker {
 
     fn accept(&mut self, arrival: Arrival) {
         let (shared, connections) = (&self.tables.shared, &mut self.tables.connections);
-        let (transport, deadline) = match &arrival.protocol {
-            Protocol::Stream(stream) => (stream.format.name(), stream.deadline),
-            Protocol::WebSocket(socket, _) => (socket.transport, None),
+        let mut lifetime = match &arrival.protocol {
+            Protocol::Stream(stream) => Lifetime::new(&shared.context, stream.deadline),
+            Protocol::WebSocket(socket, ..) if !socket.session.can_resume() => {
+                Lifetime::unlimited()
+            }
+            Protocol::WebSocket(..) => Lifetime::new(&shared.context, None),
         };
-        let cookies = match &arrival.protocol {
-            Protocol::Stream(stream) => stream.cookies.clone(),
-            Protocol::WebSocket(socket, _) => socket.session.cookies(),
+        let (format, cookies) = match &arrival.protocol {
+            Protocol::Stream(stream) => (stream.format.clone(), stream.cookies.clone()),
+            Protocol::WebSocket(socket, format, _) => (format.clone(), socket.session.cookies()),
         };
         let (credential, stream, websocket) = match arrival.protocol {
             Protocol::Stream(mut stream) => (stream.credential.take(), Some(stream), None),
-            Protocol::WebSocket(socket, credential) => (credential, None, Some(socket)),
+            Protocol::WebSocket(socket, _, credential) => (credential, None, Some(socket)),
         };
-        let mut lifetime = Lifetime::new(&shared.context, deadline);
         lifetime.observe(&shared.context, shared.context.phase());
         let peer = Peer {
             grouped_seq: wire::Seq::ZERO,
-            transport,
-            is_compressed: websocket
-                .as_ref()
-                .is_some_and(|socket| socket.is_compressed),
+            format,
             watches: Vec::new(),
             next_check: Instant::now(),
             websocket,
@@ -216,7 +217,7 @@ impl Worker {
             alarm: Alarm::default(),
             _permits: arrival.permits,
         };
-        shared.metrics.opened(transport);
+        shared.metrics.opened(peer.format.name());
         let connect = |key| Connection::new(arrival.io, connections.wakes.waker(key), peer);
         let key = connections.slab.insert_with(connect);
         self.drive(key, |client| {
@@ -224,6 +225,7 @@ impl Worker {
             if let Some(stream) = stream {
                 client.start_stream(*stream);
             }
+            client.with_websocket(|socket, io| socket.session.handle_open(io));
             // The grants may have changed since the request was authorised.
             client.check_permissions(false);
             client.schedule_check();
@@ -306,7 +308,7 @@ impl Worker {
             }
             let peer = connection.state_mut();
             connections.timers.clear(key, &mut peer.alarm);
-            metrics.closed(peer.transport, end);
+            metrics.closed(peer.format.name(), end);
             if let Some(socket) = peer.websocket.take() {
                 for publish in socket.session.finish() {
                     tokio::spawn(publish);

@@ -6,9 +6,11 @@
 
 pub mod frames;
 mod pending_token;
+mod protocol;
 mod responses;
 mod session;
 mod transport;
 
+pub use protocol::Protocol;
 pub use session::{Config, Session};
 pub use transport::{Close, Exceeded, Transport};

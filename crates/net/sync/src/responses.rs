@@ -35,7 +35,7 @@ pub(crate) fn send_subscribed(
     watch: Key,
     cursor: &Cursor,
     resumed: bool,
-    io: &mut impl Transport,
+    io: &mut dyn Transport,
 ) {
     let url = io.catch_up_url(watch);
     let ack = Ack {
@@ -49,7 +49,7 @@ pub(crate) fn send_subscribed(
     io.send(&encode(|out| ack.encode_into(out)));
 }
 
-pub(crate) fn send_error(fault: &Fault, subject: Subject<'_>, io: &mut impl Transport) {
+pub(crate) fn send_error(fault: &Fault, subject: Subject<'_>, io: &mut dyn Transport) {
     let (id, scope, ended) = match subject {
         Subject::Connection => (None, None, None),
         Subject::Request(id) => (Some(id), None, None),

@@ -16,6 +16,7 @@ use wire::sync::{self, Ack, ChannelOptions, ClientFrame, FrameError, Hello, Reco
 
 use crate::frames::{encode, millis};
 use crate::pending_token::{PendingToken, WaitingFrames};
+use crate::protocol::Protocol;
 use crate::responses::{Subject, send_error, send_subscribed};
 use crate::transport::{Close, Exceeded, Transport};
 
@@ -28,7 +29,7 @@ pub struct Config {
     pub sources: Sources,
     /// The rate limit on a client's frames.
     pub frames: Rate,
-    /// The longest interval between two calls of [`Session::handle_heartbeat`].
+    /// The longest interval between two calls of [`Protocol::handle_heartbeat`].
     pub heartbeat: Duration,
     /// The time allowed for `hello`.
     pub hello_timeout: Duration,
@@ -42,11 +43,31 @@ pub struct Config {
     pub tenant_claim: Option<String>,
 }
 
+impl Config {
+    /// The limit on a client's frames, for an error.
+    pub fn describe_frame_limit(&self) -> String {
+        let Rate { per_second, burst } = self.frames;
+        format!(
+            "at most {per_second} frames per second (`limits.web.frames_per_second`), in bursts \
+             of {burst} (`limits.web.frames_burst`)"
+        )
+    }
+
+    /// Fails if a session with `count` subscriptions can have no more.
+    pub fn check_subscriptions(&self, count: usize, io: &dyn Transport) -> Result<(), Fault> {
+        let max = self.subscriptions;
+        if count < max {
+            return Ok(());
+        }
+        io.count_exceeded(Exceeded::Subscriptions);
+        // Released pages read the number from the words "N per connection".
+        let detail = format!("at most {max} per connection (`limits.web.watches_per_socket`)");
+        let fault = Fault::detailed(Code::SubscriptionLimit, detail);
+        Err(fault.member("per_connection", max))
+    }
+}
+
 /// One client of the sync protocol.
-///
-/// The transport calls the `handle_*` methods for input and timers,
-/// [`poll_pending`](Self::poll_pending) when its waker fires, and
-/// [`handle_timeout`](Self::handle_timeout) no later than [`deadline`](Self::deadline).
 pub struct Session {
     config: Arc<Config>,
     client: Client,
@@ -101,48 +122,7 @@ impl Session {
         }
     }
 
-    /// Counts a frame of the transport, such as a ping. Returns false if it exceeds the rate limit,
-    /// in which case it is not a sign of life.
-    pub fn handle_activity(&mut self, now: Instant) -> bool {
-        let is_allowed = self.budget.take(self.config.frames, now);
-        if is_allowed {
-            self.last_frame = now;
-        }
-        is_allowed
-    }
-
-    /// Processes a JSON frame. Returns false if it exceeds the rate limit.
-    pub fn handle_frame(&mut self, text: &str, now: Instant, io: &mut impl Transport) -> bool {
-        if !self.handle_activity(now) {
-            io.count_exceeded(Exceeded::Frames);
-            let frame = ClientFrame::parse(text).ok();
-            let subject = frame.as_ref().map_or(Subject::Connection, Subject::of);
-            let Rate { per_second, burst } = self.config.frames;
-            let detail = format!(
-                "at most {per_second} frames per second (`limits.web.frames_per_second`), in \
-                 bursts of {burst} (`limits.web.frames_burst`)"
-            );
-            let fault = Fault::detailed(Code::RateLimited, detail);
-            match frame {
-                // The frames that follow it would be processed as the previous user.
-                Some(ClientFrame::Token { .. }) => Self::reject_token(&fault, io),
-                _ => send_error(&fault, subject, io),
-            }
-            return false;
-        }
-        if let Some(pending) = &mut self.authenticating {
-            if let Err(fault) = pending.frames.push(text) {
-                Self::reject_token(&fault, io);
-            }
-            return true;
-        }
-        self.process(text, io);
-        // Decisions that need no I/O are acknowledged before the next frame is read.
-        self.poll_pending(io);
-        true
-    }
-
-    fn process(&mut self, text: &str, io: &mut impl Transport) {
+    fn process(&mut self, text: &str, io: &mut dyn Transport) {
         match ClientFrame::parse_with_options(text) {
             Ok((frame, options)) => self.dispatch(frame, &options, io),
             Err((error, id)) => {
@@ -163,57 +143,8 @@ impl Session {
         }
     }
 
-    /// Closes the connection if [`deadline`](Self::deadline) has passed.
-    pub fn handle_timeout(&self, now: Instant, io: &mut impl Transport) {
-        match self.hello_deadline {
-            _ if now < self.deadline() => {}
-            Some(_) if self.authenticating.is_none() => io.close(Close::Policy, "no hello"),
-            _ => io.close(Close::Idle, "idle"),
-        }
-    }
-
-    /// Sends a `beat` if no subscription does, and pings a silent client.
-    pub fn handle_heartbeat(&self, now: Instant, io: &mut impl Transport) {
-        if self.hello_deadline.is_none() && self.active.is_empty() {
-            io.send(&encode(|out| sync::beat([], out)));
-        }
-        let silence = now.saturating_duration_since(self.last_frame);
-        if silence >= self.config.idle_timeout / 2
-            || silence >= self.config.heartbeat / 2 && io.has_leases()
-        {
-            io.ping();
-        }
-    }
-
-    /// Announces the current build, once, if the client runs another.
-    pub fn handle_build(&mut self, io: &mut impl Transport) {
-        if let (Some(current), Some(own), None) = (io.build(), &self.build, self.hello_deadline)
-            && **own != *current
-            && self.announced_build.as_ref() != Some(&current)
-        {
-            io.send(&encode(|out| sync::update_available(&current, out)));
-            self.announced_build = Some(current);
-        }
-    }
-
-    /// Reports a subscription that the transport has dropped.
-    pub fn handle_ended(&mut self, watch: Key, code: Code, io: &mut impl Transport) {
-        for (scope, _) in self.active.extract_if(.., |(_, own)| *own == watch) {
-            let mut fault = Fault::new(code);
-            if code == Code::TooSlow {
-                fault = fault.member("cursor", io.position(watch));
-            }
-            send_error(&fault, Subject::Ended(&scope), io);
-        }
-    }
-
-    /// Forgets a subscription that has delivered its last item.
-    pub fn handle_finished(&mut self, watch: Key) {
-        self.active.retain(|(_, own)| *own != watch);
-    }
-
     /// Reports a token error and closes the connection.
-    pub fn reject_token(fault: &Fault, io: &mut impl Transport) {
+    pub fn reject_token(fault: &Fault, io: &mut dyn Transport) {
         send_error(fault, Subject::Connection, io);
         let close = if fault.is_temporary() {
             Close::TryLater
@@ -223,35 +154,8 @@ impl Session {
         io.close(close, fault.code.as_str());
     }
 
-    /// Sends `reconnect` with the position of each subscription, and closes the connection.
-    pub fn disconnect(&self, reason: &str, retry_after: Duration, io: &mut impl Transport) {
-        let frame = Reconnect {
-            delay_ms: millis(retry_after),
-            reason,
-            cursors: self.positions(io),
-        };
-        io.send(&encode(|out| frame.encode_into(out)));
-        io.close(Close::Reconnect, reason);
-    }
-
-    /// Sends a `beat` with the position of each subscription that `is_included`.
-    pub fn send_positions(&self, is_included: impl Fn(Key) -> bool, io: &mut impl Transport) {
-        let active = self.active.iter().filter(|(_, watch)| is_included(*watch));
-        let positions: BTreeMap<&str, Cursor> = active
-            .map(|(scope, watch)| (&**scope, io.position(*watch)))
-            .collect();
-        let cursors = positions.iter().map(|(scope, cursor)| (*scope, cursor));
-        io.send(&encode(|out| sync::beat(cursors, out)));
-    }
-
-    /// Completes the requests whose decision is ready.
-    pub fn poll_pending(&mut self, io: &mut impl Transport) {
-        self.poll_token(io);
-        self.poll_requests(io);
-    }
-
     /// Applies a token once it is verified, and then the frames that followed it.
-    fn poll_token(&mut self, io: &mut impl Transport) {
+    fn poll_token(&mut self, io: &mut dyn Transport) {
         while let Some(mut pending) = self.authenticating.take() {
             let waker = io.waker();
             let decision = pending.decision.as_mut();
@@ -285,7 +189,7 @@ impl Session {
         }
     }
 
-    fn poll_requests(&mut self, io: &mut impl Transport) {
+    fn poll_requests(&mut self, io: &mut dyn Transport) {
         let waker = io.waker();
         let mut cx = Context::from_waker(&waker);
         for mut request in std::mem::take(&mut self.subscribing) {
@@ -321,21 +225,7 @@ impl Session {
         }
     }
 
-    /// Ends the session. Returns its pending publications, which the transport must complete: a
-    /// page may publish and close at once.
-    pub fn finish(self) -> impl Iterator<Item = BoxFuture<Result<Published, Fault>>> {
-        self.publishing.into_iter().map(|request| request.decision)
-    }
-
-    /// When the session times out unless the client sends something.
-    pub fn deadline(&self) -> Instant {
-        // The client is not late while its token is being verified.
-        self.hello_deadline
-            .filter(|_| self.authenticating.is_none())
-            .unwrap_or_else(|| self.last_frame + self.config.idle_timeout)
-    }
-
-    fn positions(&self, io: &impl Transport) -> BTreeMap<&str, Cursor> {
+    fn positions(&self, io: &dyn Transport) -> BTreeMap<&str, Cursor> {
         let active = self.active.iter();
         active
             .map(|(scope, watch)| (&**scope, io.position(*watch)))
@@ -346,7 +236,7 @@ impl Session {
         &mut self,
         frame: ClientFrame<'_>,
         options: &ChannelOptions<'_>,
-        io: &mut impl Transport,
+        io: &mut dyn Transport,
     ) {
         match frame {
             ClientFrame::Hello { build, token } => {
@@ -402,12 +292,7 @@ impl Session {
         }
     }
 
-    /// The cookies that the connection opened with, for authorisation endpoints.
-    pub fn cookies(&self) -> Option<Arc<ForwardedCookies>> {
-        self.client.principal.cookies.clone()
-    }
-
-    fn publish(&mut self, id: &str, event: Publication<'_>, io: &mut impl Transport) {
+    fn publish(&mut self, id: &str, event: Publication<'_>, io: &mut dyn Transport) {
         if self.is_token_rejected {
             let detail = "the connection's latest token was rejected; send a valid one first";
             let fault = Fault::detailed(Code::Unauthorized, detail);
@@ -420,7 +305,7 @@ impl Session {
         }
     }
 
-    fn hello(&mut self, build: Option<&str>, token: Option<&str>, io: &mut impl Transport) {
+    fn hello(&mut self, build: Option<&str>, token: Option<&str>, io: &mut dyn Transport) {
         if let Some(build) = build {
             self.build = Some(build.into());
         }
@@ -430,7 +315,7 @@ impl Session {
         }
     }
 
-    fn authenticate(&mut self, token: &str, is_hello: bool, io: &impl Transport) {
+    fn authenticate(&mut self, token: &str, is_hello: bool, io: &dyn Transport) {
         self.authenticating = Some(Box::new(PendingToken {
             decision: io.authenticate(token, self.client.principal.address),
             is_hello,
@@ -438,7 +323,7 @@ impl Session {
         }));
     }
 
-    fn greet(&mut self, io: &mut impl Transport) {
+    fn greet(&mut self, io: &mut dyn Transport) {
         self.hello_deadline = None;
         let current = io.build();
         let claims = &self.client.principal.claims;
@@ -458,7 +343,7 @@ impl Session {
         self.handle_build(io);
     }
 
-    fn change_principal(&mut self, mut principal: Principal, io: &mut impl Transport) {
+    fn change_principal(&mut self, mut principal: Principal, io: &mut dyn Transport) {
         // These belong to the connection, not to its token.
         principal.cookies = self.client.principal.cookies.take();
         principal.address = self.client.principal.address;
@@ -486,9 +371,9 @@ impl Session {
         scope: &str,
         since: Since,
         options: SubscribeOptions<'_>,
-        io: &mut impl Transport,
+        io: &mut dyn Transport,
     ) -> Result<(), Fault> {
-        let (sources, max) = (&self.config.sources, self.config.subscriptions);
+        let sources = &self.config.sources;
         let canonical = sources.canonical(scope)?;
         if let Some((_, watch)) = self.active.iter().find(|(it, _)| **it == canonical) {
             send_subscribed(id, &canonical, *watch, &io.position(*watch), true, io);
@@ -497,13 +382,8 @@ impl Session {
         if self.subscribing.iter().any(|it| it.canonical == canonical) {
             return Err(Code::SubscriptionTaken.into());
         }
-        if self.active.len() + self.subscribing.len() >= max {
-            io.count_exceeded(Exceeded::Subscriptions);
-            // Released pages read the number from the words "N per connection".
-            let detail = format!("at most {max} per connection (`limits.web.watches_per_socket`)");
-            let fault = Fault::detailed(Code::SubscriptionLimit, detail);
-            return Err(fault.member("per_connection", max));
-        }
+        let count = self.active.len() + self.subscribing.len();
+        self.config.check_subscriptions(count, io)?;
         self.subscribing.push(PendingSubscribe {
             decision: sources.authorize(&[scope], options, &mut self.client, &io.access())?,
             id: id.to_owned(),
@@ -515,7 +395,7 @@ impl Session {
     }
 
     /// Acknowledges even a scope that was not subscribed to.
-    fn unsubscribe(&mut self, id: &str, scope: &str, io: &mut impl Transport) {
+    fn unsubscribe(&mut self, id: &str, scope: &str, io: &mut dyn Transport) {
         let canonical = self.config.sources.canonical(scope);
         let scope = canonical.as_deref().unwrap_or(scope);
         self.subscribing
@@ -530,6 +410,126 @@ impl Session {
             ..Ack::default()
         };
         io.send(&encode(|out| ack.encode_into(out)));
+    }
+}
+
+impl Protocol for Session {
+    fn handle_activity(&mut self, now: Instant) -> bool {
+        let is_allowed = self.budget.take(self.config.frames, now);
+        if is_allowed {
+            self.last_frame = now;
+        }
+        is_allowed
+    }
+
+    fn handle_frame(&mut self, text: &str, now: Instant, io: &mut dyn Transport) -> bool {
+        if !self.handle_activity(now) {
+            io.count_exceeded(Exceeded::Frames);
+            let frame = ClientFrame::parse(text).ok();
+            let subject = frame.as_ref().map_or(Subject::Connection, Subject::of);
+            let fault = Fault::detailed(Code::RateLimited, self.config.describe_frame_limit());
+            match frame {
+                // The frames that follow it would be processed as the previous user.
+                Some(ClientFrame::Token { .. }) => Self::reject_token(&fault, io),
+                _ => send_error(&fault, subject, io),
+            }
+            return false;
+        }
+        if let Some(pending) = &mut self.authenticating {
+            if let Err(fault) = pending.frames.push(text) {
+                Self::reject_token(&fault, io);
+            }
+            return true;
+        }
+        self.process(text, io);
+        // Decisions that need no I/O are acknowledged before the next frame is read.
+        self.poll_pending(io);
+        true
+    }
+
+    fn handle_timeout(&self, now: Instant, io: &mut dyn Transport) {
+        match self.hello_deadline {
+            _ if now < self.deadline() => {}
+            Some(_) if self.authenticating.is_none() => io.close(Close::Policy, "no hello"),
+            _ => io.close(Close::Idle, "idle"),
+        }
+    }
+
+    /// Sends a `beat` if no subscription does, and pings a silent client.
+    fn handle_heartbeat(&self, now: Instant, io: &mut dyn Transport) {
+        if self.hello_deadline.is_none() && self.active.is_empty() {
+            io.send(&encode(|out| sync::beat([], out)));
+        }
+        let silence = now.saturating_duration_since(self.last_frame);
+        if silence >= self.config.idle_timeout / 2
+            || silence >= self.config.heartbeat / 2 && io.has_leases()
+        {
+            io.ping();
+        }
+    }
+
+    fn handle_build(&mut self, io: &mut dyn Transport) {
+        if let (Some(current), Some(own), None) = (io.build(), &self.build, self.hello_deadline)
+            && **own != *current
+            && self.announced_build.as_ref() != Some(&current)
+        {
+            io.send(&encode(|out| sync::update_available(&current, out)));
+            self.announced_build = Some(current);
+        }
+    }
+
+    fn handle_ended(&mut self, watch: Key, code: Code, io: &mut dyn Transport) {
+        for (scope, _) in self.active.extract_if(.., |(_, own)| *own == watch) {
+            let mut fault = Fault::new(code);
+            if code == Code::TooSlow {
+                fault = fault.member("cursor", io.position(watch));
+            }
+            send_error(&fault, Subject::Ended(&scope), io);
+        }
+    }
+
+    fn handle_finished(&mut self, watch: Key) {
+        self.active.retain(|(_, own)| *own != watch);
+    }
+
+    /// Sends `reconnect` with the position of each subscription.
+    fn disconnect(&self, reason: &str, retry_after: Duration, io: &mut dyn Transport) {
+        let frame = Reconnect {
+            delay_ms: millis(retry_after),
+            reason,
+            cursors: self.positions(io),
+        };
+        io.send(&encode(|out| frame.encode_into(out)));
+        io.close(Close::Reconnect, reason);
+    }
+
+    fn send_positions(&self, is_included: &dyn Fn(Key) -> bool, io: &mut dyn Transport) {
+        let active = self.active.iter().filter(|(_, watch)| is_included(*watch));
+        let positions: BTreeMap<&str, Cursor> = active
+            .map(|(scope, watch)| (&**scope, io.position(*watch)))
+            .collect();
+        let cursors = positions.iter().map(|(scope, cursor)| (*scope, cursor));
+        io.send(&encode(|out| sync::beat(cursors, out)));
+    }
+
+    fn poll_pending(&mut self, io: &mut dyn Transport) {
+        self.poll_token(io);
+        self.poll_requests(io);
+    }
+
+    fn finish(self: Box<Self>) -> Vec<BoxFuture<Result<Published, Fault>>> {
+        Vec::from_iter(self.publishing.into_iter().map(|request| request.decision))
+    }
+
+    fn deadline(&self) -> Instant {
+        // The client is not late while its token is being verified.
+        self.hello_deadline
+            .filter(|_| self.authenticating.is_none())
+            .unwrap_or_else(|| self.last_frame + self.config.idle_timeout)
+    }
+
+    fn cookies(&self) -> Option<Arc<ForwardedCookies>> {
+        self.client.principal.cookies.clone()
     }
 }
 

@@ -7,8 +7,9 @@ use std::task::Waker;
 use gate::Key;
 use source::{Access, BoxFuture, Code, Fault, Principal, Since, Start, Subscription};
 use wire::Cursor;
+use wire::websocket::CloseCode;
 
-/// The connection under a [`Session`](crate::Session). No method blocks.
+/// The connection under a [`Protocol`](crate::Protocol). No method blocks.
 pub trait Transport {
     /// Queues one JSON frame.
     fn send(&mut self, frame: &[u8]);
@@ -53,7 +54,7 @@ pub trait Transport {
     /// The application's current build, if known.
     fn build(&self) -> Option<Arc<str>>;
 
-    /// A waker that leads to a call of [`Session::poll_pending`](crate::Session::poll_pending).
+    /// A waker that leads to a call of [`Protocol::poll_pending`](crate::Protocol::poll_pending).
     fn waker(&self) -> Waker;
 
     /// Counts an error frame.
@@ -74,6 +75,8 @@ pub enum Close {
     Reconnect,
     /// A temporary failure.
     TryLater,
+    /// A code that the protocol defines.
+    Code(CloseCode),
 }
 
 /// A limit of [`Config`](crate::Config).
