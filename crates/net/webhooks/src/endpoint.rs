@@ -1,28 +1,22 @@
-//! One signed request, as the Standard Webhooks specification defines it.
+//! Posts one request to a receiver.
 
 use std::fmt;
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
-use hmac::{Hmac, KeyInit, Mac};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::header::{CONTENT_TYPE, RETRY_AFTER, USER_AGENT};
 use hyper::{Request, Uri};
 use jiff::Timestamp;
 use proxy::HttpClient;
-use sha2::Sha256;
 use tokio::time::{Instant, timeout_at};
 
 use crate::checkpoint::Message;
 use crate::error::Error;
+use crate::signing::{KEY_BYTES_MIN, RequestFormat, StandardWebhooks};
 
-/// The specification recommends 15 to 30 s.
+/// The Standard Webhooks specification recommends 15 to 30 s.
 const TIMEOUT: Duration = Duration::from_secs(30);
-
-/// The specification's minimum.
-const KEY_BYTES_MIN: usize = 24;
 
 /// A response's body is read only so that its connection can be reused.
 const RESPONSE_BYTES_MAX: usize = 64 << 10;
@@ -32,11 +26,11 @@ const RETRY_AFTER_MAX: Duration = Duration::from_hours(24);
 
 static CLIENT: LazyLock<HttpClient> = LazyLock::new(proxy::http_client);
 
-/// A receiver's URL, and the keys that sign its requests.
+/// A receiver's URL, and how its requests are signed.
 #[derive(Clone)]
 pub struct Endpoint {
     url: Uri,
-    keys: Vec<Vec<u8>>,
+    pub(crate) format: Arc<dyn RequestFormat>,
 }
 
 /// What is wrong with an endpoint's settings. It does not repeat them, since both can be secret.
@@ -59,22 +53,36 @@ pub enum InvalidEndpoint {
 impl Endpoint {
     /// `secrets` has one secret, or during a rotation several, separated by commas or spaces.
     pub fn new(url: &str, secrets: &str) -> Result<Self, InvalidEndpoint> {
-        Ok(Self {
-            url: parse_url(url)?,
-            keys: parse_secrets(secrets).ok_or(InvalidEndpoint::Secret)?,
-        })
+        let url = parse_url(url)?;
+        let format = StandardWebhooks::parse(secrets).ok_or(InvalidEndpoint::Secret)?;
+        let format = Arc::new(format);
+        Ok(Self { url, format })
+    }
+
+    /// A receiver that expects another format than Standard Webhooks.
+    pub fn with_format(url: &str, format: Arc<dyn RequestFormat>) -> Result<Self, InvalidEndpoint> {
+        let url = parse_url(url)?;
+        Ok(Self { url, format })
     }
 
     /// Makes one attempt, which succeeds if the response has a 2xx status.
     pub(crate) async fn post(&self, message: &Message) -> Result<(), Error> {
-        let timestamp = Timestamp::now().as_second();
-        let request = Request::post(&self.url)
+        let Some(signed) = self
+            .format
+            .sign(&message.id, &message.body, Timestamp::now())
+        else {
+            return Ok(());
+        };
+        let request_bytes = signed.body.len();
+        let mut request = Request::post(&self.url)
             .header(CONTENT_TYPE, "application/json")
             .header(USER_AGENT, concat!("Tidings/", env!("CARGO_PKG_VERSION")))
-            .header("webhook-id", &message.id)
-            .header("webhook-timestamp", timestamp)
-            .header("webhook-signature", self.sign(message, timestamp))
-            .body(Full::new(message.body.clone()))
+            .header("webhook-id", &message.id);
+        for (name, value) in signed.headers {
+            request = request.header(name, value);
+        }
+        let request = request
+            .body(Full::new(signed.body))
             .map_err(|error| Error::Connection(error.to_string()))?;
         let deadline = Instant::now() + TIMEOUT;
         let response = timeout_at(deadline, CLIENT.request(request))
@@ -90,19 +98,9 @@ impl Endpoint {
         let text = header.and_then(|value| value.to_str().ok());
         Err(Error::Response {
             status: head.status,
-            request_bytes: message.body.len(),
+            request_bytes,
             retry_after: text.and_then(|text| parse_retry_after(text, Timestamp::now())),
         })
-    }
-
-    fn sign(&self, message: &Message, timestamp: i64) -> String {
-        let signatures = self.keys.iter().map(|key| {
-            let mut mac = Hmac::<Sha256>::new_from_slice(key).expect("a key can have any length");
-            mac.update(format!("{}.{timestamp}.", message.id).as_bytes());
-            mac.update(&message.body);
-            format!("v1,{}", BASE64_STANDARD.encode(mac.finalize().into_bytes()))
-        });
-        Vec::from_iter(signatures).join(" ")
     }
 }
 
@@ -112,7 +110,8 @@ impl fmt::Debug for Endpoint {
     }
 }
 
-fn parse_url(text: &str) -> Result<Uri, InvalidEndpoint> {
+/// Validates a receiver's URL.
+pub fn parse_url(text: &str) -> Result<Uri, InvalidEndpoint> {
     let url: Uri = text.parse().map_err(|_| InvalidEndpoint::Url)?;
     let authority = url.authority().ok_or(InvalidEndpoint::Url)?;
     if authority.as_str().contains('@') {
@@ -123,16 +122,6 @@ fn parse_url(text: &str) -> Result<Uri, InvalidEndpoint> {
     let is_http = matches!(url.scheme_str(), Some("http" | "https"));
     let is_valid = is_http && is_port_valid && !authority.host().is_empty();
     is_valid.then_some(url).ok_or(InvalidEndpoint::Url)
-}
-
-fn parse_secrets(text: &str) -> Option<Vec<Vec<u8>>> {
-    let mut keys = Vec::new();
-    for secret in text.split(',').flat_map(str::split_whitespace) {
-        let encoded = secret.strip_prefix("whsec_")?;
-        let key = BASE64_STANDARD.decode(encoded).ok();
-        keys.push(key.filter(|key| key.len() >= KEY_BYTES_MIN)?);
-    }
-    (!keys.is_empty()).then_some(keys)
 }
 
 /// Reads a number of seconds, or a date.

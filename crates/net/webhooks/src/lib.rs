@@ -5,7 +5,7 @@
 //! 1. `subscriber` reads a batch of items from the source, as an NDJSON watch does. `unsent` and
 //!    `split` divide what is too large for one request.
 //! 2. `store` saves them as one message, with the cursor after them (`checkpoint`).
-//! 3. `endpoint` signs and posts the message, until the receiver accepts it.
+//! 3. `endpoint` posts the message in a request from `signing`, until the receiver accepts it.
 //!
 //! A message is saved before it is posted, so its ID and body survive a crash:
 //!
@@ -27,14 +27,16 @@ mod error;
 mod metrics;
 mod sender;
 mod service;
+mod signing;
 mod split;
 mod status;
 mod store;
 mod subscriber;
 mod unsent;
 
-pub use endpoint::{Endpoint, InvalidEndpoint};
+pub use endpoint::{Endpoint, InvalidEndpoint, parse_url};
 pub use service::{Webhook, Webhooks};
+pub use signing::{RequestFormat, SignedRequest};
 pub use status::Monitor;
 pub use store::DIR;
 pub use subscriber::Selection;

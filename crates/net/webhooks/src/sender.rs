@@ -18,7 +18,7 @@ use crate::checkpoint::{Checkpoint, Message};
 use crate::endpoint::Endpoint;
 use crate::error::Error;
 use crate::status::{LastError, State, Status};
-use crate::store::Store;
+use crate::store::{Store, storage_key};
 use crate::subscriber::{Selection, Subscriber};
 
 const RETRY_DELAY_MIN: Duration = Duration::from_millis(100);
@@ -83,7 +83,7 @@ impl Sender {
     }
 
     async fn elect(&self, bus: &Bus) -> Lease {
-        let name = format!("webhook-{}", self.name);
+        let name = format!("webhook-{}", storage_key(&self.name));
         let mut election = pin!(bus.elect(&name));
         if let Ok(lease) = timeout(STANDBY_DELAY, &mut election).await {
             return lease;
@@ -127,7 +127,7 @@ impl Sender {
                 save_due = Instant::now() + IDLE_SAVE_INTERVAL;
             }
             if items.has_gap {
-                self.status.send_modify(|status| status.gaps += 1);
+                self.record_gap();
             }
             if let Some(message) = &message
                 && self.deliver(message).await.is_break()
@@ -214,6 +214,17 @@ impl Sender {
                 delay_seconds: delay.map(|delay| delay.as_secs_f64()),
             });
         });
+    }
+
+    fn record_gap(&self) {
+        self.status.send_modify(|status| status.gaps += 1);
+        if !self.endpoint.borrow().format.reports_gaps() {
+            let webhook = &self.name;
+            warn!(
+                webhook,
+                "a webhook has lost events, which its requests cannot report"
+            );
+        }
     }
 
     fn record_success(&mut self, update: impl FnOnce(&mut Status)) {

@@ -78,6 +78,12 @@ impl Monitor {
             .collect()
     }
 
+    /// True if the webhook `name` has started, and is not left to another node.
+    pub fn is_sending(&self, name: &str) -> bool {
+        let state = lock(&self.0).get(name).map(|status| status.borrow().state);
+        state.is_some_and(|state| !matches!(state, State::Starting | State::Standby))
+    }
+
     pub(crate) fn statuses(&self) -> Vec<Status> {
         let all = lock(&self.0);
         all.values().map(|status| status.borrow().clone()).collect()

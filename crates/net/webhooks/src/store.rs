@@ -40,10 +40,11 @@ impl Store {
         storage: Arc<dyn Storage>,
         bus: Option<&Bus>,
     ) -> Self {
+        let key = storage_key(name);
         Self {
             storage,
-            path: Path::new(DIR).join(name),
-            register: bus.map(|bus| bus.register(STREAM, STREAM_BYTES, name)),
+            path: Path::new(DIR).join(&key),
+            register: bus.map(|bus| bus.register(STREAM, STREAM_BYTES, &key)),
             selection,
         }
     }
@@ -103,6 +104,12 @@ impl Store {
         self.storage.rename(&temporary, &self.path)?;
         self.storage.sync_dir(Path::new(DIR))
     }
+}
+
+/// A name such as `pusher.shop` without its dot, which would start a file's extension or another
+/// token of a NATS subject.
+pub(crate) fn storage_key(name: &str) -> String {
+    name.replace('.', "=")
 }
 
 fn ignore(kind: ErrorKind, result: io::Result<()>) -> io::Result<()> {

@@ -1,0 +1,73 @@
+//! Turns a stored message into a signed request.
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use bytes::Bytes;
+use hmac::{Hmac, KeyInit, Mac};
+use jiff::Timestamp;
+use sha2::Sha256;
+
+/// The minimum of the Standard Webhooks specification.
+pub(crate) const KEY_BYTES_MIN: usize = 24;
+
+/// The requests that a receiver expects.
+pub trait RequestFormat: Send + Sync {
+    /// Makes one attempt's request for the message `id`, whose `body` has its items in `data`.
+    /// Returns `None` if the format can express none of them.
+    fn sign(&self, id: &str, body: &Bytes, now: Timestamp) -> Option<SignedRequest>;
+
+    /// True if its requests include gaps. Otherwise they are logged.
+    fn reports_gaps(&self) -> bool {
+        false
+    }
+}
+
+/// The parts of a request that depend on its format.
+#[derive(Debug)]
+pub struct SignedRequest {
+    /// The headers that authenticate it.
+    pub headers: [(&'static str, String); 2],
+    /// JSON.
+    pub body: Bytes,
+}
+
+/// The format of the Standard Webhooks specification.
+pub(crate) struct StandardWebhooks {
+    keys: Vec<Vec<u8>>,
+}
+
+impl StandardWebhooks {
+    /// `secrets` are separated by commas or spaces.
+    pub(crate) fn parse(secrets: &str) -> Option<Self> {
+        let mut keys = Vec::new();
+        for secret in secrets.split(',').flat_map(str::split_whitespace) {
+            let encoded = secret.strip_prefix("whsec_")?;
+            let key = BASE64_STANDARD.decode(encoded).ok();
+            keys.push(key.filter(|key| key.len() >= KEY_BYTES_MIN)?);
+        }
+        (!keys.is_empty()).then_some(Self { keys })
+    }
+}
+
+impl RequestFormat for StandardWebhooks {
+    fn sign(&self, id: &str, body: &Bytes, now: Timestamp) -> Option<SignedRequest> {
+        let timestamp = now.as_second();
+        let signatures = self.keys.iter().map(|key| {
+            let mut mac = Hmac::<Sha256>::new_from_slice(key).expect("a key can have any length");
+            mac.update(format!("{id}.{timestamp}.").as_bytes());
+            mac.update(body);
+            format!("v1,{}", BASE64_STANDARD.encode(mac.finalize().into_bytes()))
+        });
+        Some(SignedRequest {
+            headers: [
+                ("webhook-timestamp", timestamp.to_string()),
+                ("webhook-signature", Vec::from_iter(signatures).join(" ")),
+            ],
+            body: body.clone(),
+        })
+    }
+
+    fn reports_gaps(&self) -> bool {
+        true
+    }
+}
