@@ -39,6 +39,7 @@ const LAYERS: &[&str] = &[
     "tidings-sync",
     "tidings-fanout",
     "tidings-webhooks",
+    "tidings-pusher",
     "tidings-hold-proxy",
     "tidings-quic",
     "tidings-library",

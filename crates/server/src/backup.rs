@@ -33,7 +33,12 @@ const HOLDS_DIR: &str = ".tidings/holds";
 pub(crate) const STREAMS_DIR: &str = ".tidings/streams";
 
 /// The journals whose sequence numbers are cursors, and which need a new epoch after a restore.
-pub(crate) const HISTORY_DIRS: [&str; 3] = [HOLDS_DIR, ".tidings/channels", STREAMS_DIR];
+pub(crate) const HISTORY_DIRS: [&str; 4] = [
+    HOLDS_DIR,
+    ".tidings/channels",
+    STREAMS_DIR,
+    ".tidings/pusher",
+];
 
 /// Arguments of `tidings backup`.
 #[derive(Args, Debug)]

@@ -18,6 +18,7 @@ mod key;
 mod keys;
 mod live;
 mod location;
+mod pusher;
 mod queries;
 mod read;
 mod recordings;
@@ -154,6 +155,7 @@ pub(crate) struct Settings {
     /// What is held for them.
     pub(crate) holds: Holds,
     pub(crate) webhooks: BTreeMap<String, webhooks::WebhookTable>,
+    pub(crate) pusher: pusher::PusherTables,
     /// The keys that somebody set, by their full names.
     pub(crate) configured: BTreeSet<String>,
     /// Their values, which a reload compares. Any of them may be confidential.
@@ -236,6 +238,7 @@ impl Default for Settings {
             front: Front::default(),
             holds: Holds::default(),
             webhooks: BTreeMap::new(),
+            pusher: pusher::PusherTables::default(),
             configured: BTreeSet::new(),
             values: BTreeMap::new(),
             locations: Locations::default(),
@@ -451,7 +454,8 @@ impl Settings {
             };
             text += &format!("# {}\n{value}\n", key.about);
         }
-        text + &self.channels.print() + &self.queries.print() + &self.print_webhooks()
+        let declarations = self.channels.print() + &self.queries.print();
+        text + &declarations + &self.print_webhooks() + &self.pusher.print()
     }
 
     /// What holds where everyone on this machine may do everything: nobody is kept from a large

@@ -103,13 +103,16 @@ fn restart_other_stores(settings: &Settings, histories: &[&str]) -> anyhow::Resu
 pub(crate) fn keep_renewing(root: PathBuf, sources: &Sources) -> impl Future<Output = ()> + use<> {
     let documents = sources.documents.store.clone();
     let channels = sources.channels.clone();
+    let pusher = sources.pusher.clone();
     let holds = sources.holds.clone();
     let events = sources.events.clone();
     let heads = move || {
         let shards = events.iter().flat_map(|log| log.stats().shards);
         let others = [documents.feed().head(), channels.head(), holds.head()];
         let finite = holds.finite().map(Streams::head);
-        Vec::from_iter(shards.map(|shard| shard.cursor).chain(others).chain(finite))
+        let pusher = pusher.as_ref().map(|pusher| pusher.hub().head());
+        let heads = shards.map(|shard| shard.cursor).chain(others);
+        Vec::from_iter(heads.chain(finite).chain(pusher))
     };
     async move {
         let mut renewed_at = Vec::new();

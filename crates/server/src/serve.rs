@@ -241,6 +241,7 @@ fn run_with<'a>(
     }
     settings.check_data_dir()?;
     settings.check_webhooks(None)?;
+    settings.pusher_apps()?;
     let access = access.map_err(|error| settings.locate(error))?;
     let fallback = is_dev_command.then(|| dev::fall_back_to_polling(&mut settings));
     let fallback = fallback.flatten().unwrap_or_default();
@@ -372,6 +373,7 @@ fn check_files(settings: &Settings, access: &Access) -> anyhow::Result<()> {
 pub(crate) fn check_settings(settings: &Settings) -> anyhow::Result<()> {
     log::filter(&settings.log)?;
     settings.check_webhooks(None)?;
+    settings.pusher_apps()?;
     Issuer::open(&settings.jwt, settings.split_claims).map(drop)
 }
 
@@ -439,7 +441,7 @@ async fn serve(settings: &Settings, access: &Access, launch: Launch<'_>) -> anyh
         status.watch_jwts(issuer.tokens.verifier.clone());
         beside.spawn(issuer.follow(status.clone()));
     }
-    let reloader = Reloader::new(launch.load, settings, &sources, faces.webhooks(), &status);
+    let reloader = Reloader::new(launch.load, settings, &sources, faces.reloadable(), &status);
     let reloader = Box::pin(reloader).await?;
     status.serve(Parts::new(&sources, settings, faces.web_server().cloned()));
     banner::warn(&authority);
@@ -488,6 +490,7 @@ async fn open_sources(
         events: event_log::open_for_server(settings, bus).await?,
         channels: channels::open(settings, bus).await?,
         holds: holds::open(settings, bus).await?,
+        pusher: channels::open_pusher(settings, bus, registry).await?,
         rows: queries::start(prepared.database, settings, bus, registry).await?,
         authority: authority.clone(),
         bus: connected.clone(),

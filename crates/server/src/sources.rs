@@ -26,6 +26,8 @@ pub(crate) struct Sources {
     pub(crate) memory: Memory,
     /// How long the store took to open.
     pub(crate) opening: Duration,
+    /// Absent if the server started without a `[pusher.NAME]`.
+    pub(crate) pusher: Option<pusher::Pusher>,
     pub(crate) rows: Option<rows::Rows>,
 }
 

@@ -69,6 +69,7 @@ pub(crate) struct App {
     pub(crate) keys: Keys,
     pub(crate) library: library::Library,
     pub(crate) mcp: mcp::Endpoint,
+    pub(crate) pusher: Option<pusher::Pusher>,
     pub(crate) record_channels: Option<RecordChannels>,
     /// For the sockets that any origin can open.
     pub(crate) recordings_only: Restriction,
@@ -113,7 +114,7 @@ impl Routed for App {
 
     fn is_public(route: &Route, head: &Parts) -> bool {
         match route.id {
-            "pageScript" | "pageModule" => true,
+            "pageScript" | "pageModule" | "pusherSocket" => true,
             "socket" => any_origin::is_restricted_socket(head),
             "watch" => any_origin::is_restricted_watch(head),
             _ => false,

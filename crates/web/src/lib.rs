@@ -23,6 +23,7 @@ mod mutations;
 mod navigation;
 mod openapi;
 mod page_script;
+mod pusher;
 mod queries;
 mod recordings;
 mod routes;

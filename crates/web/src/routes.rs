@@ -3,7 +3,7 @@
 use crate::app::Route;
 use crate::{
     channel, console, demo, documents, events, health, holds, library, live, mcp, mutations,
-    openapi, page_script, queries, recordings, shape, socket, status, watch, whoami,
+    openapi, page_script, pusher, queries, recordings, shape, socket, status, watch, whoami,
 };
 
 /// The rows by the noun they are about.
@@ -23,6 +23,7 @@ const TABLES: &[&[Route]] = &[
     live::ROUTES,
     mutations::ROUTES,
     openapi::ROUTES,
+    pusher::ROUTES,
     queries::ROUTES,
     recordings::ROUTES,
     shape::ROUTES,
@@ -41,6 +42,7 @@ pub(crate) fn all() -> Vec<&'static Route> {
 pub(crate) fn served(has_demo: bool) -> Vec<&'static Route> {
     let undocumented = [
         mcp::ROUTES,
+        pusher::PROTOCOL_ROUTES,
         console::ASSETS,
         console::api::ROUTES,
         page_script::ROUTES,

@@ -103,6 +103,8 @@ pub struct OptionalSources {
     pub demo: Option<Demo>,
     /// The event log.
     pub events: Option<EventLog>,
+    /// The applications of Pusher's protocol.
+    pub pusher: Option<pusher::Pusher>,
     /// Live queries and mutations.
     pub rows: Option<Rows>,
     /// The directory of the search index. Without one, the index is kept in memory.
@@ -120,6 +122,9 @@ impl OptionalSources {
         }
         if let Some(events) = &self.events {
             sources.register("events", Arc::new(events.clone()));
+        }
+        if let Some(pusher) = &self.pusher {
+            sources.register("pusher", Arc::new(pusher.clone()));
         }
     }
 }
@@ -301,6 +306,11 @@ impl WebServer {
     /// Says which build of the application is current; sockets that said another are told.
     pub fn set_build(&self, build: Option<&str>) {
         self.fanout.set_build(build);
+    }
+
+    /// Checks the permissions of every open stream and socket now.
+    pub fn recheck_permissions(&self) {
+        self.fanout.recheck_permissions();
     }
 
     /// Serves until `leave` is cancelled, then drains and returns.
@@ -510,6 +520,7 @@ fn assemble(
         holds: streams.holds,
         keys,
         library,
+        pusher: optional.pusher,
         record_channels,
         shapes: optional.rows.clone().map(|it| Shapes::new(it, registry)),
         rows: optional.rows,

@@ -4,6 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use auth::Operation;
+use gate::Sender;
 use hyper::header::HeaderMap;
 use hyper::http::request::Parts;
 use hyper::{Method, Version};
@@ -97,6 +98,12 @@ impl<S> Call<S> {
         grants
             .check(&self.principal.caller, operation, path, self.context.now())
             .map_err(Fault::from)
+    }
+
+    /// Counts the request of a [signed](crate::route::Route::is_signed) route against the rate
+    /// limit of its `sender`.
+    pub fn check_rate(&self, sender: Sender) -> Result<(), Fault> {
+        self.context.check_rate(sender, self.peer.client)
     }
 
     /// Waits for a turn among the requests that are worked on.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::future::poll_fn;
+use std::net::IpAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -10,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use auth::Authority;
 use auth::jwt::Verifier;
-use gate::{Memory, Phase, Rate, RateLimiter, Window, spread};
+use gate::{Memory, Network, Phase, Rate, RateLimiter, Sender, Window, spread};
 use hyper::Response;
 use hyper::body::Body as _;
 use jiff::Timestamp;
@@ -259,6 +260,16 @@ impl Context {
         let mut fault = Fault::detailed(code, detail);
         fault.retry_after = fault.is_temporary().then_some(RETRY_SOON);
         fault
+    }
+
+    pub(crate) fn check_rate(&self, sender: Sender, address: IpAddr) -> Result<(), Fault> {
+        match self
+            .rates
+            .take(sender, Network::of(address), Instant::now())
+        {
+            true => Ok(()),
+            false => Err(self.refuse(Refusal::Rate(sender))),
+        }
     }
 
     async fn answer_permit(&self, len: u64) -> Result<OwnedSemaphorePermit, Fault> {

@@ -51,6 +51,9 @@ pub struct Route<S> {
     pub serves_channels: bool,
     /// A health check or a static file, which has no rate limit and looks up no login.
     pub is_probe: bool,
+    /// Its handler verifies a signature, so tokens and cookies are ignored. Unless it has `admit`,
+    /// the handler must call [`Call::check_rate`].
+    pub is_signed: bool,
     /// An EventSource gets a temporary error as an event, because an error status ends its retries.
     pub has_event_errors: bool,
     /// A 401 names the metadata from which an OAuth client learns where to sign in.
@@ -211,6 +214,7 @@ impl<S> Route<S> {
         admit: None,
         serves_channels: false,
         is_probe: false,
+        is_signed: false,
         has_event_errors: false,
         offers_sign_in: false,
         handler: |_| Box::pin(async { Err(Code::NotFound.into()) }),
@@ -255,6 +259,14 @@ impl<S> Route<S> {
     pub(crate) fn shares_prefix(&self, path: &str) -> bool {
         let literal = self.template.bytes().take_while(|byte| *byte != b'{');
         literal.zip(path.bytes()).all(|(own, given)| own == given)
+    }
+
+    /// A quick test for a path that may have a prefix.
+    pub(crate) fn may_end(&self, path: &str) -> bool {
+        match self.is_signed {
+            true => path.contains(self.template.split('{').next().unwrap_or_default()),
+            false => path.ends_with(self.template),
+        }
     }
 
     /// True if a query may have `name`.

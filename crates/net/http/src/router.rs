@@ -5,10 +5,9 @@
 //! there shows before the path was read in its one spelling, and a preflight needs no token.
 
 use std::sync::Arc;
-use std::time::Instant;
 
 use bytes::Bytes;
-use gate::{Network, spread};
+use gate::spread;
 use hyper::body::Incoming;
 use hyper::header::{
     ACCEPT, ACCESS_CONTROL_ALLOW_ORIGIN, ALLOW, CACHE_CONTROL, CONNECTION, CONTENT_ENCODING,
@@ -193,7 +192,8 @@ async fn answer<S: Routed>(
     let in_query = query.one("token")?.filter(|_| route.admit.is_some());
     let challenge = oauth::Challenge::new(&context, &head, peer, route);
     let mut principal = Principal::anonymous();
-    if !is_public {
+    let is_anonymous = is_public || route.is_signed;
+    if !is_anonymous {
         let presented = principal::from_request(
             &context,
             &head,
@@ -203,7 +203,7 @@ async fn answer<S: Routed>(
         );
         principal = presented.await.map_err(|fault| challenge.add_to(fault))?;
     }
-    if principal.token.is_none() && !route.is_probe && !is_public {
+    if principal.token.is_none() && !route.is_probe && !is_anonymous {
         login::authenticate(&context, &head, peer.client, &mut principal).await?;
     }
     principal.address = Some(peer.client);
@@ -229,23 +229,17 @@ fn check_rate<S>(
     peer: Peer,
 ) -> Result<(), Fault> {
     // Streams have a budget of their own, in which a herd behind one proxy finds room.
-    if route.admit.is_some() || route.is_probe {
+    if route.admit.is_some() || route.is_probe || route.is_signed {
         return Ok(());
     }
-    let sender = principal::sender(context, &head.headers);
-    let network = Network::of(peer.client);
-    if !context.rates.take(sender, network, Instant::now()) {
-        return Err(context.refuse(Refusal::Rate(sender)));
-    }
-    Ok(())
+    context.check_rate(principal::sender(context, &head.headers), peer.client)
 }
 
 /// True for a request, or the preflight of one, that [any origin](Routed::is_public) may send.
 fn is_public<S: Routed>(app: &S, head: &Parts) -> bool {
     let path = head.uri.path();
     // It spares other requests a second search, but a document can have such a path too.
-    let is_candidate =
-        |route: &&Route<S>| path.ends_with(route.template) && S::is_public(route, head);
+    let is_candidate = |route: &&Route<S>| route.may_end(path) && S::is_public(route, head);
     matches!(head.method, Method::GET | Method::HEAD | Method::OPTIONS)
         && app.routes().iter().any(is_candidate)
         && find_all(app, path).is_ok_and(|fits| {

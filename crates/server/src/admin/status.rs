@@ -69,6 +69,7 @@ pub(crate) struct Parts {
     /// The server isn't ready without them.
     pub(crate) documents_required: bool,
     pub(crate) events: Option<events::EventLog>,
+    pub(crate) pusher: Option<pusher::Pusher>,
     pub(crate) rows: Option<rows::Rows>,
     pub(crate) database_required: bool,
     /// The listener of the web faces, unless it is off.
@@ -86,6 +87,7 @@ impl Parts {
             memory: sources.memory.clone(),
             documents_required: settings.documents_required,
             events: sources.events.clone(),
+            pusher: sources.pusher.clone(),
             rows: sources.rows.clone(),
             database_required: settings.database_required,
             web,
@@ -348,8 +350,11 @@ impl State {
     }
 
     fn channels(&self) -> Report {
-        let hub = self.parts.as_ref().map(|parts| &parts.channels);
-        self.stored(hub.and_then(channels::Hub::problem).as_deref())
+        let problem = self.parts.as_ref().and_then(|parts| {
+            let of_pusher = || parts.pusher.as_ref()?.hub().problem();
+            parts.channels.problem().or_else(of_pusher)
+        });
+        self.stored(problem.as_deref())
     }
 
     fn database(&self) -> Report {

@@ -15,7 +15,7 @@ fn is_reloadable(key: &str) -> bool {
 
 impl Settings {
     /// These settings, with the parts of `loaded` that a reload applies.
-    pub(crate) fn reloaded(&self, loaded: &Self) -> Self {
+    pub(crate) fn reloaded(&self, loaded: &Self, has_pusher: bool) -> Self {
         let mut values = self.values.clone();
         values.retain(|key, _| !is_reloadable(key));
         values.extend(
@@ -32,6 +32,11 @@ impl Settings {
             live: loaded.live.clone(),
             recordings: loaded.recordings.clone(),
             webhooks: loaded.webhooks.clone(),
+            // A server that started without an application has not opened their storage.
+            pusher: match has_pusher {
+                true => loaded.pusher.clone(),
+                false => self.pusher.clone(),
+            },
             values,
             ..self.clone()
         }
@@ -44,6 +49,9 @@ impl Settings {
         changes.extend(differences(&self.values, &next.values));
         for (name, verb) in differences(&self.webhooks, &next.webhooks) {
             changes.insert(format!("webhooks.{name}"), verb);
+        }
+        for (name, verb) in differences(&self.pusher.0, &next.pusher.0) {
+            changes.insert(format!("pusher.{name}"), verb);
         }
         changes
     }

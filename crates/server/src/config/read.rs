@@ -13,7 +13,7 @@ use super::queries::{self, QueryTables};
 use super::{
     ChannelTables, ConfigError, DEFAULT_FILE, DatabaseUrl, LOG_VARIABLE, Secret, Settings,
 };
-use super::{channels, keys, recordings, suggest, value, webhooks};
+use super::{channels, keys, pusher, recordings, suggest, value, webhooks};
 
 impl Settings {
     pub(super) fn read_file(&mut self, named: Option<&Path>) -> Result<(), ConfigError> {
@@ -54,6 +54,8 @@ impl Settings {
                 self.read_channels(entries)?;
             } else if section == webhooks::SECTION {
                 self.read_webhooks(entries)?;
+            } else if section == pusher::SECTION {
+                self.read_pusher(entries)?;
             } else if keys::is_section(section) {
                 self.read_section(section, entries)?;
             }
@@ -134,6 +136,9 @@ impl Settings {
                 }
                 None if name.starts_with(webhooks::VARIABLE_PREFIX) => {
                     self.set_webhook_variable(&name, &value.to_string_lossy());
+                }
+                None if name.starts_with(pusher::VARIABLE_PREFIX) => {
+                    self.set_pusher_variable(&name, &value.to_string_lossy());
                 }
                 None if keys::is_in_a_section(&name) => {
                     return Err(ConfigError::unknown_variable(&name));

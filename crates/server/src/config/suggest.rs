@@ -1,7 +1,7 @@
 //! Finds the key, section or variable that an unknown name probably means.
 
 use super::key::Key;
-use super::{channels, keys, queries, webhooks};
+use super::{channels, keys, pusher, queries, webhooks};
 
 /// The key that is closest to `unknown`, which may be in the wrong section or in none.
 pub(super) fn key(unknown: &str) -> String {
@@ -18,9 +18,11 @@ pub(super) fn key(unknown: &str) -> String {
 /// The section that is closest to `unknown`, as its header is written.
 pub(super) fn section(unknown: &str) -> String {
     let sections = keys::all().map(|key| key.section);
-    let sections = sections
-        .chain(queries::SECTIONS)
-        .chain([channels::SECTION, webhooks::SECTION]);
+    let sections = sections.chain(queries::SECTIONS).chain([
+        channels::SECTION,
+        pusher::SECTION,
+        webhooks::SECTION,
+    ]);
     // The edit distance from a singular such as `query` to its plural is too large.
     let unknown = match unknown.strip_suffix('y') {
         Some(stem) if ["entit", "quer"].contains(&stem) => format!("{stem}ies"),
@@ -39,7 +41,7 @@ pub(super) fn header(section: &str) -> String {
 
 /// True if the application names the tables of `section`.
 pub(super) fn holds_declarations(section: &str) -> bool {
-    [channels::SECTION, webhooks::SECTION].contains(&section)
+    [channels::SECTION, pusher::SECTION, webhooks::SECTION].contains(&section)
         || queries::SECTIONS.contains(&section)
 }
 

@@ -203,9 +203,19 @@ impl Settings {
         }
     }
 
-    /// Locates `problem` at `key`, or at the webhook's table if that is empty or unset.
     fn webhook_error(&self, name: &str, key: &str, problem: &str) -> ConfigError {
-        let table = format!("{SECTION}.{name}");
+        self.table_error(SECTION, name, key, problem)
+    }
+
+    /// Locates `problem` at `key`, or at the table `[SECTION.NAME]` if that is empty or unset.
+    pub(super) fn table_error(
+        &self,
+        section: &str,
+        name: &str,
+        key: &str,
+        problem: &str,
+    ) -> ConfigError {
+        let table = format!("{section}.{name}");
         let path = format!("{table}.{key}");
         let path = path.trim_end_matches('.');
         let location = self
@@ -218,7 +228,12 @@ impl Settings {
 }
 
 fn variable_of(name: &str, key: &str) -> String {
-    format!("{VARIABLE_PREFIX}{name}_{key}")
+    table_variable(SECTION, name, key)
+}
+
+/// The variable that sets `key` in the table `[SECTION.NAME]`.
+pub(super) fn table_variable(section: &str, name: &str, key: &str) -> String {
+    format!("TIDINGS_{section}_{name}_{key}")
         .replace('-', "_")
         .to_uppercase()
 }

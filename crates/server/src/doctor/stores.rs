@@ -37,11 +37,16 @@ pub(super) fn examine(settings: &Settings, found: &mut Vec<Finding>) {
     let Ok(disk) = Disk::open(&settings.data) else {
         return;
     };
-    let [holds, channels, streams] = HISTORY_DIRS;
+    let [holds, channels, streams, pusher] = HISTORY_DIRS;
     let gap = "discards this history; subscribers will receive a gap";
     for (subject, dir, effect) in [
         ("channels", channels, gap),
         ("holds", holds, gap),
+        (
+            "pusher",
+            pusher,
+            "discards the cached events and those for webhooks",
+        ),
         ("streams", streams, "discards these finite streams"),
         (
             "idempotency",

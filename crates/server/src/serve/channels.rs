@@ -1,6 +1,7 @@
 //! Opens the channels: in memory, on a journal, or on the bus.
 
-use std::sync::Arc;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::Context;
@@ -10,17 +11,17 @@ use bus::async_nats::{Client, Subject};
 use bus::{Bus, JetStreamBroker, LogConfig};
 use bytes::Bytes;
 use channels::limits::BLOCK_LEN;
-use channels::{Backend, Hub, Transport, UserSettings};
+use channels::{Backend, Declarations, Hub, Now, Transport, UserSettings};
 use futures_util::StreamExt;
+use jiff::Timestamp;
+use prometheus_client::registry::Registry;
+use pusher::Pusher;
 use storage::Disk;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tracing::warn;
 use wire::Epoch;
 
 use crate::config::Settings;
-
-/// The journal's location in the data directory.
-const DIR: &str = ".tidings/channels";
 
 /// The least size of the journal or stream, which must have room for the largest batch.
 const LOG_BYTES_MIN: u64 = 16 << 20;
@@ -34,28 +35,57 @@ const DISCOVERY_TIME: Duration = Duration::from_millis(150);
 
 /// The declared channels, with their histories loaded. Not cancel-safe.
 pub(super) async fn open(settings: &Settings, bus: Option<&Bus>) -> anyhow::Result<Hub> {
-    let declarations = settings.channels.declarations()?;
+    open_hub("channels", settings.channels.declarations()?, settings, bus).await
+}
+
+/// The applications of Pusher's protocol, if there are any. Not cancel-safe.
+pub(super) async fn open_pusher(
+    settings: &Settings,
+    bus: Option<&Bus>,
+    registry: &Mutex<Registry>,
+) -> anyhow::Result<Option<Pusher>> {
+    let apps = settings.pusher_apps()?;
+    if apps.is_empty() {
+        return Ok(None);
+    }
+    let hub = open_hub("pusher", pusher::declarations(), settings, bus).await?;
+    Ok(Some(Pusher::new(hub, apps, &mut mutex::lock(registry))))
+}
+
+/// `name` is that of the hub's journal, or of its stream and subject in NATS.
+async fn open_hub(
+    name: &str,
+    declarations: Declarations,
+    settings: &Settings,
+    bus: Option<&Bus>,
+) -> anyhow::Result<Hub> {
     let (limits, mut users) = (settings.channel_limits, UserSettings::default());
     let topics_max = settings.topics_per_user.map(|max| max as usize);
     users.topics_max = topics_max.or_else(|| Some(UserSettings::default_topics_max(&limits)));
     users.claim.clone_from(&settings.user_claim);
 
     let is_served = settings.http.is_some() && declarations.iter().next().is_some();
+    let dir = Path::new(".tidings").join(name);
     // An existing journal must record that a channel has lost its history for a time.
     let needs_journal =
-        declarations.iter().any(|it| it.history().is_some()) || settings.data.join(DIR).exists();
+        declarations.iter().any(|it| it.history().is_some()) || settings.data.join(&dir).exists();
     let bytes_max = (limits.history_bytes as u64).max(LOG_BYTES_MIN);
     let backend = match bus {
-        Some(bus) if is_served => bus_backend(bus, bytes_max).await?,
-        None if is_served && needs_journal => journal_backend(settings, bytes_max).await?,
+        Some(bus) if is_served => bus_backend(name, bus, bytes_max).await?,
+        None if is_served && needs_journal => journal_backend(dir, settings, bytes_max).await?,
         _ => return Ok(Hub::with_users(declarations, new_epoch()?, limits, users)),
     };
     let hub = Hub::with_backend(declarations, limits, users, backend);
     if let Err(error) = hub.start().await {
-        warn!(%error, "channels are unavailable until their log can be written");
+        warn!(%error, log = name, "channels are unavailable until their log can be written");
     }
+    // The log has the events that expired while the server was down.
+    hub.expire_histories(Now {
+        elapsed: Duration::ZERO,
+        unix_ms: Timestamp::now().as_millisecond().try_into().unwrap_or(0),
+    });
     if let Some(bus) = bus {
-        join(&hub, bus).await?;
+        join(name, &hub, bus).await?;
     }
     Ok(hub)
 }
@@ -66,11 +96,15 @@ pub(super) fn new_epoch() -> anyhow::Result<Epoch> {
     Ok(Epoch::from_random(random))
 }
 
-async fn journal_backend(settings: &Settings, bytes_max: u64) -> anyhow::Result<Backend> {
+async fn journal_backend(
+    dir: PathBuf,
+    settings: &Settings,
+    bytes_max: u64,
+) -> anyhow::Result<Backend> {
     let storage =
         Disk::open(&settings.data).with_context(|| format!("open {}", settings.data.display()))?;
     let config = JournalConfig {
-        dir: DIR.into(),
+        dir,
         bytes_max,
         span: BLOCK_LEN,
     };
@@ -83,14 +117,14 @@ async fn journal_backend(settings: &Settings, bytes_max: u64) -> anyhow::Result<
     })
 }
 
-async fn bus_backend(bus: &Bus, bytes_max: u64) -> anyhow::Result<Backend> {
+async fn bus_backend(name: &str, bus: &Bus, bytes_max: u64) -> anyhow::Result<Backend> {
     let config = LogConfig {
-        name: "channels".to_owned(),
+        name: name.to_owned(),
         bytes_max: Some(bytes_max),
         ..LogConfig::default()
     };
     let log = bus.log(config).await.context("open the channel stream")?;
-    let transport: Arc<dyn Transport> = Arc::new(CoreNats::new(bus));
+    let transport: Arc<dyn Transport> = Arc::new(CoreNats::new(name, bus));
     Ok(Backend {
         broker: Arc::new(JetStreamBroker::new(log)),
         cluster: Some((bus.node().to_owned(), transport)),
@@ -98,8 +132,8 @@ async fn bus_backend(bus: &Bus, bytes_max: u64) -> anyhow::Result<Backend> {
 }
 
 /// Passes the nodes' broadcasts to `hub` from now on, and introduces this node.
-async fn join(hub: &Hub, bus: &Bus) -> anyhow::Result<()> {
-    let subscribed = bus.client().subscribe(subject(bus)).await;
+async fn join(name: &str, hub: &Hub, bus: &Bus) -> anyhow::Result<()> {
+    let subscribed = bus.client().subscribe(bus.subject(&[name])).await;
     let mut messages = subscribed.context("subscribe to the other nodes")?;
     let receiver = hub.clone();
     tokio::spawn(async move {
@@ -112,10 +146,6 @@ async fn join(hub: &Hub, bus: &Bus) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn subject(bus: &Bus) -> Subject {
-    bus.subject(&["channels"]).into()
-}
-
 /// Broadcasts on core NATS, in order.
 #[derive(Debug)]
 struct CoreNats {
@@ -125,9 +155,10 @@ struct CoreNats {
 }
 
 impl CoreNats {
-    fn new(bus: &Bus) -> Self {
+    fn new(name: &str, bus: &Bus) -> Self {
         let (queue, mut queued) = mpsc::channel::<(Bytes, OwnedSemaphorePermit)>(BROADCASTS_MAX);
-        let (client, subject) = (bus.client().clone(), subject(bus));
+        let client = bus.client().clone();
+        let subject = Subject::from(bus.subject(&[name]));
         tokio::spawn(async move {
             while let Some((message, _permit)) = queued.recv().await {
                 if let Err(error) = client.publish(subject.clone(), message).await {

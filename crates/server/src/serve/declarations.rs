@@ -1,4 +1,4 @@
-//! Applies changed declarations, webhooks, `[live]` and `[recordings]` to the running server.
+//! Applies changed declarations, webhooks, `[pusher.NAME]`, `[live]` and `[recordings]` to the running server.
 //!
 //! Everything that can fail comes before the first change, so an invalid file changes nothing.
 
@@ -13,10 +13,10 @@ use rows::{ReloadError, Rows};
 use tokio::signal::unix::Signal;
 use tokio::sync::mpsc;
 use tracing::{error, info, warn};
-use webhooks::Webhooks;
 
 use super::agreement::Peers;
 use super::dev::Watcher;
+use super::web::Reloadable;
 use crate::admin::{ReloadRequest, Status};
 use crate::config::{ConfigError, Settings};
 use crate::engine;
@@ -38,7 +38,7 @@ pub(super) struct Reloader<'a> {
     initial: Arc<Declarations>,
     hub: Hub,
     rows: Option<Rows>,
-    webhooks: Option<Arc<Webhooks>>,
+    web: Option<Reloadable>,
     peers: Option<Peers>,
     status: Arc<Status>,
     requests: mpsc::Receiver<ReloadRequest>,
@@ -50,15 +50,16 @@ impl<'a> Reloader<'a> {
         load: Load<'a>,
         settings: &Settings,
         sources: &Sources,
-        webhooks: Option<Arc<Webhooks>>,
+        web: Option<Reloadable>,
         status: &Arc<Status>,
     ) -> anyhow::Result<Self> {
         let peers = match &sources.bus {
             Some(bus) => Some(Peers::join(bus, settings.declarations_digest()).await?),
             None => None,
         };
-        if let Some(webhooks) = &webhooks {
-            webhooks.apply(settings.webhooks()?).await;
+        if let Some(web) = &web {
+            web.apply(settings.webhooks()?, settings.pusher_apps()?)
+                .await;
         }
         Ok(Self {
             load,
@@ -66,7 +67,7 @@ impl<'a> Reloader<'a> {
             initial: sources.channels.declarations(),
             hub: sources.channels.clone(),
             rows: sources.rows.clone(),
-            webhooks,
+            web,
             peers,
             status: status.clone(),
             requests: status.accept_reloads(),
@@ -113,9 +114,11 @@ impl<'a> Reloader<'a> {
 
     async fn reload(&mut self, report: &mut ReloadReport) -> anyhow::Result<()> {
         let loaded = tokio::task::block_in_place(|| self.read())?;
-        let next = self.running.reloaded(&loaded);
+        let has_pusher = self.web.as_ref().is_some_and(Reloadable::has_pusher);
+        let next = self.running.reloaded(&loaded, has_pusher);
         report.needs_restart = next.changes(&loaded).into_keys().collect();
         let next_webhooks = next.webhooks()?;
+        let next_apps = next.pusher_apps()?;
         let changes = self.running.changes(&next);
         if !changes.is_empty() {
             let warnings = || self.rows.iter().flat_map(Rows::warnings);
@@ -124,8 +127,8 @@ impl<'a> Reloader<'a> {
             let new = warnings().filter(|warning| !known.contains(warning));
             report.declaration_warnings = new.collect();
         }
-        if let Some(webhooks) = &self.webhooks {
-            webhooks.apply(next_webhooks).await;
+        if let Some(web) = &self.web {
+            web.apply(next_webhooks, next_apps).await;
         }
         self.running = next;
         report.changes = changes;
@@ -175,10 +178,11 @@ impl<'a> Reloader<'a> {
         );
         let reload = self.hub.begin_reload(&channels);
         // A policy without a query can be changed while the database is unavailable.
-        let needs_planning = config.channels != previous.channels
-            || changes
-                .keys()
-                .any(|name| !name.starts_with("channels.") && !name.starts_with("webhooks."));
+        let is_planned = |name: &String| {
+            let section = name.split('.').next().unwrap_or_default();
+            !["channels", "pusher", "webhooks"].contains(&section)
+        };
+        let needs_planning = config.channels != previous.channels || changes.keys().any(is_planned);
         if let Some(rows) = self.rows.as_ref().filter(|_| needs_planning) {
             match rows.reload(config).await {
                 Ok(()) => {}

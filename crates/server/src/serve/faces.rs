@@ -9,10 +9,9 @@ use prometheus_client::registry::Registry;
 use quic::MarkServer;
 use tokio_util::sync::CancellationToken;
 use web::{WebServer, WebTokens};
-use webhooks::Webhooks;
 
 use super::banner::Addresses;
-use super::web::WebFaces;
+use super::web::{Reloadable, WebFaces};
 use crate::admin::Status;
 use crate::config::Settings;
 use crate::sources::Sources;
@@ -75,9 +74,9 @@ impl Faces {
         self.web.as_ref().map(WebFaces::server)
     }
 
-    /// The webhooks, which subscribe to the sources of the HTTP listener.
-    pub(super) fn webhooks(&self) -> Option<Arc<Webhooks>> {
-        self.web.as_ref().map(|web| web.webhooks.clone())
+    /// The parts of the HTTP listener that a reload changes.
+    pub(super) fn reloadable(&self) -> Option<Reloadable> {
+        self.web.as_ref().map(WebFaces::reloadable)
     }
 
     /// Serves until `leave` is cancelled and all have drained. If one ends by itself it returns at

@@ -3,6 +3,7 @@
 //! The channels live as long as their listener: they are swept while it serves, and while it
 //! drains their members leave in batches, so that whoever is still here hears of each.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -10,12 +11,14 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use anyhow::Context;
 use channels::limits::SWEEP_INTERVAL;
 use channels::{Hub, Now};
+use futures_util::future::OptionFuture;
 use prometheus_client::registry::Registry;
+use pusher::AppConfig;
 use storage::Disk;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 use web::{BindError, Config, OptionalSources, StreamConfig, WebServer, WebTokens};
-use webhooks::{Monitor, Webhooks};
+use webhooks::{Monitor, Webhook, Webhooks};
 
 use super::holds;
 use crate::admin::Status;
@@ -29,11 +32,34 @@ const LEAVES_MAX: usize = 4_096;
 /// A listener and its channels.
 pub(super) struct WebFaces {
     server: Arc<WebServer>,
-    pub(super) webhooks: Arc<Webhooks>,
+    webhooks: Arc<Webhooks>,
+    pusher: Option<Arc<pusher::Service>>,
     hub: Hub,
     holds: ::holds::Hub,
     /// What the channels and the holds count their time from.
     began: Instant,
+}
+
+/// The parts of a listener that a reload changes.
+pub(super) struct Reloadable {
+    server: Arc<WebServer>,
+    webhooks: Arc<Webhooks>,
+    pusher: Option<Arc<pusher::Service>>,
+}
+
+impl Reloadable {
+    pub(super) const fn has_pusher(&self) -> bool {
+        self.pusher.is_some()
+    }
+
+    /// Runs exactly these webhooks, and serves exactly these applications.
+    pub(super) async fn apply(&self, webhooks: BTreeMap<String, Webhook>, apps: Vec<AppConfig>) {
+        if let Some(pusher) = &self.pusher {
+            pusher.apply(apps).await;
+            self.server.recheck_permissions();
+        }
+        self.webhooks.apply(webhooks).await;
+    }
 }
 
 /// What is under way when a listener can't be had, and the setting that moves this one.
@@ -88,6 +114,7 @@ impl WebFaces {
         let optional = OptionalSources {
             demo: settings.demo.clone(),
             events,
+            pusher: sources.pusher.clone(),
             rows,
             search_index: Some(settings.data.join(".tidings/search")),
             webhooks: monitor.clone(),
@@ -106,7 +133,13 @@ impl WebFaces {
             anyhow::Error::new(error).context(way_out)
         })?;
         let bus = sources.bus.clone();
+        let service = |pusher| {
+            let service =
+                pusher::Service::new(pusher, storage.clone(), bus.clone(), monitor.clone());
+            Arc::new(service)
+        };
         Ok(Self {
+            pusher: sources.pusher.clone().map(service),
             webhooks: Webhooks::new(server.sources().clone(), storage, bus, monitor).into(),
             server: Arc::new(server),
             hub: sources.channels.clone(),
@@ -120,19 +153,30 @@ impl WebFaces {
         &self.server
     }
 
+    pub(super) fn reloadable(&self) -> Reloadable {
+        Reloadable {
+            server: self.server.clone(),
+            webhooks: self.webhooks.clone(),
+            pusher: self.pusher.clone(),
+        }
+    }
+
     /// Serves until `leave` is cancelled, then drains and returns. Not cancel-safe.
     pub(super) async fn run(&self, leave: &CancellationToken) {
         let over = CancellationToken::new();
+        let pusher = self.pusher.as_deref();
         let serving = async {
             tokio::select! {
                 () = self.server.run(leave.clone()) => {}
                 () = self.look_after_channels(leave) => {}
+                Some(never) = OptionFuture::from(pusher.map(pusher::Service::run)) => match never {},
             }
             // Nobody publishes any more.
             over.cancel();
         };
         tokio::join!(serving, holds::look_after(&self.holds, self.began, &over));
-        self.webhooks.stop().await;
+        let pusher_stopped = OptionFuture::from(pusher.map(pusher::Service::stop));
+        tokio::join!(self.webhooks.stop(), pusher_stopped);
         self.hub.close();
         self.holds.close();
     }

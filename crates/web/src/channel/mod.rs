@@ -37,7 +37,7 @@ fn parse_scope(text: &str) -> Result<ChannelScope, Fault> {
     scope.map_err(|error| Fault::detailed(Code::BadBody, format!("`channel`: {error}")))
 }
 
-fn parse_body<T: DeserializeOwned>(body: &[u8]) -> Result<T, Fault> {
+pub(crate) fn parse_body<T: DeserializeOwned>(body: &[u8]) -> Result<T, Fault> {
     serde_json::from_slice(body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body))
         .map_err(|error| Fault::detailed(Code::BadBody, error.to_string()))
 }

@@ -28,7 +28,7 @@ const BODY_LEN_MAX: usize = PAYLOAD_LEN_MAX + 1_024;
 /// Bytes of one batch, and of its data counted once per topic, which the ring has to hold.
 const BATCH_LEN_MAX: usize = 4 << 20;
 
-const KEY: Parameter = Parameter::header(
+pub(crate) const KEY: Parameter = Parameter::header(
     "Idempotency-Key",
     "A retry with the same key within five minutes does not publish again.",
 )
@@ -215,7 +215,7 @@ async fn publish_batch(mut call: Call) -> Result<Answer, Fault> {
 }
 
 /// Publishes no faster than this node delivers.
-async fn publish_paced(
+pub(crate) async fn publish_paced(
     fanout: &Fanout,
     hub: &Hub,
     events: Vec<NewEvent>,

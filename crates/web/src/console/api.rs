@@ -64,6 +64,7 @@ fn activity(call: &Call) -> Value {
         "disabled": rows.map(rows::Rows::declaration_problems).unwrap_or_default(),
         "ignore_advice": rows.and_then(rows::Rows::ignore_advice),
         "lagging_statements": rows.map(rows::Rows::lagging_statements),
+        "pusher": call.app.pusher.as_ref().map(pusher::Pusher::report).unwrap_or_default(),
         "queries": rows.map(rows::Rows::activity).unwrap_or_default(),
         "refused_recorders": rows.map(rows::Rows::refused_recorders),
         "routes": rows.and_then(rows::Rows::route_activity),

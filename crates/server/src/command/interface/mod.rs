@@ -116,6 +116,7 @@ async fn load(flags: &DatabaseFlags, diagnose: bool) -> anyhow::Result<(Interfac
     if diagnose {
         settings.check_webhooks(checked.as_ref().map(|checked| &checked.schema))?;
         webhook_count = settings.webhooks()?.len();
+        settings.pusher_apps()?;
     }
     if diagnose && let Some(checked) = &checked {
         checked.diagnose().await?;

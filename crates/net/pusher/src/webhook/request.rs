@@ -1,0 +1,55 @@
+//! The requests that Pusher's server libraries verify.
+
+use bytes::Bytes;
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+use webhooks::{RequestFormat, SignedRequest};
+
+use crate::frames::server::encode;
+use crate::signature::Secret;
+
+pub(crate) struct PusherRequests {
+    pub(crate) key: String,
+    pub(crate) secret: Secret,
+}
+
+/// What the sender has stored.
+#[derive(Deserialize)]
+struct Message<'a> {
+    #[serde(borrow)]
+    data: Vec<Item<'a>>,
+}
+
+#[derive(Deserialize)]
+struct Item<'a> {
+    /// A gap has none.
+    #[serde(borrow)]
+    data: Option<&'a RawValue>,
+}
+
+#[derive(Serialize)]
+struct Body<'a> {
+    /// That of the attempt, because Python's library rejects a request that is 300 s old.
+    time_ms: i64,
+    events: Vec<&'a RawValue>,
+}
+
+impl RequestFormat for PusherRequests {
+    fn sign(&self, _: &str, body: &Bytes, now: Timestamp) -> Option<SignedRequest> {
+        let message: Message<'_> = serde_json::from_slice(body).ok()?;
+        let events = Vec::from_iter(message.data.iter().filter_map(|item| item.data));
+        if events.is_empty() {
+            return None;
+        }
+        let time_ms = now.as_millisecond();
+        let body = encode(&Body { time_ms, events });
+        Some(SignedRequest {
+            headers: [
+                ("x-pusher-key", self.key.clone()),
+                ("x-pusher-signature", self.secret.sign(&body)),
+            ],
+            body: body.into(),
+        })
+    }
+}

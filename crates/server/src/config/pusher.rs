@@ -1,0 +1,195 @@
+//! The tables `[pusher.NAME]`.
+//!
+//! As with webhooks, only the commands that start or check a server need their secrets.
+
+use std::collections::BTreeMap;
+
+use commands::stderr::say;
+use pusher::{APP_NAME_BYTES_MAX, AppConfig, DATA_BYTES_MAX};
+use toml::{Table, Value};
+use wire::is_channel_name;
+
+use super::webhooks::table_variable;
+use super::{ConfigError, Secret, Settings, queries, value};
+
+pub(super) const SECTION: &str = "pusher";
+pub(super) const VARIABLE_PREFIX: &str = "TIDINGS_PUSHER_";
+
+const KEYS: [&str; 7] = [
+    "id",
+    "key",
+    "secret",
+    "client_events",
+    "client_events_per_second",
+    "data_bytes",
+    "webhook",
+];
+
+/// Those that `--print-config` omits. A URL can contain a token.
+const SECRET_KEYS: [&str; 2] = ["secret", "webhook"];
+
+/// The values of each application as text, whether they come from the file or a variable.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct PusherTables(pub(super) BTreeMap<String, BTreeMap<String, Secret>>);
+
+impl PusherTables {
+    /// The names of all applications.
+    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
+        self.0.keys().map(String::as_str)
+    }
+
+    fn set(&mut self, name: &str, key: &str, text: &str) {
+        let values = self.0.entry(name.to_owned()).or_default();
+        values.extend(Secret::shared(text.trim()).map(|value| (key.to_owned(), value)));
+    }
+
+    /// The tables for `--print-config`.
+    pub(super) fn print(&self) -> String {
+        let mut text = String::new();
+        for (name, values) in &self.0 {
+            text += &format!("\n[{SECTION}.{name}]\n");
+            for (key, value) in values {
+                text += &match SECRET_KEYS.contains(&key.as_str()) {
+                    true => format!("# {key} is set and not shown\n"),
+                    false => format!("{key} = {}\n", Value::from(value.as_str())),
+                };
+            }
+        }
+        text
+    }
+}
+
+impl Settings {
+    pub(super) fn read_pusher(&mut self, tables: &Table) -> Result<(), ConfigError> {
+        for (name, table) in tables {
+            let entries = match table {
+                Value::Table(entries) if is_identifier(name) => Ok(entries),
+                Value::Table(_) => Err(identifier_rule("a name")),
+                Value::Array(_) => Err(queries::NOT_A_LIST.to_owned()),
+                _ => Err("give the application a name, as in [pusher.shop]".to_owned()),
+            };
+            let entries =
+                entries.map_err(|problem| self.table_error(SECTION, name, "", &problem))?;
+            self.pusher.0.entry(name.clone()).or_default();
+            for (key, value) in entries {
+                let invalid = |problem: &str| self.table_error(SECTION, name, key, problem);
+                if !KEYS.contains(&key.as_str()) {
+                    return Err(invalid(&format!(
+                        "unknown key; expected `{}`",
+                        KEYS.join("`, `")
+                    )));
+                }
+                let text = match value {
+                    Value::String(text) => text.clone(),
+                    Value::Integer(_) | Value::Boolean(_) => value.to_string(),
+                    _ => return Err(invalid("expected a string, an integer or a boolean")),
+                };
+                self.pusher.set(name, key, &text);
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn set_pusher_variable(&mut self, variable: &str, text: &str) {
+        let keys_of = |name: &str| KEYS.map(|key| (name.to_owned(), key));
+        let mut keys = Vec::from_iter(self.pusher.names().flat_map(keys_of)).into_iter();
+        match keys.find(|(name, key)| table_variable(SECTION, name, key) == variable) {
+            Some((name, key)) => {
+                self.pusher.set(&name, key, text);
+                self.locations
+                    .insert(format!("{SECTION}.{name}.{key}"), variable);
+            }
+            None => say!(
+                "warning: {variable} is ignored; it names no key of a [pusher.NAME] in the \
+                 configuration file"
+            ),
+        }
+    }
+
+    /// The applications, if all are valid.
+    pub(crate) fn pusher_apps(&self) -> Result<Vec<AppConfig>, ConfigError> {
+        let mut apps: Vec<AppConfig> = Vec::new();
+        for (name, values) in &self.pusher.0 {
+            let invalid = |key, problem: &str| self.table_error(SECTION, name, key, problem);
+            if self.http.is_none() {
+                return Err(invalid(
+                    "",
+                    "Pusher's protocol needs `serve.http`, which is off",
+                ));
+            }
+            let app = parse_app(name, values).map_err(|(key, problem)| invalid(key, &problem))?;
+            for other in &apps {
+                let repeated = [("id", other.id == app.id), ("key", other.key == app.key)];
+                if let Some((key, _)) = repeated.into_iter().find(|(_, is_equal)| *is_equal) {
+                    let problem = format!("[pusher.{}] has it too; choose another", other.name);
+                    return Err(invalid(key, &problem));
+                }
+            }
+            apps.push(app);
+        }
+        Ok(apps)
+    }
+}
+
+/// An error has the key, and its problem.
+fn parse_app(
+    name: &str,
+    values: &BTreeMap<String, Secret>,
+) -> Result<AppConfig, (&'static str, String)> {
+    let optional = |key: &str| values.get(key).map(Secret::as_str);
+    let missing = |key| {
+        let variable = table_variable(SECTION, name, key);
+        (key, format!("missing; set it here, or in {variable}"))
+    };
+    let required = |key| optional(key).ok_or_else(|| missing(key));
+    let integer = |key, min: usize, max: usize| {
+        let parse = |text: &str| {
+            text.parse()
+                .ok()
+                .filter(|number| (min..=max).contains(number))
+        };
+        let invalid = || (key, format!("expected an integer from {min} to {max}"));
+        optional(key)
+            .map(|text| parse(text).ok_or_else(invalid))
+            .transpose()
+    };
+    let id = required("id")?;
+    if !is_identifier(id) {
+        return Err(("id", identifier_rule("an ID")));
+    }
+    let key = required("key")?;
+    // Clients put it in a URL without escaping it.
+    if key.contains(|character: char| !character.is_ascii_graphic() || "/?#%".contains(character)) {
+        return Err((
+            "key",
+            "use ASCII characters, except spaces and / ? # %".to_owned(),
+        ));
+    }
+    let secrets = Secret::list(required("secret")?);
+    let secrets = Vec::from_iter(secrets.iter().map(|secret| secret.as_str().to_owned()));
+    if secrets.is_empty() {
+        return Err(missing("secret"));
+    }
+    let mut app = AppConfig::new(name, id, key, secrets);
+    if let Some(text) = optional("client_events") {
+        let invalid = || ("client_events", "expected true or false".to_owned());
+        app.client_events = value::boolean(text).ok_or_else(invalid)?;
+    }
+    if let Some(rate) = integer("client_events_per_second", 0, 1_000_000)? {
+        app.client_events_per_second = rate as u32;
+    }
+    app.data_bytes = integer("data_bytes", 1, DATA_BYTES_MAX)?.unwrap_or(app.data_bytes);
+    if let Some(url) = optional("webhook") {
+        webhooks::parse_url(url).map_err(|error| ("webhook", error.to_string()))?;
+        app.webhook = Some(url.to_owned());
+    }
+    Ok(app)
+}
+
+fn is_identifier(text: &str) -> bool {
+    is_channel_name(text) && text.len() <= APP_NAME_BYTES_MAX
+}
+
+fn identifier_rule(what: &str) -> String {
+    format!("{what} has up to {APP_NAME_BYTES_MAX} letters, digits, `-` or `_`")
+}
