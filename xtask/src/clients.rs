@@ -14,6 +14,7 @@ use crate::{cpu_time, download, skipped};
 pub(crate) const JS_DIR: &str = "clients/js";
 pub(crate) const ASSISTANT_DIR: &str = "examples/assistant";
 pub(crate) const SSE_CLIENTS_DIR: &str = "tests/backends/sse_clients";
+pub(crate) const PUSHER_CLIENTS_DIR: &str = "tests/pusher/clients";
 pub(crate) const PYTHON_DIR: &str = "tests";
 pub(crate) const PYTHON_CLIENT_DIR: &str = "clients/python";
 
@@ -40,6 +41,28 @@ pub(crate) fn install_npm(dir: &str) -> anyhow::Result<bool> {
         },
     )?;
     Ok(true)
+}
+
+/// Copies Pusher's Java client and its dependencies to `target/pusher-jars`, unless Maven or Java
+/// is missing.
+pub(crate) fn install_pusher_jars() -> anyhow::Result<()> {
+    const GOAL: &str = "org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy-dependencies";
+    let (Some(maven), Some(_)) = (skipped::need("maven")?, skipped::need("java")?) else {
+        return Ok(());
+    };
+    let manifest = root().join(PUSHER_CLIENTS_DIR).join("pom.xml");
+    let jars = target().join("pusher-jars");
+    install_if_changed(&manifest, &jars, || {
+        // An earlier version would stay on the class path.
+        if jars.exists() {
+            fs::remove_dir_all(&jars)?;
+        }
+        let mut copy = Command::new(maven);
+        copy.args(["--batch-mode", "--quiet", GOAL, "--file"]);
+        copy.arg(&manifest);
+        copy.arg(format!("-DoutputDirectory={}", jars.display()));
+        download::run("Maven packages", copy)
+    })
 }
 
 /// A virtual environment for Python.

@@ -14,9 +14,11 @@ pub const ALL: &[Tool] = &[
     tool("etcd", Conda("etcd")),
     FIREFOX,
     tool("helm", Conda("kubernetes-helm")),
+    tool("java", Debian("default-jdk-headless")).probed("java", JAVA_PROBE, "17"),
     tool("kube-apiserver", Conda("kubernetes-server")),
     tool("laravel", Debian(LARAVEL_PACKAGES)).probed("php", &["-r", LARAVEL_PROBE], "8"),
     tool("mariadb", Unpacked("mariadb-server")).probed("mariadbd", VERSION, ""),
+    tool("maven", Debian("maven")).probed("mvn", &[], ""),
     tool("mdbook", Conda("mdbook")).probed("mdbook", VERSION, "0.5"),
     tool("minio", Conda("minio-server")),
     tool("mysql", Conda("mysql-server=8.4")).probed("mysqld", VERSION, ""),
@@ -69,6 +71,8 @@ pub(crate) const NATS: Tool =
 const NATS_MODULE: &str = "github.com/nats-io/nats-server/v2@v2.15.3";
 
 const VERSION: &[&str] = &["--version"];
+/// Running a source file needs the compiler, which a runtime alone lacks.
+const JAVA_PROBE: &[&str] = &["--describe-module", "jdk.compiler"];
 const PYTHON_PROBE: &str = "import ensurepip, platform; print(platform.python_version())";
 
 const LARAVEL_PACKAGES: &str =

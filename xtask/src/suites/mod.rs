@@ -17,7 +17,7 @@ use anyhow::{anyhow, bail, ensure};
 
 use self::selection::Selection;
 use crate::build::{self, Build};
-use crate::clients::Venv;
+use crate::clients::{self, Venv};
 use crate::jobs::{self, Job};
 use crate::workspace::{self, Crate};
 use crate::{cpu_time, install, lints};
@@ -205,6 +205,10 @@ fn prepare(
     if selection.contains("adapters") {
         Venv::DjangoPage.install()?;
     }
+    // So is Maven.
+    if selection.contains("pusher") {
+        clients::install_pusher_jars()?;
+    }
     let excluded = parse(CORE.split(' ').filter(|_| options.rest), None, crates)?;
     let mut jobs = client_jobs.map_err(|_| anyhow!("installing the clients panicked"))??;
     jobs.extend(rust::jobs(build.executables, selection, &excluded, crates)?);
@@ -242,7 +246,10 @@ fn client_suites() -> impl Iterator<Item = (&'static str, &'static str)> {
 fn names(crates: &[Crate]) -> Vec<&str> {
     let mut names = Vec::from_iter(crates.iter().map(Crate::name));
     for (name, _) in client_suites() {
-        names.push(name);
+        // `pusher` names both a crate and a folder of `tests`, and runs both.
+        if !names.contains(&name) {
+            names.push(name);
+        }
     }
     names
 }

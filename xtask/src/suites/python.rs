@@ -6,7 +6,7 @@ use crate::jobs::Job;
 use crate::steps::root;
 
 /// The name and the description of each suite. All but the last are folders of `tests`.
-pub(super) const SUITES: [(&str, &str); 10] = [
+pub(super) const SUITES: [(&str, &str); 11] = [
     ("queries", "Live queries and recordings, on both databases"),
     ("adapters", "Django and SQLAlchemy, and Django's live pages"),
     ("recorders", "Recorders for Node, Python, Rails and Laravel"),
@@ -14,6 +14,7 @@ pub(super) const SUITES: [(&str, &str); 10] = [
     ("contract", "Every write path, under retries and faults"),
     ("api", "Documents, channels and HTTP, with others' clients"),
     ("backends", "Holds, with real backends, Pushpin and nginx"),
+    ("pusher", "Pusher's protocol, with real libraries"),
     ("packaging", "The packages, and the files for deployment"),
     ("manual", "The guides' commands, and the site's links"),
     ("python", "The Python client"),
@@ -34,13 +35,16 @@ pub(super) fn jobs(selection: &Selection, venv: Venv) -> anyhow::Result<Vec<Job>
         }
         if !matches!(
             suite,
-            "oracles" | "contract" | "api" | "backends" | "python"
+            "oracles" | "contract" | "api" | "backends" | "pusher" | "python"
         ) {
             clients::build_js()?;
         }
         if suite == "backends" {
             clients::install_npm(clients::ASSISTANT_DIR)?;
             clients::install_npm(clients::SSE_CLIENTS_DIR)?;
+        }
+        if suite == "pusher" {
+            clients::install_npm(clients::PUSHER_CLIENTS_DIR)?;
         }
         // In one process, it would outlast all other suites.
         let shards = if suite == "queries" { 3 } else { 1 };

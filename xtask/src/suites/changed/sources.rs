@@ -14,7 +14,7 @@ const PARTS: &[(&str, &str)] = &[
     ),
     (
         "crates/messaging/channels/",
-        "[channels /channels channel: channel( channels.rs",
+        "[channels /channels channel: channel( channels.rs pusher",
     ),
     (
         "crates/messaging/events/",
@@ -35,6 +35,7 @@ const PARTS: &[(&str, &str)] = &[
         "crates/client/",
         "crates/server/ docs/guide/ mark: \"watch\" \"emit\" \"import\" \"export\"",
     ),
+    ("crates/net/pusher/", "pusher"),
     ("crates/net/webhooks/", "webhook"),
     ("crates/web/assets/console/", "/console"),
     ("crates/web/assets/demo/", "demo"),

@@ -27,6 +27,16 @@ const CASES: &[(&str, &str, &str)] = &[
         "holds backends:test_grip.py",
     ),
     (
+        "crates/net/pusher/src/lib.rs",
+        "web pusher:test_pusher_libraries.py",
+        "oracles backends",
+    ),
+    (
+        "tests/pusher/clients/pom.xml",
+        "pusher:test_pusher_libraries.py",
+        "server backends",
+    ),
+    (
         "crates/net/http/src/lib.rs",
         "http api:test_api.py queries:test_sql.py js:mcp.test.js server:backup::",
         "sql",

@@ -1,0 +1,66 @@
+"""Webhooks. The receiver accepts only those that both server libraries find valid."""
+
+import json
+
+from waiting import wait_for
+from webhook_receiver import FAILING
+
+
+def by_name(events):
+    return sorted(events, key=lambda event: event["name"])
+
+
+def test_each_kind_of_event_is_reported_once(nodes, application, connect, name):
+    channel = f"presence-cache-{name}"
+    draft = {"text": "thé"}
+    ada = connect(nodes[1]).subscribe(channel, "ada")
+    ada.send("client-typing", draft, channel=channel)
+    for arrival in ["channel_occupied", "member_added"]:
+        application.webhooks(channel, until=arrival)
+    ada.socket.close()
+    application.webhooks(channel, until="member_removed")
+    typing = {"event": "client-typing", "data": json.dumps(draft), "socket_id": ada.id}
+    events = by_name(application.webhooks(channel, until="channel_vacated"))
+    assert events == [
+        {"channel": channel, "name": "cache_miss"},
+        {"channel": channel, "name": "channel_occupied"},
+        {"channel": channel, "name": "channel_vacated"},
+        {"channel": channel, "name": "client_event", "user_id": "ada", **typing},
+        {"channel": channel, "name": "member_added", "user_id": "ada"},
+        {"channel": channel, "name": "member_removed", "user_id": "ada"},
+    ]
+
+
+def test_a_receiver_that_fails_and_recovers_loses_nothing(nodes, application, connect, name):
+    channel = f"private-{name}"
+    for node in nodes:
+        node.expected_warnings.append(FAILING)
+    sender, listener = (connect(node).subscribe(channel) for node in nodes)
+    application.webhooks(channel, until="channel_occupied")
+    names = [f"client-{number}" for number in range(5)]
+    application.failing_channel, application.failures = channel, 0
+    for event in names:
+        sender.send(event, {}, channel=channel)
+        assert listener.receive()["event"] == event
+        wait_for(lambda: application.failures > 0)
+    wait_for(lambda: application.failures > 2)
+    application.failing_channel = None
+    sender.socket.close()
+    listener.socket.close()
+    events = application.webhooks(channel, until="channel_vacated")
+    reported = [event.get("event", event["name"]) for event in events]
+    assert reported == ["channel_occupied", *names, "channel_vacated"]
+
+
+def test_departures_are_reported_after_a_crash(running, is_cluster, application, connect, name):
+    channel = f"presence-{name}"
+    with running(is_cluster) as (node, _):
+        connect(node).subscribe(channel, "ada")
+        for arrival in ["channel_occupied", "member_added"]:
+            application.webhooks(channel, until=arrival)
+        node.stop(is_crash=True)
+        node.launch()
+        application.webhooks(channel, until="channel_vacated")
+        events = application.webhooks(channel, until="member_removed")
+    assert {"channel": channel, "name": "member_removed", "user_id": "ada"} in events
+    assert {event["name"] for event in events[-2:]} == {"member_removed", "channel_vacated"}
