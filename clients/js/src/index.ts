@@ -9,7 +9,15 @@ export type { Phase } from "./connection/connection.js";
 export type { Cursor } from "./connection/cursor.js";
 export { TidingsError } from "./connection/errors.js";
 export type { ClientErrorCode } from "./connection/errors.js";
-export type { Change, ChannelEvent, GapReason, Member, PresenceKind } from "./connection/frames.js";
+export type {
+  Change,
+  ChannelEvent,
+  GapReason,
+  Member,
+  PresenceKind,
+  RosterUser,
+  UserChange,
+} from "./connection/frames.js";
 export type {
   ChangeNotice,
   EventNotice,

@@ -11,7 +11,7 @@ import { launch, skip } from "./support/browser.js";
 import { bundlePage, importForServer } from "./support/bundle.js";
 import { FakeClock, settle, until } from "./support/clock.js";
 import { reactApp } from "./support/handles-app.js";
-import { startTasks } from "./support/tasks.js";
+import { startTasks, tokenOf } from "./support/tasks.js";
 
 const COMPILED = ["vue", "svelte"];
 
@@ -75,17 +75,20 @@ for (const name of ["react", "solid", ...COMPILED]) {
     const { page, errors } = await openPage(t, origin, module);
     const sockets = [];
     page.on("websocket", (socket) => sockets.push(socket));
-    await page.evaluate((url) => {
+    const storeOptions = { url: server.url, token: tokenOf("one") };
+    await page.evaluate((options) => {
       window.shown = [];
-      window.unmount = app.mount(document.querySelector("p"), { url }, (hooks) => {
+      window.unmount = app.mount(document.querySelector("p"), options, (hooks) => {
         window.hooks = hooks;
         const likes = hooks.query.rows.map((row) => row.likes).join();
         if (shown.at(-1) !== likes) shown.push(likes);
       });
-    }, server.url);
+    }, storeOptions);
 
     await page.getByText("ready live").waitFor();
     await page.waitForFunction(() => hooks.record?.owner === "one" && hooks.channel.total === 1);
+    const presentUsers = () => [hooks.channel.users, hooks.channel.totalUsers];
+    assert.deepEqual(await page.evaluate(presentUsers), [[{ actor: "one", connections: 1 }], 1]);
     await page.evaluate(() => hooks.like.mutate({ id: 1, by: 1 }));
     await page.evaluate(() => void hooks.like.mutate({ id: 1, by: -9 }));
     await page.waitForFunction(

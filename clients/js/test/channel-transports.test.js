@@ -31,6 +31,9 @@ const CONFIG = [
   channel("notices", 'policy = "true"\nhistory = 100\npresence = true'),
 ].join("\n");
 
+/** The server's limit on the members that a roster lists. */
+const ROSTER_MAX = 256;
+
 const seqOf = (cursor) => Number(cursor.split(":")[1]);
 const range = (from, to) => Array.from({ length: to - from }, (_, index) => from + index);
 
@@ -98,9 +101,12 @@ async function expectData(room, expected) {
   assert.deepEqual(room.data(), expected);
 }
 
-/** Client options that hide `catch_up` except in gaps, as an old server does. */
+/** Client options that hide users, and `catch_up` except in gaps, as an old server does. */
 function oldServer() {
-  const hide = (text) => text.replace(/("(?:ack|beat)".*)"catch_up/g, '$1"hidden');
+  const hide = (text) =>
+    text
+      .replace(/("(?:ack|beat)".*)"catch_up/g, '$1"hidden')
+      .replace(/"(?:total_)?users"/g, '"hidden"');
   class OldSocket extends WebSocket {
     emit(name, ...args) {
       return name === "message" && !args[1]
@@ -140,6 +146,65 @@ const SCENARIOS = {
     assert.deepEqual([actor, member], ["ada", ada.roster.self]);
     assert.deepEqual(bob.roster.members.get(member).meta, { name: "é & +" });
     assert.deepEqual([...bob.roster.members.keys()].sort(), [member, bob.roster.self].sort());
+  },
+
+  async "two tabs of a user arrive and depart once, also with an old server"(scene) {
+    const rooms = [];
+    const states = [];
+    for (const options of [{}, oldServer()]) {
+      const store = scene.connect(options, createStore);
+      rooms.push(await scene.joined(scene.connect(options), "chat"));
+      states.push(observe(store.channel(...scene.topic("chat"))));
+    }
+    await until(() => rooms.every(({ roster }) => roster.total === 4));
+    const expectConnections = async (connections) => {
+      const views = () => [...rooms.map(({ roster }) => roster), ...states.map((it) => it.get())];
+      await until(() => views().every(({ total }) => total === 4 + connections));
+      const expected = connections > 0 ? [{ actor: "ada", connections }] : [];
+      for (const { users, totalUsers } of views()) {
+        assert.deepEqual([[...users.values()], totalUsers], [expected, expected.length]);
+      }
+    };
+    const openTab = () => scene.joined(scene.connect({ token: tokenOf("ada") }), "chat");
+
+    const first = await openTab();
+    await expectConnections(1);
+    const second = await openTab();
+    await expectConnections(2);
+    first.close();
+    await expectConnections(1);
+    second.close();
+    await expectConnections(0);
+    for (const { received } of rooms) {
+      assert.deepEqual(
+        received.of("presence").flatMap(({ users }) => users),
+        [
+          { actor: "ada", connections: 1, arrived: true },
+          { actor: "ada", connections: 2 },
+          { actor: "ada", connections: 1 },
+          { actor: "ada", connections: 0 },
+        ],
+      );
+    }
+  },
+
+  async "a truncated roster counts the connections and users that it does not list"(scene) {
+    const openTab = (user) => scene.joined(scene.connect({ token: tokenOf(user) }), "chat");
+    const tabs = await Promise.all(range(0, ROSTER_MAX).map((tab) => openTab(`user-${tab % 64}`)));
+    await until(() => tabs[0].roster.total === ROSTER_MAX);
+    const [unlistedTab, unlistedUser] = [await openTab("user-0"), await openTab("late")];
+    await until(() => tabs[0].roster.total === ROSTER_MAX + 2);
+
+    const observer = await scene.joined(scene.connect(), "chat", { observe: true });
+    await until(() => observer.roster.total === ROSTER_MAX + 2);
+    const { roster } = observer;
+    const counts = () => [roster.users.get("user-0").connections, roster.totalUsers];
+    assert.deepEqual([roster.members.size, roster.users.size], [ROSTER_MAX, 64]);
+    assert.deepEqual(counts(), [5, 65]);
+    unlistedTab.close();
+    unlistedUser.close();
+    await until(() => roster.total === ROSTER_MAX);
+    assert.deepEqual(counts(), [4, 64]);
   },
 
   async "an excluded client gets the event neither live nor replayed"(scene) {

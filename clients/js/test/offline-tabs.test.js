@@ -87,6 +87,7 @@ describe("in Chromium", { skip }, () => {
         desk.subscribe(() => {});
       }, user.name);
       await expect(tab, () => [desk.get().status, desk.get().total], ["live", 1]);
+      await expect(tab, () => desk.get().users, [{ actor: user.name, connections: 1 }]);
     }
     await tabs[1].evaluate(() => desk.get().publish("ping", 1));
     await tabs[1].evaluate(() => desk.get().publish("ping", 2, { echo: false }));

@@ -150,10 +150,36 @@ test("C41: a join or a leave that comes twice counts once", () => {
   }
 });
 
+test("a roster keeps the server's counts of users through a frame that has none", () => {
+  const roster = new Roster();
+  const users = [{ actor: "ada", connections: 7 }];
+  const tab = (id) => member(id, 1, { actor: "ada" });
+  roster.apply({ kind: "sync", members: [tab("a")], total: 900, users, totalUsers: 40 });
+  assert.deepEqual(roster.update({ kind: "update", members: [tab("unlisted")] }).users, []);
+  assert.deepEqual([[...roster.users.values()], roster.totalUsers], [users, 40]);
+});
+
+test("without the server's counts, users follow the members, also when an actor changes", () => {
+  const roster = new Roster();
+  const members = [member("a", 1, { actor: "ada" }), member("guest")];
+  roster.apply({ kind: "sync", members, users: [{ actor: "ada", connections: 7 }], totalUsers: 9 });
+  // The client has reconnected to an older node.
+  const synced = roster.update({ kind: "sync", members });
+  assert.deepEqual(synced.users, [{ actor: "ada", connections: 1 }]);
+  const updated = roster.update({ kind: "update", members: [member("a", 2, { actor: "bo" })] });
+  assert.deepEqual(updated.users, [
+    { actor: "bo", connections: 1, arrived: true },
+    { actor: "ada", connections: 0 },
+  ]);
+  assert.deepEqual([[...roster.users.keys()], roster.totalUsers], [["bo"], 1]);
+});
+
 test("malformed and outsized rosters are refused whole", () => {
   const bad = '{"t":"presence","scope":"s","kind":"join","members":[{"id":"a","at":1},{"id":7}]}';
   assert.equal(decode(bad), undefined);
   assert.equal(decode('{"t":"presence","scope":"s","kind":"dance","members":[]}'), undefined);
+  const badUser = '{"t":"presence","scope":"s","kind":"join","members":[],"users":[{"actor":"a"}]}';
+  assert.equal(decode(badUser), undefined);
   const roster = new Roster();
   const members = Array.from({ length: MEMBERS_MAX + 1 }, (_, at) => member(`m${at}`));
   assert.equal(roster.apply({ kind: "sync", members }), undefined);

@@ -102,6 +102,19 @@ export interface Member {
   readonly at: number;
 }
 
+/** A user who has members in a channel. */
+export interface RosterUser {
+  readonly actor: string;
+  /** The number of the user's members, listed or not. */
+  readonly connections: number;
+}
+
+/** A user's new number of connections, which is 0 after the last has left. */
+export interface UserChange extends RosterUser {
+  /** True if the user had no connection before. A `sync` does not set it. */
+  readonly arrived?: boolean;
+}
+
 /** What a presence frame does to the roster. */
 export type PresenceKind = "sync" | "join" | "leave" | "update";
 
@@ -187,6 +200,8 @@ export type ServerFrame =
       kind: PresenceKind;
       members: Member[];
       total?: number;
+      users?: UserChange[];
+      totalUsers?: number;
       self?: string;
       topic?: string;
     }
@@ -270,13 +285,16 @@ export const READERS: Record<string, Reader> = {
     if (scope === undefined) return undefined;
     const kind = PRESENCE_KINDS.find((each) => each === fields["kind"]);
     const members = list(fields["members"], readMember);
-    if (!kind || !members) return undefined;
+    const users = list(fields["users"], readUser);
+    if (!kind || !members || (fields["users"] && !users)) return undefined;
     return known({
       t: "presence",
       scope,
       kind,
       members,
       total: number(fields["total"]),
+      users,
+      totalUsers: number(fields["total_users"]),
       self: string(fields["self"]),
       topic: string(fields["topic"]),
     });
@@ -387,6 +405,14 @@ function readMember(value: unknown): Member | undefined {
   const at = number(fields["at"]);
   if (!id || at === undefined) return undefined;
   return known({ id, at, actor: string(fields["actor"]), meta: fields["meta"] });
+}
+
+function readUser(value: unknown): UserChange | undefined {
+  const fields = fieldsOf(value);
+  const actor = string(fields["actor"]);
+  const connections = number(fields["connections"]);
+  if (actor === undefined || connections === undefined) return undefined;
+  return known({ actor, connections, arrived: fields["arrived"] === true || undefined });
 }
 
 function readCursors(value: unknown): Map<string, Cursor> {

@@ -2,7 +2,14 @@
 
 import type { Cursor } from "./cursor.js";
 import type { TidingsError } from "./errors.js";
-import type { Change, ChannelEvent, GapReason, Member, PresenceKind } from "./frames.js";
+import type {
+  Change,
+  ChannelEvent,
+  GapReason,
+  Member,
+  PresenceKind,
+  UserChange,
+} from "./frames.js";
 import type { Roster } from "./channels/roster.js";
 
 /** Where a scope of a watch stands. */
@@ -54,6 +61,8 @@ export interface PresenceNotice {
   readonly scope: string;
   readonly change: PresenceKind;
   readonly members: readonly Member[];
+  /** The users whose number of connections has changed, or in a `sync` all that are listed. */
+  readonly users: readonly UserChange[];
   readonly roster: Roster;
   /** The topic's scope, for the observer of a whole channel, whose `roster` stays empty. */
   readonly topic?: string;

@@ -20,7 +20,6 @@ import { TidingsError } from "./errors.js";
 import type {
   ErrorFrame,
   GapFrame,
-  Member,
   PresenceKind,
   RowsFrame,
   ServerFrame,
@@ -29,7 +28,7 @@ import type {
 import { known, malformedGap, OWN_STREAM } from "./frames.js";
 import type { ChangeNotice, EventNotice, GapNotice } from "./notice.js";
 import type { Notice, StateNotice, WatchState } from "./notice.js";
-import type { Roster } from "./channels/roster.js";
+import type { Roster, RosterChange } from "./channels/roster.js";
 import { isQuery } from "./scope.js";
 
 /** Set by `connect()` and by a store's code for channels, so that other pages do not load it. */
@@ -145,7 +144,8 @@ export class Subscription {
     this.#settle(follower);
     if (this.#roster) {
       const members = [...this.#roster.members.values()];
-      this.#tell(follower, [this.#presence(this.#roster, "sync", members)]);
+      const users = [...this.#roster.users.values()];
+      this.#tell(follower, [this.#presence(this.#roster, "sync", { members, users })]);
     }
   }
 
@@ -305,11 +305,12 @@ export class Subscription {
 
   #handlePresence(frame: Extract<ServerFrame, { t: "presence" }>): void {
     const roster = this.#roster ?? new lazy.Roster();
-    const members = frame.topic ? frame.members : roster.apply(frame);
-    if (!members) return this.handleGap(malformedGap(this.scope));
+    const { members, users = [] } = frame;
+    const changed = frame.topic ? { members, users } : roster.update(frame);
+    if (!changed) return this.handleGap(malformedGap(this.scope));
     if (!frame.topic) this.#roster = roster;
-    if (members.length === 0 && frame.kind !== "sync") return;
-    this.#tellAll(() => [this.#presence(roster, frame.kind, members, frame.topic)]);
+    if (changed.members.length + changed.users.length === 0 && frame.kind !== "sync") return;
+    this.#tellAll(() => [this.#presence(roster, frame.kind, changed, frame.topic)]);
   }
 
   handleGap(gap: GapFrame): void {
@@ -500,8 +501,8 @@ export class Subscription {
     return known({ kind: "state", scope: this.scope, state, error });
   }
 
-  #presence(roster: Roster, change: PresenceKind, members: Member[], topic?: string): Notice {
-    return known({ kind: "presence", scope: this.scope, change, members, roster, topic });
+  #presence(roster: Roster, change: PresenceKind, changed: RosterChange, topic?: string): Notice {
+    return known({ kind: "presence", scope: this.scope, change, ...changed, roster, topic });
   }
 }
 

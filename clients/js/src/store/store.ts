@@ -203,6 +203,8 @@ export class Store {
       records: {},
       members: [],
       total: 0,
+      users: [],
+      totalUsers: 0,
       self: undefined,
       events: [],
       data: undefined,

@@ -2,9 +2,10 @@
 
 import { CatchUp } from "../connection/channels/catch-up.js";
 import { readJson } from "../connection/channels/read-json.js";
+import { type Roster, usersOf } from "../connection/channels/roster.js";
 import { type Cursor, isCovered } from "../connection/cursor.js";
 import { type TidingsError, temporary } from "../connection/errors.js";
-import { isFields, type Member, type RowsFrame } from "../connection/frames.js";
+import { isFields, type Member, type RosterUser, type RowsFrame } from "../connection/frames.js";
 import type { EventNotice, GapNotice, Notice, WatchState } from "../connection/notice.js";
 import type { Follower } from "../connection/subscription.js";
 import type { List } from "./draft.js";
@@ -19,6 +20,9 @@ export interface ChannelState {
   /** Truncated in a large channel; `total` is exact. */
   readonly members: readonly Member[];
   readonly total: number;
+  /** One element for each `actor`. Truncated in a large channel; `totalUsers` is exact. */
+  readonly users: readonly RosterUser[];
+  readonly totalUsers: number;
   /** This page's member ID. */
   readonly self: string | undefined;
   /** The most recent events, oldest first: as many as the option `last` requests. */
@@ -33,6 +37,8 @@ export const PENDING_CHANNEL: ChannelState = {
   records: {},
   members: [],
   total: 0,
+  users: [],
+  totalUsers: 0,
   self: undefined,
   events: [],
   data: undefined,
@@ -135,9 +141,7 @@ export class Topic implements Resource<ChannelState> {
         this.#state.status = item.state;
         this.#state.error = item.error;
       } else if (item.kind === "presence") {
-        this.#state.members = [...item.roster.members.values()];
-        this.#state.total = item.roster.total;
-        this.#state.self = item.roster.self;
+        this.#handleRoster(item.roster);
       } else if (item.kind === "gap") {
         if (item.catchUp) this.#gap = item;
         this.#beginCatchUp();
@@ -147,6 +151,13 @@ export class Topic implements Resource<ChannelState> {
     }
     this.#host.commit();
     return true;
+  }
+
+  #handleRoster(roster: Roster): void {
+    // In an offline store, the roster has no users if the leading tab runs a client up to 0.5.0.
+    const { members, total, self, users = usersOf(members), totalUsers = users.size } = roster;
+    const lists = { members: [...members.values()], users: [...users.values()] };
+    this.#state = { ...this.#state, ...lists, total, totalUsers, self };
   }
 
   #handleEvent(event: EventNotice): void {

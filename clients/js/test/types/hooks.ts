@@ -20,6 +20,7 @@ export function useEverything(): void {
   solid.useQuery(tasks, () => ({ team: 1 }))().rows satisfies readonly Task[];
   const channel = react.useChannel(board, { team: 1 }, { last: 20, minGapMs: 50 });
   channel.events.some(({ member }) => member === channel.self);
+  channel.users.some(({ actor, connections }) => actor.length + connections > channel.totalUsers);
   channel.publish("moved", null, { echo: false });
   react.useMutation("add").mutate({ any: true });
   const { mutate } = react.useMutation(add, {

@@ -5,11 +5,14 @@
  * updates. A delta that makes no sense is refused whole by the frame's reader; here an update older
  * than what is known is dropped, so that all members end with the same value. The roster of before
  * stays while the connection is away: nobody has left because we are not connected.
+ *
+ * A truncated list of members cannot show how many connections a user has, so the server sends those
+ * counts. Servers up to 0.5.0 do not, and the listed members are then counted instead.
  */
 
-import type { Member, PresenceKind } from "../frames.js";
+import type { Member, PresenceKind, RosterUser, UserChange } from "../frames.js";
 
-/** Members kept by name; further ones are only counted. */
+/** Members kept by name, and users likewise; further ones are only counted. */
 export const MEMBERS_MAX = 4_096;
 
 /** What a presence frame carries. */
@@ -17,7 +20,15 @@ export interface PresenceDelta {
   readonly kind: PresenceKind;
   readonly members: readonly Member[];
   readonly total?: number;
+  readonly users?: readonly UserChange[];
+  readonly totalUsers?: number;
   readonly self?: string;
+}
+
+/** The members and users that a frame has changed. */
+export interface RosterChange {
+  readonly members: Member[];
+  readonly users: readonly UserChange[];
 }
 
 /** The members known by name, and how many there are in all. */
@@ -25,6 +36,10 @@ export class Roster {
   #members = new Map<string, Member>();
   #total = 0;
   #self: string | undefined;
+  #users = new Map<string, RosterUser>();
+  #totalUsers = 0;
+  /** True once the server has sent a count of users, until the next `sync`. */
+  #hasServerCounts = false;
 
   /** By member id, in the order they became known. */
   get members(): ReadonlyMap<string, Member> {
@@ -36,6 +51,16 @@ export class Roster {
     return this.#total;
   }
 
+  /** By `actor`. Anonymous members have no user, and a large channel lists only some users. */
+  get users(): ReadonlyMap<string, RosterUser> {
+    return this.#users;
+  }
+
+  /** The number of users who are present, listed or not. */
+  get totalUsers(): number {
+    return this.#totalUsers;
+  }
+
   /** This client's member ID. It changes when the client reconnects. An observer has none. */
   get self(): string | undefined {
     return this.#self;
@@ -43,16 +68,54 @@ export class Roster {
 
   /** Takes a frame and returns the members it really changed; undefined if it is refused whole. */
   apply(delta: PresenceDelta): Member[] | undefined {
+    return this.update(delta)?.members;
+  }
+
+  /** Like `apply`, but also returns the users that have changed. */
+  update(delta: PresenceDelta): RosterChange | undefined {
     if (delta.members.length > MEMBERS_MAX) return undefined;
     if (delta.kind === "sync") {
       // Only a subscription's first roster names it.
       this.#self = delta.self ?? this.#self;
       this.#members = new Map();
       this.#total = 0;
+      this.#users = new Map();
+      this.#totalUsers = 0;
+      this.#hasServerCounts = false;
     }
-    const effective = delta.members.filter((member) => this.#applyOne(delta.kind, member));
+    const members = delta.members.filter((member) => this.#applyOne(delta.kind, member));
     this.#total = Math.max(delta.total ?? this.#total, this.#members.size);
-    return effective;
+
+    if (delta.users || delta.totalUsers) this.#hasServerCounts = true;
+    const users = this.#hasServerCounts ? (delta.users ?? []) : this.#recountUsers(delta.kind);
+    for (const user of users) this.#applyUser(user);
+    this.#totalUsers = Math.max(delta.totalUsers ?? this.#totalUsers, this.#users.size);
+    return { members, users };
+  }
+
+  /** Returns the changes that make `users` agree with the listed members. */
+  #recountUsers(kind: PresenceKind): UserChange[] {
+    const counted = usersOf(this.#members);
+    const changes: UserChange[] = [];
+    for (const [actor, user] of counted) {
+      const before = this.#users.get(actor);
+      if (!before && kind !== "sync") changes.push({ ...user, arrived: true });
+      else if (before?.connections !== user.connections) changes.push(user);
+    }
+    for (const actor of this.#users.keys()) {
+      if (!counted.has(actor)) changes.push({ actor, connections: 0 });
+    }
+    return changes;
+  }
+
+  #applyUser({ actor, connections, arrived }: UserChange): void {
+    if (arrived) this.#totalUsers += 1;
+    if (connections === 0) {
+      this.#totalUsers -= 1;
+      this.#users.delete(actor);
+    } else if (this.#users.has(actor) || this.#users.size < MEMBERS_MAX) {
+      this.#users.set(actor, { actor, connections });
+    }
   }
 
   #applyOne(kind: PresenceKind, member: Member): boolean {
@@ -70,4 +133,14 @@ export class Roster {
     if (known || this.#members.size < MEMBERS_MAX) this.#members.set(member.id, member);
     return true;
   }
+}
+
+/** Counts the members of each user. */
+export function usersOf(members: ReadonlyMap<string, Member>): Map<string, RosterUser> {
+  const users = new Map<string, RosterUser>();
+  for (const { actor } of members.values()) {
+    if (actor === undefined) continue;
+    users.set(actor, { actor, connections: (users.get(actor)?.connections ?? 0) + 1 });
+  }
+  return users;
 }

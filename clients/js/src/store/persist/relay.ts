@@ -317,8 +317,8 @@ export class Relay {
 /** Replaces class instances with objects that have the same properties. */
 function cloneable(item: Item): Item {
   if (item.kind === "presence") {
-    const { members, total, self } = item.roster;
-    return { ...item, roster: { members, total, self } } as Notice;
+    const { members, total, users, totalUsers, self } = item.roster;
+    return { ...item, roster: { members, total, users, totalUsers, self } } as Notice;
   }
   if (item.kind !== "state") return item;
   return item.error ? { ...item, error: toPlain(item.error) as TidingsError } : item;
