@@ -13,12 +13,15 @@ from socketserver import BaseRequestHandler, ThreadingTCPServer
 import httpx
 import pytest
 import tidings
+from live import SECRET
+from live import token as jwt
 from tidings import AsyncClient, ChannelEvent, Client, Event, Gap
 from waiting import PATIENCE_S, wait_for
 
 SEED = int(os.environ.get("TIDINGS_TEST_SEED", "1"))
 TOP = "select id, title, rank from tasks order by rank, id limit 5"
 CONFIG = """
+auth.jwt_secret = "{secret}"
 database.url = "sqlite:{path}"
 live.tables = ["tasks"]
 events.shards = 2
@@ -39,6 +42,7 @@ columns = ["id", "rank"]
 [channels]
 room = {{ params = {{ name = "string" }}, policy = "true", events = ["said"], history = 1000 }}
 board = {{ params = {{ rank = "int" }}, policy = "true", presence = true, records = ["task"] }}
+lobby = {{ params = {{ id = "int" }}, policy = "true", presence = true }}
 """
 ROOM = {"name": "a b+é&"}
 
@@ -49,7 +53,7 @@ def server(start_server, tmp_path_factory):
     with closing(sqlite3.connect(path, PATIENCE_S, isolation_level=None)) as database:
         database.execute("create table tasks (id integer primary key, title text, rank integer)")
         database.row_factory = lambda cursor, row: dict(sqlite3.Row(cursor, row))
-        server = start_server(CONFIG.format(path=path, top=TOP))
+        server = start_server(CONFIG.format(path=path, top=TOP, secret=SECRET))
         server.token = server.add_token("--read", "/**", "--publish", "/**", "--sql")
         server.restart()
         server.database = database
@@ -93,10 +97,10 @@ def connect(request, server):
     with asyncio.Runner() as runner:
         with ExitStack() as clients:
 
-            def connect(url):
+            def connect(url, token=server.token):
                 if request.param == "blocking":
-                    return clients.enter_context(Client(url, server.token))
-                client = Awaited(AsyncClient(url, server.token), runner)
+                    return clients.enter_context(Client(url, token))
+                client = Awaited(AsyncClient(url, token), runner)
                 return clients.enter_context(closing(client))
 
             yield connect
@@ -244,6 +248,23 @@ def test_a_channel_has_presence_and_records(server, connect):
         updates.append(next(board))
     assert [entry["row"]["rank"] for entry in updates[-1].adopt] == [rank]
     assert [update.total for update in updates if isinstance(update, tidings.Presence)] == [1]
+
+
+def test_presence_has_the_users_of_its_members(server, connect):
+    def next_presence(watch):
+        while not isinstance(update := next(watch), tidings.Presence):
+            pass
+        return update
+
+    ada = connect(server.url, jwt(sub="ada"))
+    topic = {"id": id(ada)}
+    with server.client.watch_channel("lobby", topic, observe=True) as observer:
+        assert next_presence(observer).users == []
+        with closing(ada.watch_channel("lobby", topic)) as lobby:
+            roster = next_presence(lobby)
+            assert (roster.users, roster.total_users) == ([{"actor": "ada", "connections": 1}], 1)
+            assert next_presence(observer).users[0]["arrived"]
+        assert next_presence(observer).users == [{"actor": "ada", "connections": 0}]
 
 
 def test_tasks_share_a_client_and_can_end_each_others_watch(server):

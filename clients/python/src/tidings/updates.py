@@ -1,6 +1,6 @@
 """What the watches of channels and documents yield."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, Literal
 
 from .subscription import Gap
@@ -23,12 +23,19 @@ class ChannelEvent:
 
 @dataclass(frozen=True, slots=True)
 class Presence:
-    """A change to a channel's roster. `sync` replaces it, and gives the exact `total`."""
+    """A change to a channel's roster. `sync` replaces it, and gives the exact `total`.
+
+    `users` has the `actor` and the number of `connections` of each user whose number has changed,
+    or in a `sync` of each listed member's user. `arrived` marks a user's first connection, and 0
+    connections the departure. Servers up to 0.5.0 send neither `users` nor `total_users`.
+    """
 
     kind: Literal["sync", "join", "leave", "update"]
     members: list[Json]
     total: int | None
     topic: str | None = None
+    users: list[Json] = field(default_factory=list)
+    total_users: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,7 +68,14 @@ def channel_update(shard: int, item: Json) -> ChannelUpdate | None:
             optional = map(item.get, ("data", "cursor", "actor", "topic"))
             return ChannelEvent(item["event"], *optional)
         case "presence":
-            return Presence(item["kind"], item["members"], item.get("total"), item.get("topic"))
+            return Presence(
+                item["kind"],
+                item["members"],
+                item.get("total"),
+                item.get("topic"),
+                item.get("users", []),
+                item.get("total_users"),
+            )
         case "records":
             changes = (item.get("adopt", []), item.get("remove", []))
             return Records(item["type"], *changes, item.get("reset", False))
