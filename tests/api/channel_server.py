@@ -114,13 +114,19 @@ class Authorize(BaseHTTPRequestHandler):
 
 
 class ChannelServer:
-    def __init__(self, folder, *flags):
+    def __init__(self, folder, *flags, extra_config=""):
         self.folder, self.application = folder, Application()
+        self.flags = flags
         self.expected_warnings = []
         ask = f"http://127.0.0.1:{self.application.server_port}/"
-        (folder / "tidings.toml").write_text(CONFIG.format(origin=ORIGIN, secret=SECRET, ask=ask))
+        config = CONFIG.format(origin=ORIGIN, secret=SECRET, ask=ask)
+        (folder / "tidings.toml").write_text(config + extra_config)
         self.backend = {} if "--dev" in flags else self.add_token("--publish", "/**")
-        command = [os.environ["TIDINGS_BIN"], "serve", *flags]
+        self.start()
+
+    def start(self):
+        folder = self.folder
+        command = [os.environ["TIDINGS_BIN"], "serve", *self.flags]
         command += [it for name in ("http", "mark", "admin") for it in (f"--{name}", "127.0.0.1:0")]
         with (folder / "log").open("w") as log:
             self.process = subprocess.Popen(command, cwd=folder, stderr=log)
@@ -141,13 +147,18 @@ class ChannelServer:
         body = {"event": event, "data": data, **members}
         return self.call("POST", f"channels/{topic}", body).raise_for_status().json()
 
-    def stop(self):
+    def kill(self):
         self.http.close()
         self.process.kill()
         self.process.wait(PATIENCE_S)
-        self.application.shutdown()
-        self.application.server_close()
         assert_quiet((self.folder / "log").read_text(), self.expected_warnings)
+
+    def stop(self):
+        try:
+            self.kill()
+        finally:
+            self.application.shutdown()
+            self.application.server_close()
 
 
 class Refused(Exception):

@@ -9,11 +9,47 @@ from urllib.parse import quote
 import pytest
 from channel_server import ORIGIN, ChannelServer, Refused, Socket, Stream, bearer, jwt, user
 from waiting import wait_for
+from webhook_receiver import Receiver
+
+EXPIRING_CHANNELS = """
+[channels.brief]
+policy = "true"
+events = ["message"]
+history = 20
+history_age_ms = 200
+
+[channels.lasting]
+policy = "true"
+events = ["message"]
+history = 20
+history_age_ms = 3600000
+"""
 
 
 @pytest.fixture
 def server(request, tmp_path):
     server = ChannelServer(tmp_path, *getattr(request, "param", ()))
+    yield server
+    server.stop()
+
+
+@pytest.fixture
+def expiring(tmp_path):
+    server = ChannelServer(tmp_path, extra_config=EXPIRING_CHANNELS)
+    yield server
+    server.stop()
+
+
+@pytest.fixture
+def receiver():
+    with Receiver() as receiver:
+        yield receiver
+
+
+@pytest.fixture
+def hooked(receiver, tmp_path):
+    """A server whose webhook `rooms` sends every topic of `room` to `receiver`."""
+    server = ChannelServer(tmp_path, extra_config=receiver.table("rooms", "channel:room"))
     yield server
     server.stop()
 
@@ -275,6 +311,53 @@ def test_an_observer_sees_members_without_being_one(server, join):
             join("club", headers, observe=True)
 
 
+def connections(count, **members):
+    """The `users` of a roster or a change in which Ada has `count` connections."""
+    return [{"actor": "ada", "connections": count, **members}]
+
+
+def test_a_user_with_two_tabs_arrives_and_departs_once(server, join):
+    def change():
+        frame = guest.next("presence")
+        return frame["kind"], frame.get("users")
+
+    guest = join("room?id=1")
+    roster = guest.next("presence")
+    assert (roster["total"], "users" in roster) == (1, False)
+    first = join("room?id=1", user("ada"))
+    assert change() == ("join", connections(1, arrived=True))
+    second = join("room?id=1", user("ada"))
+    assert change() == ("join", connections(2))
+
+    observer = join("room?id=1", server.backend, observe=True)
+    response = server.call("GET", "channels/room/presence?id=1").json()
+    for roster in (observer.next("presence"), response):
+        assert (roster["total"], roster["total_users"]) == (3, 1)
+        assert roster["users"] == connections(2)
+
+    first.close()
+    assert change() == ("leave", connections(1))
+    second.close()
+    assert change() == ("leave", connections(0))
+
+
+def test_a_webhook_reports_a_users_connections(hooked, receiver):
+    receiver.until("rooms", kind="sync")
+    with closing(Socket(hooked, "room?id=1", user("ada"))):
+        receiver.until("rooms", users=connections(1, arrived=True))
+        with closing(Stream(hooked, "room?id=1", user("ada"))):
+            receiver.until("rooms", users=connections(2))
+        receiver.until("rooms", users=connections(1))
+    items = receiver.until("rooms", users=connections(0))
+    changes = [(item["kind"], item["topic"], item["users"]) for item in items if "users" in item]
+    assert changes == [
+        ("join", "channel:room?id=1", connections(1, arrived=True)),
+        ("join", "channel:room?id=1", connections(2)),
+        ("leave", "channel:room?id=1", connections(1)),
+        ("leave", "channel:room?id=1", connections(0)),
+    ]
+
+
 def test_an_observer_of_a_whole_channel_learns_the_topic_of_each_notice(server, join):
     def presence():
         notice = observer.next("presence")
@@ -463,6 +546,34 @@ def test_a_history_can_be_read_and_cleared(server):
     assert server.call("DELETE", "channels/room/history?id=1").json() == {"count": 3}
     assert server.call("GET", "channels/room/history?id=1").json()["events"] == []
     assert Stream(server, "room?id=1", since=cursors[1]).next("gap")["reason"] == "too-old"
+
+
+def history_of(server, channel):
+    events = server.call("GET", f"channels/{channel}/history").raise_for_status().json()["events"]
+    return [event["data"] for event in events]
+
+
+@pytest.mark.parametrize("restart", ["never", "before expiry", "after expiry"])
+def test_an_event_older_than_history_age_ms_is_not_replayed(expiring, restart):
+    def restart_if(moment):
+        if restart == moment:
+            expiring.kill()
+            expiring.start()
+
+    kept = [expiring.publish("lasting", number)["cursor"] for number in range(2)]
+    expired = [expiring.publish("brief", number)["cursor"] for number in range(2)]
+    restart_if("before expiry")
+    wait_for(lambda: history_of(expiring, "brief") == [])
+    restart_if("after expiry")
+    assert (history_of(expiring, "brief"), history_of(expiring, "lasting")) == ([], [0, 1])
+
+    with closing(Stream(expiring, "brief", since=expired[0])) as behind:
+        assert behind.next("gap")["reason"] == "too-old"
+    # A subscriber that has received the last expired event has missed nothing, and gets no gap.
+    for channel, since, replayed in [("brief", expired[1], []), ("lasting", kept[0], [1])]:
+        with closing(Socket(expiring, channel, since=since)) as subscriber:
+            expiring.publish(channel, "end")
+            assert subscriber.until("end") == replayed
 
 
 def test_a_stream_of_several_topics_has_each_roster_and_names_the_topic_that_ends(server):
