@@ -51,6 +51,7 @@ PAGES = [
     *sorted(ROOT.glob("docs/operations/*.md")),
     ROOT / "examples/chat/README.md",
 ]
+PUSHER_JS = ROOT / "clients/js/node_modules/pusher-js"
 SAMPLE_EPOCH = "7f3a9c21d0be"
 LISTENERS = {
     ("serve", "mark"): "6309",
@@ -68,6 +69,7 @@ NOT_EXECUTED = {
     "erb",
     "html",
     "http",
+    "java",
     "js",
     "jsx",
     "nginx",
@@ -152,6 +154,9 @@ class Session:
         for directory in ["docs", "examples", "clients/js/dist"]:
             if (ROOT / directory).exists():
                 shutil.copytree(ROOT / directory, checkout / directory, ignore=generated)
+        # The reader of the guide to Pusher's protocol has this package in their application.
+        (checkout / "node_modules").mkdir()
+        (checkout / "node_modules/pusher-js").symlink_to(PUSHER_JS)
         (home / ".curlrc").write_text("fail-with-body\nsilent\nshow-error\n")
         self.env = {
             "HOME": str(home),
@@ -227,6 +232,8 @@ class Session:
         assert not re.search(r"0\.0\.0\.0|\[::\]", script), "samples must listen on loopback only"
         if "clients/js/dist" in script and not (ROOT / "clients/js/dist").exists():
             pytest.skip("clients/js/dist is missing: run npm ci && npm run build in clients/js")
+        if "pusher-js" in script and not PUSHER_JS.exists():
+            pytest.skip("pusher-js is missing: run npm ci in clients/js")
         if "php -S" in script and not shutil.which("php"):
             pytest.skip("php is not on PATH: apt-get install php-cli")
         return self.spawn(["bash", "-aeuo", "pipefail", "-c", script])

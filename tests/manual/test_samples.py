@@ -23,7 +23,7 @@ BLOCK = re.compile(
     r"^(?P<excerpt><!-- test: excerpt [^\n]*\n)?```(?P<language>\w*)\n(?P<code>.*?)^```$",
     re.MULTILINE | re.DOTALL,
 )
-SCRIPT = re.compile(r"<script[^>]*>(?P<code>.+?)</script>", re.DOTALL)
+SCRIPT = re.compile(r"<script(?![^>]* src=)[^>]*>(?P<code>.+?)</script>", re.DOTALL)
 JS_IMPORT = re.compile(r'^ *import (\w+|\{[^}]*\}) from ("[^"]+");', re.MULTILINE)
 PYTHON_IMPORT = re.compile(r"^(from \S+ )?import (\([^)]*\)|[^#\n]*)", re.MULTILINE)
 DEFINITION = re.compile(r"\b(?:const|def|function|let) (\w+)")

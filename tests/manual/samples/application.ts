@@ -56,6 +56,25 @@ declare global {
     "tidings:updated": CustomEvent<{ added: Element[]; changed: Element[] }>;
   }
 
+  // A page of a Laravel application.
+  const Pusher: typeof import("pusher-js").default;
+  class Echo {
+    constructor(options: import("pusher-js").Options & { broadcaster: "pusher"; key: string });
+    private(channel: string): EchoChannel;
+  }
+  interface EchoChannel {
+    subscribed(callback: () => void): this;
+    listen(event: string, callback: () => void): this;
+  }
+  interface Window {
+    Echo: Echo;
+  }
+  interface ImportMeta {
+    // biome-ignore lint/suspicious/noExplicitAny: These are Vite's own types.
+    env: Record<string, any>;
+  }
+  function loadOrder(): void;
+
   // The backend.
   const db: NodePgDatabase<typeof tables>;
   const schema: typeof tables;
