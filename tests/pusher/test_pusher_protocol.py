@@ -67,7 +67,7 @@ def member(**fields):
         "no member": ("presence-a", None, {}, 400, "frame"),
         "member is no JSON": ("presence-a", "ada", {}, 400, "frame"),
         "long user ID": ("presence-a", member(user_id="n" * 129), {}, 400, "name"),
-        "large user_info": ("presence-a", member(user_info="n" * 4097), {}, 400, "size"),
+        "large user_info": ("presence-a", member(user_info="n" * 4097), {}, 413, "size"),
     },
 )
 def test_a_refused_subscription_leaves_the_socket_open(
