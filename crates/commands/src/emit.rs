@@ -1,7 +1,10 @@
-//! `tidings emit`: publishes an event on a channel, over HTTP.
+//! `tidings emit`: publishes an event on a declared channel or a Pusher channel, over HTTP.
 
 use clap::Args;
-use client::http::ChannelEvent;
+use client::http::{ChannelEvent, HttpClient, escaped};
+use hyper::Request;
+use hyper::header::CONTENT_TYPE;
+use serde::Serialize;
 use serde_json::json;
 use serde_json::value::RawValue;
 use wire::{ChannelScope, Scope};
@@ -14,13 +17,19 @@ use super::source::read_data;
 /// More than the data of any event; the server has the word.
 const DATA_LEN_MAX: usize = 1 << 20;
 
+/// The response to a Pusher event is `{}`.
+const RESPONSE_LEN_MAX: usize = 1 << 10;
+
+const EXPECTED: &str = "expected a channel such as channel:room?id=42 or pusher:shop/orders";
+
 /// Arguments of `tidings emit`.
 #[derive(Args, Debug)]
 pub struct EmitArgs {
-    /// Channel, such as channel:room?id=42.
+    /// A declared channel (channel:room?id=42), or a channel of a Pusher application
+    /// (pusher:shop/private-orders.1).
     #[arg(value_name = "CHANNEL", value_parser = parse_channel)]
-    channel: ChannelScope,
-    /// Event name, as declared by the channel.
+    channel: Channel,
+    /// Event name. A declared channel accepts only those in its `events`.
     #[arg(value_name = "EVENT")]
     event: String,
     /// Event data as JSON, or - for stdin [default: null].
@@ -33,11 +42,29 @@ pub struct EmitArgs {
     connection: Connection,
 }
 
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Channel {
+    Declared(ChannelScope),
+    /// The server validates both names.
+    Pusher {
+        app: String,
+        name: String,
+    },
+}
+
 pub(super) async fn run(args: &EmitArgs) -> Result<(), Failure> {
     let server = args.connection.web().await?;
-    let event = ChannelEvent::new(&args.channel.to_string(), &args.event, &args.data()?)?;
-    let key = args.idempotency_key.as_deref();
-    let cursor = server.publish_event(&event, key).await?;
+    let cursor = match &args.channel {
+        Channel::Declared(scope) => {
+            let event = ChannelEvent::new(&scope.to_string(), &args.event, &args.data()?)?;
+            let key = args.idempotency_key.as_deref();
+            server.publish_event(&event, key).await?
+        }
+        Channel::Pusher { app, name } => {
+            args.publish_to_pusher(&server, app, name).await?;
+            None
+        }
+    };
     let mut output = Output::new(args.connection.json);
     match cursor {
         Some(cursor) => output.line(&json!({ "cursor": cursor }), &[&cursor.to_string()]),
@@ -48,6 +75,30 @@ pub(super) async fn run(args: &EmitArgs) -> Result<(), Failure> {
 }
 
 impl EmitArgs {
+    async fn publish_to_pusher(
+        &self,
+        server: &HttpClient,
+        app: &str,
+        channel: &str,
+    ) -> Result<(), Failure> {
+        #[derive(Serialize)]
+        struct Body<'a> {
+            event: &'a str,
+            data: Box<RawValue>,
+        }
+        let body = serde_json::to_vec(&Body {
+            event: &self.event,
+            data: self.data()?,
+        })?;
+        let path = format!("/v1/pusher/{}/{}", escaped(app), escaped(channel));
+        let mut request = Request::post("/").header(CONTENT_TYPE, "application/json");
+        if let Some(key) = &self.idempotency_key {
+            request = request.header("idempotency-key", key);
+        }
+        server.call(&path, request, body, RESPONSE_LEN_MAX).await?;
+        Ok(())
+    }
+
     fn data(&self) -> Result<Box<RawValue>, Failure> {
         let text = match self.data.as_deref() {
             None => "null".to_owned(),
@@ -61,13 +112,20 @@ impl EmitArgs {
     }
 }
 
-fn parse_channel(text: &str) -> Result<ChannelScope, String> {
+fn parse_channel(text: &str) -> Result<Channel, String> {
+    if let Some(rest) = text.strip_prefix("pusher:") {
+        return match rest.split_once('/') {
+            Some((app, name)) if !app.is_empty() && !name.is_empty() => Ok(Channel::Pusher {
+                app: app.to_owned(),
+                name: name.to_owned(),
+            }),
+            _ => Err(EXPECTED.to_owned()),
+        };
+    }
     match text.parse() {
-        Ok(Scope::Channel(channel)) => Ok(channel),
-        Ok(_) => Err("expected a channel such as channel:room?id=42".to_owned()),
-        Err(error) => Err(format!(
-            "{error}; expected a channel such as channel:room?id=42"
-        )),
+        Ok(Scope::Channel(channel)) => Ok(Channel::Declared(channel)),
+        Ok(_) => Err(EXPECTED.to_owned()),
+        Err(error) => Err(format!("{error}; {EXPECTED}")),
     }
 }
 
@@ -77,7 +135,11 @@ mod tests {
 
     #[test]
     fn only_channels_take_events() {
-        assert_eq!(parse_channel("channel:room?id=42").unwrap().name(), "room");
+        let room = Channel::Declared("room?id=42".parse().unwrap());
+        assert_eq!(parse_channel("channel:room?id=42"), Ok(room));
+        for text in ["pusher:", "pusher:shop", "pusher:shop/", "pusher:/orders"] {
+            assert_eq!(parse_channel(text), Err(EXPECTED.to_owned()), "{text}");
+        }
         for text in ["/notes/", "doc:/notes/", "room", "channel:", "channel:a b"] {
             assert!(parse_channel(text).is_err(), "{text}");
         }

@@ -17,6 +17,8 @@ struct Line<'a> {
     scope: Option<String>,
     /// Of a notice for the observer of a whole channel.
     topic: Option<String>,
+    /// Of a Pusher event.
+    channel: Option<String>,
     #[serde(default)]
     name: String,
     version: Option<u64>,
@@ -34,6 +36,14 @@ struct Line<'a> {
     /// Of a snapshot, a patch or a channel's records.
     #[serde(rename = "type", default)]
     entity: String,
+}
+
+impl Line<'_> {
+    /// `pusher:APP/CHANNEL`, even if the whole application is watched.
+    fn pusher_scope(&self) -> Option<String> {
+        let app = self.scope.as_ref()?.split('/').next()?;
+        Some(format!("{app}/{}", self.channel.as_ref()?))
+    }
 }
 
 /// Follows until what was asked for is printed, or the server refuses. Cancel-safe.
@@ -105,8 +115,9 @@ fn print(output: &mut Output, item: &Item, scopes: &[String]) -> Result<(), Fail
         .version
         .map(|number| number.to_string())
         .unwrap_or_default();
+    let pusher_scope = line.pusher_scope();
     let scope = line.scope.filter(|_| scopes.len() > 1);
-    let topic = line.topic.or(scope).unwrap_or_default();
+    let topic = line.topic.or(pusher_scope).or(scope).unwrap_or_default();
     let mut fields = vec![&*cursor, &*item.op];
     match &*item.op {
         "snapshot" | "patch" | "records" | "warnings" => {

@@ -30,7 +30,8 @@ use crate::stderr::say;
 pub struct WatchArgs {
     /// Scopes to watch: a directory tree (/notes/), a document (/notes/tea.md), a channel
     /// (channel:room?id=42), a query (query:open_tasks?team=7), a handle (live:HANDLE), a
-    /// recording (recording:ID), a hold channel (hold:news) or aggregates (events:acme/orders).
+    /// recording (recording:ID), a hold channel (hold:news), aggregates (events:acme/orders), a
+    /// Pusher application (pusher:shop) or one of its channels (pusher:shop/private-orders.1).
     #[arg(required = true, value_name = "SCOPE", value_parser = parse_scope)]
     scopes: Vec<String>,
     /// Resume after this cursor [default: the current position].

@@ -88,7 +88,9 @@ impl FromStr for Scope {
                 "channel" => return rest.parse().map(Self::Channel),
                 "hold" if is_hold_name(rest) => return Ok(Self::Hold(rest.into())),
                 "hold" => return Err(ScopeError::Hold),
-                "events" | "live" | "query" | "recording" => return Err(ScopeError::Unserved),
+                "events" | "live" | "pusher" | "query" | "recording" => {
+                    return Err(ScopeError::Unserved);
+                }
                 _ => return Err(ScopeError::Kind),
             }
         };
@@ -114,7 +116,7 @@ pub enum ScopeError {
     /// The text is neither a path nor begins with a known kind.
     #[error(
         "scope must be a path such as /notes/ or start with `doc:`, `channel:`, `hold:`, \
-         `events:` or `query:`"
+         `events:`, `pusher:` or `query:`"
     )]
     Kind,
     /// The path of a `doc:` scope is no path.
@@ -122,8 +124,8 @@ pub enum ScopeError {
     Path(#[from] PathError),
     /// The kind is known, but nothing here serves it.
     #[error(
-        "unsupported scope type; use `doc:`, `channel:`, `hold:`, `events:` or, with \
-         `database.url`, `query:`"
+        "unsupported scope type; use `doc:`, `channel:`, `hold:`, `events:`, `query:` with \
+         `database.url`, or `pusher:` with a `[pusher.NAME]` table"
     )]
     Unserved,
     /// A world is named where there is only one.
@@ -187,6 +189,7 @@ mod tests {
             ("doc:/a/../b", ScopeError::Path(PathError::Parent)),
             ("doc://world/notes", ScopeError::World),
             ("events:orders", ScopeError::Unserved),
+            ("pusher:shop", ScopeError::Unserved),
             ("query:open", ScopeError::Unserved),
             ("channel:", ScopeError::Channel),
             ("hold:", ScopeError::Hold),

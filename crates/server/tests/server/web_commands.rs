@@ -1,6 +1,7 @@
 //! `tidings watch`, `emit` and `hold` over HTTP, and the client's calls behind them.
 
 mod publishing;
+mod pusher;
 
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
@@ -36,10 +37,14 @@ struct World {
 
 impl World {
     fn start() -> Self {
+        Self::start_with(CHANNELS, &["--dev"])
+    }
+
+    fn start_with(declarations: &str, flags: &[&str]) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let config = dir.path().join("tidings.toml");
-        fs::write(&config, CHANNELS).unwrap();
-        let flags = ["--dev", "--config", config.to_str().unwrap()];
+        fs::write(&config, declarations).unwrap();
+        let flags = [flags, &["--config", config.to_str().unwrap()]].concat();
         let server = ServerProcess::start(TIDINGS, &dir.path().join("data"), &flags);
         Self { dir, server }
     }
