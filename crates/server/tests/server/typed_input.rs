@@ -136,7 +136,7 @@ fn a_pattern_that_misses_its_channel_is_reported() {
     fs::create_dir_all(dir.path().join("tidings-data/holds")).unwrap();
     fs::write(
         dir.path().join("tidings.toml"),
-        "channels.room.policy = 'true'",
+        "channels.room.policy = 'true'\npusher.shop = { id = 1, key = 'key', secret = 'secret' }",
     )
     .unwrap();
     let add = |pattern| run(dir.path(), &["token", "add", "--publish", pattern]);
@@ -147,6 +147,13 @@ fn a_pattern_that_misses_its_channel_is_reported() {
         ("/channels/room", "use `/.channels/room`"),
         ("/room", "use `/.channels/room`"),
         ("/events/acme/**", "use `/.events/acme/**`"),
+        ("/.pusher/shoop", "no Pusher application; configured: shop"),
+        ("/.pusher/shop/orders", "not a channel; use `/.pusher/shop`"),
+        ("/pusher/shop", "use `/.pusher/shop`"),
+        ("/.pusher/shop", ""),
+        ("/.pusher/shop/", ""),
+        ("/.pusher/*", ""),
+        ("/pusher/notes/**", ""),
         ("/.channels/room", ""),
         ("/.channels/r??m/", ""),
         ("/.channels/*", ""),
