@@ -27,6 +27,10 @@ jwt_secret = "a secret of at least thirty-two bytes"
 tables = ["tasks"]
 [limits.web]
 rate_per_second = 0
+[pusher.shop]
+id = "17"
+key = "shop-key"
+secret = "shop-secret"
 [queries.board]
 sql = """select t.id, t.title, (select count(*) from notes n where n.task = t.id) as notes
 from tasks t where t.team = :team"""
@@ -45,7 +49,7 @@ test("an operator diagnoses two queries, and acts as a user", { skip }, async (t
   const [browser] = await Promise.all([launch(), server.start(SCHEMA)]);
   t.after(() => Promise.all([browser.close(), server.stop()]));
   const add = ["token", "--data", server.data, "add", "--console", "--sql", "--publish", "/**"];
-  add.push("--read", "/.holds/**");
+  add.push("--read", "/.holds/**", "--publish", "/.pusher/shop");
   const { stdout } = await promisify(execFile)(resolve(process.env.TIDINGS_BIN), add);
   const token = stdout.trim();
   const call = async (path, body, method = "POST") => {
@@ -170,6 +174,22 @@ test("an operator diagnoses two queries, and acts as a user", { skip }, async (t
     assert.equal(await page.locator(selector).evaluate(overflow), 0, `${selector} fits a phone`);
   }
   await page.setViewportSize(desktop);
+
+  server.log.expect("refused a Pusher client");
+  await follow("Overview");
+  const app = page.locator(".card", { hasText: "Pusher applications" }).locator("tbody tr");
+  await app.getByText("none").waitFor();
+  await call("/v1/pusher/shop/orders", { event: "Paid", data: {} });
+  await call("/v1/pusher/shop/orders", { event: "Shipped", data: {} });
+  await page.evaluate(() => {
+    const socket = new WebSocket(`ws://${location.host}/app/shop-key?protocol=7`);
+    const data = { channel: "private-orders", auth: "shop-key:00" };
+    socket.onopen = () => socket.send(JSON.stringify({ event: "pusher:subscribe", data }));
+  });
+  await app.getByText("signature: 1").waitFor();
+  const figures = await app.locator("td").allInnerTexts();
+  assert.deepEqual(figures, ["shop", "17", "off", "1", "2", "off", "0", "signature: 1"]);
+  await shown("#cards", "Pusher sockets");
 
   await follow("API");
   await follow("Append events, or trim an aggregate");

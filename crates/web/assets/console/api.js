@@ -124,9 +124,24 @@
  */
 
 /**
+ * What one Pusher application has done on this node since it started.
+ * @typedef {object} PusherApp
+ * @property {string} name
+ * @property {string} id
+ * @property {boolean} client_events
+ * @property {boolean} has_webhook
+ * @property {number} connections At present.
+ * @property {number} events
+ * @property {number} client_events_sent
+ * @property {number} lost The sockets that were closed because they missed an event.
+ * @property {Record<string, number>} refused By cause.
+ */
+
+/**
  * @typedef {object} Activity
  * @property {Health | null} health
  * @property {string[]} disabled
+ * @property {PusherApp[]} pusher
  * @property {QueryActivity[]} queries
  * @property {{ title: string, lagging: Lagging }[] | null} lagging_statements Of recordings.
  * @property {number | null} refused_recorders In the last five minutes.

@@ -11,7 +11,9 @@ import { open, pageParams, pause, poll, retry, showState, view } from "./shell.j
 const EVENTS_SHOWN = 100;
 const TOPICS_SHOWN = 50;
 
-const EMPTY = "No channel is declared. Add `[channels.NAME]` to the configuration.";
+const EMPTY =
+  "No channel is declared. Add `[channels.NAME]` to the configuration. Pusher applications " +
+  "declare none, and are listed in the overview.";
 
 /** @param {string} topic Such as `room?id=42`. */
 function topicUrl(topic) {

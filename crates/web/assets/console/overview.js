@@ -41,6 +41,7 @@ const SOURCES = {
     page: "console/channels",
     figures: { topics: "Topics", present: "Members" },
   },
+  pusher: { title: "Pusher channels", figures: { topics: "Topics", present: "Members" } },
   events: { title: "Event log", page: "console/events", figures: { aggregates: "Aggregates" } },
   documents: { title: "Documents", page: "library/", figures: { documents: "Documents" } },
   holds: { title: "Held streams", page: "console/holds", figures: { held: "Subscribers" } },
@@ -52,6 +53,7 @@ const TRANSPORTS = {
   sse: "SSE streams",
   ndjson: "NDJSON streams",
   hold: "Held streams",
+  pusher: "Pusher sockets",
 };
 
 /** @type {Record<string, string>} */
@@ -86,6 +88,7 @@ const about = element("div", "title");
 const problems = element("div", "stack");
 const pages = element("div", "stack");
 const queries = element("div", "stack");
+const pusher = element("div", "stack");
 const webhooks = element("div", "stack");
 const cards = element("div", { id: "cards", className: "stack" });
 const changes = element("div");
@@ -222,7 +225,7 @@ async function followSamples() {
     if (name !== "sample") continue;
     if (!about.isConnected) {
       const charts = element("div", "grid", ...traffic.map(({ chart }) => chart.element));
-      view.replaceChildren(about, problems, pages, cards, webhooks, queries, charts, news);
+      view.replaceChildren(about, problems, pages, cards, pusher, webhooks, queries, charts, news);
     }
     showState("live");
     showAbout(sample);
@@ -265,6 +268,7 @@ function showActivity(activity) {
     ...activity.webhooks.map(webhookNotice),
   );
   update(webhooks, webhookCard(activity.webhooks));
+  update(pusher, activity.pusher.length > 0 && pusherCard(activity.pusher));
   showPages(activity.routes);
   const all = link(urlOf("console/queries"), "All queries");
   update(
@@ -276,6 +280,40 @@ function showActivity(activity) {
         queryTable(activity.queries, QUERIES_SHOWN),
       ),
   );
+}
+
+/** @param {import("./api.js").PusherApp[]} apps */
+function pusherCard(apps) {
+  const rows = apps.map((app) => {
+    const refused = Object.entries(app.refused)
+      .filter(([, total]) => total > 0)
+      .map(([cause, total]) => badge("warning", `${cause}: ${count(total)}`));
+    return [
+      app.name,
+      app.id,
+      app.has_webhook ? "on" : "off",
+      count(app.connections),
+      count(app.events),
+      app.client_events ? count(app.client_events_sent) : "off",
+      app.lost > 0 ? badge("warning", count(app.lost)) : "0",
+      refused.length > 0 ? element("span", "title", ...refused) : "none",
+    ];
+  });
+  const list = table(
+    [
+      ["Name"],
+      ["ID"],
+      ["Webhook"],
+      ["Connections", "number"],
+      ["Server events", "number"],
+      ["Client events", "number"],
+      ["Closed after a loss", "number"],
+      ["Refused", "wide"],
+    ],
+    rows,
+  );
+  const hint = "To see the events, run `tidings watch pusher:NAME`. The log explains refusals.";
+  return card("Pusher applications", "on this node", list, prose(hint, "soft"));
 }
 
 /** @param {import("./api.js").RouteActivity[] | null} routes Null if recordings are off. */
