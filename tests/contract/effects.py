@@ -24,6 +24,7 @@ class Case:
     name: str = field(default_factory=lambda: f"c{uuid.uuid4().hex}")
     # The lines of each stream that was open when it was last read.
     streams: list[Iterator[str]] = field(default_factory=list)
+    pusher_sockets: list[Any] = field(default_factory=list)
     heard: list[str] = field(default_factory=list)
     hold_position: str = ""
     resources: ExitStack = field(default_factory=ExitStack)

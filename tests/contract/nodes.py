@@ -61,6 +61,19 @@ policy = "claims.tenant == params.tenant"
 events = ["said"]
 history = 10
 
+[pusher.shop]
+id = "shop"
+key = "shop"
+secret = "{pusher_secrets}"
+client_events = true
+data_bytes = {pusher_data_bytes}
+
+[pusher.blog]
+id = "blog"
+key = "blog"
+secret = "another"
+client_events = true
+
 [mutations.add]
 sql = '''
 insert into notes (id, name, author, size{rank_column})
@@ -105,6 +118,7 @@ CHANGES = {
     "rank_column": ("", ", rank"),
     "rank_value": ("", ", :rank"),
     "rank_default": ("", "defaults = { rank = 0 }"),
+    "pusher_data_bytes": ("1000", "2000"),
     "size_type": ("float", "int"),
 }
 
@@ -118,7 +132,7 @@ class Caller:
 
     @property
     def headers(self) -> dict[str, str]:
-        return {"Authorization": f"Bearer {self.token}"}
+        return {"Authorization": f"Bearer {self.token}"} if self.token else {}
 
 
 class Node(App):
@@ -137,15 +151,20 @@ class Node(App):
         self.env["TIDINGS_LIMITS_WEB_FRAMES_BURST"] = str(FRAMES_BURST)
         self.env["TIDINGS_LIMITS_WEB_FRAMES_PER_SECOND"] = "20"
         self.expected_warnings += ["held WebSocket", "JWTs were all rejected", "with other claims"]
-        self.declare(deployment=0)
+        self.expected_warnings += ["refused a Pusher client"]
+        self.deployment = 0
+        self.pusher_secrets = "permanent, temporary"
+        self.declare()
 
-    def declare(self, deployment: int) -> None:
-        changes = {name: values[deployment] for name, values in CHANGES.items()}
+    def declare(self) -> None:
+        changes = {name: values[self.deployment] for name, values in CHANGES.items()}
+        changes["pusher_secrets"] = self.pusher_secrets
         self.configure(DECLARATIONS.format(backend=self.backend.url, **changes))
 
     def add_token(self, label: str) -> Caller:
         """A backend that can read and write everything."""
-        code, output = self.run("token", "add", "--label", label, "--publish=/**", "--read=/**")
+        permissions = ["--publish=/**", "--publish=/.pusher/*", "--read=/**"]
+        code, output = self.run("token", "add", "--label", label, *permissions)
         assert code == 0, output
         return Caller(label, re.search(r"\b[0-9a-f]{64}\b", output)[0])
 
@@ -162,7 +181,11 @@ class Node(App):
     def deploy(self) -> None:
         """Migrates the database, and reloads the declarations of the next deployment."""
         self.migrate(MIGRATION)
-        self.declare(deployment=1)
+        self.deployment = 1
+        self.reload()
+
+    def reload(self) -> None:
+        self.declare()
         code, output = self.run("reload", "--admin", self.admin.removeprefix("http://"))
         assert code == 0, output
 
@@ -187,7 +210,7 @@ def start_cluster(
     first = Node(folder / "first", backend, postgres)
     second = Node(folder / "second", backend)
     second.database = first.database
-    second.declare(deployment=0)
+    second.declare()
     first.env |= variables
     second.env |= variables
     return start(stack, [first, second])

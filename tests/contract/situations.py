@@ -164,6 +164,17 @@ def backend_response_is_lost(lost: Write) -> Situation:
     return check
 
 
+def arrives_once(row: Row, case: Case) -> Check:
+    """For a write without a key or a response. It begins on the last node before the event."""
+    run(row.prepare, case)
+    exchange = row.write.begin(case.nodes[-1], case.name, row.first_caller(case))
+    yield
+    reply = finish(exchange)
+    assert reply.is_ok, reply.text
+    wait_for(lambda: row.state(case))
+    assert row.state(case) == row.once
+
+
 def another_user_changes_nothing(is_accepted: bool) -> Situation:
     """For a write that can happen only once, whichever user sends it."""
 

@@ -21,12 +21,25 @@ from effects import (
 )
 from live import token
 from nodes import FRAMES_BURST, Caller
+from pusher_protocol import (
+    CACHE_CHANNEL,
+    CHANNEL,
+    SHOP,
+    ClientEvent,
+    Signed,
+    cached,
+    join,
+    received,
+    sign_in,
+    signed_in,
+)
 from situations import (
     BOB,
     OUTSIDER,
     Row,
     Situation,
     another_user_changes_nothing,
+    arrives_once,
     backend_response_is_lost,
     credential_expires,
     from_bob,
@@ -55,6 +68,11 @@ NOT_WRITES = {
     "frame Ignored": "is dropped",
     **{f"frame {name}": "changes only its connection" for name in ["Beat", "Hello", "Token"]},
     **{f"frame {name}": "only reads" for name in ["Subscribe", "Unsubscribe"]},
+    **{f"pusher {name}": "changes only its connection" for name in ["Ping", "Pong", "SignIn"]},
+    **{
+        f"pusher {name}": "only reads; a member of a presence channel ends with its connection"
+        for name in ["Subscribe", "Unsubscribe"]
+    },
     **{f"verb {name}": "only reads" for name in ["Fetch", "List", "Lookup", "Versions", "Watch"]},
     **{
         f"held {name}": "reports the state of the connection, and carries no message"
@@ -591,6 +609,91 @@ HELD_SOCKET_ROWS = [
     ),
 ]
 
+TRIGGERED = {"name": "said", "channel": CHANNEL, "data": "tea"}
+CACHED = TRIGGERED | {"channel": CACHE_CHANNEL}
+TOO_LARGE = "x" * 20_000
+INVALID_CHANGES = [{"name": "pusher:ping"}, {"channel": "a b"}, {"data": TOO_LARGE}]
+EMIT = Http("POST", f"/v1/pusher/shop/{CHANNEL}", SAID, KEY)
+NOT_STORED = "only a cache channel stores events, and it has its own row"
+NO_KEY = "a client event has no acknowledgement or key, and ends with its one connection"
+
+TRIGGERING = Row(
+    path="route pusherTrigger",
+    prepare=[join],
+    write=Signed("events", TRIGGERED, KEY),
+    observe=[received],
+    once=["shop"],
+    since=[Signed("events", TRIGGERED)],
+    refused=[
+        *(Signed("events", TRIGGERED | change, KEY) for change in INVALID_CHANGES),
+        Signed("events", {"name": "said", "channels": [CHANNEL, "a b"], "data": "tea"}, KEY),
+    ],
+    other_write=Signed("events", TRIGGERED | {"data": "coffee"}, KEY),
+    cells={server_restarts: NOT_STORED},
+)
+CACHING = Row(
+    path="route pusherTrigger",
+    variant="cache",
+    write=Signed("events", CACHED, KEY),
+    observe=[cached],
+    once=["shop tea"],
+    since=[Signed("events", CACHED | {"data": "milk"})],
+    refused=[Signed("events", CACHED | {"data": TOO_LARGE}, KEY)],
+)
+PUSHER_ROWS = [
+    TRIGGERING,
+    CACHING,
+    replace(
+        TRIGGERING,
+        path="route pusherTriggerBatch",
+        write=Signed("batch_events", {"batch": [TRIGGERED] * 2}, KEY),
+        once=["shop", "shop"],
+        refused=[
+            Signed("batch_events", {"batch": [TRIGGERED, TRIGGERED | change]}, KEY)
+            for change in INVALID_CHANGES
+        ]
+        + [Signed("batch_events", {"batch": [TRIGGERED] * 11}, KEY)],
+        other_write=Signed("batch_events", {"batch": [TRIGGERED] * 3}, KEY),
+    ),
+    replace(
+        TRIGGERING,
+        path="route publishPusherEvent",
+        write=EMIT,
+        refused=[
+            replace(EMIT, body=SAID | change)
+            for change in [{"event": "pusher:ping"}, {"data": TOO_LARGE}]
+        ],
+        other_write=replace(EMIT, body=SAID | {"data": "coffee"}),
+    ),
+    Row(
+        path="route pusherTerminate",
+        prepare=[partial(sign_in, signers=[SHOP])],
+        write=Signed("users/$name/terminate_connections", {}, KEY),
+        observe=[signed_in],
+        once=[],
+        since=[sign_in],
+    ),
+    replace(
+        TRIGGERING,
+        path="pusher Event",
+        write=ClientEvent(),
+        once=["ann"],
+        refused=[
+            ClientEvent(event="said"),
+            ClientEvent(data=TOO_LARGE),
+            ClientEvent(joined="presence-elsewhere"),
+        ],
+        records_author=True,
+        cells={
+            response_is_lost: NO_KEY,
+            second_worker_runs: NO_KEY,
+            server_restarts: NO_KEY,
+            schema_changes: arrives_once,
+            second_node_runs: arrives_once,
+        },
+    ),
+]
+
 ROWS = [
     *DOCUMENT_ROWS,
     *MARK_ROWS,
@@ -601,4 +704,5 @@ ROWS = [
     *HOLD_ROWS,
     *FINITE_STREAM_ROWS,
     *HELD_SOCKET_ROWS,
+    *PUSHER_ROWS,
 ]

@@ -18,7 +18,9 @@ from table import NOT_WRITES, ROWS
 ROOT = Path(__file__).resolve().parents[2]
 
 
-def revoke_temporary_token(node: Node) -> None:
+def revoke_temporary_credentials(node: Node) -> None:
+    node.pusher_secrets = "permanent"
+    node.reload()
     code, output = node.run("token", "revoke", "temporary")
     assert code == 0, output
 
@@ -27,7 +29,7 @@ def revoke_temporary_token(node: Node) -> None:
 COLUMNS: dict[Situation, Callable[[Node], None] | None] = {
     situations.response_is_lost: None,
     situations.user_changes: None,
-    situations.credential_expires: revoke_temporary_token,
+    situations.credential_expires: revoke_temporary_credentials,
     situations.second_worker_runs: None,
     situations.write_is_refused: None,
     situations.server_restarts: Node.crash_and_restart,
@@ -148,6 +150,7 @@ def test_every_path_has_a_row_or_writes_nothing(one_node: list[Node]) -> None:
         "route": routes(one_node[0]),
         "tool": writing_tools(one_node[0]),
         "frame": variants("crates/base/wire/src/sync/client.rs", "ClientFrame"),
+        "pusher": variants("crates/net/pusher/src/frames/client.rs", "ClientFrame"),
         "verb": variants("crates/base/wire/src/verb.rs", "Verb"),
         "held": variants("crates/messaging/holds/src/socket/event.rs", "Event"),
         "grip": ["/publish", "/recover"],
