@@ -15,7 +15,7 @@ use web_transport_quinn::Session;
 use wire::Cursor;
 
 use super::server::Server;
-use super::webtransport;
+use super::{pusher, webtransport};
 use crate::listener::{Heard, masked, unframe};
 use crate::world::within;
 
@@ -32,6 +32,21 @@ impl Transport {
         name: "webtransport",
         alpn: Some("h3"),
     };
+
+    pub(super) const PUSHER: [Self; 2] = [
+        Self {
+            name: "pusher",
+            alpn: None,
+        },
+        Self {
+            name: "pusher",
+            alpn: Some("http/1.1"),
+        },
+    ];
+
+    pub(super) fn is_pusher(self) -> bool {
+        self.name == "pusher"
+    }
 
     /// True if it carries the sync protocol.
     pub(super) fn is_sync(self) -> bool {
@@ -88,6 +103,10 @@ impl Client {
             bytes: Vec::new(),
             records: VecDeque::new(),
         };
+        if let Some(app) = &server.pusher {
+            app.subscribe(&mut client).await;
+            return Ok(client);
+        }
         if transport.is_sync() {
             client.send(hello).await;
             assert_eq!(client.record().await.unwrap()["t"], "hello");
@@ -114,8 +133,8 @@ impl Client {
         socket.flush().await.unwrap();
     }
 
-    /// The next message: `item`, `beat`, `ack`, `gap REASON`, `closing REASON`, `error CODE` or
-    /// `end`.
+    /// The next message: `item`, `beat`, `ack`, `gap REASON`, `closing REASON`, `error CODE`,
+    /// `close CODE` on a Pusher socket, or `end`.
     pub(super) async fn next(&mut self) -> String {
         let Some(record) = self.record().await else {
             return "end".into();
@@ -129,6 +148,7 @@ impl Client {
         {
             Some("error") if record["code"] == "too-slow" => "error too-slow".into(),
             Some("error") => return format!("error {}", text(&record["code"])),
+            Some("close") => return format!("close {}", record["code"]),
             Some("gap") => {
                 self.position = cursor.clone().unwrap();
                 format!("gap {}", text(&record["reason"]))
@@ -166,16 +186,25 @@ impl Client {
         }
     }
 
-    async fn record(&mut self) -> Option<Value> {
+    pub(super) async fn record(&mut self) -> Option<Value> {
+        let is_pusher = self.scope == pusher::SCOPE;
         while self.records.is_empty() {
             match &mut self.input {
                 Input::Socket(socket) => match unframe(&self.bytes) {
                     Some((heard, len)) => {
                         self.bytes.drain(..len);
-                        let Heard::Frame(frame) = heard else { continue };
-                        match frame[text(&frame["t"])].as_array() {
-                            Some(items) => self.records.extend(items.clone()),
-                            None => self.records.push_back(frame),
+                        match heard {
+                            Heard::Frame(frame) if is_pusher => {
+                                self.records.push_back(pusher::with_cursor(frame));
+                            }
+                            Heard::Close(code) if is_pusher => {
+                                self.records.push_back(json!({"t": "close", "code": code}));
+                            }
+                            Heard::Frame(frame) => match frame[text(&frame["t"])].as_array() {
+                                Some(items) => self.records.extend(items.clone()),
+                                None => self.records.push_back(frame),
+                            },
+                            _ => {}
                         }
                     }
                     None => {
@@ -229,10 +258,14 @@ async fn connect(
     let watch = Request::get(format!(
         "https://localhost/v1/watch?scope={scope}&since={since}"
     ));
+    let socket_path = match transport.is_pusher() {
+        true => pusher::SOCKET_PATH,
+        false => "/v1/socket",
+    };
     let request = match transport.name {
         "sse" => watch,
         "ndjson" => watch.header("accept", "application/x-ndjson"),
-        _ => Request::get("/v1/socket")
+        _ => Request::get(socket_path)
             .header("connection", "upgrade")
             .header("upgrade", "websocket")
             .header("sec-websocket-version", "13")

@@ -2,8 +2,12 @@
 //!
 //! The client checks all cursors as it reads. The server shares the test's thread, so it runs only
 //! while the test awaits. To add a source, extend `scopes` and `Server::publish`.
+//!
+//! Pusher's protocol has one source, and neither cursors nor tokens. A test that needs either says
+//! so, and `pusher` has what replaces gaps there.
 
 mod client;
+mod pusher;
 mod server;
 mod ticker;
 mod webtransport;
@@ -28,6 +32,16 @@ impl Case {
         Client::subscribe(&self.server, self.transport, token, since)
             .await
             .unwrap()
+    }
+
+    /// False for Pusher's protocol, which can neither resume nor report a gap or a position.
+    fn has_cursors(&self) -> bool {
+        !self.transport.is_pusher()
+    }
+
+    /// False for Pusher's protocol, which ignores tokens. Its signatures are in `tests/contract`.
+    fn has_tokens(&self) -> bool {
+        !self.transport.is_pusher()
     }
 
     /// True if the source can replay every item, and so never loses one.
@@ -70,6 +84,7 @@ fn cases(configure: fn(&mut Limits)) -> impl Iterator<Item = Case> {
         .filter(|it| (it.name, it.alpn) != ("websocket", Some("h2")))
         .chain([Transport::WEBTRANSPORT])
         .flat_map(|transport| scopes().map(|scope| (scope, transport)))
+        .chain(Transport::PUSHER.map(|transport| (pusher::SCOPE, transport)))
         .map(move |(scope, transport)| {
             println!("{scope} on {transport:?}");
             let udp = (transport == Transport::WEBTRANSPORT).then(webtransport::trusted);
@@ -80,7 +95,7 @@ fn cases(configure: fn(&mut Limits)) -> impl Iterator<Item = Case> {
 
 #[tokio::test]
 async fn a_subscriber_resumes_after_its_cursor_and_goes_live() {
-    for case in cases(|_| {}) {
+    for case in cases(|_| {}).filter(Case::has_cursors) {
         let mut live = case.subscribe("first", None).await;
         case.server.publish(RETAINED);
         live.items(3).await;
@@ -96,7 +111,7 @@ async fn a_subscriber_resumes_after_its_cursor_and_goes_live() {
 
 #[tokio::test]
 async fn whatever_cannot_be_delivered_is_a_gap_with_its_reason() {
-    for case in cases(|_| {}) {
+    for case in cases(|_| {}).filter(Case::has_cursors) {
         let mut live = case.subscribe("first", None).await;
         case.burst(&mut live).await;
         assert_eq!(case.server.metric(LAPPED), u64::from(!case.retains_all()));
@@ -147,7 +162,7 @@ async fn a_subscription_follows_the_current_token() {
 
 #[tokio::test]
 async fn nothing_is_delivered_without_permission() {
-    for case in cases(|_| {}) {
+    for case in cases(|_| {}).filter(Case::has_tokens) {
         let denied = Client::subscribe(&case.server, case.transport, "weak", None).await;
         assert_eq!(denied.err().unwrap(), "not-permitted");
         let mut revoked = case.subscribe("first", None).await;
@@ -169,7 +184,7 @@ async fn nothing_is_delivered_without_permission() {
 
 #[tokio::test]
 async fn a_slow_reader_delays_nobody_and_gets_a_gap() {
-    for case in cases(|_| {}).filter(|case| !case.retains_all()) {
+    for case in cases(|_| {}).filter(|case| case.has_cursors() && !case.retains_all()) {
         let (mut slow, mut fast) = case.slow_and_fast().await;
         // The kernel may enlarge its buffers once more, so end with a burst that laps any reader.
         for _ in 0..RETAINED {
@@ -224,7 +239,7 @@ async fn a_reader_that_has_stopped_is_disconnected() {
 
 #[tokio::test]
 async fn a_drain_ends_with_the_position_that_was_delivered() {
-    for case in cases(|_| {}) {
+    for case in cases(|_| {}).filter(Case::has_cursors) {
         let (mut slow, mut fast) = case.slow_and_fast().await;
         case.burst(&mut fast).await;
         case.server.drain.cancel();
@@ -246,7 +261,27 @@ async fn a_source_that_closes_delivers_the_rest_first() {
         case.server.publish(3);
         case.server.close_sources();
         client.items(3).await;
-        assert_eq!(client.next().await, "closing draining");
+        let expected = match case.transport.is_pusher() {
+            true => "close 4200",
+            false => "closing draining",
+        };
+        assert_eq!(client.next().await, expected);
+    }
+}
+
+#[tokio::test]
+async fn a_websocket_above_the_limit_is_refused_until_another_leaves() {
+    let cases = cases(|limits| limits.streams.streams = 1);
+    for case in cases.filter(|case| matches!(case.transport.name, "websocket" | "pusher")) {
+        let first = case.subscribe("first", None).await;
+        let refused = Client::subscribe(&case.server, case.transport, "first", None).await;
+        assert_eq!(refused.err().unwrap(), "busy");
+        drop(first);
+        let open = format!("open{{face={:?}}}", case.transport.name);
+        case.server.wait_for(&open, 0).await;
+        let mut second = case.subscribe("first", None).await;
+        case.server.publish(1);
+        second.items(1).await;
     }
 }
 

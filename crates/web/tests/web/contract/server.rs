@@ -14,9 +14,10 @@ use prometheus_client::registry::Registry;
 use quic::MarkServer;
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
-use web::{Config, Limits, StreamConfig, WebServer, WebTransportConfig};
+use web::{Config, Limits, OptionalSources, StreamConfig, WebServer, WebTransportConfig};
 use wire::{ContentHash, DocPath, Epoch, Seq};
 
+use super::pusher;
 use super::ticker::{Tick, Tickers};
 use crate::world::{token, within};
 
@@ -47,6 +48,7 @@ pub(super) struct Server {
     streams: StreamConfig,
     ticks: Feed<Tick>,
     pub(super) events: Option<EventLog>,
+    pub(super) pusher: Option<pusher::App>,
 }
 
 impl Server {
@@ -82,19 +84,14 @@ impl Server {
             .strip_prefix("events:")
             .map(|name| event_log(&dir, name));
         let mut registry = Registry::default();
-        let server = WebServer::bind_with(
-            config.clone(),
-            store.clone(),
-            authority.clone(),
-            &mut registry,
-            |sources| {
-                sources.register("ticker", Arc::new(Tickers(ticks.clone())));
-                events
-                    .iter()
-                    .for_each(|log| sources.register("events", Arc::new(log.clone())));
-            },
-        )
-        .unwrap();
+        let pusher = (scope == pusher::SCOPE).then(|| pusher::App::new(&mut registry));
+        let sources = OptionalSources {
+            events: events.clone(),
+            pusher: pusher.as_ref().map(|app| app.pusher.clone()),
+            ..Default::default()
+        };
+        let tickers = scope.starts_with("ticker:").then(|| Tickers(ticks.clone()));
+        let server = bind(&config, &store, &authority, &mut registry, sources, tickers);
         let (addr, drain) = (server.local_addr(), CancellationToken::new());
         let udp = webtransport.map(|webtransport| {
             let (mark, draining) = (mark(&config, &store, &authority), drain.clone());
@@ -118,6 +115,7 @@ impl Server {
             streams: config.streams,
             ticks,
             events,
+            pusher,
         }
     }
 
@@ -150,6 +148,10 @@ impl Server {
                     let item = holds::Item::event(holds::Channel::new("x").unwrap(), None, &text);
                     hub.publish(vec![item], Duration::ZERO).unwrap();
                 }
+                "pusher" => {
+                    let app = self.pusher.as_ref().unwrap();
+                    app.publish(&text, &self.authority);
+                }
                 _ => _ = self.ticks.publish(Tick(self.scope, text)),
             }
         }
@@ -161,6 +163,7 @@ impl Server {
         self.streams.holds.as_ref().unwrap().close();
         self.ticks.close();
         self.events.iter().for_each(EventLog::close);
+        self.pusher.iter().for_each(|app| app.pusher.hub().close());
     }
 
     pub(super) fn revoke_first_token(&self) {
@@ -185,6 +188,30 @@ impl Server {
         })
         .await;
     }
+}
+
+/// No constructor takes both the optional sources and a further one.
+fn bind(
+    config: &Config,
+    store: &FileStore,
+    authority: &Authority,
+    registry: &mut Registry,
+    sources: OptionalSources,
+    tickers: Option<Tickers>,
+) -> WebServer {
+    let config = config.clone();
+    let store = store.clone();
+    let authority = authority.clone();
+    let server = match tickers {
+        Some(tickers) => WebServer::bind_with(config, store, authority, registry, |sources| {
+            sources.register("ticker", Arc::new(tickers));
+        }),
+        None => {
+            let deployment = web::Deployment::default();
+            WebServer::bind_with_sources(config, store, authority, registry, sources, deployment)
+        }
+    };
+    server.unwrap()
 }
 
 fn authority(dir: &TempDir) -> Authority {
@@ -236,7 +263,9 @@ fn append(log: &EventLog, name: &str, count: usize) {
 
 fn write_tokens(dir: &TempDir, readers: &[&str]) {
     let readers = readers.iter().map(|name| token(name, "/**", &["read"]));
-    let tokens = readers.collect::<String>() + &token("weak", "/other/**", &["read"]);
+    let tokens = readers.collect::<String>()
+        + &token("weak", "/other/**", &["read"])
+        + &token("backend", "/.pusher/shop", &["publish"]);
     std::fs::write(dir.path().join("tokens.toml"), tokens).unwrap();
 }
 
