@@ -13,7 +13,14 @@ SCHEMATHESIS = Path(sys.executable).with_name("st")
 # A stream never ends, and schemathesis waits for the end.
 STREAMS = ["/v1/watch", "/v1/socket", "/v1/status/stream"]
 
-# Without the name no made-up one would be that of a channel. The statuses are all that a request
+PUSHER_APP = """
+[pusher.shop]
+id = "1"
+key = "shop-key"
+secret = "shop-secret"
+"""
+
+# No made-up name would be that of a channel or an application. The statuses are all that a request
 # may be refused with, whatever is wrong with it first.
 HINTS = """
 [parameters]
@@ -21,10 +28,19 @@ HINTS = """
 
 [checks]
 negative_data_rejection.expected-statuses = [400, 401, 403, 404, 409, 412, 413, 415, 422, 429, 503]
+
+[[operations]]
+include-operation-id = "publishPusherEvent"
+parameters = { "path.app" = "shop", "path.channel" = "orders" }
 """
 
 
 def test_every_answer_to_made_up_requests_is_one_that_is_described(server, tmp_path):
+    server.kill()
+    with (server.folder / "tidings.toml").open("a") as config:
+        config.write(PUSHER_APP)
+    server.expected_warnings.append("refused a Pusher client")
+    server.start()
     hints = tmp_path / "schemathesis.toml"
     hints.write_text(HINTS)
     command = [SCHEMATHESIS, "--config-file", hints, "run", f"{server.url}/v1/openapi.json"]
@@ -37,6 +53,8 @@ def test_every_answer_to_made_up_requests_is_one_that_is_described(server, tmp_p
         command += ["--exclude-path", path]
     ran = subprocess.run(command, capture_output=True, text=True, cwd=tmp_path, timeout=480)
     assert ran.returncode == 0, ran.stdout + ran.stderr
+    [app] = httpx.get(f"{server.url}/v1/console/activity", timeout=PATIENCE_S).json()["pusher"]
+    assert app["events"] > 0, "no made-up Pusher event was valid"
 
 
 def test_curl_writes_reads_and_follows(server):
