@@ -111,7 +111,8 @@ fn announcements_keep_their_distance() {
 #[derive(Clone, Debug)]
 enum Step {
     Announce,
-    Enter(u8),
+    /// A member, and its user.
+    Enter(u8, u8),
     Leave(u8),
     Observe,
     Update(u8, u64),
@@ -121,7 +122,7 @@ fn step() -> impl Strategy<Value = Step> {
     let who = 0..6_u8;
     prop_oneof![
         Just(Step::Announce),
-        who.clone().prop_map(Step::Enter),
+        (who.clone(), 0..3_u8).prop_map(|(who, user)| Step::Enter(who, user)),
         who.clone().prop_map(Step::Leave),
         Just(Step::Observe),
         (who, 0..4_u64).prop_map(|(who, stamp)| Step::Update(who, stamp)),
@@ -132,10 +133,20 @@ fn step() -> impl Strategy<Value = Step> {
 struct Observer {
     members: Map<Id, Option<Payload>>,
     total: usize,
+    /// The connections of each user.
+    users: Map<Arc<str>, usize>,
 }
 
 impl Observer {
     fn apply(&mut self, delta: &Delta) {
+        for user in &delta.users {
+            let before = match user.connections {
+                0 => self.users.remove(&user.actor),
+                count => self.users.insert(user.actor.clone(), count),
+            };
+            assert_eq!(user.has_arrived, before.is_none(), "arrived once");
+            assert_ne!(before, Some(user.connections), "changed");
+        }
         for member in &delta.members {
             match delta.movement {
                 Movement::Join => {
@@ -161,16 +172,20 @@ proptest! {
     fn observers_arrive_at_the_model(steps in prop::collection::vec(step(), 1..80)) {
         let mut presence = Presence::default();
         let mut model: Map<Id, (Option<Payload>, u64)> = Map::new();
+        let mut actors: Map<u8, Arc<str>> = Map::new();
         let mut observers: Vec<Observer> = Vec::new();
         for step in steps.into_iter().chain([Step::Observe, Step::Announce]) {
             match step {
-                Step::Enter(who) => {
-                    presence.enter(member(&who.to_string()));
+                Step::Enter(who, user) => {
+                    actors.insert(who, user.to_string().into());
+                    let actor = actors.get(&who).cloned();
+                    presence.enter(Member { actor, ..member(&who.to_string()) });
                     model.entry(who.to_string().into()).or_default();
                 }
                 Step::Leave(who) => {
                     presence.leave(&who.to_string().into());
                     model.remove(&*who.to_string());
+                    actors.remove(&who);
                 }
                 Step::Update(who, stamp) => {
                     let said = meta(&stamp.to_string());
@@ -189,6 +204,9 @@ proptest! {
                             .map(|member| (member.id.clone(), member.meta.clone()))
                             .collect(),
                         total: roster.total,
+                        users: (roster.users.iter())
+                            .map(|user| (user.actor.clone(), user.connections))
+                            .collect(),
                     });
                 }
                 Step::Announce => {
@@ -198,7 +216,13 @@ proptest! {
                     prop_assert!(!presence.has_news());
                     let expected: Map<Id, Option<Payload>> =
                         model.iter().map(|(id, known)| (id.clone(), known.0.clone())).collect();
+                    let mut users = Map::new();
+                    for actor in actors.values() {
+                        *users.entry(actor.clone()).or_default() += 1;
+                    }
+                    prop_assert_eq!(presence.roster().total_users, users.len());
                     for observer in &observers {
+                        prop_assert_eq!(&observer.users, &users);
                         prop_assert_eq!(&observer.members, &expected);
                         prop_assert_eq!(observer.total, expected.len());
                     }

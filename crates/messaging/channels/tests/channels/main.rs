@@ -2,8 +2,10 @@
 
 mod bursts;
 mod cluster;
+mod expiry;
 mod keys_and_gaps;
 mod nodes;
+mod occupancy;
 mod presence;
 mod seats;
 mod support;

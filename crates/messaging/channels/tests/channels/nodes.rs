@@ -160,7 +160,8 @@ impl Nodes {
         hub
     }
 
-    /// A hub on the log, with the channels `plain`, `read`, `present`, `kept` and `many`.
+    /// A hub on the log, with the channels `plain`, `read`, `present`, `kept`, `many` and
+    /// `counted`.
     pub(crate) fn hub(
         &self,
         cluster: Option<(String, Arc<dyn Transport>)>,
@@ -174,7 +175,8 @@ impl Nodes {
         let present = open("present").presence();
         let many = open("many").param("id", "int").history(8);
         let read = open("read").catch_up("/read");
-        let all = [open("plain"), read, present, kept, many];
+        let counted = open("counted").track_occupancy();
+        let all = [open("plain"), read, present, kept, many, counted];
         let declarations = Declarations::new(all.map(|it| it.build().unwrap())).unwrap();
         let backend = Backend {
             broker: self.log.clone(),
