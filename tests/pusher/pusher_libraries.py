@@ -16,7 +16,6 @@ from typing import Any
 from urllib.parse import parse_qsl
 
 import pusher
-from pusher.http import Request
 from pusher_nodes import SHOP, Json, Node
 from waiting import PATIENCE_S, wait_for
 
@@ -57,12 +56,6 @@ class PythonBackend(pusher.Pusher):
     def __init__(self, port: int) -> None:
         address = {"ssl": False, "host": "127.0.0.1", "port": port, "timeout": PATIENCE_S}
         super().__init__(*SHOP, **address, encryption_master_key_base64=MASTER_KEY)
-
-    def terminate_user_connections(self, user_id: str) -> Json:
-        """The library's own method leaves `/apps/ID` out of the path."""
-        client = self._pusher_client
-        path = f"/apps/{SHOP.id}/users/{user_id}/terminate_connections"
-        return client.http.send_request(Request(client, "POST", path))
 
 
 class Tab:

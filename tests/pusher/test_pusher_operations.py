@@ -78,6 +78,16 @@ def test_a_drain_closes_with_4200(node, connect):
     assert wait_or_kill(node.process) == 0
 
 
+def test_a_full_server_asks_a_new_socket_to_try_again(running, connect):
+    with running(tables={"limits.web": {"streams": 1}}) as (node, _):
+        first = connect(node)
+        second = connect(node)
+        assert second.greeting["data"]["code"] == 4100
+        assert "limits.web.streams" in second.greeting["data"]["message"]
+        assert second.until_closed() == ([], 4100)
+        first.assert_open()
+
+
 def test_a_slow_reader_gets_a_prefix_without_gaps_and_then_a_close(running, connect):
     limits = {
         "limits.channels": {"ring_len": 16, "overflow_bytes": 65536},

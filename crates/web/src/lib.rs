@@ -5,6 +5,7 @@
 
 mod any_origin;
 mod app;
+mod assemble;
 mod auth_client;
 mod channel;
 mod console;

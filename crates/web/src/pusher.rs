@@ -5,7 +5,7 @@ use bytes::Bytes;
 use gate::Sender;
 use hyper::{Method, StatusCode};
 use idempotency::ScopedKey;
-use pusher::{BODY_BYTES_MAX, Backend, DATA_BYTES_MAX, Pusher, SignedRequest, Trigger};
+use pusher::{BODY_BYTES_MAX, Backend, DATA_BYTES_MAX, Pusher, Refusal, SignedRequest, Trigger};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -14,7 +14,7 @@ use source::{Code, Fault};
 use tidings_http::answer::{self, Answer};
 use tidings_http::route::{Content, Parameter, Reply};
 use tidings_http::upload;
-use tidings_http::websocket::{accept, upgrade_required};
+use tidings_http::websocket::{accept, accept_and_close, upgrade_required};
 
 use crate::app::{Call, Route};
 use crate::channel::parse_body;
@@ -32,9 +32,7 @@ pub(crate) const PROTOCOL_ROUTES: &[Route] = &[
     Route {
         template: "/app/{key}",
         id: "pusherSocket",
-        // It carries no cookies, so any origin can open it.
-        admit: Some(|context, _| context.admit_stream().map(Some)),
-        handler: |call| Box::pin(async { open_socket(call) }),
+        handler: |call| Box::pin(async move { open_socket(&call) }),
         ..SIGNED
     },
     Route {
@@ -69,14 +67,21 @@ pub(crate) const PROTOCOL_ROUTES: &[Route] = &[
         handler: |call| Box::pin(list_users(call)),
         ..SIGNED
     },
+    TERMINATE,
+    // Pusher's library for Python omits the application from this one path.
     Route {
-        method: Method::POST,
-        template: "/apps/{id}/users/{user}/terminate_connections",
-        id: "pusherTerminate",
-        handler: |call| Box::pin(terminate(call)),
-        ..SIGNED
+        template: "/users/{user}/terminate_connections",
+        ..TERMINATE
     },
 ];
+
+const TERMINATE: Route = Route {
+    method: Method::POST,
+    template: "/apps/{id}/users/{user}/terminate_connections",
+    id: "pusherTerminate",
+    handler: |call| Box::pin(terminate(call)),
+    ..SIGNED
+};
 
 pub(crate) const ROUTES: &[Route] = &[Route {
     method: Method::POST,
@@ -125,19 +130,26 @@ fn pusher(call: &Call) -> Result<&Pusher, Fault> {
     pusher.ok_or_else(|| Fault::detailed(Code::NotFound, detail))
 }
 
-fn open_socket(mut call: Call) -> Result<Answer, Fault> {
-    let admitted = call.admitted.take().ok_or(Code::Internal)?;
-    let pusher = pusher(&call)?;
+/// The socket carries no cookies, so any origin can open it.
+fn open_socket(call: &Call) -> Result<Answer, Fault> {
+    let pusher = pusher(call)?;
     if !call.can_be_held() {
         return Err(upgrade_required());
     }
     let headers = accept(call.headers())?;
     let fanout = &call.app.fanout;
-    let version = call.query.all("protocol").next();
-    let client = call.context.client(call.principal.clone());
-    let config = fanout.session_config().clone();
-    let (session, format) = pusher.connect(call.param("key"), version, client, config);
-    Ok(fanout.foreign_websocket(session, format, headers, admitted))
+    let connect = |admitted| {
+        let version = call.query.all("protocol").next();
+        let client = call.context.client(call.principal.clone());
+        let config = fanout.session_config().clone();
+        let session = pusher.connect(call.param("key"), version, client, config)?;
+        Ok((session, admitted))
+    };
+    let admitted = call.context.admit_stream().map_err(Refusal::from);
+    Ok(match admitted.and_then(connect) {
+        Ok((session, admitted)) => fanout.foreign_websocket(session, headers, admitted),
+        Err(Refusal(messages)) => accept_and_close(headers, messages),
+    })
 }
 
 /// Verifies the signature before the body is read. Only a valid one gets a backend's rate limit.
@@ -145,7 +157,7 @@ fn authenticate(call: &Call) -> Result<Backend, Fault> {
     let request = SignedRequest {
         method: call.head.method.as_str(),
         path: call.head.uri.path(),
-        app_id: call.param("id"),
+        app_id: Some(call.param("id")).filter(|id| !id.is_empty()),
         query: &call.query,
     };
     let backend = pusher(call).and_then(|pusher| pusher.authenticate(request, call.context.now()));

@@ -12,22 +12,19 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use auth::Authority;
-use channels::{ChannelSource, Hub, Refusal};
-use documents::{DocumentSource, FileStore, Service, Store};
+use channels::Hub;
+use documents::{FileStore, Store};
 use events::EventLog;
 use fanout::Fanout;
 use gate::{Admission, Certificate, CertificateError, Memory, Network, Phase, Verdict};
 use hold_proxy::{Front, HoldProxy, Publisher, serve_front, serve_publish};
-use idempotency::{Keys, KeysError};
-use jiff::Timestamp;
-use library::Library;
+use idempotency::KeysError;
 use prometheus_client::registry::Registry;
 use quic::{EndpointError, MarkServer};
-use rows::{RecordChannels, Rows};
+use rows::Rows;
 use rustls::ServerConfig;
-use shapes::Shapes;
 use socket2::{Domain, Protocol, Socket, Type};
-use source::{Code, Sources};
+use source::Sources;
 use storage::Storage;
 use thiserror::Error;
 use tidings_http::call::Peer;
@@ -36,18 +33,17 @@ use tidings_http::held::Place;
 use tidings_http::http2::Workers;
 use tidings_http::limits::{Limit, Limits, LimitsError};
 use tidings_http::origin::Origins;
-use tidings_http::{Context, Deployment, TokenSettings, WebTokens, router};
+use tidings_http::{Context, Deployment, WebTokens, router};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
 use crate::app::{App, Demo};
-use crate::auth_client::ChannelEnvironment;
+use crate::assemble::assemble;
 use crate::handshake_queue::HandshakeQueue;
+use crate::queries;
 use crate::webtransport::{WebTransport, WebTransportConfig};
-use crate::{any_origin, queries, routes, status};
 
 /// Connections that wait to be accepted. The kernel lowers it to `net.core.somaxconn`.
 const BACKLOG: i32 = 65_535;
@@ -111,22 +107,6 @@ pub struct OptionalSources {
     pub search_index: Option<PathBuf>,
     /// The status of the webhooks, for the console.
     pub webhooks: webhooks::Monitor,
-}
-
-impl OptionalSources {
-    fn register(&self, sources: &mut Sources) {
-        if let Some(rows) = &self.rows {
-            sources.register("query", Arc::new(rows.clone()));
-            sources.register("live", Arc::new(rows.clone()));
-            sources.register(any_origin::KIND, Arc::new(rows.clone()));
-        }
-        if let Some(events) = &self.events {
-            sources.register("events", Arc::new(events.clone()));
-        }
-        if let Some(pusher) = &self.pusher {
-            sources.register("pusher", Arc::new(pusher.clone()));
-        }
-    }
 }
 
 /// A bound socket, and what is served on it.
@@ -455,110 +435,6 @@ impl fmt::Debug for WebServer {
         f.debug_struct("WebServer")
             .field("addr", &self.local_addr())
             .finish_non_exhaustive()
-    }
-}
-
-/// Opens the idempotency keys, registers the sources and starts the delivery tasks.
-fn assemble(
-    config: Config,
-    store: Arc<dyn Store>,
-    authority: Authority,
-    registry: &mut Registry,
-    optional: OptionalSources,
-    deployment: Deployment,
-    extend: impl FnOnce(&mut Sources),
-) -> Result<App, BindError> {
-    config.limits.check()?;
-    let tokens = token_settings(&config);
-    let (streams, limits) = (config.streams, config.limits);
-    let documents = Service::new(store.clone(), authority.clone());
-    let keys = Keys::open(
-        config.storage,
-        limits.idempotency_keys,
-        store.feed().head().epoch,
-        Timestamp::now(),
-        &mut |intent| documents.recover(intent, crate::documents::render_written),
-    )?;
-    let context = Context::new(
-        limits,
-        config.origins,
-        authority,
-        tokens,
-        config.memory,
-        deployment,
-        registry,
-    );
-    let channels = streams.channels.map(|hub| ChannelSource {
-        hub,
-        environment: Arc::new(ChannelEnvironment::new(context.clone())),
-    });
-    let index = optional.search_index.clone();
-    let library = Library::new(store.clone(), context.authority.clone(), index, registry);
-    let is_read_only = store.as_relay().is_some();
-    let mut sources = Sources::default();
-    sources.register("doc", Arc::new(DocumentSource(store)));
-    let record_channels = register_channels(&mut sources, channels.clone(), optional.rows.clone());
-    match &streams.holds {
-        Some(hub) => sources.register("hold", Arc::new(hub.clone())),
-        None => sources.disable("hold", Code::NotFound.into()),
-    }
-    optional.register(&mut sources);
-    extend(&mut sources);
-
-    let fanout = Fanout::start(context.clone(), sources, registry);
-    fanout.set_build(streams.build.as_deref());
-    let (sources, rows) = (fanout.sources().clone(), optional.rows.clone());
-    Ok(App {
-        mcp: mcp::Endpoint::new(context.clone(), sources, rows, is_read_only, registry),
-        actions: OnceLock::new(),
-        channels,
-        context,
-        documents,
-        events: optional.events,
-        recordings_only: any_origin::restriction(&fanout),
-        fanout,
-        holds: streams.holds,
-        keys,
-        library,
-        pusher: optional.pusher,
-        record_channels,
-        shapes: optional.rows.clone().map(|it| Shapes::new(it, registry)),
-        rows: optional.rows,
-        routes: routes::served(optional.demo.is_some()),
-        demo: optional.demo,
-        viewers: Arc::new(Semaphore::new(status::VIEWERS_MAX)),
-        webhooks: optional.webhooks,
-        webtransport: Arc::default(),
-    })
-}
-
-/// Returns the source that adds records to the channels, if there is a database.
-fn register_channels(
-    sources: &mut Sources,
-    channels: Option<ChannelSource>,
-    rows: Option<Rows>,
-) -> Option<RecordChannels> {
-    let both = rows.zip(channels.clone());
-    let record_channels = both.map(|(rows, channels)| RecordChannels::new(rows, channels));
-    match (&record_channels, channels) {
-        (Some(channels), _) => sources.register("channel", Arc::new(channels.clone())),
-        (_, Some(channels)) => sources.register("channel", Arc::new(channels)),
-        _ => sources.disable("channel", Refusal::NotPermitted.into()),
-    }
-    record_channels
-}
-
-fn token_settings(config: &Config) -> TokenSettings {
-    let declared = config.streams.channels.as_ref().map(Hub::declarations);
-    let declarations = || declared.iter().flat_map(|channels| channels.iter());
-    TokenSettings {
-        web_tokens: config.web_tokens.clone(),
-        cookie: config.token_cookie.clone(),
-        in_query: config.streams.query_tokens,
-        forwarded_cookies: declarations()
-            .flat_map(|it| it.forwarded_cookies().to_vec())
-            .collect(),
-        forwards_tokens: declarations().any(channels::Declaration::forwards_token),
     }
 }
 

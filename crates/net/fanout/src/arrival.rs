@@ -51,6 +51,16 @@ impl Stream {
     }
 }
 
+/// A WebSocket client of another protocol than ours. It has no compression, and its session
+/// authenticates it.
+#[derive(Debug)]
+pub struct ForeignSession {
+    /// Handles its frames.
+    pub protocol: Box<dyn sync::Protocol>,
+    /// Encodes its subscriptions.
+    pub format: Arc<dyn Format>,
+}
+
 /// A session with WebSocket framing, which WebTransport streams use too.
 #[derive(Debug)]
 pub(crate) struct WebSocket {

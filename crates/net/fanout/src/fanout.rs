@@ -24,10 +24,10 @@ use tokio::sync::{mpsc, oneshot, watch};
 use wire::limits::SYNC_FRAME_LEN_MAX;
 use wire::websocket::Decoder;
 
-use crate::arrival::{Arrival, Permits, Protocol, Stream, WebSocket};
+use crate::arrival::{Arrival, ForeignSession, Permits, Protocol, Stream, WebSocket};
 use crate::backpressure::Backpressure;
 use crate::body::BodyPipe;
-use crate::format::{Format, SyncFrames};
+use crate::format::SyncFrames;
 use crate::io::Io;
 use crate::metrics::StreamMetrics;
 use crate::shared::Shared;
@@ -153,18 +153,19 @@ impl Fanout {
         self.upgrade(headers, protocol, admitted)
     }
 
-    /// Like [`websocket`](Self::websocket), for another protocol, which has no compression and
-    /// authenticates its client by itself.
+    /// Like [`websocket`](Self::websocket), for another protocol.
     pub fn foreign_websocket(
         self: &Arc<Self>,
-        session: Box<dyn sync::Protocol>,
-        format: Arc<dyn Format>,
+        session: ForeignSession,
         headers: HeaderMap,
         admitted: Admitted,
     ) -> Answer {
-        let decoder = Decoder::new(SYNC_FRAME_LEN_MAX);
-        let socket = Box::new(WebSocket { decoder, session });
-        self.upgrade(headers, Protocol::WebSocket(socket, format, None), admitted)
+        let socket = Box::new(WebSocket {
+            decoder: Decoder::new(SYNC_FRAME_LEN_MAX),
+            session: session.protocol,
+        });
+        let protocol = Protocol::WebSocket(socket, session.format, None);
+        self.upgrade(headers, protocol, admitted)
     }
 
     fn upgrade(

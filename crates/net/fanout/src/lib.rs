@@ -35,7 +35,7 @@ mod websocket;
 mod worker;
 mod writer;
 
-pub use arrival::Stream;
+pub use arrival::{ForeignSession, Stream};
 pub use fanout::{Fanout, Restriction};
 pub use format::{Format, Gap, Opening, Records};
 pub use lifetime::{Disconnect, Lifetime};

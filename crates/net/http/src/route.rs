@@ -51,8 +51,8 @@ pub struct Route<S> {
     pub serves_channels: bool,
     /// A health check or a static file, which has no rate limit and looks up no login.
     pub is_probe: bool,
-    /// Its handler verifies a signature, so tokens and cookies are ignored. Unless it has `admit`,
-    /// the handler must call [`Call::check_rate`].
+    /// Its handler verifies a signature, so tokens and cookies are ignored. The handler must call
+    /// [`Call::check_rate`] or [`Context::admit_stream`].
     pub is_signed: bool,
     /// An EventSource gets a temporary error as an event, because an error status ends its retries.
     pub has_event_errors: bool,

@@ -1,11 +1,22 @@
 //! The server side of the WebSocket handshake (RFC 6455, section 4.2).
 
+use std::time::Duration;
+
+use hyper::StatusCode;
 use hyper::header::{
     CONNECTION, HeaderMap, HeaderName, HeaderValue, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_EXTENSIONS,
     SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_VERSION, UPGRADE,
 };
 use source::{Code, Fault};
+use tokio::io::{self, AsyncWriteExt};
+use tokio::time::timeout;
 use wire::websocket;
+
+use crate::answer::Answer;
+use crate::held::{Held, response_head};
+
+/// How long a refused client has to read its messages and close its side.
+const LINGER: Duration = Duration::from_secs(2);
 
 const VERSION: HeaderValue = HeaderValue::from_static("13");
 
@@ -47,6 +58,26 @@ pub fn accept_compression(request: &HeaderMap, response: &mut HeaderMap) {
         let accepted = HeaderValue::from_static(websocket::DEFLATE_ACCEPTED);
         response.insert(SEC_WEBSOCKET_EXTENSIONS, accepted);
     }
+}
+
+/// Completes a handshake with `headers` only to send `messages`, of which the last must be a close.
+pub fn accept_and_close(mut headers: HeaderMap, messages: Vec<u8>) -> Answer {
+    Answer::Hold(Box::new(move |mut held: Held| {
+        headers.extend(std::mem::take(&mut held.headers));
+        let response = [
+            response_head(StatusCode::SWITCHING_PROTOCOLS, &headers),
+            messages,
+        ]
+        .concat();
+        tokio::spawn(timeout(LINGER, write_last(held, response)));
+    }))
+}
+
+async fn write_last(mut held: Held, bytes: Vec<u8>) -> io::Result<()> {
+    held.io.write_all(&bytes).await?;
+    held.io.shutdown().await?;
+    // Closing with unread input would send a reset, which can discard `bytes`.
+    io::copy(&mut held.io, &mut io::sink()).await.map(drop)
 }
 
 /// The error for a request that is not a handshake.

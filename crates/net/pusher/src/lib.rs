@@ -35,5 +35,6 @@ pub use names::ChannelName;
 pub use pusher::Pusher;
 pub use rejection::Rejection;
 pub use service::Service;
+pub use session::Refusal;
 pub use topics::declarations;
 pub use trigger::Trigger;

@@ -5,6 +5,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use auth::Claims;
 use bus::Bus;
 use channels::limits::SWEEP_INTERVAL;
 use source::Sources;
@@ -123,9 +124,10 @@ impl Service {
         });
         let webhook = Webhook {
             endpoint: Endpoint::with_format(app.config.webhook.as_ref()?, format).ok()?,
+            public_scope: Some(format!("pusher:{}", app.config.name)),
             selection: Selection {
                 scope: self.pusher.webhook_topic(&app.config.id).to_string(),
-                claims: Default::default(),
+                claims: Claims::anonymous(),
             },
         };
         Some((app.webhook_name(), webhook))

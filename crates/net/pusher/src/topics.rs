@@ -73,8 +73,8 @@ impl Class {
     }
 
     fn declare(self) -> Builder {
-        // Subscriptions bypass the policy, and a webhook is an observer.
-        let declaration = Declaration::named(self.name()).policy("false");
+        // Only sessions can subscribe to this hub, and they check the signatures.
+        let declaration = Declaration::named(self.name()).policy("true");
         declaration.param(PARAM, "string").events([EVENT])
     }
 }

@@ -26,6 +26,8 @@ const GRACE_PERIOD: Duration = Duration::from_secs(2);
 pub struct Webhook {
     /// What it sends.
     pub selection: Selection,
+    /// What the console shows in place of a scope that only the server can subscribe to.
+    pub public_scope: Option<String>,
     /// Where it sends that.
     pub endpoint: Endpoint,
 }
@@ -93,9 +95,10 @@ impl Webhooks {
         let endpoint = watch::Sender::new(webhook.endpoint);
         let stopping = CancellationToken::new();
         let storage = self.storage.clone();
+        let scope = webhook.public_scope.as_ref().unwrap_or(&selection.scope);
         let sender = Sender {
             store: Store::new(&name, selection.to_json(), storage, self.bus.as_ref()),
-            status: self.monitor.add(&name, &selection.scope),
+            status: self.monitor.add(&name, scope),
             name,
             selection: selection.clone(),
             endpoint: endpoint.subscribe(),

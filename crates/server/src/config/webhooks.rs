@@ -162,6 +162,7 @@ impl Settings {
         let scope = scope.to_owned();
         Ok(Webhook {
             selection: Selection { scope, claims },
+            public_scope: None,
             endpoint,
         })
     }

@@ -36,9 +36,14 @@ impl Pusher {
         request: SignedRequest<'_>,
         now: Timestamp,
     ) -> Result<Backend, Fault> {
-        let Some(app) = self.app(request.app_id) else {
-            let id = quoted(request.app_id);
-            let rejection = Cause::Key.because(format!("no [pusher.NAME] has the `id` {id}"));
+        let key = request.key().unwrap_or_default();
+        let (app, setting, value) = match request.app_id {
+            Some(id) => (self.app(id), "id", id),
+            None => (self.find_app(|config| config.key == key), "key", key),
+        };
+        let Some(app) = app else {
+            let message = format!("no [pusher.NAME] has the `{setting}` {}", quoted(value));
+            let rejection = Cause::Key.because(message);
             self.unknown_app_rejections().record(&rejection);
             return Err(rejection.into());
         };

@@ -19,15 +19,15 @@ use crate::signature::Secret;
 
 const SIGNATURE: &str = "auth_signature";
 
-/// The head of a request below `/apps/`.
+/// The head of a backend's request.
 #[derive(Clone, Copy, Debug)]
 pub struct SignedRequest<'a> {
     /// In upper case.
     pub method: &'a str,
     /// As it was sent, perhaps with a proxy's prefix.
     pub path: &'a str,
-    /// The application's ID in the path.
-    pub app_id: &'a str,
+    /// The application's ID in the path. Without one, `auth_key` names the application.
+    pub app_id: Option<&'a str>,
     /// The decoded parameters.
     pub query: &'a Query,
 }
@@ -36,13 +36,13 @@ impl SignedRequest<'_> {
     /// Returns the secret that has signed it.
     pub(super) fn verify(&self, app: &App, now: Timestamp) -> Result<Secret, Rejection> {
         let name = &app.config.name;
-        if self.required("auth_key")? != app.config.key {
+        if self.key() != Some(&app.config.key) {
             return Err(Cause::Key.because(format!("`auth_key` is not `pusher.{name}.key`")));
         }
         let signature = self.required(SIGNATURE)?;
         // PHP's library does not sign a prefix. Some libraries sign the path before they escape it.
-        let start = self.path.find(&format!("/apps/{}/", self.app_id));
-        let path = &self.path[start.unwrap_or(0)..];
+        let route_start = self.app_id.map_or("/users/", |_| "/apps/");
+        let path = &self.path[self.path.find(route_start).unwrap_or(0)..];
         let signer = |path: &str| app.signer(&self.signed_text(path), signature);
         let Some(secret) = signer(path).or_else(|| signer(&decode(path).ok()?)) else {
             return Err(Cause::Signature.because(format!(
@@ -51,6 +51,10 @@ impl SignedRequest<'_> {
         };
         check_clock(self.required("auth_timestamp")?, now)?;
         Ok(secret)
+    }
+
+    pub(super) fn key(&self) -> Option<&str> {
+        self.query.all("auth_key").next()
     }
 
     pub(super) fn body_md5(&self) -> Option<&str> {

@@ -51,8 +51,8 @@ pub(crate) fn snapshot(frame: &[u8]) -> Snapshot {
     }
 }
 
-/// The format of one application's sockets. No two applications share a topic, or so a cohort.
-#[derive(Debug, Default)]
+/// The format of one application's sockets. Applications share no topic, and so no cohort.
+#[derive(Debug)]
 pub(crate) struct Delivery {
     /// Counts the sockets that a gap closes.
     pub(crate) lost: Counter,

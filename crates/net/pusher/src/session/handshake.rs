@@ -1,44 +1,66 @@
 //! Decides whether a new socket gets a session.
+//!
+//! A refused socket still completes its handshake. Browsers hide the status of a failed one, and
+//! pusher-js then waits for 15 s, whatever the cause.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
-use fanout::Format;
-use gate::Key;
-use source::{Client, Code};
-use sync::{Protocol, Transport};
+use fanout::ForeignSession;
+use source::{Client, Fault};
+use wire::websocket;
 
-use super::{Session, fail};
+use super::Session;
 use crate::frames::delivery::Delivery;
-use crate::frames::server::ErrorCode;
+use crate::frames::server::{self, ErrorCode};
 use crate::pusher::Pusher;
 use crate::rejection::{Cause, quoted};
 
+/// The WebSocket messages that refuse a socket: an error, and a close with the same code.
+#[derive(Debug)]
+pub struct Refusal(pub Vec<u8>);
+
+impl Refusal {
+    fn new(code: ErrorCode, message: &str) -> Self {
+        let mut messages = Vec::new();
+        websocket::text(&server::error(Some(code), message), &mut messages);
+        websocket::close(code.into(), message, &mut messages);
+        Self(messages)
+    }
+}
+
+impl From<Fault> for Refusal {
+    /// For a server that is draining or overloaded.
+    fn from(fault: Fault) -> Self {
+        Self::new(ErrorCode::TryLater, &fault.text())
+    }
+}
+
 impl Pusher {
-    /// The session and the format of a socket that has asked for `/app/KEY?protocol=VERSION`.
-    /// Browsers hide a failed handshake from the page, so a refusal is a session too.
+    /// The session of a socket that has asked for `/app/KEY?protocol=VERSION`.
     pub fn connect(
         &self,
         key: &str,
         version: Option<&str>,
         client: Client,
         config: Arc<sync::Config>,
-    ) -> (Box<dyn Protocol>, Arc<dyn Format>) {
+    ) -> Result<ForeignSession, Refusal> {
         let Some(app) = self.find_app(|config| config.key == key) else {
             let key = quoted(key);
             let rejection = Cause::Key.because(format!("no [pusher.NAME] has the `key` {key}"));
             self.unknown_app_rejections().record(&rejection);
-            return refuse(ErrorCode::UnknownApp, rejection.message);
+            return Err(Refusal::new(ErrorCode::UnknownApp, &rejection.message));
         };
         if let Err(code) = check_version(version) {
             let message = "the parameter `protocol` must be a version from 5 to 7";
-            let rejection = Cause::Version.because(message);
-            app.metrics.rejections.record(&rejection);
-            return refuse(code, rejection.message);
+            let rejections = &app.metrics.rejections;
+            rejections.record(&Cause::Version.because(message));
+            return Err(Refusal::new(code, message));
         }
         let lost = app.metrics.lost.clone();
-        let session = Session::new(self.clone(), app, client, config);
-        (Box::new(session), Arc::new(Delivery { lost }))
+        Ok(ForeignSession {
+            protocol: Box::new(Session::new(self.clone(), app, client, config)),
+            format: Arc::new(Delivery { lost }),
+        })
     }
 }
 
@@ -48,44 +70,4 @@ fn check_version(version: Option<&str>) -> Result<(), ErrorCode> {
         Ok(_) => Err(ErrorCode::UnsupportedVersion),
         Err(_) => Err(ErrorCode::InvalidVersion),
     }
-}
-
-fn refuse(code: ErrorCode, message: String) -> (Box<dyn Protocol>, Arc<dyn Format>) {
-    let format = Delivery::default();
-    (Box::new(Refusal { code, message }), Arc::new(format))
-}
-
-/// Closes its socket as soon as that is open, after which no other method is called.
-#[derive(Debug)]
-struct Refusal {
-    code: ErrorCode,
-    message: String,
-}
-
-impl Protocol for Refusal {
-    fn handle_open(&mut self, io: &mut dyn Transport) {
-        fail(self.code, &self.message, io);
-    }
-
-    fn handle_frame(&mut self, _: &str, _: Instant, _: &mut dyn Transport) -> bool {
-        false
-    }
-
-    fn handle_activity(&mut self, _: Instant) -> bool {
-        false
-    }
-
-    fn handle_heartbeat(&self, _: Instant, _: &mut dyn Transport) {}
-
-    fn deadline(&self) -> Instant {
-        Instant::now()
-    }
-
-    fn handle_timeout(&self, _: Instant, _: &mut dyn Transport) {}
-
-    fn handle_ended(&mut self, _: Key, _: Code, _: &mut dyn Transport) {}
-
-    fn disconnect(&self, _: &str, _: Duration, _: &mut dyn Transport) {}
-
-    fn poll_pending(&mut self, _: &mut dyn Transport) {}
 }

@@ -17,6 +17,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use source::{BoxFuture, Client, Code, Fault};
 use sync::{Close, Exceeded, Protocol, Transport};
 
+pub use self::handshake::Refusal;
 use self::subscriptions::{SignedIn, Subscription};
 use crate::app::App;
 use crate::frames::client::ClientFrame;

@@ -114,3 +114,61 @@ impl Reporter {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use broker::{Broker, JournalBroker, JournalConfig};
+    use channels::limits::BLOCK_LEN;
+    use channels::{Backend, Hub, Limits, UserSettings};
+    use prometheus_client::registry::Registry;
+    use storage::Disk;
+    use wire::Epoch;
+
+    use super::*;
+
+    /// In it, the users 1 and 2 join `presence-cache-r`, an event is triggered, and user 2 leaves.
+    const LOG_FORMAT_1: &str = include_str!("../../testdata/log-format-1.ndjson");
+
+    #[tokio::test]
+    async fn a_log_of_format_1_has_the_cached_event_and_the_departures_to_report() {
+        let root = tempfile::tempdir().unwrap();
+        let storage = Arc::new(Disk::open(root.path()).unwrap());
+        let config = JournalConfig {
+            dir: "pusher".into(),
+            bytes_max: 1 << 20,
+            span: BLOCK_LEN,
+        };
+        let epoch = Epoch::from_random([7; 6]);
+        let broker = Arc::new(JournalBroker::open(storage, config, epoch).unwrap());
+        let backend = Backend {
+            broker: broker.clone(),
+            cluster: None,
+        };
+        let users = UserSettings::default();
+        let hub = Hub::with_backend(crate::declarations(), Limits::default(), users, backend);
+        hub.start().await.unwrap();
+        for entry in LOG_FORMAT_1.lines() {
+            broker.publish(entry.into(), None).await.unwrap();
+        }
+        let pusher = Pusher::new(hub, Vec::new(), &mut Registry::default());
+        let data = |event: &Event| event.message().unwrap().data.as_str().to_owned();
+
+        let channel = ChannelName::parse("presence-cache-r").unwrap();
+        assert_eq!(
+            data(&pusher.cached_event("1", &channel).unwrap()),
+            r#"{"event":"A\\B","channel":"presence-cache-r","data":"{\"x\":1}"}"#
+        );
+        let mut reporter = Reporter::new(&pusher, "1");
+        assert!(reporter.report(Duration::ZERO).await);
+        assert!(!reporter.report(Duration::ZERO).await);
+        let (last, _) = pusher.hub().history(&pusher.webhook_topic("1"), 3);
+        let expected = [
+            r#"{"name":"member_removed","channel":"presence-cache-r","user_id":"2"}"#,
+            r#"{"name":"member_removed","channel":"presence-cache-r","user_id":"1"}"#,
+            r#"{"name":"channel_vacated","channel":"presence-cache-r"}"#,
+        ];
+        assert_eq!(Vec::from_iter(last.iter().map(data)), expected);
+    }
+}
