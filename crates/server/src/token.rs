@@ -55,11 +55,11 @@ enum Action {
 struct AddArgs {
     /// Paths that the token can read. They become protected: reading them requires a token. A
     /// directory, such as /private/, includes everything below it. /.channels/NAME is a channel,
-    /// and /.events/ORG/TYPE/ID is an aggregate of the event log.
+    /// /.pusher/NAME a Pusher application, and /.events/ORG/TYPE/ID an aggregate of the event log.
     #[arg(long, value_name = "GLOB")]
     read: Vec<String>,
     /// Paths that the token can publish, append to and archive. /.channels/NAME is a channel, with
-    /// all its topics.
+    /// all its topics, and /.pusher/NAME is a Pusher application, with all its channels.
     #[arg(long, value_name = "GLOB")]
     publish: Vec<String>,
     /// Create a token for `tidings relay`. It can read all documents and the hashes of all tokens,
@@ -74,7 +74,7 @@ struct AddArgs {
     #[arg(long)]
     record: bool,
     /// Allow the console, and so running queries and mutations as any user, and reading every
-    /// channel and the event log. Only for an operator.
+    /// declared channel and the event log. Only for an operator.
     #[arg(long)]
     console: bool,
     /// Expiry: 90m, 12h, 30d, 4w, or a timestamp such as 2027-01-01T00:00:00Z.

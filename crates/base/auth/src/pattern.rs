@@ -47,7 +47,8 @@ impl Pattern {
         let is_document =
             name.ends_with(".md") || is_attachment(name) || name.contains(['*', '?', '[']);
         let is_aggregate = self.text.starts_with("/.events") && self.head.len() == 4;
-        let is_channel = self.text.starts_with("/.holds/") || self.text.starts_with("/.channels/");
+        let channel_folders = ["/.holds/", "/.channels/", "/.pusher/"];
+        let is_channel = (channel_folders.iter()).any(|folder| self.text.starts_with(folder));
         self.directory || !(is_document || is_aggregate || is_channel)
     }
 

@@ -56,7 +56,8 @@ impl Settings {
         changes
     }
 
-    /// Equal on the nodes that have the same declarations, `live.tables` and `[recordings]`.
+    /// Equal on the nodes that have the same declarations, `live.tables`, `[recordings]` and Pusher
+    /// applications, apart from their secrets.
     pub(crate) fn declarations_digest(&self) -> String {
         let mut text = json!([self.declared(), self.live.tables]).to_string();
         // Without recordings, it equals the digest of a release that has none.
@@ -75,6 +76,7 @@ impl Settings {
             text += &json!([config.allow_writes, config.routes]).to_string();
         }
         text.extend(config.assumes_replicas.then_some("assume_replicas"));
+        text += &self.pusher.print();
         ContentHash::of(text.as_bytes()).hex()
     }
 

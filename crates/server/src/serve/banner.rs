@@ -117,6 +117,11 @@ fn text(settings: &Settings, access: &Access, addresses: Addresses) -> String {
     page.extend(web.map(|web| format!("  console    {scheme}://{web}/console\n")));
     page.extend(web.map(|web| format!("  library    {scheme}://{web}/library/\n")));
     page.extend(web.map(|web| format!("  MCP        {scheme}://{web}/mcp\n")));
+    if let Some(web) = web {
+        for name in settings.pusher.names() {
+            let _ = writeln!(page, "  Pusher     {scheme}://{web}, for [pusher.{name}]");
+        }
+    }
     if let Some(front) = front {
         let scheme = if settings.front.tls { "https" } else { "http" };
         let of = match &settings.front.to[..] {

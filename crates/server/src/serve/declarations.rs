@@ -1,4 +1,5 @@
-//! Applies changed declarations, webhooks, `[pusher.NAME]`, `[live]` and `[recordings]` to the running server.
+//! Applies changed declarations, webhooks, `[pusher.NAME]`, `[live]` and `[recordings]` to the
+//! running server.
 //!
 //! Everything that can fail comes before the first change, so an invalid file changes nothing.
 

@@ -165,11 +165,12 @@ impl WebFaces {
     pub(super) async fn run(&self, leave: &CancellationToken) {
         let over = CancellationToken::new();
         let pusher = self.pusher.as_deref();
+        let pusher_running = OptionFuture::from(pusher.map(pusher::Service::run));
         let serving = async {
             tokio::select! {
                 () = self.server.run(leave.clone()) => {}
                 () = self.look_after_channels(leave) => {}
-                Some(never) = OptionFuture::from(pusher.map(pusher::Service::run)) => match never {},
+                Some(never) = pusher_running => match never {},
             }
             // Nobody publishes any more.
             over.cancel();

@@ -41,6 +41,7 @@ fn the_manual_lists_exactly_the_metrics_that_servers_export() {
          auth.session = {{ url = 'http://{unused}/me', cookies = ['session'] }}
          holds = {{ publish_listen = 'off', notify_url = {url:?} }}
          proxy = {{ listen = '127.0.0.1:0', to = ['http://{unused}'] }}
+         pusher.shop = {{ id = '1', key = 'key', secret = 'secret' }}
          queries.notes = {{ sql = 'select id from notes', policy = 'true' }}
          recordings.tables = ['notes']
          webhooks.idle = {{ scope = 'events:idle', url = 'http://{unused}', secret = '{secret}' }}"
