@@ -24,15 +24,16 @@ const RECORDS: &str = "records";
 pub(crate) struct ChannelTables(BTreeMap<String, Table>);
 
 impl ChannelTables {
-    /// Takes the table of one channel. A boolean may have any form that other booleans have.
+    /// Takes the table of one channel. A boolean or a duration may have any form that others have.
     pub(super) fn insert(&mut self, name: &str, mut table: Table) {
         for (key, typed) in &mut table {
             let text = typed
                 .as_str()
                 .map_or_else(|| typed.to_string(), str::to_owned);
             let boolean = value::boolean(text.trim()).map(Value::Boolean);
-            if let Some(boolean) = boolean.filter(|it| parse_key(name, key, it).is_ok()) {
-                *typed = boolean;
+            let mut readings = duration(key, &text).into_iter().chain(boolean);
+            if let Some(reading) = readings.find(|reading| parse_key(name, key, reading).is_ok()) {
+                *typed = reading;
             }
         }
         self.0.insert(name.to_owned(), table);
@@ -51,6 +52,7 @@ impl ChannelTables {
                 let readings = [
                     text.trim().parse().ok(),
                     value::boolean(text.trim()).map(Value::Boolean),
+                    duration(&key, text),
                     Some(text.into()),
                     Some(Value::Array(
                         text.split(',').map(|it| it.trim().into()).collect(),
@@ -144,6 +146,14 @@ impl ChannelTables {
         let text = text.map(|text| text.expect("what was read as TOML can be written as TOML"));
         text.map_or_else(String::new, |text| format!("\n{text}"))
     }
+}
+
+/// The milliseconds in `text`, such as `30m`, if `key` takes a duration.
+fn duration(key: &str, text: &str) -> Option<Value> {
+    let milliseconds = key
+        .ends_with("_ms")
+        .then(|| value::milliseconds(text.trim()))??;
+    milliseconds.try_into().ok().map(Value::Integer)
 }
 
 /// Checks the type of one key, because serde's errors do not say which key they are about.

@@ -191,9 +191,12 @@ fn a_variable_sets_a_key_of_a_channel_that_is_declared() {
         "{ ask = \"http://127.0.0.1:8000/may\" }",
     );
     let history = ("TIDINGS_CHANNELS_CHAT_ROOM_HISTORY", "7");
-    let settings = load(ROOM, &[ask, history], &[]).unwrap();
+    let age = ("TIDINGS_CHANNELS_CHAT_ROOM_HISTORY_AGE_MS", "30m");
+    let settings = load(ROOM, &[ask, history, age], &[]).unwrap();
     let declared = settings.channels.declarations().unwrap();
-    assert_eq!(declared.iter().next().unwrap().history(), Some(7));
+    let room = declared.iter().next().unwrap();
+    assert_eq!(room.history(), Some(7));
+    assert_eq!(room.history_age_ms(), Some(1_800_000));
     assert!(settings.print().contains("http://127.0.0.1:8000/may"));
     let plain = ("TIDINGS_CHANNELS_CHAT_ROOM_POLICY", "claims.sub != null");
     load(ROOM, &[plain], &[]).unwrap();
