@@ -18,7 +18,7 @@ use tokio::sync::Semaphore;
 
 use crate::app::App;
 use crate::auth_client::ChannelEnvironment;
-use crate::server::{BindError, Config, OptionalSources};
+use crate::config::{BindError, Config, OptionalSources};
 use crate::{any_origin, routes, status};
 
 /// Opens the idempotency keys, registers the sources and starts the delivery tasks.

@@ -6,41 +6,34 @@
 //! second order to leave changes nothing.
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use std::{fmt, io};
 
 use auth::Authority;
-use channels::Hub;
 use documents::{FileStore, Store};
-use events::EventLog;
 use fanout::Fanout;
-use gate::{Admission, Certificate, CertificateError, Memory, Network, Phase, Verdict};
-use hold_proxy::{Front, HoldProxy, Publisher, serve_front, serve_publish};
-use idempotency::KeysError;
+use gate::{Admission, Certificate, CertificateError, Network, Phase, Verdict};
+use hold_proxy::{HoldProxy, Publisher, serve_front, serve_publish};
 use prometheus_client::registry::Registry;
 use quic::{EndpointError, MarkServer};
-use rows::Rows;
 use rustls::ServerConfig;
 use socket2::{Domain, Protocol, Socket, Type};
 use source::Sources;
-use storage::Storage;
-use thiserror::Error;
 use tidings_http::call::Peer;
 use tidings_http::connection::{self, Client, Handler, handler};
 use tidings_http::held::Place;
 use tidings_http::http2::Workers;
-use tidings_http::limits::{Limit, Limits, LimitsError};
-use tidings_http::origin::Origins;
-use tidings_http::{Context, Deployment, WebTokens, router};
+use tidings_http::limits::Limit;
+use tidings_http::{Context, Deployment, router};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
-use crate::app::{App, Demo};
+use crate::app::App;
 use crate::assemble::assemble;
+use crate::config::{BindError, Config, OptionalSources};
 use crate::handshake_queue::HandshakeQueue;
 use crate::queries;
 use crate::webtransport::{WebTransport, WebTransportConfig};
@@ -50,64 +43,6 @@ const BACKLOG: i32 = 65_535;
 
 /// After an accept failed for want of descriptors, others need a moment to give some back.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-
-/// What a listener is made of.
-#[derive(Clone, Debug)]
-pub struct Config {
-    /// Where to listen; port 0 takes a free one.
-    pub addr: SocketAddr,
-    /// The certificate that clients are shown; without one the listener is plain.
-    pub certificate: Option<Certificate>,
-    /// The bounds.
-    pub limits: Limits,
-    /// Whether there is room for more.
-    pub memory: Memory,
-    /// Origins of pages that may use the server from elsewhere.
-    pub origins: Origins,
-    /// The data directory, which the store has opened: idempotency keys lie there too.
-    pub storage: Arc<dyn Storage>,
-    /// How JSON web tokens are checked; without it only capability tokens are known.
-    pub web_tokens: Option<WebTokens>,
-    /// The cookie in which the pages that may use the server have their token, if they have one.
-    pub token_cookie: Option<String>,
-    /// What streams and sockets draw on.
-    pub streams: StreamConfig,
-    /// A listener in front of back ends, whose streams are held.
-    pub front: Option<Front>,
-    /// Where back ends publish to held streams without a token; on loopback.
-    pub publish: Option<SocketAddr>,
-}
-
-/// What streams and sockets draw on beside the documents.
-#[derive(Clone, Debug, Default)]
-pub struct StreamConfig {
-    /// The build of the application that is current, if it is known at the start.
-    pub build: Option<String>,
-    /// The channels, if any are declared. Whoever made them also runs them.
-    pub channels: Option<Hub>,
-    /// What back ends publish to held streams, if any are held. Whoever made it also runs it.
-    pub holds: Option<holds::Hub>,
-    /// Takes a token from `?token=` too, for clients that can't set a header. It may then stand in
-    /// the logs of proxies.
-    pub query_tokens: bool,
-}
-
-/// The optional sources of a listener. The caller runs and closes them.
-#[derive(Clone, Debug, Default)]
-pub struct OptionalSources {
-    /// If set, the listener serves the demo's page.
-    pub demo: Option<Demo>,
-    /// The event log.
-    pub events: Option<EventLog>,
-    /// The applications of Pusher's protocol.
-    pub pusher: Option<pusher::Pusher>,
-    /// Live queries and mutations.
-    pub rows: Option<Rows>,
-    /// The directory of the search index. Without one, the index is kept in memory.
-    pub search_index: Option<PathBuf>,
-    /// The status of the webhooks, for the console.
-    pub webhooks: webhooks::Monitor,
-}
 
 /// A bound socket, and what is served on it.
 struct Listener {
@@ -296,7 +231,7 @@ impl WebServer {
     /// Serves until `leave` is cancelled, then drains and returns.
     ///
     /// Not cancel-safe: dropping the future closes nothing in order. A drain takes at most the
-    /// closing window, the stall limit and twice the drain timeout of [`Limits`] together.
+    /// closing window, the stall limit and twice the drain timeout of [`Limits`](crate::Limits) together.
     pub async fn run(&self, leave: CancellationToken) {
         let accepting = self.accept();
         tokio::pin!(accepting);
@@ -450,28 +385,4 @@ fn listen(addr: SocketAddr) -> io::Result<TcpListener> {
 fn acceptor(certificate: Certificate) -> Result<Arc<ServerConfig>, BindError> {
     let config = tidings_http::tls::config(Arc::new(certificate));
     config.map(Arc::new).map_err(BindError::Tls)
-}
-
-/// Why a listener can't be made.
-#[derive(Debug, Error)]
-#[non_exhaustive]
-pub enum BindError {
-    /// The idempotency keys can't be opened.
-    #[error(transparent)]
-    Keys(#[from] KeysError),
-    /// The limits can't work.
-    #[error("limits: {0}")]
-    Limits(#[from] LimitsError),
-    /// The socket can't be had.
-    #[error("cannot listen on {addr} (TCP)")]
-    Socket {
-        /// Where.
-        addr: SocketAddr,
-        /// The cause.
-        #[source]
-        source: io::Error,
-    },
-    /// TLS can't be set up.
-    #[error("cannot set up TLS")]
-    Tls(#[source] rustls::Error),
 }

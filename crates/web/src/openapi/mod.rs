@@ -297,10 +297,10 @@ mod tests {
              FiniteStreamOptions Hash History HoldEvent HoldEvents HoldPublished KeyedRow ListPage \
              Listed Listing LiveColumn LiveConnection LiveRequest LiveResponse LogEntry LogPage \
              LogStats Matches MovedDocument Mutated NewBatch NewEvent NewRecording Omitted \
-             ParamInfo Parameters Published PublishedBatch PusherEvent Queries QueryInfo Reading RecordOrigin \
-             RecordedConnection RecordedStatement RecordingRequest Roster SearchResults ShardStats \
-             Snapshot StartedRecording StoredEvent StringOrInteger Subset TopicPage TopicRecords \
-             WebTransport WhoAmI Written"
+             ParamInfo Parameters Published PublishedBatch PusherEvent Queries QueryInfo Reading \
+             RecordOrigin RecordedConnection RecordedStatement RecordingRequest Roster \
+             SearchResults ShardStats Snapshot StartedRecording StoredEvent StringOrInteger Subset \
+             TopicPage TopicRecords WebTransport WhoAmI Written"
         );
     }
 
