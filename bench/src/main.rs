@@ -26,6 +26,7 @@ mod peers;
 mod plot;
 mod provenance;
 mod push;
+mod pusher;
 mod queries;
 mod report;
 mod results;
@@ -156,6 +157,8 @@ enum Part {
     Peers,
     /// A synchronous back end behind nginx and behind ours; runs when it is named.
     Proxy,
+    /// Pusher's protocol: fan-out and triggers beside Sockudo, and faults in a cluster.
+    Pusher,
     /// Commit-to-client latency, CPU and memory of live queries, beside Zero.
     QueryLatency,
     /// Changes per second and memory with up to 100,000 live results.
@@ -251,7 +254,7 @@ impl Part {
         events-append query-restart events-watch latency cluster-latency cluster-failover \
         cluster-append query-matcher comeback proxy throughput library restore client live-page \
         query-replication query-moves peers events-embedded cluster-channels fan-out relay \
-        webhook answers herd";
+        webhook answers pusher herd";
 
     /// The parts that its name selects.
     fn members(self) -> Vec<Self> {
@@ -406,6 +409,7 @@ async fn measure(part: Part, arguments: &Arguments) -> anyhow::Result<Section> {
         Part::Mysql => browsing::mysql(arguments)?,
         Part::Peers => peers::measure(binary, is_quick, progress)?,
         Part::Proxy => forward::forward(binary, extent.turns, progress).await?,
+        Part::Pusher => pusher::measure(binary, is_quick)?,
         Part::QueryLatency => queries::latency::measure(binary, is_quick, progress).await?,
         Part::QueryMatcher => queries::matcher::measure(is_quick)?,
         Part::QueryMoves => queries::moves::measure(binary, is_quick).await?,

@@ -29,7 +29,7 @@ struct Comparison {
 }
 
 const THOUSAND: Shape = web::SHAPES[0];
-const TEN_THOUSAND: Shape = web::SHAPES[1];
+pub(crate) const TEN_THOUSAND: Shape = web::SHAPES[1];
 
 /// Each peer gets a load that it keeps up with on two cores. An overloaded server writes several
 /// events at once, which would understate its CPU per delivery.

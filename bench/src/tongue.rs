@@ -2,6 +2,8 @@
 
 use clap::ValueEnum;
 
+use crate::pusher::protocol::{self as pusher, Trigger};
+
 /// What stands before the time of sending in every event, twenty digits of nanoseconds. It passes
 /// through JSON and text as it is.
 pub(crate) const MARKER: &[u8] = b"sent-at-";
@@ -28,6 +30,8 @@ pub(crate) enum Tongue {
     Durable,
     /// A subject of NATS over TCP.
     Nats,
+    /// A public channel of Pusher's protocol.
+    Pusher,
     /// A stream that is held for an origin, as Pushpin and we do it.
     Held,
     /// A channel of ours as server-sent events.
@@ -77,6 +81,13 @@ impl Tongue {
                 say: format!("{NATS_HELLO}SUB bench 1\r\nPING\r\n").into(),
                 until: "PONG",
             }],
+            Self::Pusher => vec![
+                Step {
+                    until: pusher::ESTABLISHED,
+                    ..upgrade(&pusher::socket_path())
+                },
+                frame(&pusher::subscribe("bench").to_string(), pusher::SUBSCRIBED),
+            ],
             Self::Held => vec![get("/bench", "event: beat")],
             Self::Sse => vec![get("/v1/watch?scope=channel:bench", "event: beat")],
             Self::SseHttp2 => vec![get_http2("/v1/watch?scope=channel:bench", "event: beat")],
@@ -107,6 +118,7 @@ impl Tongue {
                 request: format!("{NATS_HELLO}PUB bench {}\r\n{text}\r\n", text.len()).into(),
                 is_answered: false,
             },
+            Self::Pusher => trigger("bench", "", nanos),
             Self::Held => {
                 let formats = format!(r#"{{"http-stream":{{"content":"data: {text}\n\n"}}}}"#);
                 let item = format!(r#"{{"channel":"bench","formats":{formats}}}"#);
@@ -119,6 +131,12 @@ impl Tongue {
             ),
         }
     }
+}
+
+/// Publishes an event that was sent at `nanos` to a channel of Pusher's protocol.
+pub(crate) fn trigger(channel: &str, headers: &str, nanos: u64) -> Publishing {
+    let trigger = Trigger::new(channel, nanos);
+    post(&trigger.target, headers, &trigger.body)
 }
 
 /// A request for a stream.
@@ -155,7 +173,7 @@ fn get_http2(path: &str, until: &'static str) -> Step {
     Step { say, until }
 }
 
-fn upgrade(path: &str) -> Step {
+pub(crate) fn upgrade(path: &str) -> Step {
     let say = format!(
         "GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\
          Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n"

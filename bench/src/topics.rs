@@ -34,15 +34,23 @@ const WORKLOADS: [(&str, usize); 2] = [
     ("100 events per request", 100),
 ];
 
+/// The number of topics, and the turns of each server in one workload.
+#[derive(Clone, Copy)]
+pub(crate) struct Size {
+    pub(crate) topics: usize,
+    turns: usize,
+    turn_ms: u64,
+}
+
 /// A server and the process that loads it.
-struct Contender {
+pub(crate) struct Contender {
     pid: u32,
     load: Flock,
 }
 
 /// The sums over the turns of one workload on one server.
 #[derive(Default)]
-struct Totals {
+pub(crate) struct Totals {
     delivered: f64,
     seconds: f64,
     cpu: Duration,
@@ -50,52 +58,29 @@ struct Totals {
 }
 
 pub(crate) fn measure(binary: &Path, is_quick: bool) -> anyhow::Result<Section> {
-    let (topics, turns, turn_ms) = if is_quick {
-        (1_000, 1, 200)
-    } else {
-        (10_000, 7, 1_000)
-    };
+    let size = Size::new(is_quick);
     let scratch = TempDir::new()?;
     let (tidings, token) = start(binary, scratch.path())?;
     let centrifugo = servers::centrifugo(&peers::programs(), scratch.path())?;
     let pid = tidings.pid().context("the server runs")?;
+    let flag = format!("--tidings-token={token}");
     let mut contenders = [
-        Contender::start(pid, tidings.http(), topics, Some(&token))?,
-        Contender::start(centrifugo.pids()?[0], centrifugo.address(), topics, None)?,
+        Contender::start(pid, tidings.http(), size, Some(&flag))?,
+        Contender::start(centrifugo.pids()?[0], centrifugo.address(), size, None)?,
     ];
     let mut figures = Vec::new();
     for (workload, batch) in WORKLOADS {
-        let mut totals = [Totals::default(), Totals::default()];
-        for contender in &mut contenders {
-            contender.run_turn(batch, turn_ms, &mut Totals::default())?;
-        }
-        for _ in 0..turns {
-            for (contender, totals) in contenders.iter_mut().zip(&mut totals) {
-                contender.run_turn(batch, turn_ms, totals)?;
-            }
-        }
-        totals
-            .iter_mut()
-            .for_each(|it| it.p99s_ms.sort_by(f64::total_cmp));
+        let totals = alternate(&mut contenders, batch, size)?;
         let figure = |name: &str, unit, of: fn(&Totals) -> f64| {
-            Figure::new(
-                format!("{topics} topics, {workload}, {name}"),
-                unit,
-                of(&totals[0]),
-            )
-            .floor(of(&totals[1]))
+            let name = format!("{} topics, {workload}, {name}", size.topics);
+            Figure::new(name, unit, of(&totals[0])).floor(of(&totals[1]))
         };
-        let rate = |it: &Totals| it.delivered / it.seconds;
         figures.extend([
-            figure("publishes delivered per second", "1/s", rate)
-                .aim(2.0 * rate(&totals[1]))
+            figure("publishes delivered per second", "1/s", Totals::rate)
+                .aim(2.0 * totals[1].rate())
                 .larger_is_better(),
-            figure("CPU per publish", "µs", |it| {
-                it.cpu.as_secs_f64() * 1e6 / it.delivered
-            }),
-            figure("p99 latency at full load", "ms", |it| {
-                it.p99s_ms[it.p99s_ms.len() / 2]
-            }),
+            figure("CPU per publish", "µs", Totals::cpu_per_event_us),
+            figure("p99 latency at full load", "ms", Totals::median_p99_ms),
         ]);
     }
     Ok(Section {
@@ -103,6 +88,24 @@ pub(crate) fn measure(binary: &Path, is_quick: bool) -> anyhow::Result<Section> 
         file: "topics",
         figures,
     })
+}
+
+/// Loads both servers in turns, after one to warm up, with `batch` events per request.
+pub(crate) fn alternate(
+    contenders: &mut [Contender; 2],
+    batch: usize,
+    size: Size,
+) -> anyhow::Result<[Totals; 2]> {
+    let mut totals = [Totals::default(), Totals::default()];
+    for contender in contenders.iter_mut() {
+        contender.run_turn(batch, size.turn_ms, &mut Totals::default())?;
+    }
+    for _ in 0..size.turns {
+        for (contender, totals) in contenders.iter_mut().zip(&mut totals) {
+            contender.run_turn(batch, size.turn_ms, totals)?;
+        }
+    }
+    Ok(totals)
 }
 
 /// Starts Tidings, and returns it with a backend's token.
@@ -124,19 +127,52 @@ fn start(binary: &Path, scratch: &Path) -> anyhow::Result<(ServerProcess, String
     Ok((ServerProcess::start(binary, &data, &arguments), token))
 }
 
+impl Size {
+    pub(crate) fn new(is_quick: bool) -> Self {
+        let (topics, turns, turn_ms) = if is_quick {
+            (1_000, 1, 200)
+        } else {
+            (10_000, 7, 1_000)
+        };
+        Self {
+            topics,
+            turns,
+            turn_ms,
+        }
+    }
+}
+
+impl Totals {
+    /// Events delivered per second.
+    pub(crate) fn rate(&self) -> f64 {
+        self.delivered / self.seconds
+    }
+
+    pub(crate) fn cpu_per_event_us(&self) -> f64 {
+        self.cpu.as_secs_f64() * 1e6 / self.delivered
+    }
+
+    pub(crate) fn median_p99_ms(&self) -> f64 {
+        let mut p99s_ms = self.p99s_ms.clone();
+        p99s_ms.sort_by(f64::total_cmp);
+        p99s_ms[p99s_ms.len() / 2]
+    }
+}
+
 impl Contender {
-    fn start(
+    /// `flag` selects the protocol of [`load`].
+    pub(crate) fn start(
         pid: u32,
         server: SocketAddr,
-        topics: usize,
-        token: Option<&str>,
+        size: Size,
+        flag: Option<&str>,
     ) -> anyhow::Result<Self> {
         let mut arguments = vec![
             "topics-load".to_owned(),
             server.to_string(),
-            topics.to_string(),
+            size.topics.to_string(),
         ];
-        arguments.extend(token.map(|token| format!("--tidings-token={token}")));
+        arguments.extend(flag.map(str::to_owned));
         let mut load = Flock::spawn(&arguments)?;
         load.line()?;
         Ok(Self { pid, load })

@@ -1,6 +1,6 @@
 //! One socket of a herd: a WebSocket that follows documents and remembers where it stands.
 
-use std::fmt::Debug;
+use std::fmt::{self, Debug, Display};
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
@@ -20,8 +20,13 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadBuf};
 use tokio::net::TcpSocket;
 use tokio_rustls::TlsConnector;
 
+use crate::tongue::upgrade;
+
 /// Room for what comes at once; a change has some hundred bytes.
 const READ_BYTES: usize = 2048;
+
+/// The code of a close frame that has none (RFC 6455).
+const NO_CLOSE_CODE: u16 = 1005;
 
 /// A TCP connection, with or without TLS.
 pub(super) trait Stream: AsyncRead + AsyncWrite + Debug + Send + Sync + Unpin {}
@@ -43,6 +48,16 @@ pub(crate) enum Dialled {
     Shed(Duration),
 }
 
+/// The error of [`Link::hear`] for a close frame, with its code.
+#[derive(Debug)]
+pub(crate) struct Closed(pub(crate) u16);
+
+impl Display for Closed {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "the server closed the socket with {}", self.0)
+    }
+}
+
 impl Link {
     /// Dials from an address of its own choice, since one has too few ports for a herd.
     pub(crate) async fn dial(server: SocketAddr, from: Ipv4Addr) -> anyhow::Result<Dialled> {
@@ -55,17 +70,21 @@ impl Link {
         from: Ipv4Addr,
         tls: Option<&TlsConnector>,
     ) -> anyhow::Result<Dialled> {
+        Self::dial_path(server, "/v1/socket", from, tls).await
+    }
+
+    /// Like [`dial_with`](Self::dial_with), for the endpoint at `path`.
+    pub(crate) async fn dial_path(
+        server: SocketAddr,
+        path: &str,
+        from: Ipv4Addr,
+        tls: Option<&TlsConnector>,
+    ) -> anyhow::Result<Dialled> {
         let mut link = Self {
             socket: connect(server, from, tls).await?,
             read: Vec::new(),
         };
-        link.socket
-            .write_all(
-                b"GET /v1/socket HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\n\
-                  Upgrade: websocket\r\nSec-WebSocket-Version: 13\r\n\
-                  Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n",
-            )
-            .await?;
+        link.socket.write_all(&upgrade(path).say).await?;
         let head = loop {
             if let Some(end) = memchr::memmem::find(&link.read, b"\r\n\r\n") {
                 break link.read.drain(..end + 4).collect::<Vec<_>>();
@@ -96,7 +115,10 @@ impl Link {
             if let Some((kind, payload)) = self.take() {
                 match kind {
                     1 => return Ok(serde_json::from_slice(&payload)?),
-                    8 => bail!("the server closed the socket"),
+                    8 => {
+                        let code = payload.first_chunk().copied();
+                        bail!(Closed(code.map_or(NO_CLOSE_CODE, u16::from_be_bytes)));
+                    }
                     _ => continue,
                 }
             }

@@ -25,6 +25,26 @@ pub(crate) fn go(directory: &Path, package: &str, name: &str) -> anyhow::Result<
     Ok(program)
 }
 
+/// Builds Sockudo from crates.io. One of its dependencies needs `protoc`.
+pub(crate) fn sockudo(directory: &Path) -> anyhow::Result<PathBuf> {
+    let root = std::path::absolute(directory.join("cargo"))?;
+    let program = root.join("bin/sockudo");
+    if program.exists() {
+        return Ok(program);
+    }
+    fs::create_dir_all(&root)?;
+    let protoc = root.join("protobuf/bin/protoc");
+    if !protoc.exists() {
+        let mut command = Command::new("micromamba");
+        command.args("create -y -p ./protobuf -c conda-forge libprotobuf".split(' '));
+        run(command.current_dir(&root))?;
+    }
+    let mut command = Command::new("nice");
+    command.args("cargo install --locked sockudo --version 5.2.0 --root".split(' '));
+    run(command.arg(root).env("PROTOC", protoc))?;
+    Ok(program)
+}
+
 /// Unpacks Debian packages with what they need and gives the root of their files. Nothing is
 /// installed on the machine.
 pub(crate) fn debian(directory: &Path, packages: &[&str]) -> anyhow::Result<PathBuf> {

@@ -14,6 +14,7 @@ use super::install;
 use crate::crowd::following::greet;
 use crate::origin;
 use crate::push::Subject;
+use crate::pusher::protocol::{APP_ID, APP_KEY, APP_SECRET};
 use crate::tongue::Tongue;
 
 /// How long a server may take until it takes connections.
@@ -171,6 +172,36 @@ pub(crate) fn centrifugo_node(
         address,
         address,
     )
+}
+
+pub(crate) fn sockudo(programs: &Path, scratch: &Path) -> anyhow::Result<Running> {
+    let program = install::sockudo(programs)?;
+    let address = free_tcp_port();
+    let config = scratch.join("sockudo.toml");
+    // The default policy has no limits.
+    let application = format!(
+        "[[app_manager.array.apps]]\nid = {APP_ID:?}\nkey = {APP_KEY:?}\n\
+         secret = {APP_SECRET:?}\nenabled = true\npolicy = {{}}\n"
+    );
+    fs::write(&config, application)?;
+    let mut command = Command::new(program);
+    command.arg("--config").arg(config).current_dir(scratch);
+    // Not in the file: Sockudo ignores one that it cannot parse, and then listens on 0.0.0.0.
+    command.env_clear().envs([
+        ("HOST", "127.0.0.1"),
+        ("PORT", &address.port().to_string()),
+        ("METRICS_HOST", "127.0.0.1"),
+        ("METRICS_PORT", &free_tcp_port().port().to_string()),
+        ("ADAPTER_DRIVER", "local"),
+        // The default is Redis.
+        ("QUEUE_DRIVER", "memory"),
+        ("RATE_LIMITER_ENABLED", "false"),
+        ("SOCKUDO_OTEL_ENABLED", "false"),
+        ("DEBUG_MODE", "false"),
+        ("RUST_LOG", "warn"),
+    ]);
+    let log = scratch.join("sockudo.log");
+    Running::start(vec![command], &log, address, address)
 }
 
 pub(crate) fn nats(_programs: &Path, scratch: &Path) -> anyhow::Result<Running> {

@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use clap::Parser;
+use clap::{Parser, ValueEnum};
 use memchr::memmem;
 use rustix::buffer::spare_capacity;
 use rustix::event::epoll::{self, CreateFlags, EventData, EventFlags};
@@ -18,7 +18,8 @@ use serde_json::json;
 use crate::clock;
 use crate::crowd::following::{Ears, greet};
 use crate::herd::link::text_frame;
-use crate::tongue::{DIGITS, MARKER, Tongue};
+use crate::pusher::protocol as pusher;
+use crate::tongue::{self, DIGITS, MARKER, Tongue};
 use crate::veil::Wire;
 
 /// HTTP/1.1 connections, each with one request at a time.
@@ -40,12 +41,24 @@ const SILENCE_MAX: Duration = Duration::from_secs(10);
 pub(crate) struct Arguments {
     server: SocketAddr,
     topics: usize,
-    /// Without it, the server is Centrifugo.
+    /// Without it or `--pusher`, the server is Centrifugo.
     #[arg(long)]
     tidings_token: Option<String>,
+    /// Use Pusher's protocol, with one event per request.
+    #[arg(long, conflicts_with = "tidings_token")]
+    pusher: Option<Connection>,
+}
+
+/// What a trigger asks the server to do with its connection.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Connection {
+    KeepAlive,
+    Close,
 }
 
 struct Load {
+    server: SocketAddr,
+    pusher: Option<Connection>,
     token: Option<String>,
     /// Socket indices count the subscribers first, and then the publishers.
     poll: OwnedFd,
@@ -76,17 +89,20 @@ impl Load {
             server,
             topics,
             tidings_token: token,
+            pusher,
         } = arguments;
+        let protocol = match token {
+            Some(_) => Tongue::Socket,
+            None if pusher.is_some() => Tongue::Pusher,
+            None => Tongue::CentrifugoSocket,
+        };
         let subscribe = |id| {
-            let (protocol, request) = match token {
-                Some(_) => (
-                    Tongue::Socket,
-                    json!({"t": "subscribe", "id": "1", "scope": format!("channel:bench?id={id}")}),
-                ),
-                None => (
-                    Tongue::CentrifugoSocket,
-                    json!({"id": 2, "subscribe": {"channel": format!("bench-{id}")}}),
-                ),
+            let request = match protocol {
+                Tongue::Socket => {
+                    json!({"t": "subscribe", "id": "1", "scope": format!("channel:bench?id={id}")})
+                }
+                Tongue::Pusher => pusher::subscribe(&pusher::channel(id)),
+                _ => json!({"id": 2, "subscribe": {"channel": format!("bench-{id}")}}),
             };
             let mut steps = protocol.greeting();
             steps.last_mut().context("the last step subscribes")?.say = text_frame(&request);
@@ -106,6 +122,8 @@ impl Load {
             )?;
         }
         Ok(Self {
+            server,
+            pusher,
             token,
             poll,
             subscribers,
@@ -160,15 +178,29 @@ impl Load {
         }
     }
 
+    /// Chooses the topic of the next event, and expects its delivery.
+    fn next_topic(&mut self) -> usize {
+        self.topic = (self.topic + STRIDE) % self.subscribers.len();
+        self.undelivered[self.topic] += 1;
+        self.topic
+    }
+
     /// A request that publishes one event to each of the next `batch` topics.
     fn request(&mut self, batch: u64) -> anyhow::Result<Vec<u8>> {
+        if let Some(connection) = self.pusher {
+            let headers = match connection {
+                Connection::KeepAlive => "",
+                Connection::Close => "Connection: close\r\n",
+            };
+            let channel = pusher::channel(self.next_topic());
+            let nanos = clock::now().as_nanos().try_into()?;
+            return Ok(tongue::trigger(&channel, headers, nanos).request);
+        }
         let (marker, now) = (str::from_utf8(MARKER)?, clock::now().as_nanos());
         let data = format!(r#""data":{{"text":"{marker}{now:0DIGITS$}{TEXT}"}}"#);
         let mut events = Vec::new();
         for _ in 0..batch {
-            let id = (self.topic + STRIDE) % self.subscribers.len();
-            self.topic = id;
-            self.undelivered[id] += 1;
+            let id = self.next_topic();
             events.push(match (&self.token, batch) {
                 (Some(_), 1) => format!(r#"{{"event":"word",{data}}}"#),
                 (Some(_), _) => format!(r#"{{"channel":"bench?id={id}","event":"word",{data}}}"#),
@@ -200,7 +232,17 @@ impl Load {
         let (wire, response) = &mut self.publishers[publisher];
         let mut buffer = [0; 4_096];
         let len = wire.read(&mut buffer)?;
-        ensure!(len > 0, "the server closed a publisher's connection");
+        if len == 0 {
+            ensure!(
+                is_last(response),
+                "the server closed a publisher's connection"
+            );
+            response.clear();
+            *wire = Wire::connect(self.server, None)?;
+            let index = EventData::new_u64((self.subscribers.len() + publisher) as u64);
+            epoll::add(&self.poll, wire.socket(), index, EventFlags::IN)?;
+            return Ok(true);
+        }
         response.extend_from_slice(&buffer[..len]);
         let Some(end) = memmem::find(response, b"\r\n\r\n") else {
             return Ok(false);
@@ -214,10 +256,16 @@ impl Load {
         let mut headers = head.lines().filter_map(|line| line.split_once(": "));
         let length = headers.find(|(name, _)| name.eq_ignore_ascii_case("content-length"));
         let length: usize = length.context("a response has no length")?.1.parse()?;
-        let is_complete = response.len() >= end + 4 + length;
+        // A client that closed first would keep its port in `TIME_WAIT`, and run out of ports.
+        let is_complete = response.len() >= end + 4 + length && !is_last(response);
         if is_complete {
             response.clear();
         }
         Ok(is_complete)
     }
+}
+
+/// True if the server closes the connection after `response`. Both Pusher servers use lower case.
+fn is_last(response: &[u8]) -> bool {
+    memmem::find(response, b"\r\nconnection: close\r\n").is_some()
 }
