@@ -104,7 +104,7 @@ impl Client {
             records: VecDeque::new(),
         };
         if let Some(app) = &server.pusher {
-            app.subscribe(&mut client).await;
+            app.subscribe(&mut client).await?;
             return Ok(client);
         }
         if transport.is_sync() {

@@ -275,7 +275,11 @@ async fn a_websocket_above_the_limit_is_refused_until_another_leaves() {
     for case in cases.filter(|case| matches!(case.transport.name, "websocket" | "pusher")) {
         let first = case.subscribe("first", None).await;
         let refused = Client::subscribe(&case.server, case.transport, "first", None).await;
-        assert_eq!(refused.err().unwrap(), "busy");
+        let expected = match case.transport.is_pusher() {
+            true => "close 4100",
+            false => "busy",
+        };
+        assert_eq!(refused.err().unwrap(), expected);
         drop(first);
         let open = format!("open{{face={:?}}}", case.transport.name);
         case.server.wait_for(&open, 0).await;

@@ -58,15 +58,22 @@ impl App {
         drop(self.pusher.hub().publish_all(events, None));
     }
 
-    /// Subscribes a new socket, which must then receive exactly the later events.
-    pub(super) async fn subscribe(&self, client: &mut Client) {
+    /// Subscribes a new socket, which must then receive exactly the later events. A refusal
+    /// follows a successful handshake, and is returned as `close CODE`.
+    pub(super) async fn subscribe(&self, client: &mut Client) -> Result<(), String> {
         let established = client.record().await.unwrap();
+        if established["event"] == "pusher:error" {
+            let close = client.next().await;
+            assert_eq!(close, format!("close {}", established["data"]["code"]));
+            return Err(close);
+        }
         assert_eq!(established["event"], "pusher:connection_established");
         let subscribe = json!({"event": "pusher:subscribe", "data": {"channel": "room"}});
         client.send(subscribe).await;
         let succeeded = client.record().await.unwrap();
         assert_eq!(succeeded["event"], "pusher_internal:subscription_succeeded");
         client.position = format!("pusher:{}", self.published.get()).parse().unwrap();
+        Ok(())
     }
 }
 
