@@ -38,7 +38,7 @@ class Signer:
         return hmac.new(self.secret.encode(), text.encode(), "sha256").hexdigest()
 
     def signed_target(self, path: str, body: str) -> str:
-        prefix = f"/apps/{self.app}/"
+        prefix = "" if path.startswith("/") else f"/apps/{self.app}/"
         query = f"auth_key={self.app}&auth_timestamp={int(time.time())}&auth_version=1.0"
         query += f"&body_md5={hashlib.md5(body.encode()).hexdigest()}"
         signature = self.sign(f"POST\n{prefix}{path}\n{query}")
@@ -96,7 +96,7 @@ class Socket:
 
 @dataclass
 class Signed:
-    """A POST to `path` below the caller's `/apps/ID/`."""
+    """A POST to `path` below the caller's `/apps/ID/`, unless it starts with a slash."""
 
     path: str
     body: object

@@ -640,6 +640,14 @@ CACHING = Row(
     since=[Signed("events", CACHED | {"data": "milk"})],
     refused=[Signed("events", CACHED | {"data": TOO_LARGE}, KEY)],
 )
+TERMINATING = Row(
+    path="route pusherTerminate",
+    prepare=[partial(sign_in, signers=[SHOP])],
+    write=Signed("users/$name/terminate_connections", {}, KEY),
+    observe=[signed_in],
+    once=[],
+    since=[sign_in],
+)
 PUSHER_ROWS = [
     TRIGGERING,
     CACHING,
@@ -665,13 +673,11 @@ PUSHER_ROWS = [
         ],
         other_write=replace(EMIT, body=SAID | {"data": "coffee"}),
     ),
-    Row(
-        path="route pusherTerminate",
-        prepare=[partial(sign_in, signers=[SHOP])],
-        write=Signed("users/$name/terminate_connections", {}, KEY),
-        observe=[signed_in],
-        once=[],
-        since=[sign_in],
+    TERMINATING,
+    replace(
+        TERMINATING,
+        variant="without its prefix",
+        write=Signed("/users/$name/terminate_connections", {}, KEY),
     ),
     replace(
         TRIGGERING,
