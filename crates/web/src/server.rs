@@ -231,7 +231,7 @@ impl WebServer {
     /// Serves until `leave` is cancelled, then drains and returns.
     ///
     /// Not cancel-safe: dropping the future closes nothing in order. A drain takes at most the
-    /// closing window, the stall limit and twice the drain timeout of [`Limits`](crate::Limits) together.
+    /// closing window, the stall limit and twice the drain timeout together.
     pub async fn run(&self, leave: CancellationToken) {
         let accepting = self.accept();
         tokio::pin!(accepting);
