@@ -119,8 +119,10 @@ class Application(ThreadingHTTPServer):
         return backend.authenticate(channel, form["socket_id"], member if is_presence else None)
 
     def take_webhook(self, headers: dict[str, str], body: str) -> int:
-        signature = headers["x-pusher-signature"]
-        message = self.backends["python"].validate_webhook(headers["x-pusher-key"], signature, body)
+        # PHP's library needs exactly these names, and that for Node.js needs them in lower case.
+        signed = [headers["X-Pusher-Key"], headers["X-Pusher-Signature"], body]
+        message = self.backends["python"].validate_webhook(*signed)
+        headers = {name.lower(): value for name, value in headers.items()}
         if not message or not self.backends["node"].is_valid_webhook(headers, body):
             self.invalid.append(body)
             return 401
@@ -153,8 +155,7 @@ class Handler(BaseHTTPRequestHandler):
             return
         body = content.decode()
         if self.path == "/hook":
-            headers = {name.lower(): value for name, value in self.headers.items()}
-            self.reply(self.server.take_webhook(headers, body), {})
+            self.reply(self.server.take_webhook(dict(self.headers), body), {})
         else:
             self.reply(200, self.server.sign(self.path, dict(parse_qsl(body))))
 

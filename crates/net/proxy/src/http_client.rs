@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use http_body_util::Full;
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::client::legacy::{Builder, Client};
 use hyper_util::rt::TokioExecutor;
 
 use crate::proxy::system_tls;
@@ -14,6 +14,15 @@ pub type HttpClient = Client<HttpsConnector<HttpConnector>, Full<Bytes>>;
 
 /// A new client. Reads the system's root certificates.
 pub fn http_client() -> HttpClient {
+    build(&Client::builder(TokioExecutor::new()))
+}
+
+/// Like [`http_client`], but it writes the names of headers as in `Content-Type`.
+pub fn title_case_http_client() -> HttpClient {
+    build(Client::builder(TokioExecutor::new()).http1_title_case_headers(true))
+}
+
+fn build(builder: &Builder) -> HttpClient {
     let mut tcp = HttpConnector::new();
     tcp.enforce_http(false);
     // Otherwise the end of a large body waits for a delayed acknowledgement.
@@ -23,7 +32,7 @@ pub fn http_client() -> HttpClient {
         .https_or_http()
         .enable_http1()
         .wrap_connector(tcp);
-    Client::builder(TokioExecutor::new()).build(connector)
+    builder.build(connector)
 }
 
 /// An error with its causes, which the client's own text leaves out.

@@ -57,7 +57,7 @@ pub use config::{Config, ConfigError, Route, Trust};
 pub use counters::Stats;
 pub use failure::Failure;
 pub use heads::{read_as, strip_hops, takes_trailers};
-pub use http_client::{HttpClient, error_chain, http_client};
+pub use http_client::{HttpClient, error_chain, http_client, title_case_http_client};
 pub use interim::Interim;
 pub use limits::Limits;
 pub use origin::{Origin, OriginError};

@@ -25,6 +25,7 @@ const RESPONSE_BYTES_MAX: usize = 64 << 10;
 const RETRY_AFTER_MAX: Duration = Duration::from_hours(24);
 
 static CLIENT: LazyLock<HttpClient> = LazyLock::new(proxy::http_client);
+static TITLE_CASE_CLIENT: LazyLock<HttpClient> = LazyLock::new(proxy::title_case_http_client);
 
 /// A receiver's URL, and how its requests are signed.
 #[derive(Clone)]
@@ -84,8 +85,12 @@ impl Endpoint {
         let request = request
             .body(Full::new(signed.body))
             .map_err(|error| Error::Connection(error.to_string()))?;
+        let client = match self.format.needs_title_case() {
+            true => &TITLE_CASE_CLIENT,
+            false => &CLIENT,
+        };
         let deadline = Instant::now() + TIMEOUT;
-        let response = timeout_at(deadline, CLIENT.request(request))
+        let response = timeout_at(deadline, client.request(request))
             .await
             .map_err(|_| Error::Timeout(TIMEOUT))?
             .map_err(|error| Error::Connection(proxy::error_chain(&error)))?;

@@ -16,6 +16,11 @@ pub trait RequestFormat: Send + Sync {
     /// Returns `None` if the format can express none of them.
     fn sign(&self, id: &str, body: &Bytes, now: Timestamp) -> Option<SignedRequest>;
 
+    /// True if receivers look for header names such as `Content-Type`, and miss them in lower case.
+    fn needs_title_case(&self) -> bool {
+        false
+    }
+
     /// True if its requests include gaps. Otherwise they are logged.
     fn reports_gaps(&self) -> bool {
         false

@@ -52,4 +52,9 @@ impl RequestFormat for PusherRequests {
             body: body.into(),
         })
     }
+
+    /// PHP's library reads exactly `X-Pusher-Key`.
+    fn needs_title_case(&self) -> bool {
+        true
+    }
 }
