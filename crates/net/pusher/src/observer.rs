@@ -72,7 +72,7 @@ impl Source for Pusher {
             cursor: self.hub().head(),
             changes: stats.published,
             gaps: stats.gaps,
-            details: json!({ "topics": stats.topics, "present": stats.present }),
+            details: json!({ "present": stats.present }),
         }
     }
 }

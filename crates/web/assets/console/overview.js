@@ -41,7 +41,7 @@ const SOURCES = {
     page: "console/channels",
     figures: { topics: "Topics", present: "Members" },
   },
-  pusher: { title: "Pusher channels", figures: { topics: "Topics", present: "Members" } },
+  pusher: { title: "Pusher channels", figures: { present: "Sockets with presence" } },
   events: { title: "Event log", page: "console/events", figures: { aggregates: "Aggregates" } },
   documents: { title: "Documents", page: "library/", figures: { documents: "Documents" } },
   holds: { title: "Held streams", page: "console/holds", figures: { held: "Subscribers" } },

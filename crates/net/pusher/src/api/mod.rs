@@ -74,7 +74,15 @@ impl Pusher {
         access: &Access,
     ) -> Result<Arc<App>, Fault> {
         let denied = |detail| Fault::detailed(Code::NotPermitted, detail);
-        if Grant::explicit(principal, ".pusher", name, access) < needed {
+        let grant = |name: &str| Grant::explicit(principal, ".pusher", name, access);
+        if grant(name) < needed {
+            // The caller may have used an ID or a key, or the name in a guide.
+            if let Some(app) = self.find_app(|config| grant(&config.name) >= needed) {
+                return Err(denied(format!(
+                    "the token is for `pusher:{}`, and not for `pusher:{name}`",
+                    app.config.name
+                )));
+            }
             let flag = match needed {
                 Grant::Publish => "publish",
                 Grant::Read | Grant::None => "read",

@@ -29,14 +29,18 @@ impl Session {
         }
         let mut subscriptions = self.subscriptions.iter();
         let subscription = subscriptions.find(|own| own.channel.as_str() == event.channel);
-        let Some(subscription) = subscription.filter(|own| allows_events(own.channel.kind()))
-        else {
+        let Some(subscription) = subscription else {
             return Err(Cause::Permission.because(format!(
-                "a client event needs a subscription to a private or presence channel that is not \
-                 encrypted, and {} is none",
+                "the socket is not subscribed to {}, so it cannot send a client event there",
                 quoted(&event.channel)
             )));
         };
+        if !allows_events(subscription.channel.kind()) {
+            return Err(Cause::Permission.because(format!(
+                "client events need a private or presence channel without encryption, unlike {}",
+                quoted(&event.channel)
+            )));
+        }
         check_event_name(&event.name)?;
         check_data_size(event.data, config.data_bytes)?;
         let frame = EventFrame {
