@@ -12,6 +12,7 @@ use tempfile::TempDir;
 use testkit::process::ServerProcess;
 
 use self::protocol::{APP_ID, APP_KEY, APP_SECRET};
+use crate::blaster::Blaster;
 use crate::peers::{self, servers};
 use crate::push::{self, Pushed, Subject};
 use crate::report::{Figure, Section};
@@ -89,7 +90,8 @@ fn fan_out(servers: [&Subject; 2], is_quick: bool) -> anyhow::Result<Vec<Figure>
     } else {
         peers::TEN_THOUSAND
     };
-    let results = push::race(&servers, shape)?;
+    let bare = Blaster::start(push::frame_bytes(servers[0])?)?;
+    let results = push::race(&[servers[0], servers[1], &bare.subject()], shape)?;
     ensure!(
         results.iter().all(|result| result.delivered == 1.0),
         "events were lost or repeated: {results:?}"
@@ -101,6 +103,7 @@ fn fan_out(servers: [&Subject; 2], is_quick: bool) -> anyhow::Result<Vec<Figure>
     let cpu_us = |result: &Pushed| result.cpu_per_copy.as_secs_f64() * 1e6;
     Ok(vec![
         figure("CPU per delivery", "µs", cpu_us).aim(cpu_us(&results[1]) / 2.0),
+        figure("CPU per delivery, beside bare writes", "µs", cpu_us).floor(cpu_us(&results[2])),
         figure("memory per connection", "KiB", |result| result.idle_kib)
             .aim(results[1].idle_kib / 4.0),
         figure("p99", "ms", |result| result.p99.as_secs_f64() * 1e3),
