@@ -142,16 +142,11 @@ fn parse_app(
         (key, format!("missing; set it here, or in {variable}"))
     };
     let required = |key| optional(key).ok_or_else(|| missing(key));
-    let integer = |key, min: usize, max: usize| {
-        let parse = |text: &str| {
-            text.parse()
-                .ok()
-                .filter(|number| (min..=max).contains(number))
-        };
+    let number = |key, parse: fn(&str) -> Option<u64>, min: u64, max: u64| {
+        let parse = |text| parse(text).filter(|number| (min..=max).contains(number));
         let invalid = || (key, format!("expected an integer from {min} to {max}"));
-        optional(key)
-            .map(|text| parse(text).ok_or_else(invalid))
-            .transpose()
+        let parsed = optional(key).map(|text| parse(text).ok_or_else(invalid));
+        parsed.transpose()
     };
     let id = required("id")?;
     if !is_identifier(id) {
@@ -175,10 +170,12 @@ fn parse_app(
         let invalid = || ("client_events", "expected true or false".to_owned());
         app.client_events = value::boolean(text).ok_or_else(invalid)?;
     }
-    if let Some(rate) = integer("client_events_per_second", 0, 1_000_000)? {
+    if let Some(rate) = number("client_events_per_second", value::integer, 0, 1_000_000)? {
         app.client_events_per_second = rate as u32;
     }
-    app.data_bytes = integer("data_bytes", 1, DATA_BYTES_MAX)?.unwrap_or(app.data_bytes);
+    if let Some(bytes) = number("data_bytes", value::bytes, 1, DATA_BYTES_MAX as u64)? {
+        app.data_bytes = bytes as usize;
+    }
     if let Some(url) = optional("webhook") {
         webhooks::parse_url(url).map_err(|error| ("webhook", error.to_string()))?;
         app.webhook = Some(url.to_owned());
@@ -192,4 +189,50 @@ fn is_identifier(text: &str) -> bool {
 
 fn identifier_rule(what: &str) -> String {
     format!("{what} has up to {APP_NAME_BYTES_MAX} letters, digits, `-` or `_`")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SHOP: &str = "[pusher.shop]\nid = 1\nkey = 'key'\n";
+
+    fn apps(text: &str, secret: &str) -> Result<Vec<AppConfig>, String> {
+        let mut settings = Settings::default();
+        let read = settings.read_text("tidings.toml", text);
+        settings.set_pusher_variable("TIDINGS_PUSHER_SHOP_SECRET", secret);
+        assert!(!settings.print().contains("hidden"));
+        let apps = read.and_then(|()| settings.pusher_apps());
+        apps.map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn values_have_the_forms_of_other_settings() {
+        let text = format!("{SHOP}client_events = 'yes'\ndata_bytes = '20KiB'");
+        let secrets = vec!["hidden".to_owned(), "older".to_owned()];
+        let mut expected = AppConfig::new("shop", "1", "key", secrets);
+        expected.client_events = true;
+        expected.data_bytes = 20 << 10;
+        assert_eq!(apps(&text, "hidden, older\r\n"), Ok(vec![expected]));
+    }
+
+    #[test]
+    fn a_mistake_names_its_key() {
+        for (more, secret, expected) in [
+            ("", "", "pusher.shop.secret: missing"),
+            ("", ",", "pusher.shop.secret: missing"),
+            ("secrett = 's'", "s", "pusher.shop.secrett: unknown key"),
+            ("webhook = 'shop.example'", "s", "webhook: expected an http"),
+            ("data_bytes = 65537", "s", "data_bytes: expected an integer"),
+            ("[pusher.t]\nid = '1.a'", "s", "pusher.t.id: an ID has"),
+            (
+                "[pusher.t]\nid = 1\nkey = 't'\nsecret = 't'",
+                "s",
+                "t.id: [pusher.shop] has it too",
+            ),
+        ] {
+            let error = apps(&format!("{SHOP}{more}"), secret).unwrap_err();
+            assert!(error.contains(expected), "{error}");
+        }
+    }
 }
