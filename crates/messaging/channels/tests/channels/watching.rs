@@ -88,6 +88,10 @@ fn joins_amid_a_storm_lose_nothing_and_repeat_nothing() {
             }
             number
         });
+        // On a busy machine, the joins could otherwise end before the publisher has started.
+        while hub.head() == start {
+            std::thread::yield_now();
+        }
         let mut since = start;
         let mut next = 1;
         let mut resumed = 0;
