@@ -5,6 +5,7 @@ use std::time::Instant;
 use gate::{Bucket, Rate};
 
 use super::Session;
+use crate::app::AppConfig;
 use crate::frames::client::{ClientEvent, text_of};
 use crate::frames::server::EventFrame;
 use crate::names::{ChannelKind, check_event_name};
@@ -50,24 +51,7 @@ impl Session {
             user_id: subscription.user_id.as_deref(),
         };
         let payload = frame.to_payload()?;
-
-        let per_second = config.client_events_per_second;
-        let rate = Rate {
-            per_second,
-            burst: per_second,
-        };
-        let full_budget = || Box::new(Bucket::new(rate, now));
-        if !self
-            .event_budget
-            .get_or_insert_with(full_budget)
-            .take(rate, now)
-        {
-            return Err(Cause::Rate.because(format!(
-                "at most {per_second} client events per second \
-                 (`pusher.{}.client_events_per_second`)",
-                config.name
-            )));
-        }
+        check_rate(&mut self.event_budget, config, now)?;
 
         let hub = self.pusher.hub();
         let topic = topics::channel_topic(hub, &config.id, &subscription.channel);
@@ -87,6 +71,27 @@ impl Session {
             });
         Ok(())
     }
+}
+
+/// Takes one event from a connection's `budget`, which starts full.
+fn check_rate(
+    budget: &mut Option<Box<Bucket>>,
+    config: &AppConfig,
+    now: Instant,
+) -> Result<(), Rejection> {
+    let per_second = config.client_events_per_second;
+    let rate = Rate {
+        per_second,
+        burst: per_second,
+    };
+    let budget = budget.get_or_insert_with(|| Box::new(Bucket::new(rate, now)));
+    if budget.take(rate, now) {
+        return Ok(());
+    }
+    Err(Cause::Rate.because(format!(
+        "at most {per_second} client events per second (`pusher.{}.client_events_per_second`)",
+        config.name
+    )))
 }
 
 /// Anyone can subscribe to a public channel, and clients cannot encrypt.

@@ -83,7 +83,8 @@ impl Session {
     fn follow_reload(&mut self, io: &mut dyn Transport) -> bool {
         let current = self.pusher.app(&self.app.config.id);
         let Some(app) = current.filter(|app| app.config.key == self.app.config.key) else {
-            fail(ErrorCode::UnknownApp, "the application was removed", io);
+            let message = "the configuration no longer has this application's ID and key";
+            fail(ErrorCode::UnknownApp, message, io);
             return false;
         };
         if Arc::ptr_eq(&app, &self.app) {
