@@ -303,11 +303,7 @@ def test_a_roster_has_more_members_than_a_client_gets(app, receiver):
         receiver.table("one", "channel:room?id=1") + receiver.table("all", "channel:room")
     )
     wait_for(lambda: users_in("one") == users_in("all") == users)
-    wait_for(lambda: "partial" not in receiver.items("one")[-1])
-    parts = receiver.items("one")
-    # The members take two parts, and so do their users.
-    assert [part["kind"] for part in parts] == ["sync", "join", "join", "join"]
-    assert {user["actor"] for part in parts for user in part["users"]} == users
+    assert [item["kind"] for item in receiver.items("one")] == ["sync", "join"]
 
 
 @sqlite

@@ -6,29 +6,33 @@
 //! sync of Ada, Bob, Cy         sync of Ada, Bob; join of Cy
 //! ```
 //!
-//! All parts but the last have `"partial":true`. Values stay JSON text, so that numbers keep their
-//! precision.
+//! All parts but the last have `"partial":true`. A user is in the part that has their first member.
+//! Values stay JSON text, so that numbers keep their precision.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::value::{RawValue, to_raw_value};
 
 type Object = BTreeMap<String, Box<RawValue>>;
 
 /// The arrays that can be divided, in the order in which a receiver applies them.
-const ARRAYS: [&str; 5] = ["rows", "drop", "set", "members", "users"];
+const ARRAYS: [&str; 4] = ["rows", "drop", "set", "members"];
 
 /// What an element can gain: a comma, and the index of a row.
 const ELEMENT_OVERHEAD_BYTES: usize = r#","at":4294967295,"#.len();
 
-/// The elements in a part have at most `bytes_max`, unless there is only one. Returns `None` for
-/// an item that is best sent as it is.
+/// The elements in a part have at most `bytes_max`, or a third more with their users, unless there
+/// is only one. Returns `None` for an item that is best sent as it is.
 pub(crate) fn split(item: &str, bytes_max: usize) -> Option<Vec<String>> {
     if item.len() <= bytes_max {
         return None;
     }
     let mut emptied: Object = serde_json::from_str(item).ok()?;
+    let users: Vec<Box<RawValue>> = match emptied.remove("users") {
+        Some(users) => serde_json::from_str(users.get()).ok()?,
+        None => Vec::new(),
+    };
     let mut arrays = Vec::new();
     for name in ARRAYS {
         let Some(array) = emptied.get_mut(name) else {
@@ -40,20 +44,60 @@ pub(crate) fn split(item: &str, bytes_max: usize) -> Option<Vec<String>> {
     }
     let mut parts = Vec::new();
     for (name, elements) in &arrays {
+        let users = users_by_member(elements, &users);
         let mut start = 0;
         while start < elements.len() {
             let sizes = elements[start..]
                 .iter()
                 .map(|element| element.get().len() + ELEMENT_OVERHEAD_BYTES);
-            let chunk = &elements[start..start + count_within(sizes, bytes_max)];
-            parts.push(part(&emptied, name, start, chunk)?);
-            start += chunk.len();
+            let with_users = sizes.clone().zip(&users[start..]).map(|(size, users)| {
+                size + users.iter().map(|user| user.get().len() + 1).sum::<usize>()
+            });
+            let count_with_users = count_within(with_users, bytes_max + bytes_max / 3);
+            let end = start + count_within(sizes, bytes_max).min(count_with_users);
+            let mut part = part(&emptied, name, start, &elements[start..end])?;
+            let own_users = users[start..end].concat();
+            if !own_users.is_empty() {
+                part.insert("users".into(), encode(&own_users));
+            }
+            parts.push(part);
+            start = end;
         }
     }
     for part in parts.split_last_mut()?.1 {
         part.insert("partial".into(), encode(&true));
     }
     Some(parts.iter().map(|part| encode(part).to_string()).collect())
+}
+
+/// For each of `members`, the `users` whose first member it is. A user can have none, if a member
+/// has changed its actor. Those are spread over the members.
+fn users_by_member<'a>(
+    members: &[Box<RawValue>],
+    users: &'a [Box<RawValue>],
+) -> Vec<Vec<&'a RawValue>> {
+    let mut assigned = vec![Vec::new(); members.len()];
+    if users.is_empty() || members.is_empty() {
+        return assigned;
+    }
+    let mut first_members = HashMap::new();
+    for (index, member) in members.iter().enumerate() {
+        first_members.entry(actor_of(member)).or_insert(index);
+    }
+    for (index, user) in users.iter().enumerate() {
+        let member = first_members.get(&actor_of(user)).copied();
+        assigned[member.unwrap_or(index % members.len())].push(&**user);
+    }
+    assigned
+}
+
+fn actor_of(json: &RawValue) -> Option<String> {
+    #[derive(Deserialize)]
+    struct WithActor {
+        actor: String,
+    }
+    let parsed = serde_json::from_str::<WithActor>(json.get());
+    parsed.ok().map(|parsed| parsed.actor)
 }
 
 /// How many of the first `sizes` fit into `total_max`. The first one always counts.
@@ -82,8 +126,7 @@ fn part(emptied: &Object, name: &str, start: usize, elements: &[Box<RawValue>]) 
         part.insert("set".into(), encode(&entries));
         return Some(part);
     }
-    let is_first = start == 0 && name != "users";
-    if !is_first && part.get("kind").map(|kind| kind.get()) == Some(r#""sync""#) {
+    if start > 0 && part.get("kind").map(|kind| kind.get()) == Some(r#""sync""#) {
         part.insert("kind".into(), encode(&"join"));
         part.remove("total");
         part.remove("total_users");
@@ -119,6 +162,24 @@ mod tests {
             r#"{"kind":"join","members":[{"id":"b"}]}"#,
         ];
         assert_eq!(parts.concat(), expected);
+    }
+
+    #[test]
+    fn each_user_is_in_exactly_one_part() {
+        let sync = r#"{"kind":"sync","members":[{"actor":"a"},{"actor":"a"},{"actor":"b"}],
+            "users":[{"actor":"a"},{"actor":"b"}],"total_users":2}"#;
+        let update = r#"{"kind":"update","members":[{"id":"1"}],"users":[{"actor":"a"}]}"#;
+        let parts = [sync, update].map(|item| split(item, 1).unwrap()).concat();
+        let expected = [
+            r#"{"kind":"sync","members":[{"actor":"a"}],"total_users":2,"users":[{"actor":"a"}]}"#,
+            r#"{"kind":"join","members":[{"actor":"a"}]}"#,
+            r#"{"kind":"join","members":[{"actor":"b"}],"users":[{"actor":"b"}]}"#,
+            r#"{"kind":"update","members":[{"id":"1"}],"users":[{"actor":"a"}]}"#,
+        ];
+        let unmarked = parts
+            .iter()
+            .map(|part| part.replace(r#","partial":true"#, ""));
+        assert_eq!(Vec::from_iter(unmarked), expected);
     }
 
     #[test]
