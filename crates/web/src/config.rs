@@ -51,9 +51,9 @@ pub struct Config {
 pub struct StreamConfig {
     /// The build of the application that is current, if it is known at the start.
     pub build: Option<String>,
-    /// The channels, if any are declared. Whoever made them also runs them.
+    /// The declared channels, if there are any. The caller sweeps and closes them.
     pub channels: Option<Hub>,
-    /// What back ends publish to held streams, if any are held. Whoever made it also runs it.
+    /// The channels of held streams, if there are any. The caller sweeps and closes them.
     pub holds: Option<holds::Hub>,
     /// Takes a token from `?token=` too, for clients that can't set a header. It may then stand in
     /// the logs of proxies.

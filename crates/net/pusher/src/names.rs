@@ -116,7 +116,7 @@ pub(crate) fn check_socket_id(id: &str) -> Result<(), Rejection> {
 }
 
 /// A client cannot choose its ID, so it need not be secret. It must not recur on any node, because
-/// a signature is valid for whoever has that ID.
+/// a signature is valid for any socket with that ID.
 pub(crate) fn new_socket_id() -> String {
     format!("{}.{}", fastrand::u32(1..), fastrand::u32(1..))
 }
