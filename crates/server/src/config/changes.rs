@@ -27,6 +27,7 @@ impl Settings {
         );
         Self {
             file: loaded.file.clone(),
+            locations: loaded.locations.clone(),
             channels: loaded.channels.clone(),
             queries: loaded.queries.clone(),
             live: loaded.live.clone(),

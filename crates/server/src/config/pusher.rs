@@ -139,7 +139,10 @@ fn parse_app(
     let optional = |key: &str| values.get(key).map(Secret::as_str);
     let missing = |key| {
         let variable = table_variable(SECTION, name, key);
-        (key, format!("missing; set it here, or in {variable}"))
+        (
+            key,
+            format!("missing; set it here, or start the server with {variable}"),
+        )
     };
     let required = |key| optional(key).ok_or_else(|| missing(key));
     let number = |key, parse: fn(&str) -> Option<u64>, min: u64, max: u64| {
@@ -214,6 +217,15 @@ mod tests {
         expected.client_events = true;
         expected.data_bytes = 20 << 10;
         assert_eq!(apps(&text, "hidden, older\r\n"), Ok(vec![expected]));
+    }
+
+    #[test]
+    fn a_mistake_in_a_table_that_a_reload_adds_has_its_line() {
+        let mut loaded = Settings::default();
+        loaded.read_text("tidings.toml", SHOP).unwrap();
+        let next = Settings::default().reloaded(&loaded, true);
+        let error = next.pusher_apps().unwrap_err().to_string();
+        assert!(error.starts_with("tidings.toml:1: pusher.shop"), "{error}");
     }
 
     #[test]
