@@ -5,7 +5,7 @@ use std::time::Duration;
 use source::Fault;
 
 use crate::limits::{Limits, PENDING_CHANGES_MAX};
-use crate::model::{Layout, Routing, Scope, fault};
+use crate::model::{Layout, RetentionRule, Routing, Scope, fault};
 use crate::permission::Policies;
 
 /// The settings of an event log. The defaults are meant for production.
@@ -19,6 +19,8 @@ pub struct Config {
     pub policies: Policies,
     /// The limits of watches.
     pub limits: Limits,
+    /// What is removed without a request. Empty keeps everything.
+    pub retention: Vec<RetentionRule>,
     /// Internal sizes.
     pub tuning: Tuning,
 }

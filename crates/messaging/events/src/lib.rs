@@ -29,8 +29,8 @@ pub use config::{Config, Tuning};
 pub use limits::Limits;
 pub use log::EventLog;
 pub use model::{
-    Command, Data, Effect, Event, Events, Expect, IdempotencyKey, Key, Op, Routing, Scope,
-    TimeRange, Write,
+    Command, Data, Effect, Event, Events, Expect, IdempotencyKey, Key, Op, RetentionRule, Routing,
+    Scope, TimeRange, Write,
 };
 pub use permission::{Action, Policies};
 pub use store::{ListOptions, LogOptions, OpenError, Progress, ReadOptions, Recovery};
