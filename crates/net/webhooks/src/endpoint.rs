@@ -66,6 +66,10 @@ impl Endpoint {
         Ok(Self { url, format })
     }
 
+    pub(crate) fn host(&self) -> &str {
+        self.url.authority().map_or("", |host| host.as_str())
+    }
+
     /// Makes one attempt, which succeeds if the response has a 2xx status.
     pub(crate) async fn post(&self, message: &Message) -> Result<(), Error> {
         let Some(signed) = self

@@ -107,7 +107,7 @@ impl Sender {
             Subscriber::open(&self.sources, &self.name, &self.selection, &saved).await?;
         if let Checkpoint::At(_, Some(message)) = &saved
             && self.accepted_id.as_ref() != Some(&message.id)
-            && self.deliver(message).await.is_break()
+            && self.deliver(message, &subscriber).await.is_break()
         {
             return Ok(());
         }
@@ -130,7 +130,7 @@ impl Sender {
                 self.record_gap();
             }
             if let Some(message) = &message
-                && self.deliver(message).await.is_break()
+                && self.deliver(message, &subscriber).await.is_break()
             {
                 return Ok(());
             }
@@ -159,20 +159,26 @@ impl Sender {
     }
 
     /// Posts `message` until it is accepted. Breaks if the task is stopped first.
-    async fn deliver(&mut self, message: &Message) -> ControlFlow<()> {
+    async fn deliver(&mut self, message: &Message, subscriber: &Subscriber) -> ControlFlow<()> {
         self.status.send_modify(|status| {
             status.state = State::Active;
+            status.waiting = message.item_count as usize + subscriber.unsent_count();
             status.behind_since_ms.get_or_insert(message.created_ms);
         });
         loop {
             let endpoint = self.endpoint.borrow_and_update().clone();
+            self.status
+                .send_modify(|status| endpoint.host().clone_into(&mut status.host));
             match endpoint.post(message).await {
                 Ok(()) => break,
                 Err(error) => self.back_off(&error).await?,
             }
         }
         self.accepted_id = Some(message.id.clone());
-        self.record_success(|status| status.items += message.item_count);
+        self.record_success(|status| {
+            status.items += message.item_count;
+            status.waiting = subscriber.unsent_count();
+        });
         ControlFlow::Continue(())
     }
 
@@ -240,6 +246,7 @@ impl Sender {
     fn stand_by(&self) {
         self.status.send_modify(|status| {
             status.state = State::Standby;
+            status.waiting = 0;
             status.behind_since_ms = None;
         });
     }

@@ -98,7 +98,7 @@ impl Webhooks {
         let scope = webhook.public_scope.as_ref().unwrap_or(&selection.scope);
         let sender = Sender {
             store: Store::new(&name, selection.to_json(), storage, self.bus.as_ref()),
-            status: self.monitor.add(&name, scope),
+            status: self.monitor.add(&name, scope, endpoint.borrow().host()),
             name,
             selection: selection.clone(),
             endpoint: endpoint.subscribe(),

@@ -36,7 +36,11 @@ pub(crate) struct LastError {
 pub(crate) struct Status {
     pub(crate) name: String,
     pub(crate) scope: String,
+    /// The receiver's host and port. The rest of its URL can be secret.
+    pub(crate) host: String,
     pub(crate) state: State,
+    /// The items that have been read and not yet delivered. More can wait in the source.
+    pub(crate) waiting: usize,
     pub(crate) items: u64,
     pub(crate) gaps: u64,
     pub(crate) failures: u64,
@@ -89,10 +93,11 @@ impl Monitor {
         all.values().map(|status| status.borrow().clone()).collect()
     }
 
-    pub(crate) fn add(&self, name: &str, scope: &str) -> watch::Sender<Status> {
+    pub(crate) fn add(&self, name: &str, scope: &str, host: &str) -> watch::Sender<Status> {
         let (sender, receiver) = watch::channel(Status {
             name: name.to_owned(),
             scope: scope.to_owned(),
+            host: host.to_owned(),
             ..Status::default()
         });
         lock(&self.0).insert(name.to_owned(), receiver);

@@ -113,6 +113,11 @@ impl Subscriber {
         self.key.min_gap
     }
 
+    /// The number of items that the source has passed on, and `read` has not returned yet.
+    pub(crate) fn unsent_count(&self) -> usize {
+        self.unsent.len()
+    }
+
     /// Waits until there may be more to read.
     pub(crate) async fn changed(&self) {
         poll_fn(|context| self.outlet.poll_ready(context)).await;

@@ -35,6 +35,10 @@ impl Unsent {
         self.items.is_empty()
     }
 
+    pub(crate) fn len(&self) -> usize {
+        self.items.len()
+    }
+
     /// Adds the item on each of the `lines`, which lead to the position `end`.
     pub(crate) fn push(&mut self, lines: &[u8], end: Cursor) {
         for item in str::from_utf8(lines).expect("JSON is UTF-8").lines() {
