@@ -23,6 +23,7 @@ mod queries;
 mod read;
 mod recordings;
 mod relay;
+mod retention;
 mod row_security;
 mod secret;
 mod session;
@@ -121,6 +122,7 @@ pub(crate) struct Settings {
     /// The cookie that pages have their token in.
     pub(crate) token_cookie: Option<String>,
     pub(crate) ring_len: usize,
+    pub(crate) document_retention: Vec<documents::RetentionRule>,
     /// The server isn't ready without them.
     pub(crate) documents_required: bool,
     /// What the process may hold before it takes no more clients; 0 is no bound, `None` follows
@@ -214,6 +216,7 @@ impl Default for Settings {
             recordings: recordings::off(),
             token_cookie: None,
             ring_len: documents::Config::default().ring_len,
+            document_retention: Vec::new(),
             documents_required: true,
             memory_bytes: None,
             limits: quic::Limits::default(),
@@ -455,6 +458,7 @@ impl Settings {
             text += &format!("# {}\n{value}\n", key.about);
         }
         let declarations = self.channels.print() + &self.queries.print();
+        text += &self.print_retention();
         text + &declarations + &self.print_webhooks() + &self.pusher.print()
     }
 

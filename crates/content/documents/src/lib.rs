@@ -32,6 +32,7 @@ mod read;
 mod record;
 mod redo;
 pub mod replica;
+mod retention;
 mod rules;
 mod service;
 mod spelling;
@@ -82,6 +83,7 @@ pub use open::nesting::check_ancestors;
 pub use open::origin::Origin;
 pub use open::{Difference, Report, lock_data_dir};
 pub use plain_file::{describe_invalid_utf8, detect_utf16, is_markdown};
+pub use retention::RetentionRule;
 pub use service::{
     Action, ETags, InvalidETag, Moved, Precondition, Service, ServiceError, WriteRequest,
 };

@@ -57,8 +57,8 @@ impl Settings {
         changes
     }
 
-    /// Equal on the nodes that have the same declarations, `live.tables`, `[recordings]` and Pusher
-    /// applications, apart from their secrets.
+    /// Equal on the nodes that have the same declarations, `live.tables`, `[recordings]`, retention
+    /// and Pusher applications, apart from their secrets.
     pub(crate) fn declarations_digest(&self) -> String {
         let mut text = json!([self.declared(), self.live.tables]).to_string();
         // Without recordings, it equals the digest of a release that has none.
@@ -78,6 +78,7 @@ impl Settings {
         }
         text.extend(config.assumes_replicas.then_some("assume_replicas"));
         text += &self.pusher.print();
+        text += &self.print_retention();
         ContentHash::of(text.as_bytes()).hex()
     }
 

@@ -1,11 +1,11 @@
 //! The settings of the event log.
 
 use auth::policy::Expression;
-use events::{Action, Config, Limits, Policies};
+use events::{Action, Config, Limits, Policies, RetentionRule};
 
 use super::ConfigError;
 
-/// `[events]`, `[events.policy]` and `[limits.events]`, as they were written.
+/// `[events]`, its policies and retention, and `[limits.events]`, as they were written.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct EventSettings {
     pub(super) shards: Option<u64>,
@@ -13,6 +13,7 @@ pub(crate) struct EventSettings {
     /// By `Action`.
     pub(super) policies: [Option<String>; 4],
     pub(super) limits: Limits,
+    pub(super) retention: Vec<RetentionRule>,
 }
 
 impl EventSettings {
@@ -45,6 +46,7 @@ impl EventSettings {
             routing: routing.transpose()?,
             policies,
             limits: self.limits.clone(),
+            retention: self.retention.clone(),
             ..Config::default()
         })
     }

@@ -7,7 +7,8 @@ use toml::de::DeTable;
 use super::{ConfigError, Settings};
 use crate::outcome::told;
 
-/// The `FILE:LINE`, variable or flag of each key and table, by its full name.
+/// The `FILE:LINE`, variable or flag of each key and table, by its full name. A table in a list is
+/// named by its index, as in `events.retention.0`.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Locations(BTreeMap<String, String>);
 
@@ -18,17 +19,28 @@ impl Locations {
         let breaks: Vec<usize> = text.match_indices('\n').map(|(at, _)| at).collect();
         let mut locations = Self::default();
         let mut tables = vec![(String::new(), root.get_ref())];
+        let locate = |offset| {
+            let line = breaks.partition_point(|at| *at < offset) + 1;
+            format!("{file}:{line}")
+        };
         while let Some((prefix, table)) = tables.pop() {
             for (key, value) in table {
                 let name = format!("{prefix}{key}");
-                let line = breaks.partition_point(|at| *at < key.span().start) + 1;
+                let items = value.get_ref().as_array().into_iter().flatten();
+                for (index, item) in items.enumerate() {
+                    if let Some(table) = item.get_ref().as_table() {
+                        let item_name = format!("{name}.{index}");
+                        tables.push((format!("{item_name}."), table));
+                        locations.0.insert(item_name, locate(item.span().start));
+                    }
+                }
                 tables.extend(
                     value
                         .get_ref()
                         .as_table()
                         .map(|it| (format!("{name}."), it)),
                 );
-                locations.0.insert(name, format!("{file}:{line}"));
+                locations.0.insert(name, locate(key.span().start));
             }
         }
         Ok(locations)

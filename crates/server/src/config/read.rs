@@ -13,7 +13,7 @@ use super::queries::{self, QueryTables};
 use super::{
     ChannelTables, ConfigError, DEFAULT_FILE, DatabaseUrl, LOG_VARIABLE, Secret, Settings,
 };
-use super::{channels, keys, pusher, recordings, suggest, value, webhooks};
+use super::{channels, keys, pusher, recordings, retention, suggest, value, webhooks};
 
 impl Settings {
     pub(super) fn read_file(&mut self, named: Option<&Path>) -> Result<(), ConfigError> {
@@ -74,24 +74,29 @@ impl Settings {
     fn read_section(&mut self, section: &str, entries: &toml::Table) -> Result<(), ConfigError> {
         for (name, value) in entries {
             let full = format!("{section}.{name}");
-            if let Some(entries) = value.as_table()
-                && keys::is_section(&full)
-            {
-                self.read_section(&full, entries)?;
-                continue;
+            match (full.as_str(), value.as_table()) {
+                (retention::DOCUMENTS, _) => self.read_document_retention(value)?,
+                (retention::EVENTS, _) => self.read_event_retention(value)?,
+                (_, Some(entries)) if keys::is_section(&full) => {
+                    self.read_section(&full, entries)?;
+                }
+                _ => self.read_key(&full, value)?,
             }
-            let location = self.location_of(&full);
-            let key = keys::find(&full).ok_or_else(|| ConfigError::unknown(&location, &full))?;
-            let refused = || key.refuse("a list or a table", &location);
-            let plain = match value {
-                toml::Value::Array(texts) => key.joined(texts).ok_or_else(refused)?,
-                toml::Value::String(text) => text.clone(),
-                toml::Value::Table(_) if !key.takes_table() => return Err(refused()),
-                other => other.to_string(),
-            };
-            self.set(key, &plain, &location)?;
         }
         Ok(())
+    }
+
+    fn read_key(&mut self, name: &str, value: &toml::Value) -> Result<(), ConfigError> {
+        let location = self.location_of(name);
+        let key = keys::find(name).ok_or_else(|| ConfigError::unknown(&location, name))?;
+        let refused = || key.refuse("a list or a table", &location);
+        let plain = match value {
+            toml::Value::Array(texts) => key.joined(texts).ok_or_else(refused)?,
+            toml::Value::String(text) => text.clone(),
+            toml::Value::Table(_) if !key.takes_table() => return Err(refused()),
+            other => other.to_string(),
+        };
+        self.set(key, &plain, &location)
     }
 
     fn read_channels(&mut self, entries: &toml::Table) -> Result<(), ConfigError> {

@@ -1,11 +1,16 @@
 //! Finds the key, section or variable that an unknown name probably means.
 
 use super::key::Key;
-use super::{channels, keys, pusher, queries, webhooks};
+use super::{channels, keys, pusher, queries, retention, webhooks};
 
 /// The key that is closest to `unknown`, which may be in the wrong section or in none.
 pub(super) fn key(unknown: &str) -> String {
     let unknown = unknown.to_lowercase();
+    let lists = [retention::DOCUMENTS, retention::EVENTS];
+    let is_near = |list: &&str| (1..=2).contains(&strsim::levenshtein(&unknown, list));
+    if let Some(list) = lists.into_iter().find(is_near) {
+        return format!("[[{list}]]");
+    }
     let (section, name) = unknown.rsplit_once('.').unwrap_or(("", &unknown));
     let distance = |key: &&Key| {
         let elsewhere = strsim::levenshtein(name, key.name) + 1;
