@@ -267,6 +267,18 @@ impl Timeline {
         )
     }
 
+    /// The topics of `channel` that have a history, each with the position of its last event.
+    pub(crate) fn history_topics(&self, channel: &str) -> Vec<(Topic, Seq)> {
+        let history = &self.lock().history;
+        let is_own = |topic: &&Topic| topic.declaration().name() == channel;
+        let with_position = |topic: &Topic| {
+            let last = history.find(topic, is_published)?;
+            Some((topic.clone(), last.cursor().seq))
+        };
+        let topics = history.topics().filter(is_own);
+        topics.filter_map(with_position).collect()
+    }
+
     /// Drops the history of `topic`, and returns how many events it had.
     pub(crate) fn forget(&self, topic: &Topic) -> usize {
         self.lock().history.forget(topic)
@@ -366,11 +378,15 @@ fn recent(
         let newest = history
             .newest(topic)
             .take_while(|it| it.cursor().seq > after);
-        let published = newest.filter(|it| !it.is_named(RECORDS) && !it.is_named(GAP));
+        let published = newest.filter(is_published);
         // A reload can shorten or remove the history.
         published.take(last.min(topic.declaration().history().unwrap_or(0)))
     });
     in_order(events.cloned().collect())
+}
+
+fn is_published(event: &&Event) -> bool {
+    !event.is_named(RECORDS) && !event.is_named(GAP)
 }
 
 fn in_order(mut events: Vec<Event>) -> VecDeque<Event> {

@@ -1,5 +1,6 @@
 //! What a backend can inspect and change besides publishing. The caller checks permissions.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::PoisonError;
 
@@ -22,6 +23,13 @@ impl Hub {
     pub fn history(&self, topic: &Topic, last: usize) -> (Vec<Event>, Cursor) {
         let (events, head) = self.timeline().recent(topic, last);
         (events.into(), head)
+    }
+
+    /// The topics of `channel` that have retained events, the one with the newest event first.
+    pub fn history_topics(&self, channel: &str) -> Vec<Topic> {
+        let mut topics = self.timeline().history_topics(channel);
+        topics.sort_unstable_by_key(|(_, last)| Reverse(*last));
+        topics.into_iter().map(|(topic, _)| topic).collect()
     }
 
     /// Drops the retained events of `topic` and returns their number. A subscriber that resumes
