@@ -1,4 +1,4 @@
-//! Runs a cluster on loopback, for trying it out or under the silence checker.
+//! Runs a cluster on loopback, for trying it out or under the checker of histories.
 
 use std::os::unix::process::CommandExt;
 use std::process::Command;
@@ -19,12 +19,14 @@ pub(crate) fn start() -> anyhow::Result<()> {
     Err(cluster.arg(programs.join("tidings")).exec()).context("start the cluster")
 }
 
-/// Repeats the silence check of CI on one cluster, with other faults in each round.
-pub(crate) fn soak(minutes: u64, seed: Option<u64>) -> anyhow::Result<()> {
+/// Checks a history for each of the `minutes`, each on a new cluster and with the next seed.
+pub(crate) fn soak(minutes: u64, seed: Option<u64>, jobs: u64) -> anyhow::Result<()> {
     let seed = seed.unwrap_or(SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs());
     let mut test = build::cargo(&["test", "--workspace", "--test", "server"]);
-    test.args(["cluster::silence", "--", "--nocapture"])
-        .env("TIDINGS_CLUSTER_MINUTES", minutes.to_string())
+    test.args(["cluster::histories::overlapping", "--", "--nocapture"])
+        .env("TIDINGS_CLUSTER_HISTORIES", minutes.to_string())
+        .env("TIDINGS_CLUSTER_JOBS", jobs.to_string())
+        .env("TIDINGS_CLUSTER_SECONDS", "60")
         .env("TIDINGS_CLUSTER_SEED", seed.to_string());
-    run(test).with_context(|| format!("repeat this run with --seed {seed}"))
+    run(test).context("repeat the faults of one history with --minutes 1 --seed SEED")
 }

@@ -66,6 +66,13 @@ pub(crate) fn clients() -> anyhow::Result<Vec<Job>> {
             Job::new("mypy", mypy),
         ]);
     }
+    if let Some(go) = skipped::need("go")? {
+        let mut vet = Command::new(go);
+        vet.args(["vet", "-gcflags=all=-dwarf=false"]);
+        vet.env("CGO_ENABLED", "0");
+        vet.current_dir(root().join("tests/testkit/histories"));
+        jobs.push(Job::new("go vet", vet));
+    }
     for (linter, dir) in [("rubocop", "clients/ruby"), ("phpcs", "clients/php")] {
         if let Some(program) = skipped::need(linter)? {
             let mut command = Command::new(program);

@@ -42,14 +42,17 @@ enum Command {
     },
     /// Start three nodes with NATS, Postgres and MinIO on loopback, until Ctrl-C.
     Cluster,
-    /// Check every source of such a cluster for silent misses, under one fault after another.
+    /// Check the histories of competing clients on such a cluster, under overlapping faults.
     ClusterSoak {
-        /// How long. The last round of faults is completed.
+        /// The number of histories, each with a minute of faults.
         #[arg(long, default_value_t = 60)]
         minutes: u64,
-        /// Chooses the faults and the nodes [default: the current time].
+        /// Chooses the faults of the first history; the others count up [default: the time].
         #[arg(long)]
         seed: Option<u64>,
+        /// The number of clusters that run at once.
+        #[arg(long, default_value_t = 1)]
+        jobs: u64,
     },
     /// Build a release, list where its server differs from this one, and test mixed versions.
     Compare {
@@ -124,7 +127,11 @@ fn main() -> ExitCode {
     let result = match Arguments::parse().command {
         Command::Bench { rest } => steps::bench(&rest),
         Command::Cluster => cluster::start(),
-        Command::ClusterSoak { minutes, seed } => cluster::soak(minutes, seed),
+        Command::ClusterSoak {
+            minutes,
+            seed,
+            jobs,
+        } => cluster::soak(minutes, seed, jobs),
         Command::Compare { revision, filter } => compare::run(&revision, filter.as_deref()),
         Command::Dist { binary, out } => dist::build(binary.as_deref(), out.as_deref()),
         Command::Lint { rust: true, .. } => lints::run(lints::rust()),

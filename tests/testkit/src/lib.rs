@@ -2,6 +2,7 @@
 
 pub mod cluster;
 pub mod disk;
+mod histories;
 pub mod link;
 pub mod manual;
 pub mod minio;
@@ -14,4 +15,5 @@ pub mod silence;
 pub mod tcp;
 pub mod usage;
 
-pub use tools::needs;
+pub use histories::build_histories;
+pub use tools::{needs, target_dir};

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use tempfile::TempDir;
 use tools::skips::declared;
 
-use crate::process::{ask, free_tcp_port, wait_for};
+use crate::process::{ask, free_tcp_port, send_signal, wait_for};
 
 /// One server, or a cluster. Dropping it kills the servers and removes their data.
 #[derive(Debug)]
@@ -113,6 +113,17 @@ impl Nats {
         }
     }
 
+    /// Sends `signal`, such as `STOP`, to a running server.
+    pub fn signal(&self, index: usize, signal: &str) {
+        let child = self.servers[index].child.as_ref().expect("NATS runs");
+        send_signal(child.id(), signal);
+    }
+
+    /// The file with a server's log, over all restarts.
+    pub fn log(&self, index: usize) -> std::path::PathBuf {
+        self.data(index).with_extension("log")
+    }
+
     /// The directory of a server's data.
     pub fn data(&self, index: usize) -> std::path::PathBuf {
         self.directory.path().join(format!("n{index}"))
@@ -120,7 +131,11 @@ impl Nats {
 
     /// Starts a killed server again without waiting.
     pub fn spawn(&mut self, index: usize) {
-        let log = File::create(self.data(index).with_extension("log")).expect("create the log");
+        let log = File::options()
+            .create(true)
+            .append(true)
+            .open(self.log(index));
+        let log = log.expect("open the log");
         let mut command = Command::new(declared("nats"));
         command.arg(format!("--config=n{index}.conf"));
         command.current_dir(&self.directory).stderr(log);
@@ -136,7 +151,7 @@ impl Nats {
     /// Waits until a server has recovered its streams.
     pub fn wait_until_ready(&mut self, index: usize) {
         wait_for("NATS to start", || {
-            let log = self.data(index).with_extension("log");
+            let log = self.log(index);
             let child = self.servers[index].child.as_mut().expect("NATS runs");
             let is_running = matches!(child.try_wait(), Ok(None));
             assert!(is_running, "NATS exited: {:?}", fs::read_to_string(log));

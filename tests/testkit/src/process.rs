@@ -225,12 +225,14 @@ impl ServerProcess {
 
     /// Sends `signal`, such as `TERM` or `HUP`.
     pub fn signal(&self, signal: &str) {
-        let pid = self.pid().expect("the process runs").to_string();
-        let status = Command::new("kill")
-            .args(["-s", signal, &pid])
-            .status()
-            .expect("kill runs");
-        assert!(status.success(), "signal {signal} was not delivered");
+        send_signal(self.pid().expect("the process runs"), signal);
+    }
+
+    /// If the process has ended by itself, returns its status, once.
+    pub fn exit_status(&mut self) -> Option<ExitStatus> {
+        let ended = self.child.as_mut()?.try_wait();
+        ended.expect("the process can be waited for")?;
+        Some(self.wait())
     }
 
     /// Asks the process to leave (SIGTERM) and waits until it has drained.
@@ -328,6 +330,14 @@ impl Drop for ServerProcess {
         }
         self.kill();
     }
+}
+
+pub(crate) fn send_signal(pid: u32, signal: &str) {
+    let status = Command::new("kill")
+        .args(["-s", signal, &pid.to_string()])
+        .status()
+        .expect("kill runs");
+    assert!(status.success(), "signal {signal} was not delivered");
 }
 
 /// One request of HTTP/1, with further `fields` that each end their line, on a connection of its

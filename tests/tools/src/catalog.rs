@@ -6,6 +6,8 @@ use crate::Tool;
 /// What `--all` and `--lint` need.
 pub const ALL: &[Tool] = &[
     tool("actionlint", Conda("actionlint")),
+    tool("bubblewrap", Debian("bubblewrap")).probed("bwrap", BUBBLEWRAP_PROBE, ""),
+    tool("caddy", Unpacked("caddy")),
     tool("chromium", Debian("chromium chromium-headless-shell")),
     tool("composer", Debian("composer")),
     tool("devise", Debian("ruby-devise")).probed("ruby", &["-e", "gem 'devise'"], ""),
@@ -13,6 +15,7 @@ pub const ALL: &[Tool] = &[
     tool("docker-compose", Conda("docker-compose")),
     tool("etcd", Conda("etcd")),
     FIREFOX,
+    GO,
     tool("helm", Conda("kubernetes-helm")),
     tool("java", Debian("default-jdk-headless")).probed("java", JAVA_PROBE, "17"),
     tool("kube-apiserver", Conda("kubernetes-server")),
@@ -34,7 +37,9 @@ pub const ALL: &[Tool] = &[
     tool("python", Debian("python3-venv")).probed("python3", &["-c", PYTHON_PROBE], "3.11"),
     tool("rails", Debian(RAILS_PACKAGES)).probed("ruby", &["-e", RAILS_PROBE], "6.1"),
     tool("rubocop", Debian("rubocop")),
+    tool("seaweedfs", Conda("seaweedfs=4.18")).probed("weed", &[], ""),
     tool("shellcheck", Conda("shellcheck")),
+    tool("systemd", Debian("systemd")).probed("systemd-analyze", VERSION, "247"),
     tool("varnish", Unpacked("varnish")).probed("varnishd", &[], ""),
     tool("wordpress", Unpacked("wordpress")).probed("wp-setup", &[], ""),
 ];
@@ -62,7 +67,7 @@ const FIREFOX: Tool = tool("firefox", Debian("firefox-esr")).probed("firefox-esr
 pub const LARAVEL_CURRENT: Tool =
     tool("laravel-current", Unstable(LARAVEL_PACKAGES)).probed("php", &["-r", LARAVEL_PROBE], "13");
 
-/// Builds NATS. An older Go downloads the version that a module asks for.
+/// Builds NATS and the checker of histories. An older Go downloads the version that a module asks for.
 pub const GO: Tool = tool("go", Conda("go-nocgo")).probed("go", &["version"], "1.21");
 
 /// Debian's version has no atomic batches.
@@ -71,6 +76,8 @@ pub(crate) const NATS: Tool =
 const NATS_MODULE: &str = "github.com/nats-io/nats-server/v2@v2.15.3";
 
 const VERSION: &[&str] = &["--version"];
+/// It needs a kernel that lets this user create namespaces.
+const BUBBLEWRAP_PROBE: &[&str] = &["--dev-bind", "/", "/", "true"];
 /// Running a source file needs the compiler, which a runtime alone lacks.
 const JAVA_PROBE: &[&str] = &["--describe-module", "jdk.compiler"];
 const PYTHON_PROBE: &str = "import ensurepip, platform; print(platform.python_version())";

@@ -8,9 +8,9 @@ use testkit::process::{ServerProcess, wait_for};
 use wire::Cursor;
 
 use super::Cluster;
+use super::histories::Random;
 use super::live_query::{Ndjson, QueryRows, cursor_of};
 use super::rows::{expect_failover, metric, run};
-use super::silence::Random;
 use crate::web_callers::{SECRET, in_an_hour, web_token};
 
 const SCHEMA: &str = "

@@ -5,6 +5,7 @@ mod channels;
 mod documents;
 mod events;
 mod finite;
+mod histories;
 pub(crate) mod holds;
 mod joins;
 pub(crate) mod live_query;
@@ -15,7 +16,6 @@ mod release;
 mod reload;
 mod rows;
 mod shapes;
-mod silence;
 mod storage;
 
 use std::fs;

@@ -1,4 +1,4 @@
-//! The faults. Each returns once the whole cluster works again.
+//! The faults that happen one at a time. Each returns once the whole cluster works again.
 
 use std::fs;
 
@@ -9,7 +9,7 @@ use testkit::process::{ServerProcess, wait_for};
 use tokio::runtime::Runtime;
 
 use super::Random;
-use super::round::Round;
+use super::clients::Clients;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Fault {
@@ -37,32 +37,37 @@ impl Fault {
         Self::RollingRestart,
     ];
 
-    pub(super) fn inject(self, cluster: &mut Deployment, round: &Round, random: &mut Random) {
+    pub(super) fn inject(
+        self,
+        cluster: &mut Deployment,
+        clients: &mut Clients,
+        random: &mut Random,
+    ) {
         match self {
             Self::EmptyDisk => {
                 let index = random.below(NODES);
                 cluster.nodes[index].kill();
                 fs::remove_dir_all(cluster.nodes[index].data()).unwrap();
-                round.wait_for_progress(Some(index));
+                clients.wait_for_progress(Some(index));
                 cluster.nodes[index].restart();
             }
             Self::KilledLeader => {
                 let index = leader(cluster);
                 cluster.nodes[index].kill();
-                round.wait_for_progress(Some(index));
+                clients.wait_for_progress(Some(index));
                 cluster.nodes[index].restart();
             }
             Self::NatsLeaderChange => {
                 let index = nats_leader(cluster);
                 cluster.nats.kill(index);
-                round.wait_for_progress(None);
+                clients.wait_for_progress(None);
                 cluster.nats.restart(index);
             }
             Self::Partition => {
                 let index = leader(cluster);
                 cluster.partition(index);
-                round.wait_for_progress(Some(index));
-                round.wait_for_notice(index);
+                clients.wait_for_progress(Some(index));
+                clients.wait_for_notice(index);
                 let (status, body) = cluster.nodes[index].admin_get("/readyz").unwrap();
                 assert_eq!(status, 503, "{body}");
                 cluster.heal(index);
@@ -70,7 +75,7 @@ impl Fault {
             Self::PausedLeaders => {
                 for (index, node) in cluster.nodes.iter().enumerate() {
                     node.signal("STOP");
-                    round.wait_for_progress(Some(index));
+                    clients.wait_for_progress(Some(index));
                     node.signal("CONT");
                 }
             }
@@ -85,7 +90,7 @@ impl Fault {
             .nodes
             .iter_mut()
             .for_each(ServerProcess::wait_until_ready);
-        round.wait_for_progress(None);
+        clients.wait_for_progress(None);
     }
 }
 

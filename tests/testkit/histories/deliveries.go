@@ -1,0 +1,119 @@
+package main
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+func checkDeliveries(sequence *Sequence, verdict *Verdict) {
+	all := filter(sequence.entries, func(entry Entry) bool { return entry.Kind.isDelivery() })
+	for _, deliveries := range groupBy(all, func(entry Entry) string { return entry.Client }) {
+		if sequence.source == mutations {
+			checkRows(sequence, deliveries, verdict)
+		} else {
+			checkChanges(sequence, deliveries, verdict)
+		}
+	}
+	checkAgreement(all, verdict)
+}
+
+// checkChanges expects every version once and in order. Each subscriber began before the first.
+func checkChanges(sequence *Sequence, deliveries []Entry, verdict *Verdict) {
+	var previous, lastGap Entry
+	received := 0
+	// A gap covers the writes up to its cursor.
+	skipTo := func(version int, next Entry) {
+		for ; received < version; received++ {
+			cursor := Cursor(sequence.cursors[received+1].text)
+			if lastGap.Kind != gap || cursor.sequence() > lastGap.Cursor.sequence() {
+				reason := fmt.Sprintf("version %d was not delivered, and no gap covers it", received+1)
+				verdict.report(missedDelivery, reason, next)
+			}
+		}
+	}
+	for _, delivery := range deliveries {
+		switch delivery.Kind {
+		case change, omitted:
+			first := delivery.Version
+			if delivery.Kind == omitted {
+				first = delivery.Floor
+			}
+			if first <= received {
+				reason := fmt.Sprintf("version %d follows %d", first, received)
+				verdict.report(outOfOrder, reason, delivery)
+			}
+			skipTo(first-1, delivery)
+			received = max(received, delivery.Version)
+			lastGap = Entry{}
+		case gap:
+			if sequence.object != expiring {
+				verdict.report(needlessGap, "the server still had every change", previous, delivery)
+			}
+			lastGap = delivery
+		case end:
+			isClose := func(entry Entry) bool {
+				return entry.Kind == closing && entry.Call < delivery.Return
+			}
+			if received < sequence.last || !slices.ContainsFunc(sequence.entries, isClose) {
+				verdict.report(earlyEnd, "it was open, or had more events", delivery)
+			}
+		}
+		if delivery.Cursor == "" {
+			continue
+		}
+		if previous.Cursor != "" && delivery.Kind != gap && !follows(delivery, previous) {
+			verdict.report(outOfOrder, "the cursor does not follow the last", previous, delivery)
+		}
+		previous = delivery
+	}
+	skipTo(sequence.lastAcknowledged(), deliveries[len(deliveries)-1])
+}
+
+func follows(delivery, previous Entry) bool {
+	before := previous.Cursor.sequence()
+	after := delivery.Cursor.sequence()
+	return delivery.Cursor.epoch() == previous.Cursor.epoch() &&
+		(after > before || after == before && delivery.Kind != change)
+}
+
+// checkRows checks a live query, which can skip states, and send a gap and a snapshot at any time.
+func checkRows(sequence *Sequence, deliveries []Entry, verdict *Verdict) {
+	promises := filter(sequence.entries, func(entry Entry) bool {
+		return entry.isAcknowledged(write) && entry.Cursor != ""
+	})
+	previous := deliveries[0]
+	for _, delivery := range deliveries {
+		if delivery.Kind != rows {
+			continue
+		}
+		if delivery.Version < previous.Version {
+			verdict.report(outOfOrder, "the rows went back", previous, delivery)
+		}
+		for _, promise := range promises {
+			if promise.Version > delivery.Version &&
+				promise.Cursor.sequence() <= delivery.Cursor.sequence() {
+				verdict.report(wrongRows, "they lack a write up to their cursor", promise, delivery)
+			}
+		}
+		previous = delivery
+	}
+	if previous.Version < sequence.lastAcknowledged() {
+		verdict.report(missedDelivery, "the last rows lack an acknowledged write", previous)
+	}
+}
+
+// checkAgreement compares the rows of the incremental query, which are exact at each cursor.
+func checkAgreement(deliveries []Entry, verdict *Verdict) {
+	firstAt := map[uint64]Entry{}
+	for _, delivery := range deliveries {
+		if delivery.Kind != rows || !strings.Contains(delivery.Client, "incremental") {
+			continue
+		}
+		if first, exists := firstAt[delivery.Cursor.sequence()]; !exists {
+			firstAt[delivery.Cursor.sequence()] = delivery
+		} else if first.Version != delivery.Version {
+			verdict.report(wrongRows, "two subscribers disagree", first, delivery)
+		}
+	}
+}
