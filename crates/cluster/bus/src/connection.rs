@@ -3,6 +3,7 @@
 use std::fmt;
 use std::future::ready;
 use std::io;
+use std::ops::Deref;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Weak};
@@ -25,7 +26,9 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use crate::error::Error;
 use crate::full::{Refusals, follow_stalls};
 use crate::headroom::Growth;
+use crate::permissions::Denials;
 use crate::quota::Quota;
+use crate::replicas::Audits;
 use crate::{credentials, lease, log, random_id};
 
 /// The first release whose atomic batches take message ids.
@@ -98,10 +101,10 @@ impl Config {
     }
 
     /// Connects with TLS after the server's greeting, if at all, and failing that with TLS first.
-    async fn dial(&self, node: &str) -> Result<Client, Error> {
+    async fn dial(&self, node: &str, denials: &Arc<Denials>) -> Result<Client, Error> {
         let servers = self.servers()?;
         credentials::read(self, &servers[0], b"")?;
-        let options = || self.options(&servers[0], node);
+        let options = || self.options(&servers[0], node, denials.clone());
         let connected = match options().connect(servers.as_slice()).await {
             // A server with `handshake_first` sends no greeting until TLS is established.
             Err(first) if rejection(&first).is_none() => {
@@ -120,7 +123,7 @@ impl Config {
         })
     }
 
-    fn options(&self, first: &ServerAddr, node: &str) -> ConnectOptions {
+    fn options(&self, first: &ServerAddr, node: &str, denials: Arc<Denials>) -> ConnectOptions {
         let config = self.clone();
         let server = first.clone();
         let authenticate = move |nonce: Vec<u8>| {
@@ -132,6 +135,10 @@ impl Config {
             .request_timeout(Some(REQUEST_TIMEOUT))
             .ping_interval(Duration::from_secs(2))
             .subscription_capacity(8192)
+            .event_callback(move |event| {
+                denials.observe(&event);
+                ready(())
+            })
             .reconnect_delay_callback(reconnect_delay);
         if let Some(path) = self.tlsca.clone() {
             options = options.add_root_certificates(path).require_tls(true);
@@ -144,13 +151,28 @@ impl Config {
     }
 }
 
+/// The JetStream API of a connection.
+#[derive(Debug)]
+pub struct JetStream {
+    context: jetstream::Context,
+    pub(crate) denials: Arc<Denials>,
+}
+
+impl Deref for JetStream {
+    type Target = jetstream::Context;
+
+    fn deref(&self) -> &Self::Target {
+        &self.context
+    }
+}
+
 /// A connection that reconnects by itself. Clones share it.
 #[derive(Clone)]
 pub struct Bus(pub(crate) Arc<Shared>);
 
 pub(crate) struct Shared {
     client: Client,
-    jetstream: jetstream::Context,
+    jetstream: JetStream,
     name: String,
     node: String,
     replicas: usize,
@@ -158,6 +180,7 @@ pub(crate) struct Shared {
     pub(crate) storage_bytes: Option<u64>,
     pub(crate) logs: Mutex<Vec<Weak<log::Shared>>>,
     pub(crate) losses: AtomicU64,
+    pub(crate) audits: Audits,
     pub(crate) refusals: Refusals,
     pub(crate) quotas: Mutex<Vec<Quota>>,
     pub(crate) growth: Growth,
@@ -179,10 +202,12 @@ impl Bus {
     pub async fn connect(config: &Config) -> Result<Self, Error> {
         config.check()?;
         let node = random_id().to_string();
-        let client = config.dial(&node).await?;
+        let denials = Arc::default();
+        let client = config.dial(&node, &denials).await?;
         check_server(&client)?;
-        let mut jetstream = jetstream::new(client.clone());
-        jetstream.set_timeout(REQUEST_TIMEOUT);
+        let mut context = jetstream::new(client.clone());
+        context.set_timeout(REQUEST_TIMEOUT);
+        let jetstream = JetStream { context, denials };
         let is_clustered = client.server_info().cluster.is_some();
         let replicas = config.replicas.unwrap_or(if is_clustered { 3 } else { 1 });
         let leases = patiently(|| lease::open(&jetstream, &config.name, replicas)).await?;
@@ -197,6 +222,7 @@ impl Bus {
             storage_bytes: config.storage_bytes,
             logs: Mutex::default(),
             losses: AtomicU64::new(0),
+            audits: Audits::default(),
             refusals: Refusals::default(),
             quotas: Mutex::default(),
             growth: Growth::default(),
@@ -231,7 +257,7 @@ impl Bus {
     }
 
     /// The JetStream API.
-    pub fn jetstream(&self) -> &jetstream::Context {
+    pub fn jetstream(&self) -> &JetStream {
         &self.0.jetstream
     }
 
@@ -243,6 +269,11 @@ impl Bus {
             subject.extend(utf8_percent_encode(token, ESCAPED));
         }
         subject
+    }
+
+    /// The subjects on which NATS republishes the messages of the log `name`.
+    pub(crate) fn live_subjects(&self, name: &str) -> String {
+        self.subject(&["live", name]) + ".*"
     }
 
     /// Why this node is cut off from the cluster. A leader election alone does not count.
@@ -316,29 +347,30 @@ pub(crate) type ApiResult<T> = Result<Result<T, jetstream::Error>, Error>;
 
 /// Calls the JetStream API.
 pub(crate) async fn call<T: DeserializeOwned>(
-    jetstream: &jetstream::Context,
+    jetstream: &JetStream,
     subject: String,
     body: &(impl Serialize + Sync),
 ) -> ApiResult<T> {
     if jetstream.client().connection_state() != State::Connected {
         return Err(Error::unavailable("not connected"));
     }
-    let response = jetstream.request(subject, body).await;
-    Ok(match response.map_err(Error::unavailable)? {
+    let response = jetstream.request(subject.clone(), body).await;
+    let explain = |error| (jetstream.denials).explain(&format!("$JS.API.{subject}"), error);
+    Ok(match response.map_err(explain)? {
         Response::Ok(value) => Ok(value),
         Response::Err { error } => Err(error),
     })
 }
 
 /// Describes a stream.
-pub(crate) async fn stream_info(jetstream: &jetstream::Context, name: &str) -> ApiResult<Info> {
+pub(crate) async fn stream_info(jetstream: &JetStream, name: &str) -> ApiResult<Info> {
     let none = serde_json::Map::new();
     call(jetstream, format!("STREAM.INFO.{name}"), &none).await
 }
 
 /// Describes a stream, and creates it first if it does not exist.
 pub(crate) async fn open_stream(
-    jetstream: &jetstream::Context,
+    jetstream: &JetStream,
     config: &jetstream::stream::Config,
 ) -> ApiResult<Info> {
     let name = &config.name;

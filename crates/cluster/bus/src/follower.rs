@@ -1,8 +1,8 @@
 //! Follows a log without a JetStream consumer.
 //!
 //! NATS republishes each stored message on core NATS, which is the fast path and may drop messages.
-//! Whatever is missing is fetched by sequence number from any replica. Only the stream's leader is
-//! believed about a message that does not exist. A poll of the head finds a lost last message, a
+//! Whatever is missing is fetched by sequence number from any replica. A message counts as lost only
+//! if [no replica has it](crate::replicas). A poll of the head finds a lost last message, a
 //! recreated stream and an outage.
 
 use std::sync::atomic::Ordering;
@@ -14,12 +14,13 @@ use mutex::lock;
 use serde_json::json;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
-use wire::Cursor;
+use wire::{Cursor, Seq};
 
 use crate::connection::{REQUEST_TIMEOUT, RETRY_DELAY};
 use crate::error::Error;
 use crate::log::{Head, Log, Stored};
-use crate::record::{self, Assembler, Event, PART, Part, Reset};
+use crate::record::{Assembler, Event, Part, Reset};
+use crate::replicas::Query;
 
 /// How often the head is polled.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -163,27 +164,30 @@ impl Task {
 
     /// Reads up to the leader's head.
     async fn synchronize(&mut self) -> Result<(), Error> {
-        let head = self.log.head().await?;
-        let is_same = head.cursor.epoch == self.assembler.cursor.epoch;
+        self.head = self.log.head().await?;
+        let is_same = self.head.cursor.epoch == self.assembler.cursor.epoch;
         if !self.is_started || !is_same {
             let reason = match self.is_started {
                 true => Reset::Epoch,
                 false => Reset::Start,
             };
-            let floor = Cursor::new(head.cursor.epoch.clone(), head.floor);
+            let floor = self.floor().await?;
             (self.assembler, self.is_started) = (Assembler::after(floor.clone()), true);
             self.send(Event::Reset(floor, reason)).await;
         }
-        self.head = head;
         self.check_history().await?;
         while self.assembler.seq() < self.head.cursor.seq.get() {
             let before = self.assembler.seq();
             if self.head.cursor.seq.get() - before > FETCH_MESSAGES as u64 {
                 self.live = None;
             }
-            self.fetch().await;
+            // A replica that skips a message is damaged, unless the others lack it too.
+            if self.fetch().await > Some(self.assembler.seq()) {
+                let query = self.query_from(self.assembler.seq() + 1);
+                self.log.0.bus.audit(self.log.stream(), query);
+            }
             if self.assembler.seq() == before {
-                self.fetch_from_leader().await?;
+                self.fetch_from_any().await?;
             }
             self.report(Instant::now(), None);
         }
@@ -215,8 +219,9 @@ impl Task {
         Err(Error::unavailable("the stream has lost stored messages"))
     }
 
-    /// Takes as many of the next messages as one replica delivers in sequence.
-    async fn fetch(&mut self) -> Option<()> {
+    /// Takes as many of the next messages as one replica delivers in sequence. Returns the number
+    /// of the message that it sent instead of the next, if it did.
+    async fn fetch(&mut self) -> Option<u64> {
         let client = self.log.0.bus.client().clone();
         let (inbox, stream) = (client.new_inbox(), self.log.stream());
         let mut responses = client.subscribe(inbox.clone()).await.ok()?;
@@ -232,51 +237,76 @@ impl Task {
         loop {
             let message = timeout(REQUEST_TIMEOUT, responses.next()).await.ok()??;
             let part = self.parse(message)?;
-            (part.seq == self.assembler.seq() + 1).then_some(())?;
+            if part.seq != self.assembler.seq() + 1 {
+                return Some(part.seq);
+            }
             self.push(part).await;
         }
     }
 
-    /// Takes the next message that exists, behind a hole if there is one.
-    async fn fetch_from_leader(&mut self) -> Result<(), Error> {
+    /// Takes the next message that any replica has, behind a hole if there is one.
+    async fn fetch_from_any(&mut self) -> Result<(), Error> {
         let next = self.assembler.seq() + 1;
-        let query = json!({ "seq": next, "next_by_subj": self.head.subject });
-        let stored = self.get(query.clone()).await?;
-        let end = stored.as_ref().map(|it| it.seq - 1);
+        let query = self.query_from(next);
+        let mut found = self.get(query.to_json()).await?.map(Stored::into_part);
+        let known = found.as_ref().map(|part| part.seq);
+        let bus = &self.log.0.bus;
+        if known != Some(next) {
+            let better = bus.search_replicas(self.log.stream(), &query, known);
+            found = better.await?.or(found);
+        }
+        let end = found.as_ref().map(|part| part.seq - 1);
         let end = end.unwrap_or_else(|| self.head.cursor.seq.get());
         if end >= next {
-            // The response may come from a deposed leader, from a new one that is behind, or from
-            // a new stream.
-            let head = self.log.head().await?;
-            let mut is_confirmed = head.floor.get() >= end;
-            if !is_confirmed {
-                sleep(POLL_INTERVAL).await;
-                is_confirmed = self.get(query).await?.is_none_or(|it| it.seq > end);
-                is_confirmed &= head.cursor.seq.get() >= end;
-            }
-            if !is_confirmed || head.cursor.epoch != self.head.cursor.epoch {
-                return Err(Error::unavailable("the stream changed while it was read"));
-            }
-            let hole = self.assembler.skip(end);
-            if self.expects_purges && head.floor.get() >= end {
-                // If the follower is gone, this task is about to be dropped.
-                let _ = self.events.send(hole).await;
-            } else {
-                self.send(hole).await;
-            }
+            self.skip_hole(&query, end).await?;
         }
-        if let Some(stored) = stored {
-            let mut lines = stored.headers.lines();
-            let numbers = lines.find_map(|line| line.strip_prefix(PART)?.strip_prefix(':'));
-            let part = Part {
-                seq: stored.seq,
-                time: stored.time,
-                numbers: numbers.and_then(record::parse_numbers),
-                payload: stored.payload,
-            };
+        if let Some(part) = found {
             self.push(part).await;
         }
         Ok(())
+    }
+
+    /// Passes over the messages up to `end`, which `query` has found on no replica.
+    async fn skip_hole(&mut self, query: &Query, end: u64) -> Result<(), Error> {
+        // The responses may come from a deposed leader, from a new one that is behind, or from a
+        // new stream.
+        let head = self.log.head().await?;
+        let is_below_floor = head.floor.get() >= end;
+        let mut is_confirmed = is_below_floor;
+        if !is_confirmed {
+            sleep(POLL_INTERVAL).await;
+            let stored = self.get(query.to_json()).await?;
+            is_confirmed = stored.is_none_or(|message| message.seq > end);
+            is_confirmed &= head.cursor.seq.get() >= end;
+        }
+        if !is_confirmed || head.cursor.epoch != self.head.cursor.epoch {
+            return Err(Error::unavailable("the stream changed while it was read"));
+        }
+        let hole = self.assembler.skip(end);
+        if self.expects_purges && is_below_floor {
+            // If the follower is gone, this task is about to be dropped.
+            let _ = self.events.send(hole).await;
+        } else {
+            self.send(hole).await;
+        }
+        Ok(())
+    }
+
+    /// The position before the first message that any replica has.
+    async fn floor(&self) -> Result<Cursor, Error> {
+        let mut floor = self.head.floor.get();
+        if floor > 0 {
+            let query = self.query_from(1);
+            let bus = &self.log.0.bus;
+            let older = bus.search_replicas(self.log.stream(), &query, Some(floor + 1));
+            floor = older.await?.map_or(floor, |part| part.seq - 1);
+        }
+        Ok(Cursor::new(self.head.cursor.epoch.clone(), Seq::new(floor)))
+    }
+
+    fn query_from(&self, seq: u64) -> Query {
+        let subject = self.head.subject.clone();
+        Query::From { subject, seq }
     }
 
     async fn get(&self, query: serde_json::Value) -> Result<Option<Stored>, Error> {
@@ -298,7 +328,12 @@ impl Task {
     }
 
     async fn send(&mut self, event: Event) {
-        if let Event::Reset(cursor, reason @ (Reset::Epoch | Reset::Hole)) = &event {
+        if let Event::Reset(cursor, reason @ (Reset::Epoch | Reset::Hole)) = &event
+            && lock(&self.log.0.reported_hole)
+                .replace(cursor.clone())
+                .as_ref()
+                != Some(cursor)
+        {
             self.log.0.bus.0.losses.fetch_add(1, Ordering::Relaxed);
             let stream = self.log.stream();
             tracing::warn!(stream, %cursor, ?reason, "messages of the stream are missing");

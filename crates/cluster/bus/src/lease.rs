@@ -8,14 +8,14 @@
 use std::time::Duration;
 
 use async_nats::header::NATS_EXPECTED_LAST_SUBJECT_SEQUENCE;
+use async_nats::jetstream::ErrorCode;
 use async_nats::jetstream::stream::{self, StorageType};
-use async_nats::jetstream::{Context, ErrorCode};
 use async_nats::{HeaderMap, Request};
 use serde_json::json;
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use crate::connection::{ApiResult, Bus, call, open_stream, stream_info};
+use crate::connection::{ApiResult, Bus, JetStream, call, open_stream, stream_info};
 use crate::error::{Error, is_too_large};
 use crate::full::lack_of_room;
 use crate::log::{Stored, publish};
@@ -50,7 +50,7 @@ impl Lease {
 
 /// Opens the lease stream. A new one is in memory, or on disk if NATS has no memory for it.
 pub(crate) async fn open(
-    jetstream: &Context,
+    jetstream: &JetStream,
     cluster: &str,
     replicas: usize,
 ) -> Result<stream::Config, Error> {
@@ -71,7 +71,7 @@ pub(crate) async fn open(
 ///
 /// Trying a write instead would disturb all of JetStream: a server that refuses one gives up its
 /// leadership of the cluster. After any other failure, the first refused write moves the stream.
-async fn reserve_memory(jetstream: &Context, mut config: stream::Config) -> bool {
+async fn reserve_memory(jetstream: &JetStream, mut config: stream::Config) -> bool {
     config.max_bytes = STREAM_BYTES;
     let update = format!("STREAM.UPDATE.{}", config.name);
     match call::<stream::Info>(jetstream, update, &config).await {
@@ -82,7 +82,7 @@ async fn reserve_memory(jetstream: &Context, mut config: stream::Config) -> bool
 
 /// Replaces the lease stream with one on disk. That ends every lease, as a restart of NATS does.
 async fn move_to_disk(
-    jetstream: &Context,
+    jetstream: &JetStream,
     cluster: &str,
     replicas: usize,
 ) -> Result<stream::Config, Error> {

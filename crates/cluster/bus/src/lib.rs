@@ -13,19 +13,22 @@ mod full;
 mod headroom;
 mod lease;
 mod log;
+mod permissions;
 mod purge;
 mod quota;
 mod record;
 mod register;
+mod replicas;
 
 pub use async_nats;
 
 pub use self::broker::JetStreamBroker;
-pub use connection::{Bus, Config};
+pub use connection::{Bus, Config, JetStream};
 pub use error::{AppendError, Error};
 pub use follower::Follower;
 pub use lease::{LEASE_TTL, Lease};
 pub use log::{Head, Log, LogConfig};
+pub use permissions::Denial;
 pub use quota::Quota;
 pub use record::{Event, Record, Reset};
 pub use register::Register;

@@ -25,7 +25,7 @@ use wire::{Cursor, Epoch, Seq};
 use crate::connection::{ApiResult, Bus, RETRY_DELAY, call, open_stream, patiently};
 use crate::error::{AppendError, Error};
 use crate::random_id;
-use crate::record::{self, PART};
+use crate::record::{self, PART, Part};
 
 /// The version of the subjects and headers. The payloads have versions of their own.
 const FORMAT: &str = "1";
@@ -75,7 +75,7 @@ pub struct LogConfig {
 pub struct Head {
     /// The cursor of the last record, or sequence number 0 if there never was one.
     pub cursor: Cursor,
-    /// Messages up to this sequence number have been dropped.
+    /// The leader has no message up to this sequence number. If it is damaged, a replica may.
     pub floor: Seq,
     /// The size of the stored messages.
     pub bytes: u64,
@@ -104,6 +104,8 @@ pub(crate) struct Shared {
     asking: tokio::sync::Mutex<Option<(Instant, Error)>>,
     /// Since when following fails, and why.
     pub(crate) failure: Mutex<Option<(Instant, String)>>,
+    /// The end of the last hole that was logged, since a log's owner may keep trying to read it.
+    pub(crate) reported_hole: Mutex<Option<Cursor>>,
 }
 
 impl Shared {
@@ -125,6 +127,7 @@ impl Bus {
             head: Mutex::default(),
             asking: tokio::sync::Mutex::default(),
             failure: Mutex::default(),
+            reported_hole: Mutex::default(),
         }));
         patiently(|| log.open()).await?;
         lock(&self.0.logs).push(Arc::downgrade(&log.0));
@@ -266,7 +269,7 @@ impl Log {
 
     /// The subjects on which NATS republishes the stream's messages.
     pub(crate) fn live_subjects(&self) -> String {
-        self.0.bus.subject(&["live", &self.0.config.name]) + ".*"
+        self.0.bus.live_subjects(&self.0.config.name)
     }
 
     /// A memory stream that NATS restarted looks like a new one, but has its old epoch. So it
@@ -371,14 +374,19 @@ pub(crate) fn check_leader(info: &Info) -> Result<(), Error> {
              that they are below `max_file_store`",
         ));
     }
-    // `active` is zero for a replica that has never responded.
-    let is_in_contact = |it: &&PeerInfo| match it.active.is_zero() {
-        true => it.current,
-        false => it.active < MAJORITY_TIMEOUT,
-    };
-    match cluster.replicas.iter().filter(is_in_contact).count() >= replicas / 2 {
+    let in_contact = cluster.replicas.iter().filter(|peer| is_in_contact(peer));
+    match in_contact.count() >= replicas / 2 {
         true => Ok(()),
         false => Err(Error::unavailable("the stream has no majority")),
+    }
+}
+
+/// True if the leader has heard from `peer` recently.
+pub(crate) fn is_in_contact(peer: &PeerInfo) -> bool {
+    // `active` is zero for a replica that has never responded.
+    match peer.active.is_zero() {
+        true => peer.current,
+        false => peer.active < MAJORITY_TIMEOUT,
     }
 }
 
@@ -462,7 +470,8 @@ pub(crate) async fn publish(bus: &Bus, subject: &str, request: Request) -> ApiRe
         return Err(Error::unavailable("not connected"));
     }
     let response = bus.client().send_request(subject.to_owned(), request).await;
-    let payload = response.map_err(Error::unavailable)?.payload;
+    let explain = |error| bus.jetstream().denials.explain(subject, error);
+    let payload = response.map_err(explain)?.payload;
     if payload.is_empty() {
         return Ok(Ok(0));
     }
@@ -493,6 +502,17 @@ impl Stored {
             },
             Err(error) if error.error_code() == ErrorCode::NO_MESSAGE_FOUND => Ok(None),
             Err(error) => Err(error.into()),
+        }
+    }
+
+    pub(crate) fn into_part(self) -> Part {
+        let mut lines = self.headers.lines();
+        let numbers = lines.find_map(|line| line.strip_prefix(PART)?.strip_prefix(':'));
+        Part {
+            seq: self.seq,
+            time: self.time,
+            numbers: numbers.and_then(record::parse_numbers),
+            payload: self.payload,
         }
     }
 

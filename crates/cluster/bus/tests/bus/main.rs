@@ -4,8 +4,10 @@
 
 mod brokers;
 mod connection;
+mod damage;
 mod hosted;
 mod log;
+mod permissions;
 mod storage;
 
 use bus::{Bus, Config, Log, LogConfig};
