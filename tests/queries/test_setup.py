@@ -12,6 +12,7 @@ import tools
 from live import App, Client, only
 from pgbouncer import pgbouncer_url  # noqa: F401
 from postgres import Postgres, program
+from recorder import Recorder, add_token
 from test_handles import Backend, rows
 from test_recording_routes import start_dev
 from waiting import PATIENCE_S, wait_for, wait_or_kill
@@ -157,6 +158,58 @@ def test_one_script_prepares_a_database_that_lacks_everything(unprepared):
     app.sql("insert into teams values (1); insert into notes values (1, 1); delete from logs")
     assert client.settle() == [[{"id": 1}]]
     assert rows(backend.live("select count(*) as tags from post_tags")) == [{"tags": 0}]
+
+
+@only("postgres")
+@pytest.mark.parametrize("is_separate", [False, True], ids=["administrator", "separate role"])
+def test_the_scripts_leave_out_what_a_provider_owns(app, is_separate):
+    """The administrator is no superuser. The provider has more tables, which come first."""
+    administrator = create_role(app, "createdb createrole replication")
+    provider = create_role(app)
+    app.sql(f"""
+        alter database {app.db.info.dbname} owner to {administrator};
+        grant create on database {app.db.info.dbname} to {provider};
+        create table spatial_ref_sys (srid int primary key);
+        grant select on spatial_ref_sys to public;
+        create extension citext;
+        alter extension citext add table spatial_ref_sys;
+        set role {provider};
+        create schema auth;
+        create table auth.users (id int primary key);
+        create table auth.audit (id int);
+        create schema vault;
+        create table vault.secrets (id int primary key);
+        grant usage on schema auth to public;
+        grant select on auth.users to public;
+        set role {administrator};
+        create table notes (id int primary key);
+        create table post_tags (id int);
+        reset role""")
+    role = create_role(app, "replication") if is_separate else administrator
+    url = app.database.replace("app@", f"{role}@")
+    assert (
+        app.run("init", "--site=https://app.example", "--config=etc/t", "--database", url)[0] == 0
+    )
+    use_role(app, '[recordings]\ntables = ["*"]', role)
+    migration = (app.folder / "etc/replica-identity.sql").read_text()
+    done = psql(app, f"set role {administrator}; {script(app)}{migration}", "-v", "ON_ERROR_STOP=1")
+    assert done.returncode == 0 and "skipped: must be owner of table users" in done.stderr, done
+    assert '-- "auth"."users"' in migration
+    full = app.select("select relname from pg_class where relreplident = 'f' order by 1")
+    assert [row["relname"] for row in full] == ["notes", "post_tags"]
+
+    assert doctor(app) == (0, [])
+    assert "seem to belong to your provider" in app.run("doctor")[1]
+    recorder = Recorder(app, add_token(app, "--record"))
+    app.env["TIDINGS_DATABASE_POLL_INTERVAL"] = "100ms"
+    app.start()
+    for table in ["notes", "post_tags", "auth.users"]:
+        page = recorder.view(f"select id from {table}")
+        app.sql(f"insert into {table} values (1)")
+        assert page.last_reason() == "changed"
+
+    apply(app, script(app))
+    assert {"name": "auth.users"} in app.select(PUBLISHED)
 
 
 @only("postgres")

@@ -4,6 +4,7 @@ mod needs;
 mod old_rows;
 mod ownership;
 mod script;
+mod third_party;
 
 use database::{CaptureMode, Error};
 

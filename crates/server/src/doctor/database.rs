@@ -1,7 +1,10 @@
 //! Checks that the database is reachable, matches the declarations and allows change capture.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
 use bytesize::ByteSize;
-use database::Capture;
+use database::{Capture, Table, TableId};
 use postgres::cluster::Slot;
 use postgres::{LOST_IDENTITY, ReplicaReport};
 use sqlite::{CHANGE_COUNTS, ORPHANED_TRIGGERS};
@@ -52,9 +55,11 @@ async fn examine_checked(
 ) -> anyhow::Result<()> {
     checked.diagnose().await?;
     let tables = &checked.schema.capture.catalog.tables;
+    let third_party = third_party_tables(checked, settings).await?;
     let (polled, unusable): (Vec<_>, Vec<_>) = checked
         .schema
         .unusable_tables()
+        .filter(|(id, _)| !third_party.contains(id))
         .partition(|(id, _)| tables[*id].can_be_polled);
     let key = |id| checked.schema.listing_key(id);
     let exception = unusable.first().map_or_else(String::new, |(id, _)| {
@@ -68,6 +73,7 @@ async fn examine_checked(
     };
     let text = format!("{url} is ready for {purpose}{exception}");
     found.push(Finding::ok(SUBJECT, text));
+    found.extend(describe_third_party(&third_party, tables));
     let polling = settings.polling();
     let is_streamed = polling.is_none();
     found.extend(polling.map(|text| Finding::ok(SUBJECT, format!("results are {text}"))));
@@ -91,7 +97,8 @@ async fn examine_checked(
     }
     found.extend(missing_indexes(checked).await?);
     // The server starts without these tables, and captures each on its first use.
-    let possible = checked.schema.possible_capture();
+    let mut possible = checked.schema.possible_capture();
+    possible.tables.retain(|id| !third_party.contains(id));
     if let Some(&id) = (&possible.tables - &checked.schema.capture.tables).first() {
         for problem in checked.database.diagnose(&possible).await? {
             found.push(Finding::advice(SUBJECT, &format!("{}: {problem}", key(id))));
@@ -111,6 +118,38 @@ async fn examine_checked(
         found.extend(examine_postgres(settings, &possible).await?);
     }
     Ok(())
+}
+
+/// The tables of a provider or an extension that only a list such as `recordings.tables` covers.
+/// An administrator may be unable to prepare them, so nothing could clear a warning.
+async fn third_party_tables(
+    checked: &Checked,
+    settings: &Settings,
+) -> anyhow::Result<BTreeSet<TableId>> {
+    let DatabaseUrl::Postgres(_) = settings.database()? else {
+        return Ok(BTreeSet::new());
+    };
+    let schema = &checked.schema;
+    let tables = &schema.capture.catalog.tables;
+    let found = engine::open_postgres(settings)?
+        .third_party_tables(tables)
+        .await?;
+    let mut listed = &schema.possible_capture().tables - &schema.capture.tables;
+    listed.extend(schema.unusable_tables().map(|(id, _)| id));
+    listed.retain(|id| found.iter().any(|table| Arc::ptr_eq(table, &tables[*id])));
+    Ok(listed)
+}
+
+fn describe_third_party(ids: &BTreeSet<TableId>, tables: &[Arc<Table>]) -> Option<Finding> {
+    let example = &tables[*ids.first()?];
+    let text = format!(
+        "not checked: {} of the listed tables, such as {}.{}, which seem to belong to your \
+         provider or to an extension; `tidings doctor --sql` has optional statements for them",
+        ids.len(),
+        example.schema,
+        example.name
+    );
+    Some(Finding::ok(SUBJECT, text))
 }
 
 async fn examine_postgres(settings: &Settings, possible: &Capture) -> anyhow::Result<Vec<Finding>> {

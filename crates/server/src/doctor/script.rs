@@ -17,7 +17,7 @@ pub(super) fn print(settings: &Settings) -> anyhow::Result<()> {
 pub(crate) async fn text(settings: &Settings) -> anyhow::Result<String> {
     let mut script = build(settings).await?;
     if script.statement_count() == 0 {
-        script.note("There is no statement to run.");
+        script.note("There is no statement to run for your application's tables.");
     }
     Ok(script.to_string())
 }

@@ -71,6 +71,10 @@ fails, print a new script. REPLICA IDENTITY briefly blocks reads and writes of i
 and FULL logs the whole old row with each update and delete. A primary key avoids that.
 On Postgres 18, FULL also makes updates fail if you later add a VIRTUAL generated column.";
 
+const THIRD_PARTY_COMMENT: &str = "\
+Optional: these tables seem to belong to your provider or to an extension. Each block is
+skipped with a warning unless you may run it. Live pages poll a table that is not published.";
+
 const DELEGATE_COMMENT: &str = "\
 Let the role publish and unpublish the tables that it can read, and nothing else. Without
 this, a table's updates keep failing after a migration has dropped its primary key.";
@@ -122,6 +126,7 @@ struct Relation {
     may_select: bool,
     has_row_security: bool,
     is_owned: bool,
+    is_third_party: bool,
     has_identity: bool,
     has_key: bool,
     allows_full_identity: bool,
@@ -161,7 +166,12 @@ impl Postgres {
              Review it, and run it there as an administrator.",
             role.database, role.name
         ));
-        let mut grants = grants(&role, &families);
+        let roots = families.iter().map(|family| &family[0]);
+        let (third_party, own): (Vec<_>, Vec<_>) = roots.partition(|root| root.is_third_party);
+        let mut skippable = Vec::from_iter(grants(&role, &third_party).map(|grant| vec![grant]));
+        let temp = format!("GRANT TEMP ON DATABASE {} TO {}", role.database, role.name);
+        let temp = (!role.may_use_temp).then_some(temp);
+        let mut grants = Vec::from_iter(temp.into_iter().chain(grants(&role, &own)));
         if is_streamed {
             self.add_replication(&mut script).await?;
             grants.extend(flush::missing_grant(&self.control).await?);
@@ -182,7 +192,7 @@ impl Postgres {
         if is_streamed {
             let entries = entries(&families, &mut script);
             let publication = self.load_publication(&entries).await?;
-            additions = add_publication(&mut script, &role, &publication, &entries);
+            additions = add_publication(&mut script, &role, &publication, &entries, &mut skippable);
         }
         if let Some(ownership) = &role.ownership {
             let transfers = ownership.transfers(&script.to_string());
@@ -192,6 +202,7 @@ impl Postgres {
             );
         }
         script.section(TABLES_COMMENT, additions);
+        script.skippable_section(THIRD_PARTY_COMMENT, &skippable);
         let mut settings = Vec::new();
         for problem in super::server_faults(&self.control, Some("tidings_")).await? {
             match problem.statement {
@@ -223,7 +234,9 @@ impl Postgres {
             ownership: super::ownership(&self.control).await?,
         };
         let families = relations.chunk_by(|left, right| left.oid(0) == right.oid(0));
-        let families = families.map(|family| family.iter().map(Relation::parse).collect());
+        let third_party = self.third_party_names().await?;
+        let parse = |row| Relation::parse(row, &third_party);
+        let families = families.map(|family| family.iter().map(parse).collect());
         Ok((role, families.collect()))
     }
 
@@ -275,11 +288,13 @@ impl Postgres {
 }
 
 impl Relation {
-    fn parse(row: &Row) -> Self {
+    fn parse(row: &Row, third_party: &BTreeSet<String>) -> Self {
+        let name = format!("{}.{}", quote(row.text(2)), quote(row.text(3)));
         Self {
             oid: row.oid(1),
             schema: quote(row.text(2)),
-            name: format!("{}.{}", quote(row.text(2)), quote(row.text(3))),
+            is_third_party: third_party.contains(&name),
+            name,
             is_partitioned: row.flag(4),
             is_streamable: row.flag(5),
             may_use_schema: row.flag(6),
@@ -300,19 +315,17 @@ impl Relation {
     }
 }
 
-fn grants(role: &Role, families: &[Vec<Relation>]) -> Vec<String> {
-    let roots = || families.iter().map(|family| &family[0]);
-    let schemas = roots().filter(|root| !root.may_use_schema);
+fn grants(role: &Role, roots: &[&Relation]) -> impl Iterator<Item = String> {
+    let schemas = roots.iter().filter(|root| !root.may_use_schema);
     let schemas = BTreeSet::from_iter(schemas.map(|root| &root.schema));
-    let tables = roots().filter(|root| !root.may_select);
+    let tables = roots.iter().filter(|root| !root.may_select);
     let tables = BTreeSet::from_iter(tables.map(|root| &root.name));
-    let temp = (!role.may_use_temp).then(|| format!("TEMP ON DATABASE {}", role.database));
-    let usage = schemas.iter().map(|name| format!("USAGE ON SCHEMA {name}"));
-    let select = tables.iter().map(|name| format!("SELECT ON {name}"));
-    let privileges = temp.into_iter().chain(usage).chain(select);
-    privileges
-        .map(|privilege| format!("GRANT {privilege} TO {}", role.name))
-        .collect()
+    let usage = schemas
+        .into_iter()
+        .map(|name| format!("USAGE ON SCHEMA {name}"));
+    let select = tables.into_iter().map(|name| format!("SELECT ON {name}"));
+    let privileges = usage.chain(select);
+    privileges.map(|privilege| format!("GRANT {privilege} TO {}", role.name))
 }
 
 /// The statements stay comments: they would lift the policies of an application with the same role.
@@ -380,11 +393,13 @@ fn entries<'a>(families: &'a [Vec<Relation>], script: &mut Script) -> Vec<Entry<
 }
 
 /// Returns the statements for the tables, which come later because a lock can make them fail.
+/// Those for a third party's tables go into `skippable` instead.
 fn add_publication(
     script: &mut Script,
     role: &Role,
     publication: &Publication,
     entries: &[Entry<'_>],
+    skippable: &mut Vec<Vec<String>>,
 ) -> Vec<String> {
     let Publication { state, members, .. } = publication;
     let will_own = role.will_own(state.as_ref(), entries);
@@ -400,7 +415,11 @@ fn add_publication(
             statements.push(alter("ADD", &table.name));
             needs_publication = true;
         }
-        tables.extend((!statements.is_empty()).then(|| atomic(&statements)));
+        match statements.as_slice() {
+            [] => {}
+            _ if table.is_third_party => skippable.push(statements),
+            _ => tables.push(atomic(&statements)),
+        }
     }
     let mut statements = Vec::new();
     match state {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use database::{Error, Row, Table, quote};
 
 use super::script::Script;
+use super::third_party::qualified;
 use crate::client::connection::statement;
 use crate::engine::Postgres;
 use crate::text::{self, Fields};
@@ -52,6 +53,14 @@ impl Postgres {
         statements.push("RESET lock_timeout".to_owned());
         let mut script = Script::default();
         script.section(COMMENT, statements);
+        let third_party = self.third_party_tables(tables).await?;
+        if !third_party.is_empty() {
+            let names = Vec::from_iter(third_party.iter().map(|table| qualified(table)));
+            script.note(&format!(
+                "Left out, because they seem to belong to your provider or to an extension:\n{}",
+                names.join("\n")
+            ));
+        }
         Ok(script)
     }
 
@@ -70,8 +79,12 @@ impl Postgres {
     }
 
     async fn tables_without_old_rows(&self, tables: &[Arc<Table>]) -> Result<Vec<Row>, Error> {
-        let schemas = text::array(tables.iter().map(|table| &table.schema));
-        let names = text::array(tables.iter().map(|table| &table.name));
+        let third_party = self.third_party_names().await?;
+        let own = tables
+            .iter()
+            .filter(|table| !third_party.contains(&qualified(table)));
+        let schemas = text::array(own.clone().map(|table| &table.schema));
+        let names = text::array(own.map(|table| &table.name));
         let query = statement(TABLES, &[schemas, names]);
         let [found] = self.control.read([query]).await?;
         Ok(found)

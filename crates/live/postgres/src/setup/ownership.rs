@@ -18,8 +18,9 @@ const RECEIPTS: &str = "TABLE _tidings.receipts_v1";
 const OBJECTS: [&str; 4] = [PUBLICATION, SCHEMA, RECEIPTS, FUNCTION];
 
 /// The application's role: ours if it owns a table, or else the owner of most tables, or else of
-/// the database. Only a superuser can give a publication to a role without CREATE on the database.
-const APPLICATION: &str = "
+/// the database. The search path counts first, since a provider has many tables in its own schemas.
+/// Only a superuser can give a publication to a role without CREATE on the database.
+pub(super) const APPLICATION: &str = "
     select r.oid, rolname, r.oid = datdba as owns_database
     from pg_database d join pg_roles r on r.oid = coalesce((
         select relowner from pg_class c join pg_namespace n on n.oid = relnamespace
@@ -28,7 +29,9 @@ const APPLICATION: &str = "
             and not rolsuper and (has_database_privilege(relowner, d.oid, 'create')
                 or (select rolsuper from pg_roles where oid = datdba))
         group by relowner, rolname
-        order by rolname = current_user desc, count(*) desc, relowner limit 1), datdba)
+        order by rolname = current_user desc,
+            count(*) filter (where nspname = any(current_schemas(false))) desc,
+            count(*) desc, relowner limit 1), datdba)
     where datname = current_database() and not rolsuper";
 
 /// Who owns an object.

@@ -13,7 +13,7 @@ pub struct Script {
 }
 
 impl Script {
-    /// The number of statements, without those in comments.
+    /// The number of statements, without those in comments and those that can be skipped.
     pub const fn statement_count(&self) -> usize {
         self.statement_count
     }
@@ -39,6 +39,25 @@ impl Script {
             let _ = writeln!(self.text, "{};", escape_names(&sql));
             self.statement_count += 1;
         }
+    }
+
+    /// Like [`section`](Self::section), but a group of statements that is refused for lack of a
+    /// privilege is skipped as a whole, with a warning.
+    pub(super) fn skippable_section(&mut self, comment: &str, groups: &[Vec<String>]) {
+        let blocks = groups.iter().map(|group| {
+            format!(
+                "DO $$ BEGIN\n  {};\nEXCEPTION WHEN insufficient_privilege THEN \
+                 RAISE WARNING 'skipped: %', SQLERRM;\nEND $$",
+                group.join(";\n  ")
+            )
+        });
+        let statement_count = self.statement_count;
+        let timeouts = ["SET lock_timeout = '2s'", "RESET lock_timeout"].map(str::to_owned);
+        if !groups.is_empty() {
+            let [set, reset] = timeouts;
+            self.section(comment, [set].into_iter().chain(blocks).chain([reset]));
+        }
+        self.statement_count = statement_count;
     }
 }
 
