@@ -1,5 +1,8 @@
 //! The files that take live pages to production: those of `deploy/`, with a site's own values.
 
+mod site_url;
+mod unit;
+
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Write};
 use std::net::SocketAddr;
@@ -9,6 +12,8 @@ use std::path::{Path, PathBuf};
 use serde_json::json;
 use url::Url;
 
+pub use self::site_url::parse_site_url;
+pub use self::unit::Unit;
 use crate::Failure;
 
 const CONFIG: &str = include_str!("../../../deploy/site/tidings.toml");
@@ -16,18 +21,10 @@ const VARIABLES: &str = include_str!("../../../deploy/site/app.env");
 const NGINX_HTTP: &str = include_str!("../../../deploy/site/nginx-http.conf");
 const NGINX_SERVER: &str = include_str!("../../../deploy/site/nginx-server.conf");
 const CADDY: &str = include_str!("../../../deploy/site/tidings.caddy");
-const UNIT: &str = include_str!("../../../deploy/tidings.service");
 
 const TOKENS_FILE: &str = "tokens.toml";
 const PRIVATE: u32 = 0o600;
 const PUBLIC: u32 = 0o644;
-
-/// Parses the address of a site or of one of its pages.
-pub fn parse_site_url(text: &str) -> Result<Url, &'static str> {
-    let url = Url::parse(text).ok();
-    url.filter(|url| matches!(url.scheme(), "http" | "https") && !url.authority().contains('@'))
-        .ok_or("expected a URL without credentials, such as https://app.example")
-}
 
 /// One server behind a site's reverse proxy.
 #[expect(missing_debug_implementations, reason = "it holds a password")]
@@ -40,6 +37,10 @@ pub struct Setup {
     pub http: SocketAddr,
     /// The database's URL, with its password, or with the absolute path of a SQLite file.
     pub database_url: String,
+    /// Further lines of the section `[database]`.
+    pub database_keys: Vec<String>,
+    /// The service, with access to the files that the settings name.
+    pub unit: Unit,
 }
 
 impl Setup {
@@ -47,7 +48,8 @@ impl Setup {
     pub fn config(&self) -> String {
         // JSON's escapes are valid in TOML.
         let tokens = json!(self.beside(TOKENS_FILE).to_string_lossy()).to_string();
-        let database = json!(self.database_url).to_string();
+        let mut database = json!(self.database_url).to_string();
+        database.extend(self.database_keys.iter().flat_map(|line| ["\n", line]));
         self.with_addresses(CONFIG)
             .replace("\"/etc/tidings/tokens.toml\"", &tokens)
             .replace("\"postgres://app@127.0.0.1/app\"", &database)
@@ -66,7 +68,11 @@ impl Setup {
             (self.config_path.clone(), PRIVATE, self.config()),
             (self.beside(TOKENS_FILE), PRIVATE, tokens_file.to_owned()),
             (self.beside("app.env"), PRIVATE, variables),
-            (self.beside("tidings.service"), PUBLIC, self.unit()),
+            (
+                self.beside("tidings.service"),
+                PUBLIC,
+                self.unit.to_string(),
+            ),
             (self.beside("nginx-http.conf"), PUBLIC, fill(NGINX_HTTP)),
             (self.beside("nginx-server.conf"), PUBLIC, fill(NGINX_SERVER)),
             (self.beside("tidings.caddy"), PUBLIC, fill(CADDY)),
@@ -102,21 +108,6 @@ impl Setup {
         template
             .replace("127.0.0.1:8080", &self.http.to_string())
             .replace("https://app.example", &origin)
-    }
-
-    fn unit(&self) -> String {
-        let quote = |text: &str| json!(text.replace('%', "%%")).to_string();
-        let variable = quote(&format!("TIDINGS_CONFIG={}", self.config_path.display()));
-        // The opening comment is about installing the unit by hand.
-        let unit = &UNIT[UNIT.find("[Unit]").unwrap_or_default()..];
-        let unit = unit.replace("TIDINGS_CONFIG=/etc/tidings/tidings.toml", &variable);
-        let sqlite_file = self.database_url.strip_prefix("sqlite:").map(Path::new);
-        let Some(directory) = sqlite_file.and_then(Path::parent) else {
-            return unit;
-        };
-        let directory = quote(&directory.to_string_lossy());
-        let access = format!("ProtectHome=read-only\nReadWritePaths={directory}");
-        unit.replace("ProtectHome=yes", &access)
     }
 }
 

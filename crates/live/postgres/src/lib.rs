@@ -44,6 +44,7 @@ mod unset;
 mod views;
 mod write;
 
+pub use client::address::Inherited;
 pub use engine::Postgres;
 pub use publication::LOST_IDENTITY;
 pub use replicas::{ReplicaLag, ReplicaReport};

@@ -3,9 +3,11 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
+use commands::application::{url_in_configured_env_file, url_in_env_file};
 use percent_encoding::percent_decode_str;
 
-use super::ConfigError;
+use super::key::Shown;
+use super::{ConfigError, Secret, Settings, keys};
 
 /// A database's location. `Display` omits passwords.
 #[derive(Clone, Copy)]
@@ -34,6 +36,36 @@ impl<'a> DatabaseUrl<'a> {
             "" | ":memory:" => Err(ConfigError::DatabaseUrl),
             _ => Ok(Self::Sqlite(Path::new(path))),
         }
+    }
+}
+
+impl Settings {
+    /// The URL in the `.env` file that `database.url` names. Only a flag's file must be certain.
+    pub(super) fn url_in_env_file(&self, file: &str) -> Result<Option<String>, String> {
+        match self.locations.get("database.url") {
+            Some(location) if location.starts_with("--") => url_in_env_file(Path::new(file)),
+            _ => Ok(url_in_configured_env_file(Path::new(file))),
+        }
+    }
+
+    /// The name and the TOML value of each key of `[database]` that is set, other than the URLs.
+    pub(crate) fn database_keys(&self) -> Vec<(&'static str, String)> {
+        let in_section = keys::all().filter(|key| key.section == "database");
+        let others =
+            in_section.filter(|key| !["url", "replication_url", "replicas"].contains(&key.name));
+        let with_values = others.filter_map(|key| {
+            let typed = self
+                .values
+                .get(&key.full_name())?
+                .as_ref()
+                .map(Secret::as_str);
+            match key.show(self) {
+                Shown::Hidden => Some((key.name, toml::Value::from(typed?).to_string())),
+                Shown::Unset => None,
+                Shown::Value(value) => Some((key.name, value)),
+            }
+        });
+        with_values.collect()
     }
 }
 

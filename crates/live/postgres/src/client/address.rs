@@ -200,6 +200,51 @@ impl Address {
     }
 }
 
+/// What a connection string takes from the process that reads it.
+#[expect(missing_debug_implementations, reason = "it can hold a password")]
+#[derive(Default)]
+pub struct Inherited {
+    /// The parameters that variables such as `PGUSER` or files in the home directory supply.
+    pub parameters: Vec<(String, String)>,
+    /// The Unix sockets through which it connects.
+    pub sockets: Vec<PathBuf>,
+}
+
+impl Inherited {
+    /// It is empty for an invalid string, which fails when it is used.
+    pub fn by(url: &str) -> Self {
+        let Ok(mut address) = Address::parse(url, |name| std::env::var(name).ok()) else {
+            return Self::default();
+        };
+        if address.sslmode().starts_with("verify")
+            && address.get("sslrootcert").is_none()
+            && let Some(root) = address.default_root.take().filter(|path| path.exists())
+        {
+            address.set("sslrootcert", &root.to_string_lossy());
+        }
+        let own = Address::parse(url, |_| None).ok();
+        let is_own = |key: &str| own.as_ref().is_some_and(|own| own.get(key).is_some());
+        address.parameters.retain(|key, _| !is_own(key));
+        Self {
+            parameters: address.parameters.into_iter().collect(),
+            sockets: address.hosts.iter().filter_map(Host::socket).collect(),
+        }
+    }
+}
+
+impl Host {
+    /// The path of its Unix socket, unless it is reached over TCP.
+    pub(crate) fn socket(&self) -> Option<PathBuf> {
+        let directory = match &*self.target {
+            "" if cfg!(target_os = "linux") => "/var/run/postgresql",
+            "" => "/tmp",
+            directory if directory.starts_with('/') => directory,
+            _ => return None,
+        };
+        Some(format!("{directory}/.s.PGSQL.{}", self.port).into())
+    }
+}
+
 fn is_ignored(key: &str) -> bool {
     let mut names = IGNORED.iter().flat_map(|names| names.split(' '));
     names.any(|name| name.eq_ignore_ascii_case(key))

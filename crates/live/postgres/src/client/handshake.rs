@@ -124,16 +124,10 @@ impl Handshake<'_> {
     async fn open(&mut self, wants_tls: bool) -> Result<Connection, Failure> {
         let Host { name, target, port } = self.host;
         self.binding = None;
-        self.is_private = target.is_empty() || target.starts_with('/');
-        if self.is_private {
-            let open =
-                |directory: &str| UnixStream::connect(format!("{directory}/.s.PGSQL.{port}"));
-            let directory = match &**target {
-                "" if cfg!(target_os = "linux") => "/var/run/postgresql",
-                "" => "/tmp",
-                directory => directory,
-            };
-            return Ok(Connection::new(Box::new(open(directory).await?)));
+        let path = self.host.socket();
+        self.is_private = path.is_some();
+        if let Some(path) = path {
+            return Ok(Connection::new(Box::new(UnixStream::connect(path).await?)));
         }
         let mut socket = TcpStream::connect((&**target, *port)).await?;
         socket.set_nodelay(true)?;

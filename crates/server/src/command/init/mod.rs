@@ -1,5 +1,6 @@
 //! `tidings init`: writes a first configuration for a database.
 
+mod service_url;
 mod site;
 mod template;
 

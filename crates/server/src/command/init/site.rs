@@ -1,17 +1,18 @@
 //! `tidings init --site`: writes the production setup for live pages.
 
-use std::path::{Path, absolute};
+use std::path::Path;
 
 use anyhow::Context;
 use auth::{Keyring, NewToken};
 use commands::Output;
-use commands::production::Setup;
+use commands::production::{Setup, Unit};
 use commands::stderr::say;
 use commands::terminal::printable;
 use rows::Needs;
 use serde_json::json;
 use url::Url;
 
+use super::service_url;
 use crate::config::{DatabaseUrl, Flag, Settings};
 use crate::{doctor, engine};
 
@@ -21,28 +22,14 @@ pub(super) async fn run(
     given: &Settings,
     is_json: bool,
 ) -> anyhow::Result<()> {
-    let setup = Setup {
-        config_path: absolute(path)?,
-        site: site.clone(),
-        http: given.http.context("live pages need `serve.http`")?,
-        database_url: match given.database()? {
-            DatabaseUrl::Sqlite(file) => format!("sqlite:{}", absolute(file)?.display()),
-            DatabaseUrl::Mysql(url) | DatabaseUrl::Postgres(url) => url.to_owned(),
-        },
-    };
+    let mut warnings = unsaved_keys(given);
+    let setup = setup(site, path, given, &mut warnings)?;
     let flags = [Flag::database(Some(&setup.database_url))];
     let settings = Settings::of_text(&path.to_string_lossy(), &setup.config(), &flags)?;
     let database = engine::open(&settings)?;
     // A wrong URL fails here, before any file exists.
     database.catalog().await?;
-    let mut warnings = database.warnings().await?;
-    for name in ["PGPASSWORD", "MYSQL_PWD"] {
-        if std::env::var_os(name).is_some() {
-            warnings.push(format!(
-                "the service will lack {name}; put it into `database.url`"
-            ));
-        }
-    }
+    warnings.extend(database.warnings().await?);
     let scripts = Box::pin(scripts(&settings)).await?;
 
     let scratch = tempfile::tempdir()?;
@@ -71,6 +58,53 @@ pub(super) async fn run(
     }
     say!("Next, prepare the database, and start the service: docs/operations/production.md");
     Ok(())
+}
+
+/// The service has none of this process's variables, so the files get the effective settings.
+fn setup(
+    site: &Url,
+    path: &Path,
+    given: &Settings,
+    warnings: &mut Vec<String>,
+) -> anyhow::Result<Setup> {
+    let mut unit = Unit::default();
+    let config_path = unit.use_config(path)?;
+    unit.inherit_roots()?;
+    let database_url = service_url::resolve(given.database()?, &mut unit, warnings)?;
+    let mut resolve = |url: &str| match DatabaseUrl::parse(url) {
+        Ok(parsed @ DatabaseUrl::Postgres(_)) => service_url::resolve(parsed, &mut unit, warnings),
+        _ => Ok(url.to_owned()),
+    };
+    // JSON's strings and arrays are valid in TOML.
+    let mut keys = given.database_keys();
+    if let Some(url) = &given.replication_url {
+        keys.push(("replication_url", json!(resolve(url.as_str())?).to_string()));
+    }
+    if !given.replicas.is_empty() {
+        let urls = given.replicas.iter().map(|url| resolve(url.as_str()));
+        let urls: Vec<String> = urls.collect::<Result<_, _>>()?;
+        keys.push(("replicas", json!(urls).to_string()));
+    }
+    warnings.dedup();
+    warnings.extend(unit.warnings());
+    Ok(Setup {
+        config_path,
+        site: site.clone(),
+        http: given.http.context("live pages need `serve.http`")?,
+        database_url,
+        database_keys: Vec::from_iter(keys.iter().map(|(name, value)| format!("{name} = {value}"))),
+        unit,
+    })
+}
+
+/// Names the keys that variables set here, and that the files will not have.
+fn unsaved_keys(given: &Settings) -> Vec<String> {
+    let is_saved = |key: &str| key == "serve.http" || key.starts_with("database.");
+    let unsaved = given.configured.iter().filter(|key| !is_saved(key));
+    let warning = |key| {
+        format!("the service will lack the variable that sets `{key}`; set that key in its file")
+    };
+    unsaved.map(warning).collect()
 }
 
 /// The name and the text of each SQL file.
