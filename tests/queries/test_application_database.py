@@ -230,6 +230,38 @@ def test_an_uncertain_variable_is_named(tmp_path, content, local, cause):
     assert cause in banner(tmp_path)
 
 
+@pytest.mark.parametrize(
+    ("url", "is_about_password"),
+    [
+        ("postgres://app:${UNSET}@127.0.0.1/app", True),
+        ("postgres://${OTHER:-app}:a${UNSET}@127.0.0.1:1/app", True),
+        ("postgres://127.0.0.1/app?password=${UNSET}", True),
+        ("${BASE}/app", True),
+        ("${BASE}/app${UNSET}", False),
+        ("postgres://app${UNSET}:a@127.0.0.1/app", False),
+        ("postgres://app:${UNSET}@${HOST}/app", False),
+        ("postgres://127.0.0.1:${UNSET}/app", False),
+    ],
+)
+def test_only_a_flag_refuses_an_uncertain_database(tmp_path, url, is_about_password):
+    content = "HOST=127.0.0.1\nBASE=postgres://app:${UNSET}@127.0.0.1\nDATABASE_URL=" + url
+    create(tmp_path, {".env": content, ".env.local": "HOST=localhost"})
+    result = tidings(tmp_path, "serve", "--print-config", "--database", ".env")
+    assert result.returncode == (0 if is_about_password else 2)
+    assert ("another password" in result.stderr) == is_about_password
+
+    create(tmp_path, {"tidings.toml": '[database]\nurl = ".env"'})
+    result = tidings(tmp_path, "serve", "--print-config")
+    assert result.returncode == 0 and "warning: .env: DATABASE_URL uses" in result.stderr
+
+
+def test_a_server_starts_with_the_uncertain_file_of_its_configuration(tmp_path):
+    files = {"app/.env": "DATABASE_URL=sqlite:one${UNSET}.db", "one.db": None}
+    create(tmp_path, files | {"tidings.toml": '[database]\nurl = "app/.env"'})
+    text = banner(tmp_path)
+    assert "no earlier line sets" in text and "relative to that directory" in text
+
+
 def test_a_certain_url_is_used_beside_uncertain_variables(tmp_path):
     content = "OTHER=${UNSET}\nEMPTY=\nA=a\nDATABASE_URL=sqlite:${A}${EMPTY}${B:-b}$c.db"
     create(tmp_path, {".env": content, ".env.local": "A=a", "ab$c.db": None})

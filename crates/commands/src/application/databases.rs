@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
-use super::dotenv::Variables;
+use super::dotenv::{Doubt, Variables};
 use super::rails::{check_rails_file, check_rails_variable};
 use super::url::normalize_url;
 use crate::stderr::say;
@@ -75,7 +75,8 @@ pub fn find_databases() -> Vec<FoundDatabase> {
     let inherited = inherited.map(|url| (Origin::Variable(VARIABLE), checked((VARIABLE, url))));
     let mut named = Vec::from_iter(inherited);
     for file in ENV_FILES.iter().copied().chain(repository_env_file()) {
-        let url = read_env_file(Path::new(file)).transpose();
+        let contents = EnvFile::read(Path::new(file));
+        let url = contents.check().map(|()| contents.url).transpose();
         named.extend(url.map(|url| (Origin::EnvFile(file), url.and_then(checked))));
     }
     let is_known = |found: &[FoundDatabase], url: &str| {
@@ -121,48 +122,88 @@ pub fn is_env_file(path: &str) -> bool {
 }
 
 /// The URL of the database that a `.env` file names. Fails if the application may read another
-/// from it, and warns if Rails may disregard it.
+/// database from it, and warns of lesser doubts.
 pub fn url_in_env_file(path: &Path) -> Result<Option<String>, String> {
-    let Some((name, url)) = read_env_file(path)? else {
-        return Ok(None);
-    };
-    if let Err(doubt) = check_rails_variable(name, &url) {
-        say!("warning: {doubt}");
-    }
-    Ok(Some(url))
+    let file = EnvFile::read(path);
+    file.check()?;
+    Ok(file.url_with_warnings(path))
 }
 
-fn read_env_file(path: &Path) -> Result<Option<Assignment>, String> {
-    let rank = ENV_FILES.iter().position(|name| path.ends_with(name));
-    let Some(variables) = Variables::read(path, &ENV_FILES[..rank.unwrap_or(0)]) else {
-        return Ok(None);
-    };
-    let with_fix = |cause: String| format!("{cause}; pass the database's URL instead");
-    let url = url_in(&variables).map_err(with_fix)?;
-    let directory = fs::canonicalize(path.with_file_name(".")).ok();
-    if directory != fs::canonicalize(".").ok()
-        && let Some(url) = url.as_ref().map(|(_, url)| normalize_url(url))
-        && let Some(file) = url.strip_prefix("sqlite:")
-        && !file.starts_with(['/', '~'])
-    {
-        return Err(with_fix(format!(
-            "{file} can be relative to that directory or to this one"
-        )));
-    }
-    Ok(url)
+/// The same for a file that a configuration names. A server that has run with it must still start,
+/// so every doubt is a warning.
+pub fn url_in_configured_env_file(path: &Path) -> Option<String> {
+    EnvFile::read(path).url_with_warnings(path)
 }
 
-fn url_in(variables: &Variables) -> Result<Option<Assignment>, String> {
+/// What a `.env` file says about the database.
+#[derive(Default)]
+struct EnvFile {
+    url: Option<Assignment>,
+    doubts: Vec<Doubt>,
+}
+
+impl EnvFile {
+    fn read(path: &Path) -> Self {
+        let rank = ENV_FILES.iter().position(|name| path.ends_with(name));
+        let Some(variables) = Variables::read(path, &ENV_FILES[..rank.unwrap_or(0)]) else {
+            return Self::default();
+        };
+        let mut doubts = Vec::new();
+        let url = url_in(&variables, &mut doubts);
+        let directory = fs::canonicalize(path.with_file_name(".")).ok();
+        if directory != fs::canonicalize(".").ok()
+            && let Some(url) = url.as_ref().map(|(_, url)| normalize_url(url))
+            && let Some(file) = url.strip_prefix("sqlite:")
+            && !file.starts_with(['/', '~'])
+        {
+            doubts.push(Doubt {
+                cause: format!("{file} can be relative to that directory or to this one"),
+                is_about_password: false,
+            });
+        }
+        Self { url, doubts }
+    }
+
+    /// Fails if the application may use another database.
+    fn check(&self) -> Result<(), String> {
+        match self.doubts.iter().find(|doubt| !doubt.is_about_password) {
+            Some(doubt) => Err(format!("{}; pass the database's URL instead", doubt.cause)),
+            None => Ok(()),
+        }
+    }
+
+    fn url_with_warnings(self, path: &Path) -> Option<String> {
+        for doubt in self.doubts {
+            let part = if doubt.is_about_password {
+                "password"
+            } else {
+                "database"
+            };
+            say!(
+                "warning: {}: {}, so your application may use another {part}",
+                path.display(),
+                doubt.cause
+            );
+        }
+        let (name, url) = self.url?;
+        if let Err(doubt) = check_rails_variable(name, &url) {
+            say!("warning: {doubt}");
+        }
+        Some(url)
+    }
+}
+
+fn url_in(variables: &Variables, doubts: &mut Vec<Doubt>) -> Option<Assignment> {
     for name in URL_VARIABLES {
-        variables.check(name)?;
+        doubts.extend(variables.doubt_about(name));
         if let Some(url) = variables.get(name) {
-            return Ok(Some((name, url.to_owned())));
+            return Some((name, url.to_owned()));
         }
     }
     for part in ["HOST", "PORT", "DATABASE", "USERNAME"] {
-        variables.check(&format!("DB_{part}"))?;
+        doubts.extend(variables.doubt_about(&format!("DB_{part}")));
     }
-    Ok(laravel_url(variables).map(|url| ("DB_DATABASE", url)))
+    laravel_url(variables).map(|url| ("DB_DATABASE", url))
 }
 
 /// Applies the defaults of Laravel's `config/database.php`.

@@ -4,14 +4,22 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
+/// Why the application may get another value for a variable.
+#[derive(Clone)]
+pub(super) struct Doubt {
+    pub(super) cause: String,
+    /// True if only the password of a URL can differ, which cannot select another database.
+    pub(super) is_about_password: bool,
+}
+
 /// The variables of one file.
 #[derive(Default)]
 pub(crate) struct Variables {
     values: BTreeMap<String, String>,
-    /// Why the application may get another value, by variable.
-    doubts: BTreeMap<String, String>,
+    /// By variable.
+    doubts: BTreeMap<String, Doubt>,
     /// The same for the value that is being parsed.
-    current_doubt: Option<String>,
+    current_doubt: Option<Doubt>,
     /// The files that some frameworks prefer to this one.
     overrides: Vec<(&'static str, Self)>,
 }
@@ -30,12 +38,11 @@ impl Variables {
         Some(variables)
     }
 
-    /// Fails if frameworks would expand the value of `name` differently.
-    pub(super) fn check(&self, name: &str) -> Result<(), String> {
-        match self.doubts.get(name) {
-            Some(doubt) => Err(format!("{name} uses {doubt}")),
-            None => Ok(()),
-        }
+    /// Why frameworks would expand the value of `name` differently.
+    pub(super) fn doubt_about(&self, name: &str) -> Option<Doubt> {
+        let mut doubt = self.doubts.get(name)?.clone();
+        doubt.cause = format!("{name} uses {}", doubt.cause);
+        Some(doubt)
     }
 
     /// The value of `name`, unless it is empty.
@@ -107,13 +114,22 @@ impl Variables {
 
     /// Replaces `${NAME}` and `${NAME:-DEFAULT}`. As in those libraries, the environment wins.
     fn expand(&mut self, text: &str) -> String {
-        if let Some(doubt) = text
-            .split('$')
-            .skip(1)
-            .find_map(|reference| self.doubt(reference))
-        {
-            self.current_doubt = Some(doubt);
+        for (at, _) in text.match_indices('$') {
+            let (before, after) = (&text[..at], &text[at + 1..]);
+            let reference = after.split('$').next().unwrap_or_default();
+            let Some(mut doubt) = self.doubt(reference) else {
+                continue;
+            };
+            doubt.is_about_password |= is_in_password(&self.substitute(before), after);
+            let earlier = self.current_doubt.take();
+            self.current_doubt = earlier
+                .filter(|earlier| !earlier.is_about_password)
+                .or(Some(doubt));
         }
+        self.substitute(text)
+    }
+
+    fn substitute(&self, text: &str) -> String {
         let mut expanded = String::new();
         let mut rest = text;
         while let Some((before, reference)) = rest.split_once("${")
@@ -130,7 +146,11 @@ impl Variables {
     }
 
     /// Why frameworks disagree about `reference`, which is the text after a `$`.
-    fn doubt(&self, reference: &str) -> Option<String> {
+    fn doubt(&self, reference: &str) -> Option<Doubt> {
+        let doubt = |cause| Doubt {
+            cause,
+            is_about_password: false,
+        };
         let braced = reference
             .strip_prefix('{')
             .and_then(|text| text.split_once('}'));
@@ -147,19 +167,35 @@ impl Variables {
         if braced.is_none() {
             // Anything else can be part of a password.
             let is_variable = is_inherited || own.is_some() || preferred.is_some();
-            return is_variable.then(|| format!("${name}, which only some frameworks expand"));
+            return is_variable
+                .then(|| doubt(format!("${name}, which only some frameworks expand")));
         }
         match preferred {
             _ if is_inherited => None,
             Some((file, value)) if own != Some(value) => {
-                Some(format!("${{{name}}}, which {file} overrides"))
+                Some(doubt(format!("${{{name}}}, which {file} overrides")))
             }
             _ if own.is_none() && text == name => {
-                Some(format!("${{{name}}}, which no earlier line sets"))
+                Some(doubt(format!("${{{name}}}, which no earlier line sets")))
             }
             _ => self.doubts.get(name).cloned(),
         }
     }
+}
+
+/// True if the password of a URL is what stands between `before` and `after`.
+fn is_in_password(before: &str, after: &str) -> bool {
+    let Some((_, rest)) = before.split_once("://") else {
+        return false;
+    };
+    let follows_user = rest.contains(':') && !rest.contains(['/', '@']);
+    let precedes_host = after
+        .split('/')
+        .next()
+        .is_some_and(|text| text.contains('@'));
+    let parameter = rest.rsplit_once(['?', '&']);
+    follows_user && precedes_host
+        || parameter.is_some_and(|(_, pair)| pair.starts_with("password="))
 }
 
 fn split_line(text: &str) -> (&str, &str) {

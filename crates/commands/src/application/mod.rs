@@ -7,7 +7,8 @@ mod rails;
 mod url;
 
 pub use databases::{
-    FoundDatabase, Origin, find_databases, is_env_file, is_sqlite_file, url_in_env_file,
+    FoundDatabase, Origin, find_databases, is_env_file, is_sqlite_file, url_in_configured_env_file,
+    url_in_env_file,
 };
 pub(crate) use dotenv::Variables;
 pub use frameworks::{FRAMEWORKS, Framework};

@@ -194,7 +194,8 @@ impl Settings {
         if let Some(file) = self.database_url.as_ref().map(Secret::as_str)
             && application::is_env_file(file)
         {
-            let url = application::url_in_env_file(Path::new(file))
+            let url = self
+                .url_in_env_file(file)
                 .map_err(|problem| ConfigError::Problems(vec![format!("{file}: {problem}")]))?;
             let url = url.ok_or_else(|| ConfigError::EnvFile(file.to_owned()))?;
             self.database_url = Secret::shared(&url);
