@@ -110,7 +110,7 @@ mod tests {
     fn the_commands_in_the_files_for_deployment_are_commands() {
         let deploy = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../deploy");
         for (file, marker, expected) in [
-            ("tidings.service", "=/usr/local/bin/tidings ", 1),
+            ("tidings.service", "=/usr/local/bin/tidings ", 2),
             ("Containerfile", " CONTAINER tidings ", 2),
         ] {
             let text = std::fs::read_to_string(deploy.join(file)).unwrap();
