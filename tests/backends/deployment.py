@@ -4,7 +4,6 @@ Under root, `nobody` stands for the users `tidings` and `postgres`. Otherwise al
 """
 
 import os
-import pwd
 import re
 import shutil
 import ssl
@@ -20,13 +19,13 @@ from live_site import PYTHON_PATH
 from ports import free_port, is_open
 from postgres import Postgres, program
 from processes import HERE, BackEnd
+from systemd import SERVICE_UID, Machine, Service
 from test_nginx import MAIN_CONFIG, SIGN
-from waiting import PATIENCE_S, wait_for, wait_or_kill
+from waiting import PATIENCE_S, wait_for
 
 ROOT = HERE.parents[1]
 MANUAL = (ROOT / "docs/operations/production.md").read_text()
 INSTALLING = (ROOT / "docs/guide/installing.md").read_text()
-SERVICE_UID = os.geteuid() or pwd.getpwnam("nobody").pw_uid
 EXTENSIONS = "-addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE"
 DEBIAN_CONFIG = MAIN_CONFIG.replace("events {}", "events { worker_connections 768; }")
 SITE_SETTINGS = """
@@ -35,6 +34,16 @@ ssl_certificate fullchain.pem;
 ssl_certificate_key privkey.pem;
 location / {{ proxy_pass {application}; }}
 """
+CADDYFILE = """{{
+admin off
+auto_https off
+}}
+https://127.0.0.1:{port} {{
+bind 127.0.0.1
+tls fullchain.pem privkey.pem
+{settings}
+}}
+"""
 
 
 class Deployment:
@@ -42,8 +51,9 @@ class Deployment:
         self.folder = folder
         self.postgres = postgres
         self.etc = folder / "etc"
-        self.binary = folder / "tidings"
-        self.data = folder / "data"
+        self.machine = Machine(folder / "machine")
+        self.binary = self.machine.path("/usr/local/bin/tidings")
+        self.data = self.machine.path("/var/lib/tidings")
         self.port = free_port()
         self.page = f"https://127.0.0.1:{self.port}/news/1"
         self.environment = tools.environment("postgres") | {
@@ -99,17 +109,11 @@ class Deployment:
         self.run(unpack).check_returncode()
 
     def start_service(self) -> None:
-        unit = (self.etc / "tidings.service").read_text()
-        variables = dict(re.findall(r'^Environment="?(\w+)=([^"\n]+)', unit, re.MULTILINE))
-        environment = variables | self.environment
-        # The configuration must have that address.
-        del environment["TIDINGS_SERVE_HTTP"]
-        [serve] = re.findall(r"^ExecStart\w*=(.*)", self.localize(unit), re.MULTILINE)
-        # This is the unit's `StateDirectory`.
-        self.data.mkdir(mode=0o700, exist_ok=True)
-        shutil.chown(self.data, SERVICE_UID)
-        command = [*self.postgres.user, *serve.split()]
-        self.service = subprocess.Popen(command, cwd=self.data, env=environment)
+        # The configuration has the address of HTTP, and the unit has the data directory.
+        names = ["SERVE_ADMIN", "SERVE_MARK", "LIMITS_WEB_HELLO_TIMEOUT_MS"]
+        drop_in = {f"TIDINGS_{name}": self.environment[f"TIDINGS_{name}"] for name in names}
+        self.service = Service(self.machine, self.etc / "tidings.service", **drop_in)
+        self.service.start()
         wait_for(lambda: self.run("sudo tidings health").returncode == 0)
 
     def start_release(self, release: Path) -> None:
@@ -121,12 +125,10 @@ class Deployment:
             self.start_service()
 
     def stop_service(self) -> None:
-        self.service.terminate()
-        assert wait_or_kill(self.service) == 0
+        self.service.stop()
 
     def kill_service(self) -> None:
         self.service.kill()
-        wait_or_kill(self.service)
 
     def variables(self) -> dict[str, str]:
         return dict(re.findall(r"^(\w+)=(.*)", (self.etc / "app.env").read_text(), re.MULTILINE))
@@ -150,6 +152,19 @@ class Deployment:
         (self.folder / "nginx.conf").write_text(DEBIAN_CONFIG)
         command = [tools.need("nginx"), "-p", self.folder, "-c", "nginx.conf", "-e", "nginx.log"]
         with subprocess.Popen(command, env=tools.environment("nginx")) as process:
+            try:
+                wait_for(lambda: is_open(self.port) or process.poll() is not None)
+                yield
+            finally:
+                process.kill()
+
+    @contextmanager
+    def caddy(self, settings: str) -> Iterator[None]:
+        [line] = re.findall("`(import /etc/.*?)`", MANUAL)
+        config = CADDYFILE.format(port=self.port, settings=f"{self.localize(line)}\n{settings}")
+        (self.folder / "Caddyfile").write_text(config)
+        command = [tools.need("caddy"), "run", "--config", "Caddyfile"]
+        with subprocess.Popen(command, cwd=self.folder, env={"HOME": self.folder}) as process:
             try:
                 wait_for(lambda: is_open(self.port) or process.poll() is not None)
                 yield

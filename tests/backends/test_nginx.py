@@ -2,6 +2,8 @@
 
 import json
 import re
+import socket
+import ssl
 import subprocess
 import tomllib
 from contextlib import contextmanager
@@ -137,6 +139,15 @@ def test_the_application_sees_the_real_client(https, site):
     headers = https.get("/answer", headers=forged).json()
     assert "forged" not in str(headers)
     assert f"{headers['X-Forwarded-Proto']}://{headers['Host']}" == site
+
+
+def test_the_host_is_forwarded_without_its_header(site):
+    """Debian's nginx lacks HTTP/3, over which the host likewise arrives only with the path."""
+    address = ("127.0.0.1", httpx.URL(site).port)
+    tls = ssl._create_unverified_context()
+    with tls.wrap_socket(socket.create_connection(address, PATIENCE_S)) as connection:
+        connection.sendall(b"GET https://app.example/answer HTTP/1.0\r\n\r\n")
+        assert '"Host": "app.example"' in connection.makefile().read()
 
 
 def test_streams_are_not_buffered(https):

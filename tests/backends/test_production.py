@@ -1,22 +1,25 @@
 """The setup that `tidings init --site` writes, and the mistakes that `tidings doctor URL` finds."""
 
 import os
-import signal
+import socket
 import sqlite3
 import tomllib
 from collections.abc import Iterator
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 from http.client import HTTPConnection
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
 import chromium
+import httpx
 import pytest
 from deployment import Deployment
 from live_site import wait_for_state, wait_for_text
 from ports import free_port
 from postgres import Postgres
-from waiting import PATIENCE_S
+from waiting import PATIENCE_S, wait_for
+from websockets.exceptions import InvalidStatus
+from websockets.sync.client import ClientConnection, connect
 
 SCHEMA = """
 create role site login;
@@ -99,6 +102,69 @@ def test_too_many_tabs_do_not_fail_the_site(site: Deployment, application: str) 
             statuses.add(tab.getresponse().status)
         site.assert_site_works()
         assert statuses == {101, 502}
+
+
+def open_socket(site: Deployment) -> ClientConnection:
+    url = f"wss://127.0.0.1:{site.port}/tidings/v1/socket?only=recordings"
+    return connect(url, ssl=site.tls, origin=f"https://127.0.0.1:{site.port}", proxy=None)
+
+
+@pytest.mark.parametrize(
+    ("proxy", "settings"),
+    [
+        ("caddy", "try_files {path} /index.html"),
+        ("caddy", "handle /* {\ntry_files {path} /index.html\nfile_server\n}"),
+        ("caddy", "@missing not file\nrewrite @missing /index.html"),
+        ("nginx", "root www; location ~ . { try_files $uri /index.html; }"),
+    ],
+    ids=["try_files", "handle", "rewrite", "nginx"],
+)
+def test_a_single_page_application_does_not_hide_tidings(
+    site: Deployment, proxy: str, settings: str
+) -> None:
+    (site.folder / "www").mkdir(exist_ok=True)
+    (site.folder / "www/index.html").write_text("the application")
+    if proxy == "caddy":
+        running = site.caddy(f"root * www\nfile_server\n{settings}")
+    else:
+        running = site.nginx(f"http://127.0.0.1:{free_port()}", settings)
+    direct = site.variables()["TIDINGS_URL"]
+    with running, httpx.Client(base_url=f"https://127.0.0.1:{site.port}", verify=site.tls) as https:
+        assert https.get("/issues/7").text == "the application"
+        for path in ["/tidings/v1/recordings/script.js", "/tidings/v1/channels/a%2Fb%20c?d=%26"]:
+            assert https.get(path).text == httpx.get(direct + path).text
+        assert https.get("/tidings/v1/recordings/script.js").is_success
+        with open_socket(site) as tab:
+            assert tab.ping().wait(PATIENCE_S)
+
+
+def test_a_page_is_live_behind_caddy(site: Deployment, application: str) -> None:
+    with site.caddy(f"encode gzip\nreverse_proxy {application}"):
+        assert "fix:" not in site.follow(CHECK_PAGE)
+
+
+def test_caddy_limits_the_tabs_and_keeps_the_site(site: Deployment, application: str) -> None:
+    def is_admitted() -> bool:
+        with suppress(InvalidStatus), open_socket(site):
+            return True
+        return False
+
+    with site.edited("tidings.caddy", "10000", "2"), site.caddy(f"reverse_proxy {application}"):
+        with open_socket(site), open_socket(site):
+            assert not is_admitted()
+            site.assert_site_works()
+        wait_for(is_admitted)
+
+
+def test_nginx_names_the_host_of_a_request_without_that_header(site: Deployment) -> None:
+    """Debian's nginx lacks HTTP/3, over which the host likewise arrives only with the path."""
+    port = free_port()
+    with (
+        site.nginx(f"http://127.0.0.1:{free_port()}", f"listen 127.0.0.1:{port};"),
+        socket.create_connection(("127.0.0.1", port), PATIENCE_S) as client,
+    ):
+        client.sendall(b"GET http://app.example/tidings/v1/recordings/script.js HTTP/1.0\r\n\r\n")
+        assert client.makefile().readline() == "HTTP/1.1 200 OK\n"
 
 
 @pytest.mark.parametrize(
@@ -216,7 +282,7 @@ def test_a_page_is_live_until_tidings_is_removed(
         wait_for_state(tab, "live")
 
         with site.edited("tidings.toml", r"# (\[\[|name|mode)", r"\1"):
-            site.service.send_signal(signal.SIGHUP)
+            assert site.service.reload()[0] == 0
             wait_for_state(tab, "offline")
         site.assert_site_works()
 
