@@ -1,12 +1,12 @@
-# Three Tidings nodes behind nginx, with three NATS servers, Postgres and MinIO, for trying a cluster
-# on one machine. Only nginx publishes a port, on loopback.
+# Three Tidings nodes behind nginx, with three NATS servers, Postgres and SeaweedFS, for trying a
+# cluster on one machine. Only nginx publishes a port, on loopback.
 #
 #   docker compose up --build --detach
 #   docker compose exec node1 tidings token add --publish '/**'
 #   curl -N 'http://127.0.0.1:8080/v1/watch?scope=/'
 #
 # NATS has no password here, and the other two have defaults. Set POSTGRES_PASSWORD and
-# MINIO_PASSWORD before the first start if the machine is shared.
+# S3_PASSWORD before the first start if the machine is shared.
 name: tidings
 
 x-node: &node
@@ -19,22 +19,22 @@ x-node: &node
   environment:
     TIDINGS_CONFIG: /etc/tidings/tidings.toml
     TIDINGS_DATABASE_URL: postgres://postgres:${POSTGRES_PASSWORD:-tidings-local}@postgres:5432/postgres
-    AWS_ENDPOINT_URL: http://minio:9000
+    AWS_ENDPOINT_URL: http://s3:8333
     AWS_ALLOW_HTTP: "true"
     AWS_REGION: us-east-1
     AWS_ACCESS_KEY_ID: tidings
-    AWS_SECRET_ACCESS_KEY: ${MINIO_PASSWORD:-tidings-local}
+    AWS_SECRET_ACCESS_KEY: ${S3_PASSWORD:-${MINIO_PASSWORD:-tidings-local}}
     AWS_EC2_METADATA_DISABLED: "true"
   volumes:
     - ./tidings.toml:/etc/tidings/tidings.toml:ro
     - auth:/auth
   depends_on:
     init: {condition: service_completed_successfully}
-    minio: {condition: service_healthy}
     nats1: {condition: service_healthy}
     nats2: {condition: service_healthy}
     nats3: {condition: service_healthy}
     postgres: {condition: service_healthy}
+    s3: {condition: service_healthy}
 
 x-nats: &nats
   image: nats:2.15-alpine
@@ -102,27 +102,35 @@ services:
       interval: 2s
       retries: 30
 
-  minio:
-    image: minio/minio:RELEASE.2025-01-20T14-49-07Z
+  # It creates the bucket at the first write. Other containers can reach only its S3 port.
+  s3:
+    image: chrislusf/seaweedfs:4.18
     restart: unless-stopped
-    # MinIO takes each top-level directory for a bucket.
-    entrypoint: [sh, -ec, "mkdir -p /data/tidings; exec minio server /data --quiet"]
+    command:
+      - server
+      - -dir=/data
+      - -ip=127.0.0.1
+      - -master.peers=none
+      - -master.telemetry=false
+      - -master.volumePreallocate=false
+      - -volume.max=0
+      - -s3
+      - -s3.ip.bind=0.0.0.0
+      - -s3.port=8333
+      - -s3.port.iceberg=0
     environment:
-      MINIO_ROOT_USER: tidings
-      MINIO_ROOT_PASSWORD: ${MINIO_PASSWORD:-tidings-local}
-      MINIO_BROWSER: "off"
-      MINIO_CALLHOME_ENABLE: "off"
-      MINIO_UPDATE: "off"
-    volumes: ["minio:/data"]
+      AWS_ACCESS_KEY_ID: tidings
+      AWS_SECRET_ACCESS_KEY: ${S3_PASSWORD:-${MINIO_PASSWORD:-tidings-local}}
+    volumes: ["s3:/data"]
     healthcheck:
-      test: [CMD, mc, ready, local]
+      test: [CMD, wget, -q, --spider, "http://127.0.0.1:8333/healthz"]
       interval: 2s
       retries: 30
 
 volumes:
   auth:
-  minio:
   nats1:
   nats2:
   nats3:
   postgres:
+  s3:
