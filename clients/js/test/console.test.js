@@ -147,7 +147,7 @@ test("an operator diagnoses two queries, and acts as a user", { skip }, async (t
   await shown("main", "0 members");
 
   await call("/v1/events/acme/orders/42", [{ type: "placed", data: { total: 30 } }]);
-  for (const name of ["Event streams", "acme", "orders", "42"]) await follow(name);
+  for (const name of ["Event log", "acme", "orders", "42"]) await follow(name);
   await shown("table", '{"total":30}');
 
   const stream = `<i>answer</i>-${"7".repeat(60)}`;
@@ -195,4 +195,61 @@ test("an operator diagnoses two queries, and acts as a user", { skip }, async (t
   await follow("Append events, or trim an aggregate");
   await shown("#appendEvents", "curl");
   assert.deepEqual(errors, []);
+});
+
+test("a console token alone shows idle topics and the log's recent events", { skip }, async (t) => {
+  const config = "[events]\nshards = 3\n[limits.web]\nrate_per_second = 0";
+  const server = Object.assign(new Tidings(config), { isDev: false });
+  const [browser] = await Promise.all([launch(), server.start()]);
+  t.after(() => Promise.all([browser.close(), server.stop()]));
+  const addToken = async (...flags) => {
+    const add = ["token", "--data", server.data, "add", ...flags];
+    return (await promisify(execFile)(resolve(process.env.TIDINGS_BIN), add)).stdout.trim();
+  };
+  const operator = await addToken("--console");
+  const backend = await addToken("--publish", "/**", "--publish", "/.events/**");
+  const send = (token, path, options) =>
+    fetch(server.url + path, { headers: { authorization: `Bearer ${token}` }, ...options });
+  const write = async (path, body, method = "POST") => {
+    const response = await send(backend, path, { method, body: JSON.stringify(body) });
+    assert.ok(response.ok, await response.text());
+  };
+  const page = await browser.newPage({ viewport: { width: 360, height: 740 } });
+  page.setDefaultTimeout(60_000);
+  const column = (title) => page.locator(`td[data-title="${title}"]`);
+  const overflow = () =>
+    page.locator(".records").evaluate((box) => box.scrollWidth - box.clientWidth);
+
+  for (const id of [1, 2, 2, 3]) {
+    await write(`/v1/channels/room?id=${id}`, { event: "message", data: "Tea" });
+  }
+  const subscription = await send(operator, "/v1/watch?scope=channel:room%3Fid%3D1");
+  assert.equal((await send(backend, "/v1/console/topics?name=room")).status, 403);
+  await page.goto(`${server.url}/console/channels`);
+  await page.getByLabel("Token").fill(operator);
+  await page.keyboard.press("Enter");
+  await column("Topic").first().waitFor();
+  assert.deepEqual(await column("Topic").allInnerTexts(), ["room?id=1", "room?id=3", "room?id=2"]);
+  assert.deepEqual(await column("Subscriptions").allInnerTexts(), ["1", "0", "0"]);
+  assert.deepEqual(await column("Events in history").allInnerTexts(), ["1", "1", "2"]);
+  assert.equal(await overflow(), 0);
+  await subscription.body.cancel();
+
+  const names = ["acme/orders/1", "acme/orders/2", "other/carts/3"];
+  for (const name of names) await write(`/v1/events/${name}`, [{ type: "placed", data: 1 }]);
+  await page.getByRole("link", { name: "Event log" }).click();
+  await column("Aggregate").first().waitFor();
+  assert.deepEqual((await column("Aggregate").allInnerTexts()).sort(), names);
+
+  const note = { type: "<b>noted</b>", data: `<i>${"x".repeat(1000)}</i>` };
+  await write("/v1/events/acme/orders/2", Array(25).fill(note));
+  await column("Type").getByText(note.type).nth(10).waitFor();
+  assert.equal(await column("Type").count(), 20);
+  assert.match(await column("Data").last().innerText(), /^"<i>x{196}…$/);
+  assert.equal(await overflow(), 0);
+
+  await write("/v1/events/acme/orders/2", undefined, "DELETE");
+  await column("Type").getByText(note.type).first().waitFor({ state: "detached" });
+  await page.getByRole("link", { name: "other/carts/3" }).click();
+  await page.getByText("Events, newest first").waitFor();
 });

@@ -160,6 +160,7 @@
  * @property {string[]} plan
  * @property {QueryReport} query
  * @property {RouteReport} route
+ * @property {import("./channels.js").Topics} topics
  */
 
 /** The root of the API, with a trailing slash. */

@@ -1,15 +1,21 @@
 /** The declared channels and their topics, or the events and members of one topic. */
 
 import { describe, readEvents, report, request, urlOf } from "./api.js";
-import { badge, card, element, link, prose, table, update } from "./dom.js";
+import { badge, card, element, link, prose, recordTable, update } from "./dom.js";
 import { clock, count, plural } from "./format.js";
 import { paramInputs } from "./inputs.js";
 import { open, pageParams, pause, poll, retry, showState, view } from "./shell.js";
 
 /** @import { Channel } from "./api.js" */
 
+/**
+ * @typedef {object} Topics Those of one channel that have a subscriber or a history.
+ * @property {{ scope: string, subscriptions: number, events: number }[]} rows The first ones.
+ * @property {number} total
+ * @property {boolean} has_more True if `total` is a lower bound.
+ */
+
 const EVENTS_SHOWN = 100;
-const TOPICS_SHOWN = 50;
 
 const EMPTY =
   "No channel is declared. Add `[channels.NAME]` to the configuration. Pusher applications " +
@@ -39,21 +45,32 @@ function channelCard({ name, params, events, history, presence }) {
   const names = events.map((event) => `\`${event}\``).join(", ");
   const topics = element("div");
   const about = events.length > 0 && prose(`Events: ${names}`, "soft");
-  return { name, topics, section: card(name, features, about, topics, form) };
+  return { name, history, topics, section: card(name, features, about, topics, form) };
 }
 
-/** @param {{ topics: { scope: string, subscriptions: number }[], next?: string }} page */
-function topicTable({ topics, next }) {
-  if (!topics.length) return [prose("No topic has a subscriber.", "soft")];
-  const busiest = topics.toSorted((left, right) => right.subscriptions - left.subscriptions);
-  const rows = busiest.slice(0, TOPICS_SHOWN).map(({ scope, subscriptions }) => {
+/**
+ * @param {Topics} topics
+ * @param {boolean} hasHistory
+ */
+function topicTable({ rows, total, has_more }, hasHistory) {
+  if (!rows.length) {
+    return [prose(`No topic has a subscriber${hasHistory ? " or a history" : ""}.`, "soft")];
+  }
+  const cells = rows.map(({ scope, subscriptions, events }) => {
     const topic = scope.replace(/^channel:/, "");
-    return [link(topicUrl(topic), topic), count(subscriptions)];
+    return [link(topicUrl(topic), topic), count(subscriptions), hasHistory && count(events)];
   });
-  const others = `${next ? "More than " : ""}${plural(topics.length - rows.length, "other topic")}`;
+  const others = `${has_more ? "At least " : ""}${plural(total - rows.length, "other topic")}`;
   return [
-    table([["Topic"], ["Subscriptions", "number"]], rows),
-    topics.length > rows.length && prose(`${others}. Enter the parameters to open one.`, "soft"),
+    recordTable(
+      [
+        ["Topic", "name"],
+        ["Subscriptions", "number"],
+        [hasHistory ? "Events in history" : "", "number"],
+      ],
+      cells,
+    ),
+    total > rows.length && prose(`${others}. Enter the parameters to open one.`, "soft"),
   ];
 }
 
@@ -63,8 +80,8 @@ function showChannels(channels) {
   const cards = channels.map(channelCard);
   view.replaceChildren(...cards.map(({ section }) => section));
   poll(async () => {
-    for (const { name, topics } of cards) {
-      update(topics, ...topicTable(await request(urlOf("v1/channels", { channel: name }))));
+    for (const { name, history, topics } of cards) {
+      update(topics, ...topicTable(await report("topics", { name }), Boolean(history)));
     }
   });
 }
@@ -110,7 +127,7 @@ function eventTable(events) {
     actor,
     element("code", "", JSON.stringify(data)),
   ]);
-  return table([["Time", "soft"], ["Event"], ["User"], ["Data", "wide"]], rows);
+  return recordTable([["Time", "soft"], ["Event"], ["User"], ["Data", "wide"]], rows);
 }
 
 /** @param {string} topic */
@@ -127,8 +144,8 @@ function followMembers(topic) {
       actor ?? "anonymous",
       element("code", "", JSON.stringify(meta)),
     ]);
-    const list = total > 0 && table([["Joined", "soft"], ["User"], ["Meta", "wide"]], rows);
-    update(section, card("Presence", plural(total, "member"), list));
+    const list = recordTable([["Joined", "soft"], ["User"], ["Meta", "wide"]], rows);
+    update(section, card("Presence", plural(total, "member"), total > 0 && list));
   });
 }
 

@@ -100,6 +100,19 @@ export function table(columns, rows) {
   return element("div", "scroll", element("table", "", head, element("tbody", "", ...lines)));
 }
 
+/**
+ * A table that a phone shows as one block for each row, with a title beside each value.
+ * @type {typeof table}
+ */
+export function recordTable(columns, rows) {
+  const container = table(columns, rows);
+  container.classList.add("records");
+  for (const cell of container.querySelectorAll("td")) {
+    cell.dataset.title = columns[cell.cellIndex]?.[0];
+  }
+  return container;
+}
+
 /** @param {[label: string, value: Child][]} entries Those without a value are left out. */
 export function facts(entries) {
   const pairs = entries.flatMap(([label, value]) =>

@@ -1,8 +1,9 @@
-/** The event log: its orgs, their aggregate types, their aggregates, and the events of each. */
+/** The event log: its recent events, its orgs, their types and aggregates, and the events of each. */
 
 import { report, request, urlOf } from "./api.js";
-import { card, element, link, prose, table, update } from "./dom.js";
+import { card, element, link, prose, recordTable, table, update } from "./dom.js";
 import { clock, count } from "./format.js";
+import { dataText, recentEvents } from "./recent-events.js";
 import { open, pageParams, poll, retry, view } from "./shell.js";
 
 const PAGE_SIZE = "50";
@@ -46,39 +47,34 @@ async function listing() {
   );
 }
 
-/**
- * @typedef {{ type: string, data?: unknown, data_base64?: string, meta?: unknown }} StoredEvent
- * @typedef {{ version: number, at: string, events: StoredEvent[] }} Batch
- */
-
 async function aggregate() {
-  /** @type {{ batches: Batch[], next?: number }} */
+  /** @type {{ batches: import("./recent-events.js").Batch[], next?: number }} */
   const { batches, next } = await request(
     urlOf(route, { backwards: "true", limit: PAGE_SIZE, ...(start && { from: start }) }),
   );
   const rows = batches.flatMap(({ version, at, events }) =>
     events
       .toReversed()
-      .map(({ type, data, data_base64, meta }) => [
+      .map((event) => [
         count(version),
         clock(at),
-        type,
+        event.type,
         element(
           "code",
           "",
-          data_base64 === undefined ? JSON.stringify(data) : `base64: ${data_base64}`,
-          meta !== undefined && element("div", "soft", `meta: ${JSON.stringify(meta)}`),
+          dataText(event),
+          event.meta !== undefined && element("div", "soft", `meta: ${JSON.stringify(event.meta)}`),
         ),
       ]),
   );
   return card(
     "Events, newest first",
     nextLink(next, "Older events"),
-    table([["Version", "number"], ["Time", "soft"], ["Type"], ["Data", "wide"]], rows),
+    recordTable([["Version", "number"], ["Time", "soft"], ["Type"], ["Data", "wide"]], rows),
   );
 }
 
-const names = ["Event streams", ...segments];
+const names = ["Event log", ...segments];
 const parents = names
   .slice(0, -1)
   .flatMap((name, depth) => [
@@ -88,4 +84,8 @@ const parents = names
 open(...parents, names.at(-1));
 // Other tokens can read parts of the log, but this page starts by listing all of it.
 await retry(() => report("declarations"));
-poll(async () => update(view, await (segments.length < LEVELS.length ? listing() : aggregate())));
+poll(async () => {
+  const content = await (segments.length < LEVELS.length ? listing() : aggregate());
+  const isFirstPage = segments.length === 0 && !start;
+  update(view, isFirstPage && (await recentEvents()), content);
+});

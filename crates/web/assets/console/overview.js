@@ -7,7 +7,7 @@
 import { connect } from "../client.js";
 import { BASE, isDenied, ownToken, readEvents, report, request, urlOf } from "./api.js";
 import { Chart } from "./chart.js";
-import { badge, card, element, facts, link, notice, prose, table, update } from "./dom.js";
+import { badge, card, element, facts, link, notice, prose, recordTable, update } from "./dom.js";
 import { bytes, clock, count, duration } from "./format.js";
 import { lagNotice, queryNotices, queryTable, refreshIndexes } from "./query-table.js";
 import { refusedNotice, routeNotices, routeTable } from "./route-table.js";
@@ -39,7 +39,7 @@ const SOURCES = {
   channels: {
     title: "Channels",
     page: "console/channels",
-    figures: { topics: "Topics", present: "Members" },
+    figures: { topics: "Subscribed topics", present: "Members" },
   },
   pusher: { title: "Pusher channels", figures: { present: "Sockets with presence" } },
   events: { title: "Event log", page: "console/events", figures: { aggregates: "Aggregates" } },
@@ -299,7 +299,7 @@ function pusherCard(apps) {
       refused.length > 0 ? element("span", "title", ...refused) : "none",
     ];
   });
-  const list = table(
+  const list = recordTable(
     [
       ["Name"],
       ["ID"],
@@ -350,7 +350,7 @@ async function followDocuments() {
     if (change.kind === "change") rows.unshift([time, change.op, change.name, `${change.version}`]);
     if (change.kind === "gap") rows.unshift([time, "gap", change.reason, ""]);
     rows.splice(CHANGES_SHOWN);
-    const list = table([["Time", "soft"], ["Change"], ["Path", "wide"], ["Version"]], rows);
+    const list = recordTable([["Time", "soft"], ["Change"], ["Path", "wide"], ["Version"]], rows);
     update(changes, rows.length ? list : prose(hint, "soft"));
   });
 }

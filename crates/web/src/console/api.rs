@@ -17,7 +17,11 @@ use crate::app::{Call, Route};
 pub(crate) const ROUTES: &[Route] = &[Route {
     template: "/v1/console/{report}",
     id: "consoleReport",
-    parameters: &[Parameter::query("name", Shape::Text, "A query or a route.")],
+    parameters: &[Parameter::query(
+        "name",
+        Shape::Text,
+        "A query, a route or a channel.",
+    )],
     handler: |call| Box::pin(serve(call)),
     ..Route::BLANK
 }];
@@ -29,10 +33,14 @@ async fn serve(call: Call) -> Result<Answer, Fault> {
         "activity" => activity(&call),
         "declarations" => declarations(&call),
         "holds" => super::holds::report(&call),
-        "indexes" => json!(call.app.rows()?.missing_indexes().await?),
+        "indexes" => match &call.app.rows {
+            Some(rows) => json!(rows.missing_indexes().await?),
+            None => json!({}),
+        },
         "plan" => json!(call.app.rows()?.database_plan(name).await?),
         "query" => json!(call.app.rows()?.report(name)?),
         "route" => json!(call.app.rows()?.route_report(name)?),
+        "topics" => super::topics::report(&call, name).await?,
         _ => return Err(Code::NotFound.into()),
     };
     let body = report.to_string().into();

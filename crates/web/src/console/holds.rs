@@ -10,10 +10,8 @@ use holds::finite::State;
 use holds::{Channel, ChannelStatus, Hub};
 use serde_json::{Value, json};
 
+use super::ROWS_MAX;
 use crate::app::Call;
-
-/// The rows of each table, as on the page of channels.
-const ROWS_MAX: usize = 50;
 
 pub(super) fn report(call: &Call) -> Value {
     let overview = call.app.holds.as_ref().map(Hub::overview);

@@ -6,6 +6,7 @@
 
 pub(crate) mod api;
 mod holds;
+mod topics;
 
 use source::{Code, Fault};
 use tidings_http::answer::Answer;
@@ -13,6 +14,9 @@ use tidings_http::route::{Content, Parameter, Reply};
 
 use crate::app::{Call, Route};
 use crate::{library, navigation};
+
+/// The rows of a table of topics, hold channels or streams.
+const ROWS_MAX: usize = 50;
 
 /// The path and title of each view, in the order of the sidebar, and the script that renders it.
 const VIEWS: [(&str, &str, &str); 8] = [
@@ -23,7 +27,7 @@ const VIEWS: [(&str, &str, &str); 8] = [
     ("/console/mutations", "Mutations", "mutations.js"),
     ("/console/channels", "Channels", "channels.js"),
     ("/console/holds", "Held streams", "holds.js"),
-    ("/console/events", "Event streams", "events.js"),
+    ("/console/events", "Event log", "events.js"),
 ];
 
 /// Pairs each name with the content of that file in a directory, relative to the calling file.
@@ -51,6 +55,7 @@ const FILES: &[(&str, &str)] = embed!["../../assets/console/":
     "queries.js",
     "query.js",
     "query-table.js",
+    "recent-events.js",
     "results.js",
     "route-table.js",
     "shell.js",
