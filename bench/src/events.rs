@@ -4,7 +4,7 @@ pub(crate) mod append;
 mod bare;
 pub(crate) mod embedded;
 mod http;
-mod jetstream;
+pub(crate) mod jetstream;
 pub(crate) mod watch;
 pub(crate) mod webhook;
 

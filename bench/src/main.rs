@@ -28,6 +28,7 @@ mod provenance;
 mod push;
 mod pusher;
 mod queries;
+mod recovery;
 mod report;
 mod results;
 mod resuming_socket;
@@ -116,6 +117,8 @@ enum Part {
     Comeback,
     /// Fan-out CPU and idle memory against `--baseline`; not run by default.
     Compare,
+    /// 100 starts of a node with an empty disk, beside a damaged NATS server.
+    DamagedReplica,
     /// Publish latency, and the import and memory of 50,000 documents.
     Documents,
     /// Every `endpoints-*` part: the tracker as ordinary endpoints, with recordings.
@@ -175,6 +178,12 @@ enum Part {
     Client,
     /// Restoring 10,000 stored rows in a browser.
     Restore,
+    /// `restart-memory`, `retention`, `webhook-failover` and `damaged-replica`.
+    Recovery,
+    /// The peak memory of a restart beside that of the running server, for each source.
+    RestartMemory,
+    /// What remains of expired appends, in the event log and in a document's versions.
+    Retention,
     /// Views that write, a slow tenant, hidden tabs and the off switch, in a Django application.
     Refetches,
     /// Up to 100,000 watches on a relay.
@@ -232,6 +241,8 @@ enum Part {
     Web,
     /// The latency and throughput of a webhook, beside an NDJSON watch.
     Webhook,
+    /// The time until a webhook continues after its node has lost the database.
+    WebhookFailover,
 }
 
 impl Part {
@@ -254,7 +265,7 @@ impl Part {
         events-append query-restart events-watch latency cluster-latency cluster-failover \
         cluster-append query-matcher comeback proxy throughput library restore client live-page \
         query-replication query-moves peers events-embedded cluster-channels fan-out relay \
-        webhook answers pusher herd";
+        webhook answers pusher herd recovery";
 
     /// The parts that its name selects.
     fn members(self) -> Vec<Self> {
@@ -277,6 +288,12 @@ impl Part {
                 Self::EndpointsCost,
                 Self::EndpointsStampede,
                 Self::EndpointsMemory,
+            ],
+            Self::Recovery => vec![
+                Self::RestartMemory,
+                Self::Retention,
+                Self::WebhookFailover,
+                Self::DamagedReplica,
             ],
             Self::TrackerScale => vec![
                 Self::TrackerReads,
@@ -395,6 +412,7 @@ async fn measure(part: Part, arguments: &Arguments) -> anyhow::Result<Section> {
             let largest = extent.shapes[extent.shapes.len() - 1];
             compare::compare([binary, baseline], largest, progress)?
         }
+        Part::DamagedReplica => recovery::damaged_replica::measure(binary, is_quick).await?,
         Part::Documents => documents::measure(binary, arguments.baseline.as_deref(), is_quick)?,
         Part::EventsAppend => on_one_thread(events::append::measure(binary, is_quick))?,
         Part::EventsEmbedded => events::embedded::measure(is_quick)?,
@@ -417,6 +435,8 @@ async fn measure(part: Part, arguments: &Arguments) -> anyhow::Result<Section> {
         Part::QueryRestart => queries::restart::measure(binary, is_quick).await?,
         Part::QueryTransaction => queries::transaction::measure(binary, is_quick).await?,
         Part::Refetches => browsing::refetches(arguments)?,
+        Part::RestartMemory => recovery::restart_memory::measure(binary, is_quick).await?,
+        Part::Retention => recovery::retention::measure(binary, is_quick).await?,
         Part::Restore => browser::restore(binary, is_quick)?,
         Part::Relay => scenario::relay::measure(binary, extent).await?,
         Part::Soak => on_one_thread(soak::measure(binary, is_quick))?,
@@ -428,6 +448,7 @@ async fn measure(part: Part, arguments: &Arguments) -> anyhow::Result<Section> {
         Part::Topics => topics::measure(binary, is_quick)?,
         Part::Web => web::web(binary, extent.shapes, progress)?,
         Part::Webhook => on_one_thread(events::webhook::measure(binary, is_quick))?,
+        Part::WebhookFailover => recovery::webhook_failover::measure(binary, is_quick).await?,
         _ => measure_joins(part, arguments)?,
     };
     Ok(section)

@@ -41,13 +41,13 @@ pub(super) async fn create_stream(server: SocketAddr, replicas: usize) -> anyhow
     Ok(())
 }
 
-pub(super) struct Publisher {
+pub(crate) struct Publisher {
     socket: BufReader<TcpStream>,
     inbox: String,
 }
 
 impl Publisher {
-    pub(super) async fn connect(server: SocketAddr, name: &str) -> anyhow::Result<Self> {
+    pub(crate) async fn connect(server: SocketAddr, name: &str) -> anyhow::Result<Self> {
         let (mut socket, inbox) = (TcpStream::connect(server).await?, format!("inbox.{name}"));
         socket.set_nodelay(true)?;
         let greeting =
@@ -68,7 +68,12 @@ impl Publisher {
         ack["seq"].as_u64().context("no sequence number")
     }
 
-    async fn request(&mut self, subject: &str, header: &str, body: &str) -> anyhow::Result<Value> {
+    pub(crate) async fn request(
+        &mut self,
+        subject: &str,
+        header: &str,
+        body: &str,
+    ) -> anyhow::Result<Value> {
         let (headers, inbox) = (format!("NATS/1.0\r\n{header}\r\n"), &self.inbox);
         let (len, total) = (headers.len(), headers.len() + body.len());
         let message = format!("HPUB {subject} {inbox} {len} {total}\r\n{headers}{body}\r\n");

@@ -76,7 +76,10 @@ async fn run(binary: &Path, transport: Transport, samples: u64) -> anyhow::Resul
     let (counter, mut received) = watch::channel(0);
     let mut receivers = JoinSet::new();
     match transport {
-        Transport::Webhook => receivers.spawn(count_posts(listener, counter)),
+        Transport::Webhook => {
+            let count = move |body: &[u8]| count_items(body, &counter);
+            receivers.spawn(receive_posts(listener, count))
+        }
         Transport::Ndjson => {
             let stream = subscribe(server.http(), SCOPE, false).await?;
             receivers.spawn(count_lines(stream, counter))
@@ -131,20 +134,25 @@ async fn wait_for_items(received: &mut watch::Receiver<u64>, expected: u64) -> a
     Ok(())
 }
 
-async fn count_posts(listener: TcpListener, counter: watch::Sender<u64>) -> anyhow::Result<()> {
+/// Accepts every request, and passes its body to `on_body`.
+pub(crate) async fn receive_posts(
+    listener: TcpListener,
+    on_body: impl Fn(&[u8]) + Clone + Send + 'static,
+) -> anyhow::Result<()> {
     loop {
         let (socket, _) = listener.accept().await?;
-        let counter = counter.clone();
-        let service = service_fn(move |request| receive(request, counter.clone()));
+        let on_body = on_body.clone();
+        let service = service_fn(move |request| receive(request, on_body.clone()));
         tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(socket), service));
     }
 }
 
 async fn receive(
     request: Request<Incoming>,
-    counter: watch::Sender<u64>,
+    on_body: impl Fn(&[u8]),
 ) -> hyper::Result<Response<Empty<Bytes>>> {
-    count_items(&request.into_body().collect().await?.to_bytes(), &counter);
+    let body = request.into_body().collect().await?.to_bytes();
+    on_body(&body);
     Ok(Response::default())
 }
 

@@ -39,22 +39,25 @@ impl Trigger {
         let marker = str::from_utf8(MARKER).expect("the marker is ASCII");
         let data = format!(r#"{{\"order\":{ORDER},\"stamp\":\"{marker}{stamp:0DIGITS$}\"}}"#);
         let body = format!(r#"{{"name":"{EVENT}","data":"{data}","channels":["{channel}"]}}"#);
-        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-        let path = format!("/apps/{APP_ID}/events");
-        let query = format!(
-            "auth_key={APP_KEY}&auth_timestamp={}&auth_version=1.0&body_md5={}",
-            now.as_secs(),
-            hex(&Md5::digest(&body))
-        );
-        let mac = Hmac::<Sha256>::new_from_slice(APP_SECRET.as_bytes());
-        let mut mac = mac.expect("HMAC takes a key of any length");
-        mac.update(format!("POST\n{path}\n{query}").as_bytes());
-        let signature = hex(&mac.finalize().into_bytes());
-        Self {
-            target: format!("{path}?{query}&auth_signature={signature}"),
-            body,
-        }
+        let digest = format!("body_md5={}", hex(&Md5::digest(&body)));
+        let target = signed_target("POST", "events", &digest);
+        Self { target, body }
     }
+}
+
+/// The path and query of a `route` of the application. `parameters` are sorted, and follow `auth_`.
+pub(crate) fn signed_target(method: &str, route: &str, parameters: &str) -> String {
+    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+    let path = format!("/apps/{APP_ID}/{route}");
+    let query = format!(
+        "auth_key={APP_KEY}&auth_timestamp={}&auth_version=1.0&{parameters}",
+        now.as_secs()
+    );
+    let mac = Hmac::<Sha256>::new_from_slice(APP_SECRET.as_bytes());
+    let mut mac = mac.expect("HMAC takes a key of any length");
+    mac.update(format!("{method}\n{path}\n{query}").as_bytes());
+    let signature = hex(&mac.finalize().into_bytes());
+    format!("{path}?{query}&auth_signature={signature}")
 }
 
 /// The stamp of the [`Trigger`] whose event is in `frame`.

@@ -82,7 +82,7 @@ impl Fixture {
         Ok(fixture)
     }
 
-    pub(super) fn cluster(&self) -> anyhow::Result<&Cluster> {
+    pub(crate) fn cluster(&self) -> anyhow::Result<&Cluster> {
         match &self.connection {
             Connection::Postgres(_, cluster) => Ok(cluster),
             Connection::Sqlite(_) => anyhow::bail!("this benchmark needs Postgres"),
@@ -131,7 +131,7 @@ impl Fixture {
 }
 
 /// Starts a server in development mode, with its files in `directory`.
-pub(super) fn serve(
+pub(crate) fn serve(
     binary: &Path,
     directory: &Path,
     settings: &str,
