@@ -105,6 +105,12 @@ impl Storage for Disk {
         self.root.as_ref().map_or(Ok(false), syncfs::sync)
     }
 
+    fn free_bytes(&self) -> Option<u64> {
+        let stat = rustix::fs::fstatvfs(self.root.as_ref()?).ok()?;
+        // Some network file systems report no size at all.
+        (stat.f_blocks > 0).then(|| stat.f_bavail.saturating_mul(stat.f_frsize))
+    }
+
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         let (from_dir, from_name) = self.walk.parent(from)?;
         let (to_dir, to_name) = self.walk.parent(to)?;

@@ -63,6 +63,11 @@ pub trait Storage: Send + Sync + Debug {
         Ok(false)
     }
 
+    /// The space that this process can still use, or `None` if that is unknown.
+    fn free_bytes(&self) -> Option<u64> {
+        None
+    }
+
     /// Moves a name, in one step and over whatever file had the name `to`.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
 

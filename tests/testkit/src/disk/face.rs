@@ -34,6 +34,11 @@ impl Storage for CrashingDisk {
         state.tree.create(path, body, 0o755).map(drop)
     }
 
+    fn free_bytes(&self) -> Option<u64> {
+        let tree = &self.state().tree;
+        Some(tree.capacity?.saturating_sub(tree.used()))
+    }
+
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
         let mut state = self.state_past_gate();
         state.faults.begin(Call::SyncDir, path)?;

@@ -1,5 +1,6 @@
-//! Copying a log that another process is appending to and rewriting.
+//! Copying a log that another process is appending to and compacting.
 
+use std::io;
 use std::path::Path;
 
 use storage::Storage;
@@ -7,6 +8,7 @@ use wire::Seq;
 
 use super::LogError;
 use super::read::decode_header;
+use super::rewrite::encode_segment;
 use crate::open::{Read, load, segments};
 use crate::scan::{Scan, Tail};
 use crate::{VisitSegment, segment};
@@ -14,30 +16,41 @@ use crate::{VisitSegment, segment};
 /// Verifies the segments in `dir` and passes them to `visit`, oldest first, up to the last complete
 /// record. The copy holds every record that was committed before the call.
 ///
-/// The active segment is read last. If a [rewrite](super::Log::rewrite) is in the copy, then so is
-/// every record that was committed before that rewrite.
+/// The active segment is read last. If a [replacement](super::Log::replace) is in the copy, then so
+/// is every record that was committed before that replacement.
 pub fn copy(storage: &dyn Storage, dir: &Path, visit: VisitSegment<'_>) -> Result<(), LogError> {
     let mut first = Seq::new(1);
     let mut firsts = segments(storage, dir)?.0;
     while !firsts.is_empty() {
         let path = segment::path(dir, first);
-        if firsts.binary_search(&first).is_err() {
-            return Err(LogError::Missing(path));
-        }
+        let (bytes, scan) = match read_intact(storage, dir, first) {
+            Err(error) if is_not_found(&error) => {
+                firsts = segments(storage, dir)?.0;
+                let Some(previous) = firsts.iter().rfind(|other| **other < first) else {
+                    return Err(LogError::Missing(path));
+                };
+                match read_merged(storage, dir, *previous, first) {
+                    // That one was merged too.
+                    Err(error) if is_not_found(&error) => continue,
+                    read => read?,
+                }
+            }
+            read => read?,
+        };
         let is_active = firsts.last() == Some(&first);
-        let (bytes, scan) = read_intact(storage, dir, first)?;
-        if is_active {
-            firsts = segments(storage, dir)?.0;
-            if firsts.last() != Some(&first) {
-                // It was sealed during the read, which may have missed its last records.
+        if firsts.last() <= Some(&first) {
+            let listed = std::mem::replace(&mut firsts, segments(storage, dir)?.0);
+            if listed.last() != firsts.last() {
+                // It may have been sealed during the read, which then missed its last records.
                 continue;
             }
+        }
+        if is_active {
             // Otherwise a power cut could reuse the numbers of records that the copy has.
             let synced = storage.open(&path).and_then(|file| file.sync_data());
             synced.map_err(LogError::at(&path))?;
-        } else if scan.last < first || firsts.binary_search(&scan.last.next()).is_err() {
-            let is_at_end = scan.tail == Tail::None;
-            return Err(LogError::damaged(dir, first, scan.end).at_end(is_at_end));
+        } else if scan.last < first {
+            return Err(ends_early(dir, first, scan));
         }
         visit(&path, &bytes[..scan.end as usize]).map_err(LogError::at(&path))?;
         if is_active {
@@ -46,6 +59,38 @@ pub fn copy(storage: &dyn Storage, dir: &Path, visit: VisitSegment<'_>) -> Resul
         first = scan.last.next();
     }
     Ok(())
+}
+
+/// Recreates the segment `first`, which was merged into the segment `previous` during the copy.
+fn read_merged(
+    storage: &dyn Storage,
+    dir: &Path,
+    previous: Seq,
+    first: Seq,
+) -> Result<(Vec<u8>, Scan), LogError> {
+    let (bytes, scan) = read_intact(storage, dir, previous)?;
+    if scan.last < first {
+        return Err(ends_early(dir, previous, scan));
+    }
+    let mut header = decode_header(dir, previous, &bytes)?;
+    let mut records = Vec::new();
+    Read::scan(header.clone(), &bytes, &mut |record| {
+        if record.seq >= first {
+            records.push((record.seq, record.payload.to_vec()));
+        }
+    });
+    header.first_seq = first;
+    let bytes = encode_segment(&header, &records);
+    let end = bytes.len() as u64;
+    Ok((bytes, Scan { end, ..scan }))
+}
+
+fn ends_early(dir: &Path, first: Seq, scan: Scan) -> LogError {
+    LogError::damaged(dir, first, scan.end).at_end(scan.tail == Tail::None)
+}
+
+fn is_not_found(error: &LogError) -> bool {
+    matches!(error, LogError::Io { cause, .. } if cause.kind() == io::ErrorKind::NotFound)
 }
 
 /// Reads one segment. Records overwrite its padding, so a read can find zeros in front of newer

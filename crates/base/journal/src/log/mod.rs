@@ -4,8 +4,8 @@
 //! - Opening reads only the newest segment. Older ones are checked when they are read, and damage
 //!   there fails that read alone.
 //! - A copy of the files can be opened. [`Opened::is_copy`] reports it.
-//! - Sealed segments can be [rewritten](Log::rewrite) with smaller payloads. Records are never
-//!   removed, so a missing one is always damage.
+//! - Sealed segments can be [replaced](Log::replace) with a smaller one. That reaches the same
+//!   sequence number, so a segment that ends early is always damaged.
 //!
 //! One thread writes through the [`Appender`], and any number read through the [`Log`]. Readers see
 //! only synced records. Every method may block on the disk.
@@ -54,6 +54,17 @@ struct Segments {
     sealed_bytes: u64,
 }
 
+/// A segment that no longer grows.
+#[derive(Clone, Copy, Debug)]
+pub struct SealedSegment {
+    /// The sequence number at which it begins.
+    pub first: Seq,
+    /// The one before the next segment.
+    pub last: Seq,
+    /// The size of its file.
+    pub bytes: u64,
+}
+
 impl Log {
     /// The last synced record.
     pub fn last(&self) -> Seq {
@@ -66,10 +77,23 @@ impl Log {
         segments.sealed_bytes + segments.active.len
     }
 
-    /// The first sequence number of each segment that no longer grows.
-    pub fn sealed(&self) -> Vec<Seq> {
-        let firsts = &self.segments().firsts;
-        firsts[..firsts.len() - 1].to_vec()
+    /// All segments but the active one, oldest first. The size of an unreadable one is 0.
+    pub fn sealed(&self) -> Vec<SealedSegment> {
+        let firsts = self.segments().firsts.clone();
+        let describe = |pair: &[Seq]| {
+            let stat = self.storage.stat(&segment::path(&self.dir, pair[0]));
+            SealedSegment {
+                first: pair[0],
+                last: Seq::new(pair[1].get() - 1),
+                bytes: stat.map_or(0, |stat| stat.len),
+            }
+        };
+        firsts.windows(2).map(describe).collect()
+    }
+
+    /// The space that is left on the log's disk, if that is known.
+    pub fn free_bytes(&self) -> Option<u64> {
+        self.storage.free_bytes()
     }
 
     /// The segment file that holds `seq`.

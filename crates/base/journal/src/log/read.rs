@@ -37,7 +37,7 @@ struct Span {
     segment: Arc<OpenSegment>,
     start: u64,
     end: u64,
-    /// The record that must end it.
+    /// The record that must end it. A [replaced](Log::replace) segment can pass that.
     last: Seq,
 }
 
@@ -49,12 +49,16 @@ impl Log {
         visit: &mut dyn FnMut(Record<'_>) -> ControlFlow<()>,
     ) -> Result<(), LogError> {
         while let Some(span) = self.locate(from)? {
-            if span.scan(&self.dir, from, visit)?.is_break() {
-                break;
+            match span.scan(&self.dir, from, visit)? {
+                ControlFlow::Break(()) => break,
+                ControlFlow::Continue(last) => from = last.next(),
             }
-            from = span.last.next();
         }
         Ok(())
+    }
+
+    pub(super) fn header(&self, first: Seq) -> Result<Header, LogError> {
+        Ok(self.open_segment(first)?.header.clone())
     }
 
     /// Closes a segment whose file was replaced or sealed.
@@ -128,7 +132,7 @@ impl Log {
         });
         offsets.len = len;
         // Otherwise the segment is damaged, which the read that gets there reports.
-        if read.scan.last == last {
+        if read.scan.last >= last {
             offsets.store(storage, &path, segment.salt);
         }
         Ok(offsets)
@@ -136,12 +140,13 @@ impl Log {
 }
 
 impl Span {
+    /// Returns the last record that it has visited, unless `visit` breaks.
     fn scan(
         &self,
         dir: &Path,
         from: Seq,
         visit: &mut dyn FnMut(Record<'_>) -> ControlFlow<()>,
-    ) -> Result<ControlFlow<()>, LogError> {
+    ) -> Result<ControlFlow<(), Seq>, LogError> {
         let (segment, mut at) = (&*self.segment, self.start);
         let damaged = |at| LogError::damaged(dir, segment.header.first_seq, at);
         let (mut buffer, mut wanted, mut needed) = (Vec::new(), READ_BYTES_MIN, RECORD_HEADER_LEN);
@@ -171,8 +176,8 @@ impl Span {
                     let (seq, payload) = (header.seq, header.payload(rest));
                     let payload = payload.ok_or_else(|| damaged(at))?;
                     let flow = visit(Record { seq, payload });
-                    if flow.is_break() || seq == self.last {
-                        return Ok(flow);
+                    if flow.is_break() || seq >= self.last {
+                        return Ok(flow.map_continue(|()| seq));
                     }
                 }
                 at += record_len as u64;

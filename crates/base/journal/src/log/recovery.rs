@@ -11,9 +11,10 @@ use super::offsets::Offsets;
 use super::read::decode_header;
 use super::{Appender, Log, LogError, Segments};
 use crate::commit::Writer;
-use crate::format::HEADER_LEN;
+use crate::format::{HEADER_LEN, Identity};
 use crate::open::{Read, load, make_durable, segments};
 use crate::scan::Tail;
+use crate::window::{Contents, Window};
 use crate::{Record, TornTail, segment};
 
 const FIRST: Seq = Seq::new(1);
@@ -67,13 +68,14 @@ pub fn open(
         return Err(LogError::damaged(dir, FIRST, 0));
     };
     let mut active = Offsets::new();
-    let (bytes, read, is_copy) = read_newest(&*storage, dir, newest, synced, &mut |record| {
+    let Newest {
+        read,
+        is_copy,
+        is_padding,
+    } = read_newest(&*storage, dir, newest, synced, &mut |record| {
         active.push(record.seq, record.payload.len())
     })?;
     let (segment, repaired) = make_durable(&*storage, dir, &read)?;
-    let is_padding = bytes[read.scan.end as usize..]
-        .iter()
-        .all(|byte| *byte == 0);
     let mut sealed_bytes = 0;
     for path in sealed.iter().map(|first| segment::path(dir, *first)) {
         sealed_bytes += storage.stat(&path).map_err(LogError::at(&path))?.len;
@@ -121,23 +123,40 @@ pub fn verify(
     Ok(last)
 }
 
-/// Returns the bytes of the newest segment, what they contain, and whether the file is a copy.
+/// What the newest segment contains.
+struct Newest {
+    read: Read,
+    is_copy: bool,
+    /// Only zeros follow the last record.
+    is_padding: bool,
+}
+
 fn read_newest(
     storage: &dyn Storage,
     dir: &Path,
     newest: Seq,
     synced: Seq,
     visit: &mut dyn FnMut(Record<'_>),
-) -> Result<(Vec<u8>, Read, bool), LogError> {
+) -> Result<Newest, LogError> {
     let path = segment::path(dir, newest);
-    let (bytes, identity) = load(storage, &path).map_err(LogError::at(&path))?;
-    let read = Read::scan(decode_header(dir, newest, &bytes)?, &bytes, visit);
-    let is_copy = read.header.identity != identity;
+    let failed = |error| LogError::at(&path)(error);
+    let file = storage.open(&path).map_err(failed)?;
+    let stat = file.stat().map_err(failed)?;
+    let mut window = Window::new(&*file, stat.len as usize);
+    let header = decode_header(dir, newest, window.read(0..HEADER_LEN).map_err(failed)?)?;
+    let read = Read::scan_contents(header, &mut window, visit).map_err(failed)?;
+    let is_copy = read.header.identity != Identity::of(&stat);
     if read.scan.tail == Tail::Damaged || read.scan.last < synced && !is_copy {
         let is_at_end = read.scan.tail != Tail::Damaged;
         return Err(LogError::damaged(dir, newest, read.scan.end).at_end(is_at_end));
     }
-    Ok((bytes, read, is_copy))
+    // That is the padding, or at most one unsynced write.
+    let tail = window.read(read.scan.end as usize..window.len());
+    Ok(Newest {
+        is_padding: tail.map_err(failed)?.iter().all(|byte| *byte == 0),
+        read,
+        is_copy,
+    })
 }
 
 /// Ends a closed log at `offset` in the segment that begins at `first`. The affected segments are

@@ -40,8 +40,10 @@ fn a_copied_rewrite_comes_with_the_records_before_it() {
         if live.log.last() == Seq::new(2) {
             live.appender.roll().unwrap();
             append(&mut live, 3);
-            let mut strip = |_: journal::Record<'_>| Some(b"stripped".to_vec());
-            live.log.rewrite(Seq::new(2), &mut strip).unwrap();
+            let stripped = [(Seq::new(2), b"stripped".to_vec())];
+            live.log
+                .replace(&live.log.sealed()[1..], &stripped)
+                .unwrap();
         }
         fs::write(target_root.path().join(path), bytes)
     })
@@ -53,6 +55,34 @@ fn a_copied_rewrite_comes_with_the_records_before_it() {
     });
     scanned.unwrap();
     assert_eq!(payloads, ["whole", "stripped", "whole"]);
+}
+
+#[test]
+fn a_segment_that_is_merged_during_the_copy_is_taken_from_the_merged_one() {
+    let (source, _source_root) = disk();
+    let (target, target_root) = disk();
+    let mut live = open_log(&source);
+    for seq in 1..=4 {
+        append(&mut live, seq);
+        live.appender.roll().unwrap();
+    }
+    append(&mut live, 5);
+    log::copy(&*source, Path::new(DIR), &mut |path, bytes| {
+        let sealed = live.log.sealed();
+        if sealed.len() == 4 {
+            let merged = [2, 3].map(|seq| (Seq::new(seq), b"merged".to_vec()));
+            live.log.replace(&sealed[..3], &merged).unwrap();
+        }
+        fs::write(target_root.path().join(path), bytes)
+    })
+    .unwrap();
+    let mut payloads = Vec::new();
+    let scanned = open_log(&target).log.scan(Seq::new(1), &mut |record| {
+        payloads.push(String::from_utf8(record.payload.to_vec()).unwrap());
+        ControlFlow::Continue(())
+    });
+    scanned.unwrap();
+    assert_eq!(payloads, ["whole", "merged", "merged", "whole", "whole"]);
 }
 
 #[test]
