@@ -1,12 +1,21 @@
-//! Opens the event log of a data directory, and shows the progress of rebuilding its index.
+//! Opens the event log of a data directory, and runs its retention.
 
 use std::path::Path;
+use std::time::Duration;
 
 use anyhow::Context;
 use commands::stderr;
 use events::{Config, EventLog, OpenError, Progress, Recovery};
+use jiff::Timestamp;
+use source::Code;
 
 use crate::config::Settings;
+
+/// An aggregate can exceed its `max_versions` for this long.
+const RETENTION_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The cause of a failure is logged at each attempt.
+const RETENTION_RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// Opens the log off the runtime, unless HTTP is off or the server is a relay. Cancelling it
 /// leaves the opening running.
@@ -18,6 +27,7 @@ pub(crate) async fn open_for_server(
         return Ok(None);
     }
     let (data, config) = (settings.data.clone(), settings.events.config()?);
+    let has_retention = !config.retention.is_empty();
     let opened = match bus {
         Some(bus) => {
             let mut report = stderr::reporter("Reading events from NATS");
@@ -26,9 +36,31 @@ pub(crate) async fn open_for_server(
         }
         None => tokio::task::spawn_blocking(move || open(&data, &config, Recovery::Normal)).await?,
     };
-    opened
-        .map(Some)
-        .with_context(|| format!("open {}", settings.data.display()))
+    let log = opened.with_context(|| format!("open {}", settings.data.display()))?;
+    if has_retention {
+        tokio::spawn(apply_retention(log.clone()));
+    }
+    Ok(Some(log))
+}
+
+/// Runs for as long as the server does.
+async fn apply_retention(log: EventLog) {
+    let mut is_failing = false;
+    loop {
+        tokio::time::sleep(RETENTION_INTERVAL).await;
+        let log = log.clone();
+        let applied = tokio::task::spawn_blocking(move || log.expire_in_steps(Timestamp::now()));
+        match applied.await {
+            Ok(Ok(())) => is_failing = false,
+            Ok(Err(fault)) if fault.code != Code::Draining => {
+                if !std::mem::replace(&mut is_failing, true) {
+                    tracing::warn!("cannot remove expired events yet: {}", fault.text());
+                }
+                tokio::time::sleep(RETENTION_RETRY_DELAY).await;
+            }
+            Ok(Err(_)) | Err(_) => return,
+        }
+    }
 }
 
 pub(crate) fn exists(settings: &Settings) -> bool {

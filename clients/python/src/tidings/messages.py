@@ -180,16 +180,22 @@ class LogEntry:
 
 @dataclass(frozen=True, slots=True)
 class Omitted:
-    """Versions that were trimmed or deleted before they were read. Both bounds are inclusive."""
+    """Versions that were trimmed or deleted before they were read. Both bounds are inclusive.
+
+    If `expired`, retention has removed changes of `name` without a trace, which may include deletes.
+    The name can then be `ORG/TYPE`, and the numbers are 0.
+    """
 
     name: str
     incarnation: int
     from_version: int
     to_version: int
+    expired: bool = False
 
     @classmethod
     def _from_json(cls, json: Json) -> Self:
-        return cls(json["name"], json["incarnation"], json["from"], json["to"])
+        expired = json.get("expired", False)
+        return cls(json["name"], json["incarnation"], json["from"], json["to"], expired)
 
 
 @dataclass(frozen=True, slots=True)

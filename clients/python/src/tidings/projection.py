@@ -37,11 +37,11 @@ class Step:
 def warn_of_omitted(omitted: Sequence[Omitted], fix: str) -> None:
     """Logs that a reader has missed the `omitted` versions, which must not be empty."""
     first = omitted[0]
+    versions = f"versions {first.from_version} to {first.to_version}"
     logging.getLogger("tidings").warning(
-        "a projection missed events that were trimmed or deleted, such as versions %d to %d of %s "
+        "a projection missed events that were trimmed or deleted, such as %s of %s "
         "(%d ranges in all); %s",
-        first.from_version,
-        first.to_version,
+        "expired changes" if first.expired else versions,
         first.name,
         len(omitted),
         fix,

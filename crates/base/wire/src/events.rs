@@ -155,7 +155,7 @@ pub struct LogPage {
 #[cfg_attr(feature = "server", derive(schemars::JsonSchema))]
 #[cfg_attr(not(feature = "server"), non_exhaustive)]
 pub struct Omitted {
-    /// The aggregate.
+    /// The aggregate. If `expired`, it can be `ORG/TYPE`.
     pub name: String,
     /// The incarnation that had these versions.
     pub incarnation: u64,
@@ -163,6 +163,10 @@ pub struct Omitted {
     pub from: u64,
     /// The last version, inclusive.
     pub to: u64,
+    /// Retention has removed changes of `name` without a trace, which may include deletes. The
+    /// incarnation and the versions are then unknown, and 0.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub expired: bool,
 }
 
 /// One change in a shard.

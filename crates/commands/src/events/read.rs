@@ -241,6 +241,11 @@ async fn log_range(log: &EventLog, args: &LogArgs, output: &mut Output) -> Resul
 /// Writes to stderr, because programs expect each line of stdout to be a change.
 fn report_omitted(omitted: &[Omitted]) {
     for range in omitted {
+        if range.expired {
+            let name = printable(&range.name);
+            say!("tidings: omitted earlier changes of {name}, which retention has removed");
+            continue;
+        }
         say!(
             "tidings: omitted versions {} to {} of {} (incarnation {}), which were trimmed or \
              deleted",

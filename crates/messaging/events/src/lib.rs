@@ -5,6 +5,7 @@
 //!
 //! - `model` is the pure core: names, scopes, commands, and the decision to accept one.
 //! - `store` is one shard on disk: a journal, which is the truth, and an index derived from it.
+//! - `sweeper` enforces the retention rules.
 //! - `watch` notifies subscribers, live or from the journal.
 //! - `cluster` keeps the shards in NATS JetStream instead, with `store` as their cache.
 //!
@@ -20,6 +21,7 @@ mod log;
 mod model;
 pub mod output;
 mod permission;
+mod sweeper;
 mod store;
 mod watch;
 mod worker;
@@ -29,7 +31,7 @@ pub use config::{Config, Tuning};
 pub use limits::Limits;
 pub use log::EventLog;
 pub use model::{
-    Command, Data, Effect, Event, Events, Expect, IdempotencyKey, Key, Op, RetentionRule, Routing,
+    Command, Data, Effect, Event, Events, Expect, Expiry, IdempotencyKey, Key, Op, RetentionRule, Routing,
     Scope, TimeRange, Write,
 };
 pub use permission::{Action, Policies};

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, mpsc};
 use std::thread::{self, JoinHandle};
 
+use jiff::Timestamp;
 use mutex::lock;
 use source::{Code, Fault};
 use storage::{Disk, Lock, Storage};
@@ -15,13 +16,14 @@ use wire::events::{ListPage, LogPage};
 use crate::cluster::Replica;
 use crate::config::Config;
 use crate::limits::Limits;
-use crate::model::{Command, IdempotencyKey, Key, Layout, Scope, fault, segment};
+use crate::model::{Command, IdempotencyKey, Key, Layout, Scope, Sweep, fault, segment};
 use crate::output::{AggregatePage, Committed, LogStats};
 use crate::permission::Policies;
 use crate::store::{
     Epochs, ListOptions, LogOptions, OpenError, Opener, Progress, ReadOptions, Recovery, Reply,
     Shard, SharedCaches, Workers, Writer, merge_pages, read_layout, write_layout,
 };
+use crate::sweeper::Sweeper;
 use crate::worker::Worker;
 
 /// An open event log. Clones share it.
@@ -39,6 +41,8 @@ struct Inner {
     replicas: Vec<Arc<Replica>>,
     policies: Arc<Policies>,
     limits: Limits,
+    /// Those of each shard.
+    sweeps: Vec<Mutex<Vec<Sweep>>>,
     running: Mutex<Option<Running>>,
 }
 
@@ -140,6 +144,9 @@ impl EventLog {
             replicas: Vec::new(),
             policies: Arc::new(config.policies.clone()),
             limits: config.limits.clone(),
+            sweeps: Vec::from_iter(
+                (0..layout.shards).map(|_| Sweep::all(&config.retention).into()),
+            ),
             running: Mutex::new(Some(running)),
         })))
     }
@@ -230,14 +237,27 @@ impl EventLog {
         Ok(merge_pages(pages.collect::<Result<_, _>>()?, options.limit))
     }
 
-    /// Frees the payloads of everything that was trimmed or deleted, also in a cluster's streams.
+    /// Removes what the retention rules no longer keep at `now`. Compaction frees it.
+    pub fn expire(&self, now: Timestamp) -> Result<(), Fault> {
+        self.sweep(now, true)
+    }
+
+    /// Like [`expire`](Self::expire), but keeps a batch up to a hundredth of its age longer, so that
+    /// frequent calls do not add a trim for every append. The log's owner calls this regularly.
+    pub fn expire_in_steps(&self, now: Timestamp) -> Result<(), Fault> {
+        self.sweep(now, false)
+    }
+
+    /// Frees everything that was trimmed or deleted or has expired, also in a cluster's streams.
     /// Returns the bytes saved.
     pub fn compact(&self) -> Result<u64, Fault> {
+        let swept = self.expire(Timestamp::now());
         let replicas = self.0.replicas.iter();
         let snapshots: Vec<_> = replicas.map(|replica| replica.compact()).collect();
         // A shard that fails must not keep the others from being compacted.
         let mut results: Vec<_> = snapshots.into_iter().map(|wait| wait()).collect();
         results.extend(self.0.shards.iter().map(|shard| shard.compact()));
+        results.push(swept.map(|()| 0));
         results.into_iter().sum()
     }
 
@@ -305,6 +325,21 @@ impl EventLog {
             true => Ok(&self.0.shards[shards[0]]),
             false => Err(fault::multiple_shards(layout)),
         }
+    }
+
+    fn sweep(&self, now: Timestamp, is_exact: bool) -> Result<(), Fault> {
+        let submit = &|command, reply| self.submit(command, reply);
+        // A shard that fails must not hold up the others.
+        let mut result = Ok(());
+        for (shard, sweeps) in self.0.shards.iter().zip(&self.0.sweeps) {
+            let sweeper = Sweeper { shard, submit };
+            for sweep in lock(sweeps).iter_mut() {
+                let cutoff_ms = sweep.cutoff_ms(now.as_millisecond(), is_exact);
+                let swept = sweeper.run(sweep, cutoff_ms);
+                result = result.and(swept);
+            }
+        }
+        result
     }
 
     fn submit(&self, command: Command, reply: Reply) -> Result<(), Fault> {

@@ -77,7 +77,7 @@ impl Policies {
                 Effect::Guard => Action::Read,
                 Effect::Append(_) => Action::Append,
                 Effect::Trim { .. } => Action::Trim,
-                Effect::Delete { .. } => Action::Delete,
+                Effect::Delete { .. } | Effect::Expire(_) => Action::Delete,
             };
             let names = segments(write.key.as_str()).map(Some);
             self.check(action, names, principal, access)

@@ -69,6 +69,24 @@ impl Settings {
             max_versions: rule.max_versions,
         });
         self.events.retention = rules.collect();
+        self.check_event_exemptions()
+    }
+
+    /// Fails if a rule promises to keep events that another would remove.
+    fn check_event_exemptions(&self) -> Result<(), ConfigError> {
+        let rules = self.events.retention.iter().enumerate();
+        for (index, rule) in rules.clone() {
+            for (wider_index, wider) in rules.clone() {
+                if let Some(limit) = rule.limit_overridden_by(wider) {
+                    let problem = format!(
+                        "the `{limit}` of the rule at {} applies to every aggregate of a type; set \
+                         the same or less here, or give these aggregates a type of their own",
+                        self.location_of(&format!("{EVENTS}.{wider_index}"))
+                    );
+                    return Err(self.rule_error(&EVENT_LIST, index, ("scope", problem)));
+                }
+            }
+        }
         Ok(())
     }
 
@@ -234,6 +252,18 @@ mod tests {
         let mut settings = Settings::default();
         let read = settings.read_text("FILE", text);
         read.map(|()| settings).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn a_type_can_be_exempt_from_a_wider_rule_but_an_aggregate_cannot() {
+        let rule = |scope| format!("[[events.retention]]\nscope = '{scope}'\nmax_versions = 9\n");
+        let wide = ACME.replace("acme/cart", "acme");
+        assert!(read(&format!("{wide}{}", rule("acme/cart"))).is_ok());
+        let error = read(&format!("{wide}{}", rule("acme/cart/7"))).unwrap_err();
+        assert!(
+            error.contains("the `max_age_ms` of the rule at FILE:1"),
+            "{error}"
+        );
     }
 
     #[test]

@@ -127,9 +127,10 @@ export async function* project<E extends AnyEvent>(
 function warnOf(omitted: readonly Omitted[]): void {
   const [first] = omitted;
   if (!first) return;
+  const missed = first.expired ? "expired changes" : `versions ${first.from} to ${first.to}`;
   console.warn(
-    "Tidings: a projection missed events that were trimmed or deleted, such as versions " +
-      `${first.from} to ${first.to} of ${first.name} (${omitted.length} ranges in all); ` +
+    "Tidings: a projection missed events that were trimmed or deleted, such as " +
+      `${missed} of ${first.name} (${omitted.length} ranges in all); ` +
       "handle `step.omitted`, and pass `warnOmitted: false`",
   );
 }

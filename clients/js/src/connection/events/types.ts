@@ -172,6 +172,11 @@ export interface Omitted {
   from: number;
   /** Inclusive. */
   to: number;
+  /**
+   * Retention has removed changes of `name` without a trace, which may include deletes. The name can
+   * then be `ORG/TYPE`, and the numbers are 0.
+   */
+  expired?: true;
 }
 
 export interface LogPage<E = AnyEvent> {

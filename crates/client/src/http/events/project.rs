@@ -155,13 +155,18 @@ impl Projection {
     }
 
     fn step(&mut self, entries: Vec<LogEntry>, omitted: Vec<Omitted>) -> Step {
-        if let Some(Omitted { name, from, to, .. }) = omitted.first()
+        if let Some(first) = omitted.first()
             && self.warns_of_omitted
         {
+            let missed = match first.expired {
+                true => "expired changes".to_owned(),
+                false => format!("versions {} to {}", first.from, first.to),
+            };
             warn!(
                 ranges = omitted.len(),
-                "a projection missed events that were trimmed or deleted, such as versions {from} \
-                 to {to} of `{name}`; handle `Step::omitted`, and call `warn_omitted(false)`"
+                "a projection missed events that were trimmed or deleted, such as {missed} of `{}`; \
+                 handle `Step::omitted`, and call `warn_omitted(false)`",
+                first.name
             );
         }
         Step {

@@ -69,6 +69,7 @@ impl Encoded {
             match write.effect {
                 Effect::Guard => appends.push((key, version, Events::default())),
                 Effect::Append(ref events) => appends.push((key, version, events.clone())),
+                Effect::Expire(_) => return None,
                 Effect::Trim { keep_from } => {
                     return is_alone.then_some(Self::Trim {
                         key,

@@ -8,15 +8,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bus::{Event, Record, Reset};
-use source::Fault;
+use source::{Code, Fault};
 use storage::Storage;
 use tokio::time::sleep;
 use tracing::warn;
 
 use super::format::{Commit, Entry, Position, Tail, Ticket, unpack, unreadable};
 use super::manifest::{Origin, loss};
-use super::replica::Replica;
+use super::replica::{Cause, Replica};
 use super::restore::restore;
+use crate::model;
 use crate::output::Committed;
 use crate::store::{OpenError, Shard, Writer, read_json, write_json};
 
@@ -150,7 +151,10 @@ pub(super) fn new_commits<'a>(
     }
     let mut commits = Vec::new();
     for (commit, tail) in position.advance(offset, entry).map_err(Failure::Stream)? {
-        if previous.seq >= cached.seq {
+        // A skip can begin within the cache.
+        let is_skip =
+            || model::Record::decode(commit.record).is_some_and(|record| record.skip().is_some());
+        if previous.seq >= cached.seq || tail.seq > cached.seq && is_skip() {
             commits.push(commit);
         } else if tail.seq >= cached.seq && tail != cached {
             return Err(Failure::Diverged);
@@ -199,6 +203,7 @@ pub(super) async fn follow(replica: &Replica, cache: Arc<Cache>) -> String {
         replica.resolve(own.map(|(it, result)| (it.number, Ok(result))).collect());
         let position = applied.position;
         replica.state.send_modify(|it| it.applied = position);
+        replica.resume(|cause| matches!(cause, Cause::Hole(end) if end <= position.offset));
         unsaved_bytes += bytes;
         let is_due = position.offset - saved_offset > CHECKPOINT_MESSAGES
             || unsaved_bytes > CHECKPOINT_BYTES;
@@ -210,17 +215,33 @@ pub(super) async fn follow(replica: &Replica, cache: Arc<Cache>) -> String {
     }
 }
 
-/// Runs `job` until the disk accepts its records.
+/// Runs `job` until the disk accepts its records. The shard is suspended meanwhile.
 pub(super) async fn write_cache<T: Send + 'static>(
     replica: &Replica,
     job: impl FnOnce(&mut Writer) -> Result<T, Failure> + Clone + Send + 'static,
 ) -> Result<T, String> {
     loop {
         match replica.shard.run(job.clone()).await {
-            Ok(Ok(applied)) => return Ok(applied),
+            Ok(Ok(applied)) => {
+                replica.resume(|cause| matches!(cause, Cause::DiskFull | Cause::DiskError));
+                return Ok(applied);
+            }
             Ok(Err(Failure::Stream(reason))) => return Err(reason),
             Ok(Err(Failure::Diverged)) => return Err(replica.abandon_epoch().await),
-            Ok(Err(Failure::Disk(_))) if replica.shard.stats().problem.is_none() => {
+            Ok(Err(Failure::Disk(fault))) if replica.shard.stats().problem.is_none() => {
+                let root = replica.root.display();
+                if fault.code == Code::StorageFull {
+                    let reason = format!(
+                        "the disk of {root} is full; free some space, and this node's event log \
+                         resumes by itself"
+                    );
+                    replica.suspend(Cause::DiskFull, reason);
+                } else {
+                    let reason = format!(
+                        "cannot write to the disk of {root}; this node's log has the error"
+                    );
+                    replica.suspend(Cause::DiskError, reason);
+                }
                 sleep(DISK_RETRY_DELAY).await;
             }
             Ok(Err(Failure::Disk(fault))) | Err(fault) => {

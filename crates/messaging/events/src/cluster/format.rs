@@ -138,10 +138,10 @@ impl Position {
             }
             Entry::Group { commits, .. } => {
                 for commit in commits {
-                    let record = Record::decode(commit.record).filter(|it| !it.entries.is_empty());
-                    let record = record.ok_or_else(|| unreadable(offset))?;
+                    let record = Record::decode(commit.record).ok_or_else(|| unreadable(offset))?;
+                    let seq = record.seq_after(self.tail.seq);
                     self.tail = Tail {
-                        seq: self.tail.seq + record.entries.len() as u64,
+                        seq: seq.ok_or_else(|| unreadable(offset))?,
                         at_ms: record.at_ms,
                     };
                     numbered.push((commit, self.tail));

@@ -1,7 +1,7 @@
 //! Sends a batch of commands to a shard's writer over core NATS, which may lose it.
 //!
 //! The response is a stream sequence, at or before which the accepted commands are stored. A writer
-//! that cannot give one does not respond, or sends an empty message if NATS is full.
+//! that cannot give one does not respond, or sends an empty message if it cannot write.
 
 use std::collections::HashMap;
 use std::sync::Mutex;

@@ -86,9 +86,16 @@ pub(super) fn count(root: &Path, previous: &Path, current: &EventLog) -> Result<
     Ok(lost)
 }
 
-/// The length of the common prefix. After it, the commit times differ.
+/// The length of the common prefix. After it, the commit times differ. Changes that have expired
+/// in either history cannot be compared, and are no loss.
 fn common_changes(old: &Shard, new: &Shard) -> u64 {
     let agree = |seq| {
+        if [old, new]
+            .iter()
+            .any(|shard| shard.is_dropped(Seq::new(seq)).unwrap_or(false))
+        {
+            return true;
+        }
         let [old_time, new_time] = [old, new].map(|shard| shard.commit_time(Seq::new(seq)).ok());
         old_time.is_some() && old_time == new_time
     };

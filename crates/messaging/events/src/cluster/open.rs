@@ -18,7 +18,7 @@ use super::follower::{Cache, follow};
 use super::forward::{self, Inbox};
 use super::manifest::{Manifest, Manifests, Origin, ShardManifest, open_shards};
 use super::proposer::Proposer;
-use super::replica::{Replica, State};
+use super::replica::{Cause, Replica, State};
 use super::{loss, snapshot};
 use crate::config::Config;
 use crate::log::{EventLog, Location};
@@ -80,7 +80,7 @@ impl EventLog {
             let mut started = Vec::new();
             for (number, ((stream, head), cache)) in streams.into_iter().zip(caches).enumerate() {
                 let cached = cache.tail.seq;
-                let replica = start(&mut log, number, bus, (stream, &head), cache).await?;
+                let replica = start(&mut log, root, number, bus, (stream, &head), cache).await?;
                 started.push((replica, cached));
             }
             for (shard, (replica, cached)) in started.iter().enumerate() {
@@ -139,8 +139,9 @@ async fn adopt_cache(
     unblock(move || loss::record(&data_dir, &dir)).await
 }
 
-/// Waits until `replica` has stopped, or has applied its stream and found the change `cached` in
-/// it. Returns `None` if the stream has a new epoch instead, which needs another cache.
+/// Waits until `replica` has stopped or is suspended, or has applied its stream and found the
+/// change `cached` in it. Returns `None` if the stream has a new epoch instead, which needs another
+/// cache.
 async fn synchronize(
     replica: &Replica,
     cached: u64,
@@ -149,11 +150,17 @@ async fn synchronize(
     let mut is_suspect = false;
     loop {
         let total = replica.stream_end().await?;
-        let is_done = |it: &State| it.has_ended || it.applied.offset >= total;
+        // A new cache waits for its disk, because it must be recorded as the one that is served.
+        let is_stuck = |state: &State| {
+            let cause = state.suspension.as_ref().map(|suspension| suspension.cause);
+            let is_hole = matches!(cause, Some(Cause::Hole(_)));
+            state.has_ended || is_hole || cause.is_some() && cached > 0
+        };
+        let is_done = |state: &State| is_stuck(state) || state.applied.offset >= total;
         while (timeout(PROGRESS_INTERVAL, replica.wait_for(is_done)).await).is_err() {
             report(replica.applied().offset, total);
         }
-        if replica.state.borrow().has_ended {
+        if is_stuck(&replica.state.borrow()) {
             return replica.stream_end().await.map(drop);
         }
         if replica.applied().tail.seq >= cached {
@@ -299,6 +306,7 @@ fn open_cache(
 /// Attaches a replica to the shard `number`, and spawns its task.
 async fn start(
     log: &mut EventLog,
+    root: &Path,
     number: usize,
     bus: &Bus,
     (stream, head): (Log, &Cursor),
@@ -307,7 +315,8 @@ async fn start(
     let node = getrandom::u64().map_err(|it| OpenError::Other(format!("no random bytes: {it}")))?;
     let (shard, epoch) = (log.shards()[number].clone(), head.epoch.clone());
     let (snapshots, requests) = mpsc::channel(SNAPSHOT_REQUESTS_MAX);
-    let replica = Replica::new(shard, bus.clone(), stream, epoch, node, snapshots);
+    let root = root.to_owned();
+    let replica = Replica::new(shard, root, bus.clone(), stream, epoch, node, snapshots);
     let replica = Arc::new(replica);
     replica
         .state

@@ -64,12 +64,17 @@ impl<'a> Proposer<'a> {
             let (began, served) = (Instant::now(), batch.len() + count(&forwarded));
             let senders: Vec<_> = forwarded.values().map(|sent| sent.reply.clone()).collect();
             let bus = &self.replica.bus;
-            let result = match began < deadline {
-                true => {
-                    let round = bus.unless_stalled(Box::pin(self.round(&batch, forwarded)));
-                    timeout_at(deadline, round).await.ok()
+            let suspended = self.replica.wait_for(|state| state.suspension.is_some());
+            let round = bus.unless_stalled(Box::pin(self.round(&batch, forwarded)));
+            let result = tokio::select! {
+                biased;
+                () = suspended => {
+                    // The suspension has failed this node's commands. The senders take over.
+                    self.decline(senders).await;
+                    continue;
                 }
-                false => None,
+                result = timeout_at(deadline, round), if began < deadline => result.ok(),
+                () = std::future::ready(()), if began >= deadline => None,
             };
             let fault = match result {
                 Some(Ok(())) => {

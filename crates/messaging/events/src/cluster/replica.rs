@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::sync_channel;
@@ -42,6 +43,8 @@ pub(super) type Batch = Vec<(u64, Arc<Command>)>;
 
 pub(crate) struct Replica {
     pub(super) shard: Arc<Shard>,
+    /// The data directory, which has the cache.
+    pub(super) root: PathBuf,
     pub(super) bus: Bus,
     pub(super) log: Log,
     /// The stream's epoch. If that changes, the shard stops.
@@ -70,6 +73,34 @@ pub(super) struct State {
     failure: Option<Fault>,
     /// The shard is closed or stopped, and `failure` is permanent.
     pub(super) has_ended: bool,
+    pub(super) suspension: Option<Suspension>,
+}
+
+/// Why the follower cannot apply the stream for now. It keeps trying.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Suspension {
+    pub(super) cause: Cause,
+    pub(super) reason: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Cause {
+    DiskFull,
+    DiskError,
+    /// No replica has the messages up to this offset.
+    Hole(u64),
+}
+
+impl State {
+    /// Why requests fail at once. A suspension is retryable, since another node may serve them.
+    fn fault(&self) -> Option<Fault> {
+        match &self.suspension {
+            Some(suspension) if !self.has_ended => {
+                Some(Fault::detailed(Code::Unready, &suspension.reason))
+            }
+            _ => self.failure.clone(),
+        }
+    }
 }
 
 /// This node's commands that have no result yet.
@@ -89,6 +120,7 @@ struct Waiting {
 impl Replica {
     pub(super) fn new(
         shard: Arc<Shard>,
+        root: PathBuf,
         bus: Bus,
         log: Log,
         stream: Epoch,
@@ -97,6 +129,7 @@ impl Replica {
     ) -> Self {
         Self {
             shard,
+            root,
             bus,
             log,
             stream,
@@ -114,13 +147,8 @@ impl Replica {
     pub(crate) fn submit(&self, command: Command, reply: Reply) -> Result<(), Fault> {
         // Locked first, so that `end` either rejects the command or finds it.
         let mut pending = lock(&self.pending);
-        if let Some(fault) = self.failure() {
-            return Err(match self.bus.stall() {
-                Some(error) if fault.code == Code::BusUnavailable => {
-                    Fault::detailed(Code::StorageFull, error.to_string())
-                }
-                _ => fault,
-            });
+        if let Some(fault) = self.write_failure() {
+            return Err(fault);
         }
         if pending.bytes > WRITE_QUEUE_BYTES_MAX {
             return Err(fault::queue_full());
@@ -139,15 +167,32 @@ impl Replica {
         Ok(())
     }
 
+    /// Like [`failure`](Self::failure), but `storage-full` if a lack of room is the cause.
+    fn write_failure(&self) -> Option<Fault> {
+        let state = self.state.borrow();
+        let fault = state.fault()?;
+        let lack_of_room = match &state.suspension {
+            _ if fault.code == Code::BusUnavailable => {
+                self.bus.stall().map(|full| full.to_string())
+            }
+            Some(Suspension {
+                cause: Cause::DiskFull,
+                reason,
+            }) if !state.has_ended => Some(reason.clone()),
+            _ => None,
+        };
+        Some(lack_of_room.map_or(fault, |detail| Fault::detailed(Code::StorageFull, detail)))
+    }
+
     /// Waits until every change that was acknowledged before the call is readable. Cancel-safe.
     pub(crate) async fn catch_up(&self) -> Result<(), Fault> {
         let request = self.requested.fetch_add(1, Ordering::SeqCst) + 1;
         self.is_requested.notify_one();
-        self.wait_for(|it| it.confirmed >= request || it.failure.is_some())
+        self.wait_for(|it| it.confirmed >= request || it.fault().is_some())
             .await;
         match &*self.state.borrow() {
             State { confirmed, .. } if *confirmed >= request => Ok(()),
-            State { failure, .. } => Err(failure.clone().unwrap_or_else(|| unavailable("retry"))),
+            state => Err(state.fault().unwrap_or_else(|| unavailable("retry"))),
         }
     }
 
@@ -170,7 +215,7 @@ impl Replica {
     }
 
     pub(crate) fn failure(&self) -> Option<Fault> {
-        self.state.borrow().failure.clone()
+        self.state.borrow().fault()
     }
 
     /// Ends the replica's task and fails its commands.
@@ -189,6 +234,29 @@ impl Replica {
             self.shard.poison.get_or_init(|| detail);
             self.shard.watchers.interrupt(Some(fault.code));
             self.fail(u64::MAX, &fault);
+        }
+    }
+
+    /// Rejects requests and ends the watches until [`resume`](Self::resume).
+    pub(super) fn suspend(&self, cause: Cause, reason: String) {
+        let suspension = Suspension { cause, reason };
+        if self.state.borrow().suspension.as_ref() == Some(&suspension) {
+            return;
+        }
+        let reason = &suspension.reason;
+        error!("a shard of the event log is suspended: {reason}");
+        let detail = format!("{reason}. This write may have been applied");
+        self.update(|state| state.suspension = Some(suspension));
+        self.fail(u64::MAX, &Fault::detailed(Code::Unready, detail));
+    }
+
+    /// Ends a suspension if its cause `is_over`.
+    pub(super) fn resume(&self, is_over: impl FnOnce(Cause) -> bool) {
+        let cause = (self.state.borrow().suspension.as_ref()).map(|suspension| suspension.cause);
+        if cause.is_some_and(is_over) {
+            let stream = self.log.stream();
+            info!(stream, "a shard of the event log has resumed");
+            self.update(|state| state.suspension = None);
         }
     }
 
@@ -285,7 +353,12 @@ impl Replica {
                 let _ = timeout(PROBE_INTERVAL, self.is_requested.notified()).await;
                 continue;
             }
-            let (stream, cause) = (self.log.stream(), lock(&cause).clone());
+            if self.state.borrow().suspension.is_some() {
+                self.wait_for(|state| state.suspension.is_none()).await;
+                continue;
+            }
+            let stream = self.log.stream();
+            let cause = lock(&cause).clone();
             warn!(stream, "a shard of the event log is unavailable: {cause}");
             self.set_outage(Some(unavailable(&format!("stream {stream}: {cause}"))));
             probe.await;
@@ -299,7 +372,10 @@ impl Replica {
         loop {
             match self.log.head().await {
                 Ok(head) if head.cursor.epoch == self.stream => {
-                    *lock(cause) = "this node is catching up".into();
+                    *lock(cause) = match self.log.outage() {
+                        Some(outage) => outage.reason,
+                        None => "this node is catching up".into(),
+                    };
                     return self.wait_for_offset(head.cursor.seq.get()).await;
                 }
                 // The follower is about to stop the shard.
@@ -311,13 +387,18 @@ impl Replica {
     }
 
     fn set_outage(&self, fault: Option<Fault>) {
-        let code = fault.as_ref().map(|it| it.code);
-        self.shard.watchers.interrupt(code);
-        self.state.send_modify(|state| {
+        self.update(|state| {
             if !state.has_ended {
                 state.failure = fault;
             }
         });
+    }
+
+    /// Changes why requests fail, and ends or admits watches accordingly.
+    fn update(&self, change: impl FnOnce(&mut State)) {
+        self.state.send_modify(change);
+        let code = self.failure().map(|fault| fault.code);
+        self.shard.watchers.interrupt(code);
     }
 
     /// Returns false if it had ended before.

@@ -5,21 +5,32 @@
 //! cache reaches the base of a snapshot, and the stream has every message after that base.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bus::{Event, Reset};
+use tokio::time::{Instant, sleep};
 use tracing::info;
 use wire::Cursor;
 
 use super::follower::{Failure, cached_tail, new_commits, write_cache};
 use super::format::{Commit, Entry, Position, SnapshotPart, Ticket, unreadable};
 use super::manifest::loss;
-use super::replica::{Replica, unavailable};
+use super::replica::{Cause, Replica, unavailable};
 use crate::store::Writer;
 
-/// Moves `replica` past the messages up to `hole`. Otherwise returns the reason to stop.
+/// The pause after a search that found no snapshot. It is longer after a long search, so that a
+/// suspended node spends at most a tenth of its time on reading the stream again.
+const RETRY_DELAY_MIN: Duration = Duration::from_secs(2);
+
+/// Moves `replica` past the messages up to `hole`. Without a snapshot, suspends it and pauses: by
+/// the next attempt, a NATS server that has the messages may be back, or a snapshot written.
+/// The error is the reason to stop.
 pub(super) async fn restore(replica: &Replica, mut hole: Cursor) -> Result<(), String> {
     let stream = replica.log.stream();
-    info!(stream, "reading a snapshot of the event log");
+    let began = Instant::now();
+    if replica.state.borrow().suspension.is_none() {
+        info!(stream, "reading a snapshot of the event log");
+    }
     let new_epoch = || loss(&replica.cursor(0), Reset::Epoch);
     let mut follower = replica.log.follow_with_purges(hole.clone());
     let mut reached = hole.seq.get();
@@ -49,15 +60,21 @@ pub(super) async fn restore(replica: &Replica, mut hole: Cursor) -> Result<(), S
             let unknown = unavailable("this node fell behind; the write may have been applied");
             replica.fail(u64::MAX, &unknown);
             replica.state.send_modify(|state| state.applied = base);
+            replica.resume(|_| true);
             return Ok(());
         }
     }
-    Err(format!(
-        "messages up to {} are missing, and no snapshot replaces them; run `tidings events \
-         compact` on a node that still serves the event log, and restart this one. If there is \
-         none, see docs/operations/cluster.md#the-event-log",
+    let reason = format!(
+        "NATS stream {stream}: messages up to {} are missing on every NATS server that is up, and \
+         no snapshot replaces them; start the other servers, or run `tidings events compact` on a \
+         node that still serves the event log. If there is none, see \
+         docs/operations/cluster.md#the-event-log",
         hole.seq
-    ))
+    );
+    replica.suspend(Cause::Hole(hole.seq.get()), reason);
+    drop(follower);
+    sleep(RETRY_DELAY_MIN.max(began.elapsed() * 9)).await;
+    Ok(())
 }
 
 /// Adds the changes of `part` that continue the cache. Returns its base if the cache has that.

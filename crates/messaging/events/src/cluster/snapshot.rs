@@ -1,7 +1,7 @@
 //! Frees trimmed and deleted events in NATS, by replacing the start of a stream with a snapshot.
 //!
 //! A snapshot is the shard's history up to a *base* position, as compaction leaves it in a journal:
-//! every record, without its unreadable events. Sequence numbers, versions, idempotency keys and
+//! without unreadable events and expired records. Sequence numbers, versions, idempotency keys and
 //! deletions are derived from the records, so they do not depend on the purged messages.
 //!
 //! ```text
@@ -37,6 +37,7 @@ use wire::Seq;
 use super::format::{Entry, Position, SnapshotPart, Tail, pack};
 use super::open::unblock;
 use super::replica::{BATCH_BYTES, RETRY_DELAY, Replica, WRITE_TIMEOUT, unavailable};
+use crate::model::Record;
 use crate::store::Shard;
 
 /// How long a requested snapshot leaves the other nodes to reach its base.
@@ -180,7 +181,7 @@ impl Snapshot {
         let (part, tail) = self.part_after(replica, self.stored).await?;
         let appending = async {
             append(replica, &part).await?;
-            if tail == self.base.tail {
+            if tail.seq >= self.base.tail.seq {
                 // Idle followers fetch the stream's last message each second, so it must be small.
                 append(replica, &[]).await?;
             }
@@ -196,11 +197,13 @@ impl Snapshot {
 /// The part that follows the change `after`, and its last change.
 fn encode_part(shard: &Shard, base: Position, after: Tail) -> Result<(Vec<u8>, Tail), Fault> {
     let until = Seq::new(base.tail.seq);
-    let (records, last) = shard.compacted_records(Seq::new(after.seq), until, BATCH_BYTES)?;
+    let compacted = shard.compacted_records(Seq::new(after.seq), until, BATCH_BYTES)?;
+    let (last, payload) = compacted.records.last().ok_or(Code::LogDamaged)?;
     let tail = Tail {
         seq: last.get(),
-        at_ms: shard.commit_time(last)?,
+        at_ms: Record::time_of(payload).ok_or(Code::LogDamaged)?,
     };
+    let records = Vec::from_iter(compacted.records.into_iter().map(|(_, payload)| payload));
     Ok((SnapshotPart::encode(base, after, tail, &records), tail))
 }
 

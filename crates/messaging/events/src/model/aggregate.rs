@@ -55,6 +55,11 @@ impl Aggregate {
         self.incarnation > 0 && self.deleted.is_none()
     }
 
+    /// True if it has a readable batch. Replaying a compacted journal passes other live states.
+    pub(crate) const fn has_batches(&self) -> bool {
+        self.is_live() && self.floor <= self.version
+    }
+
     /// 0 if it is missing or deleted.
     pub(super) const fn live_incarnation(&self) -> u64 {
         if self.is_live() { self.incarnation } else { 0 }
@@ -72,6 +77,14 @@ impl Aggregate {
 
     pub(super) fn apply(&mut self, entry: &Entry<'_>, seq: Seq) -> Applied {
         let mut applied = Applied::default();
+        if entry.incarnation != self.incarnation {
+            // Unless this is its create, retention has dropped that.
+            *self = Self {
+                incarnation: entry.incarnation,
+                floor: 1,
+                ..Self::default()
+            };
+        }
         match entry.change {
             Change::Create { floor } => {
                 *self = Self {
@@ -89,6 +102,10 @@ impl Aggregate {
                     applied.completed = Some(std::mem::replace(&mut self.chunk, chunk));
                 }
                 self.chunk.seqs[Chunk::slot(version)] = seq.get();
+                if version > self.version + 1 {
+                    // Retention has dropped the versions in between.
+                    self.floor = self.floor.max(version);
+                }
                 self.version = version;
                 self.bytes += events.len() as u64;
                 if events.is_empty() {
@@ -140,6 +157,12 @@ impl Chunk {
     /// The sequence number of `version`, which must be in this chunk.
     pub(crate) const fn seq_of(&self, version: u64) -> Seq {
         Seq::new(self.seqs[Self::slot(version)])
+    }
+
+    /// The chunk's last version, and its sequence number.
+    pub(crate) const fn last(&self) -> (u64, u64) {
+        let version = (self.number + 1) * CHUNK_LEN as u64;
+        (version, self.seqs[CHUNK_LEN - 1])
     }
 
     const fn containing(version: u64) -> Self {

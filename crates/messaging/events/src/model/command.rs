@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use wire::ContentHash;
 
 use super::event::Events;
+use super::horizon::Expiry;
 use super::key::Key;
 
 /// One atomic change to the log: writes to aggregates of one shard, if every expectation holds.
@@ -54,6 +55,9 @@ pub enum Effect {
         /// Whether that incarnation continues the version numbers instead of starting at 1.
         continues: bool,
     },
+    /// Advances the retention horizon that the aggregate belongs to. Only the log itself does that,
+    /// in a command of its own.
+    Expire(Box<Expiry>),
 }
 
 /// `CLIENT:SEQUENCE`, or an opaque key, within the namespace of one caller.
@@ -87,7 +91,9 @@ impl Command {
         let bytes = |write: &Write| {
             let events = match &write.effect {
                 Effect::Append(events) => events.0.len(),
-                Effect::Guard | Effect::Trim { .. } | Effect::Delete { .. } => 0,
+                Effect::Guard | Effect::Trim { .. } | Effect::Delete { .. } | Effect::Expire(_) => {
+                    0
+                }
             };
             size_of::<Write>() + write.key.as_str().len() + events
         };

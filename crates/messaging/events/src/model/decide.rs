@@ -9,7 +9,8 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::aggregate::Aggregate;
 use super::command::{Command, Effect, Expect, IdempotencyKey, Write};
 use super::fault::{self, Mismatch};
-use super::record::{Change, Entry, Record};
+use super::horizon::Expiry;
+use super::record::{Change, Entry, Marker, Record};
 use super::transaction::{Transaction, Written};
 
 /// An accepted command.
@@ -28,6 +29,11 @@ pub(crate) fn decide<'c>(
     state: &mut Transaction<'_>,
     at_ms: i64,
 ) -> Result<Decision<'c>, Fault> {
+    if let [write] = &command.writes[..]
+        && let Effect::Expire(expiry) = &write.effect
+    {
+        return Ok(decide_expiry(expiry, state, at_ms));
+    }
     let idempotency = command.idempotency.map(|id| (id, digest(command)));
     // First, because a retry of an applied command fails its own expectation.
     if let Some((id, digest)) = idempotency
@@ -52,8 +58,21 @@ pub(crate) fn decide<'c>(
             at_ms,
             idempotency,
             entries,
+            marker: None,
         }),
     })
+}
+
+/// The record has the whole horizon, so that compaction can drop the one before it.
+fn decide_expiry<'c>(expiry: &Expiry, state: &Transaction<'_>, at_ms: i64) -> Decision<'c> {
+    let before = state.named_horizon(&expiry.name);
+    let mut expiry = expiry.clone();
+    expiry.horizon = before.join(expiry.horizon);
+    if expiry.horizon == before {
+        return Decision::Unchanged(Vec::new());
+    }
+    expiry.horizon.seq = state.last().next().get();
+    Decision::Commit(Record::with_marker(at_ms, Marker::Expiry(expiry)))
 }
 
 fn entries<'c>(writes: &'c [Write], state: &mut Transaction<'_>) -> Result<Vec<Entry<'c>>, Fault> {
@@ -72,10 +91,13 @@ fn entries<'c>(writes: &'c [Write], state: &mut Transaction<'_>) -> Result<Vec<E
             continue;
         }
         let change = match write.effect {
-            Effect::Guard => continue,
+            Effect::Guard | Effect::Expire(_) => continue,
             Effect::Append(ref events) => {
                 if !aggregate.is_live() {
                     let floor = resumed_version(&aggregate) + 1;
+                    if aggregate.incarnation == 0 {
+                        aggregate.incarnation = state.horizon(key).incarnation;
+                    }
                     aggregate.incarnation += 1;
                     entries.push(entry(key, &aggregate, Change::Create { floor }));
                     aggregate.apply(&entries[entries.len() - 1], Seq::ZERO);
@@ -117,7 +139,7 @@ fn check_existence(write: &Write, aggregate: &Aggregate) -> Result<(), Fault> {
     let is_final = aggregate.deleted.is_some_and(|deletion| !deletion.recreate);
     match write.effect {
         Effect::Append(_) if is_final => Err(fault::deleted(key, aggregate)),
-        Effect::Append(_) | Effect::Guard => Ok(()),
+        Effect::Append(_) | Effect::Guard | Effect::Expire(_) => Ok(()),
         Effect::Trim { .. } | Effect::Delete { .. } => fault::require_live(key, aggregate),
     }
 }
@@ -176,7 +198,7 @@ fn digest(command: &Command) -> u64 {
     command.changes().fold(0, |seed, write| {
         let seed = xxh3_64_with_seed(write.key.as_str().as_bytes(), seed);
         let effect: &[u8] = match write.effect {
-            Effect::Guard => &[],
+            Effect::Guard | Effect::Expire(_) => &[],
             Effect::Append(ref events) => &events.0,
             Effect::Trim { keep_from } => &[&[0, 2][..], &keep_from.to_le_bytes()].concat(),
             Effect::Delete {

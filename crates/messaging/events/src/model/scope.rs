@@ -73,11 +73,27 @@ impl Scope {
     }
 
     pub(crate) fn has_key(&self, key: &str) -> bool {
-        let has = |(names, name): (&Vec<Box<str>>, &str)| {
-            names.is_empty() || names.binary_search_by(|own| (**own).cmp(name)).is_ok()
-        };
-        self.names.iter().zip(segments(key)).all(has)
-            && self.part.is_none_or(|part| part.has_key(key))
+        self.has_names(key) && self.part.is_none_or(|part| part.has_key(key))
+    }
+
+    /// True if the lists include the org, type and id of `key`.
+    pub(super) fn has_names(&self, key: &str) -> bool {
+        let mut names = segments(key).into_iter().enumerate();
+        names.all(|(level, name)| self.has_name(level, name))
+    }
+
+    /// `level` is 0 for an org, 1 for a type and 2 for an id.
+    pub(super) fn has_name(&self, level: usize, name: &str) -> bool {
+        let names = &self.names[level];
+        names.is_empty() || names.binary_search_by(|own| (**own).cmp(name)).is_ok()
+    }
+
+    /// True if every aggregate that `other` names is also named by this scope.
+    pub(super) fn includes(&self, other: &Self) -> bool {
+        other.names.iter().enumerate().all(|(level, names)| {
+            self.names[level].is_empty()
+                || !names.is_empty() && names.iter().all(|name| self.has_name(level, name))
+        })
     }
 
     pub(crate) fn has_op(&self, op: Op) -> bool {

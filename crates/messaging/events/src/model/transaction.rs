@@ -4,19 +4,35 @@
 //! synced, it drops the transaction. Recovery applies the journal's records in the same way.
 
 use std::collections::HashMap;
+use std::sync::RwLockReadGuard;
 
 use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
-use source::Fault;
+use source::{Code, Fault};
 use wire::Seq;
 
 use super::aggregate::{Aggregate, Chunk};
 use super::command::IdempotencyKey;
-use super::record::{Change, Record};
+use super::horizon::{Horizon, Horizons, UNEXPLAINED};
+use super::record::{Change, Marker, Record};
 
 /// Reads committed state.
 pub(crate) trait Lookup {
+    /// The state that the records have produced, even if retention has forgotten it since.
     fn aggregate(&self, key: &str) -> Result<Aggregate, Fault>;
+
+    fn horizons(&self) -> RwLockReadGuard<'_, Horizons>;
+
+    fn horizon(&self, key: &str) -> Horizon {
+        self.horizons().of(key)
+    }
+
+    /// The state that callers see.
+    fn current(&self, key: &str) -> Result<Aggregate, Fault> {
+        // In this order, because a horizon passes an aggregate only after its last change.
+        let horizon = self.horizon(key);
+        Ok(visible(self.aggregate(key)?, horizon))
+    }
 
     fn receipt(&self, key: &str, id: IdempotencyKey) -> Result<Option<Receipt>, Fault>;
 
@@ -46,9 +62,9 @@ pub(crate) struct Totals {
     pub(crate) last: u64,
     /// Aggregates that are not deleted.
     pub(crate) aggregates: u64,
-    /// An estimate of all payload bytes that were ever trimmed or deleted.
+    /// An estimate of all bytes that were ever trimmed, deleted or expired.
     pub(crate) garbage_bytes: u64,
-    /// The sequence number of the last trim or delete. Every later batch is readable.
+    /// The sequence number of the last trim, delete or marker. Every later batch is readable.
     pub(crate) last_removal: u64,
 }
 
@@ -64,6 +80,7 @@ pub(crate) struct Updates {
     pub(crate) chunks: Vec<(Box<str>, u64, Chunk)>,
     /// By key and client.
     pub(crate) receipts: HashMap<(Box<str>, [u8; 16]), Receipts>,
+    pub(crate) horizons: Horizons,
     /// The last change before the transaction.
     pub(crate) since: u64,
     pub(crate) totals: Totals,
@@ -93,13 +110,25 @@ impl<'a> Transaction<'a> {
         Seq::new(self.updates.totals.last)
     }
 
+    /// The state that callers see.
     pub(crate) fn aggregate(&mut self, key: &str) -> Result<Aggregate, Fault> {
+        let horizon = self.horizon(key);
         if let Some(aggregate) = self.updates.aggregates.get(key) {
-            return Ok(*aggregate);
+            return Ok(visible(*aggregate, horizon));
         }
         let aggregate = self.committed.aggregate(key)?;
         self.updates.aggregates.insert(key.into(), aggregate);
-        Ok(aggregate)
+        Ok(visible(aggregate, horizon))
+    }
+
+    pub(super) fn horizon(&self, key: &str) -> Horizon {
+        let committed = self.committed.horizon(key);
+        committed.join(self.updates.horizons.of(key))
+    }
+
+    pub(super) fn named_horizon(&self, name: &str) -> Horizon {
+        let committed = self.committed.horizons().named(name);
+        committed.join(self.updates.horizons.named(name))
     }
 
     /// True if the transaction has read or changed the aggregate.
@@ -146,6 +175,11 @@ impl<'a> Transaction<'a> {
     ///
     /// It cannot fail for a record that was decided in this transaction.
     pub(crate) fn apply(&mut self, record: &Record<'_>) -> Result<Vec<Written>, Fault> {
+        if let Some(marker) = &record.marker {
+            let last = record.seq_after(self.updates.totals.last);
+            self.updates
+                .apply_marker(marker, last.ok_or(Code::LogDamaged)?);
+        }
         let mut written = Vec::with_capacity(record.entries.len());
         for entry in &record.entries {
             let Updates {
@@ -162,9 +196,9 @@ impl<'a> Transaction<'a> {
                 }
             };
             totals.last += 1;
-            totals.aggregates -= u64::from(aggregate.is_live());
+            totals.aggregates = (totals.aggregates).saturating_sub(aggregate.has_batches().into());
             let applied = aggregate.apply(entry, Seq::new(totals.last));
-            totals.aggregates += u64::from(aggregate.is_live());
+            totals.aggregates += u64::from(aggregate.has_batches());
             totals.garbage_bytes += applied.garbage_bytes;
             chunks.extend(
                 applied
@@ -198,6 +232,36 @@ impl<'a> Transaction<'a> {
     fn receipts(&self, key: &str, id: IdempotencyKey) -> &[(Option<u64>, Receipt)] {
         let receipts = self.updates.receipts.get(&(key.into(), id.client));
         receipts.map_or(&[], Vec::as_slice)
+    }
+}
+
+impl Updates {
+    fn apply_marker(&mut self, marker: &Marker, last: u64) {
+        self.totals.last = last;
+        self.totals.last_removal = last;
+        match marker {
+            Marker::Expiry(expiry) => {
+                self.totals.garbage_bytes += expiry.garbage_bytes;
+                self.horizons.advance(&expiry.name, expiry.horizon);
+            }
+            Marker::Skip(skip) => {
+                let unknown = Horizon {
+                    last_change: last,
+                    last_write: last,
+                    latest_ms: i64::MAX,
+                    seq: skip.explained_at,
+                    ..Horizon::default()
+                };
+                self.horizons.advance(UNEXPLAINED, unknown);
+            }
+        }
+    }
+}
+
+fn visible(aggregate: Aggregate, horizon: Horizon) -> Aggregate {
+    match horizon.forgets(&aggregate) {
+        true => Aggregate::default(),
+        false => aggregate,
     }
 }
 

@@ -1,23 +1,29 @@
-//! Frees the payloads of trimmed and deleted batches.
+//! Frees the payloads of trimmed and deleted batches, and the records that have expired.
 //!
-//! Compaction rewrites one sealed segment at a time, beside the writer. Every change keeps its
-//! record, so sequence numbers, idempotency keys and resumed watches are unaffected, and the index
-//! needs no update.
+//! Compaction rewrites one sealed segment at a time, beside the writer. Without retention, every
+//! change keeps its record, so idempotency keys and resumed watches are unaffected, and the index
+//! needs no update. With it, compaction also merges the segments that have become small, and
+//! [prunes](super::prune) the index.
 
 use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, mpsc};
+use std::sync::{Arc, Mutex};
 
+use journal::log::SealedSegment;
 use mutex::lock;
 use source::{Code, Fault};
 use tracing::debug;
 use wire::Seq;
 
 use super::shard::{Shard, journal_fault};
-use crate::model::{Change, Lookup, Record};
+use super::writer::Writer;
+use crate::model::{Compacted, Lookup};
 
 /// A pass reads the whole shard, so it waits until one part in this many is garbage.
 const GARBAGE_SHARE: u64 = 5;
+
+/// Segments are merged up to this fraction of a full one. A merge copies records that stay.
+const MERGED_SEGMENT_SHARE: u64 = 4;
 
 #[derive(Debug, Default)]
 pub(super) struct Compaction {
@@ -98,79 +104,73 @@ impl Shard {
     }
 
     /// The records in `after..=until` as compaction would leave them, until they amount to `bytes`.
-    /// Also returns the last change in them.
     pub(crate) fn compacted_records(
         &self,
         after: Seq,
         until: Seq,
-        mut bytes: usize,
-    ) -> Result<(Vec<Vec<u8>>, Seq), Fault> {
-        let mut records = Vec::new();
-        let mut last = Err(Fault::new(Code::LogDamaged));
+        bytes: usize,
+    ) -> Result<Compacted, Fault> {
+        let mut compacted = Compacted::default();
+        let mut result = Ok(());
         let scanned = self.journal.scan(after.next(), &mut |record| {
-            last = self.strip(record.payload).map(|stripped| {
-                let payload = stripped.unwrap_or_else(|| record.payload.to_vec());
-                bytes = bytes.saturating_sub(payload.len());
-                records.push(payload);
-                record.seq
-            });
-            if last.is_ok() && record.seq < until && bytes > 0 {
+            result = compacted.push(record.seq, record.payload, &self.index);
+            if result.is_ok() && record.seq < until && compacted.bytes < bytes {
                 ControlFlow::Continue(())
             } else {
                 ControlFlow::Break(())
             }
         });
         scanned.map_err(|error| journal_fault(&error))?;
-        Ok((records, last?))
+        result?;
+        Ok(compacted.finish(&self.index))
     }
 
+    /// Returns the bytes saved.
     fn rewrite_segments(&self) -> Result<u64, Fault> {
-        let (sender, rolled) = mpsc::sync_channel(1);
-        self.queue
-            .run(Box::new(move |writer| drop(sender.send(writer.roll()))))?;
-        rolled.recv().map_err(|_| Code::Internal)??;
-        let (mut saved_bytes, mut failure) = (0, None);
-        for first in self.journal.sealed() {
-            if self.queue.is_closed() {
-                return Err(Code::Draining.into());
-            }
-            if first.get() > self.index.totals().last_removal {
-                break;
-            }
-            let rewritten = self.journal.rewrite(first, &mut |record| {
-                self.strip(record.payload).unwrap_or_else(|fault| {
-                    failure = Some(fault);
-                    None
-                })
-            });
-            // One damaged segment must not keep the others from shrinking.
-            match rewritten {
-                Ok(bytes) => saved_bytes += bytes,
-                Err(error) => failure = Some(journal_fault(&error)),
-            }
+        self.run_blocking(Writer::roll)??;
+        let last_removal = Seq::new(self.index.totals().last_removal);
+        let mut sealed = self.journal.sealed();
+        sealed.retain(|segment| segment.first <= last_removal);
+        // One damaged segment must not keep the others from shrinking.
+        let mut results = Vec::from_iter(sealed.chunks(1).map(|one| self.rewrite(one)));
+        if !self.index.horizons().is_empty() {
+            let sealed = self.journal.sealed();
+            let runs = small_runs(&sealed, self.tuning.segment_bytes / MERGED_SEGMENT_SHARE);
+            results.extend(runs.into_iter().map(|run| self.rewrite(run)));
+            results.push(self.prune_index());
         }
-        failure.map_or(Ok(saved_bytes), Err)
+        results.into_iter().sum()
     }
 
-    /// The record without its unreadable events, if it has any.
-    fn strip(&self, payload: &[u8]) -> Result<Option<Vec<u8>>, Fault> {
-        let (mut record, mut is_changed) =
-            (Record::decode(payload).ok_or(Code::LogDamaged)?, false);
-        for entry in &mut record.entries {
-            if let Change::Write { version, events } = &mut entry.change
-                && !events.is_empty()
-                && !self
-                    .index
-                    .aggregate(entry.key)?
-                    .is_readable(entry.incarnation, *version)
-            {
-                (*events, is_changed) = (&[], true);
-            }
+    /// Replaces consecutive `segments` with their compacted records. Returns the bytes saved.
+    fn rewrite(&self, segments: &[SealedSegment]) -> Result<u64, Fault> {
+        if self.queue.is_closed() {
+            return Err(Code::Draining.into());
         }
-        Ok(is_changed.then(|| {
-            let mut stripped = Vec::new();
-            record.encode_into(&mut stripped);
-            stripped
-        }))
+        let after = Seq::new(segments[0].first.get() - 1);
+        let until = segments[segments.len() - 1].last;
+        let compacted = self.compacted_records(after, until, usize::MAX)?;
+        if !compacted.is_changed && segments.len() == 1 {
+            return Ok(0);
+        }
+        let replaced = self.journal.replace(segments, &compacted.records);
+        replaced.map_err(|error| journal_fault(&error))
     }
+}
+
+/// The runs of two or more `segments` that together have at most `bytes_max`.
+fn small_runs(segments: &[SealedSegment], bytes_max: u64) -> Vec<&[SealedSegment]> {
+    let mut runs = Vec::new();
+    let mut rest = segments;
+    while !rest.is_empty() {
+        let mut bytes = 0;
+        let fitting = rest.iter().take_while(|segment| {
+            bytes += segment.bytes;
+            bytes <= bytes_max
+        });
+        let (run, later) = rest.split_at(fitting.count().max(1));
+        runs.extend((run.len() > 1).then_some(run));
+        rest = later;
+    }
+    runs
 }

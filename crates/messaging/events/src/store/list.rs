@@ -5,7 +5,7 @@ use wire::events::{ListPage, Listed};
 use wire::{Cursor, Seq};
 
 use super::shard::Shard;
-use crate::model::{Aggregate, segments};
+use crate::model::{Aggregate, Lookup, segments};
 
 /// The character after `/`. A name followed by it sorts after everything below that name.
 const AFTER_SLASH: char = '0';
@@ -43,7 +43,10 @@ impl Shard {
             && let Some((key, aggregate)) = aggregates.next().transpose()?
             && key.starts_with(&prefix)
         {
-            if !aggregate.is_live() && !options.deleted {
+            // A later horizon would hide an aggregate that was live in the snapshot.
+            let horizon = self.index.horizon(&key);
+            let is_forgotten = horizon.forgets(&aggregate) && !aggregate.has_batches();
+            if is_forgotten || !aggregate.is_live() && !options.deleted {
                 continue;
             }
             if is_leaf {

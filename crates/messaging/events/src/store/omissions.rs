@@ -1,7 +1,7 @@
 //! The versions that a page of the log passes although they were trimmed or deleted.
 //!
-//! Compaction keeps the record of every write, so a reader meets each removed version in the
-//! journal, however late it comes. Neighbouring versions of one incarnation become one range:
+//! Until it expires, compaction keeps the record of every write, so a reader meets each removed
+//! version in the journal. Neighbouring versions of one incarnation become one range:
 //!
 //! ```text
 //! removed writes   a/b/1 version 4, a/b/2 version 1, a/b/1 version 5
@@ -36,6 +36,19 @@ impl Omissions {
             incarnation,
             from: version,
             to: version,
+            expired: false,
         });
+    }
+
+    /// Puts the horizons with these `names` first, because their changes are the oldest.
+    pub(super) fn add_expired(&mut self, names: Vec<String>) {
+        let expired = names.into_iter().map(|name| Omitted {
+            name,
+            incarnation: 0,
+            from: 0,
+            to: 0,
+            expired: true,
+        });
+        self.ranges.splice(..0, expired);
     }
 }

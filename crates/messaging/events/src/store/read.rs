@@ -3,7 +3,7 @@
 use std::iter::Peekable;
 use std::ops::ControlFlow;
 
-use source::Fault;
+use source::{Code, Fault};
 use wire::Seq;
 use wire::events::Batch;
 
@@ -36,10 +36,29 @@ type Locations<'a> = Peekable<Box<dyn Iterator<Item = Result<(u64, Seq), Fault>>
 
 impl Shard {
     pub(crate) fn read(&self, key: &str, options: &ReadOptions) -> Result<AggregatePage, Fault> {
-        let (before, aggregate) = (self.head(), self.index.aggregate(key)?);
-        let head = before.max(Seq::new(aggregate.seq));
-        fault::require_live(key, &aggregate)?;
-        let mut locations = self.locate(key, &aggregate, options)?;
+        loop {
+            let before = self.head();
+            let aggregate = self.index.current(key)?;
+            let head = before.max(Seq::new(aggregate.seq));
+            match self.read_batches(key, &aggregate, head, options) {
+                // Batches were removed and compacted since `aggregate` was read.
+                Err(fault)
+                    if fault.code == Code::EventsTrimmed
+                        && self.index.current(key)?.seq != aggregate.seq => {}
+                result => return result,
+            }
+        }
+    }
+
+    fn read_batches(
+        &self,
+        key: &str,
+        aggregate: &Aggregate,
+        head: Seq,
+        options: &ReadOptions,
+    ) -> Result<AggregatePage, Fault> {
+        fault::require_live(key, aggregate)?;
+        let mut locations = self.locate(key, aggregate, options)?;
         let (mut batches, mut bytes, mut examined, mut count) = (Vec::new(), 0, 0, 0);
         while let Some((_, seq)) = locations.peek().cloned().transpose()?
             && batches.len() < options.limit
@@ -49,10 +68,7 @@ impl Shard {
         {
             let (last, payload) = self.record_of(seq)?;
             let record = Record::decode(&payload).ok_or_else(|| self.unreadable(seq))?;
-            let first = last
-                .next()
-                .get()
-                .saturating_sub(record.entries.len() as u64);
+            let first = record.first(last);
             let is_here = |it: &Result<(u64, Seq), _>| {
                 it.as_ref()
                     .is_ok_and(|it| (first..=last.get()).contains(&it.1.get()))
@@ -61,25 +77,24 @@ impl Shard {
             while batches.len() < options.limit
                 && let Some(Ok((version, seq))) = locations.next_if(is_here)
             {
-                let entry = &record.entries[(seq.get() - first) as usize];
-                let events = match entry.change {
-                    Change::Write {
-                        version: own,
-                        events,
-                    } if own == version && entry.key == key => events,
-                    _ => return Err(self.unreadable(seq)),
-                };
-                if events.is_empty() {
-                    // It was trimmed or deleted, and compacted, since `aggregate` was read.
-                    return match self
+                let entry = record.entries.get((seq.get() - first) as usize);
+                let events = match entry.map(|entry| (entry.key, entry.change)) {
+                    Some((
+                        name,
+                        Change::Write {
+                            version: own,
+                            events: events @ [_, ..],
+                        },
+                    )) if own == version && name == key => events,
+                    _ if self
                         .index
-                        .aggregate(key)?
-                        .is_readable(entry.incarnation, version)
+                        .current(key)?
+                        .is_readable(aggregate.incarnation, version) =>
                     {
-                        true => Err(self.unreadable(seq)),
-                        false => self.read(key, options),
-                    };
-                }
+                        return Err(self.unreadable(seq));
+                    }
+                    _ => return Err(Code::EventsTrimmed.into()),
+                };
                 let events =
                     decode_events(events, &options.types).ok_or_else(|| self.unreadable(seq))?;
                 count += events.len();
@@ -101,7 +116,7 @@ impl Shard {
         }
         Ok(AggregatePage {
             next: locations.next().transpose()?.map(|(version, _)| version),
-            aggregate: listed(key.to_owned(), &aggregate),
+            aggregate: listed(key.to_owned(), aggregate),
             cursor: self.cursor(head),
             batches,
         })
@@ -180,7 +195,7 @@ impl Shard {
             match Chunk::number_of(version) {
                 number if number == chunk.number => {}
                 number if number == aggregate.chunk.number => chunk = aggregate.chunk,
-                number => chunk = self.index.chunk(key, aggregate.incarnation, number)?,
+                _ => chunk = self.index.chunk(key, aggregate.incarnation, version)?,
             }
             Ok((version, chunk.seq_of(version)))
         };

@@ -67,6 +67,8 @@ impl Shard {
         } else {
             (page.fill_forward(since.unwrap_or(Seq::ZERO), head)?, head)
         };
+        // After the scan, because compaction may have passed it.
+        page.add_expired(since.unwrap_or(Seq::ZERO), reached);
         Ok(LogPage {
             batches: page.batches,
             omitted: page.omitted.ranges,
@@ -94,7 +96,7 @@ impl Shard {
         if seq.get() > self.index.totals().last_removal {
             return Ok(false);
         }
-        let aggregate = self.index.aggregate(entry.key)?;
+        let aggregate = self.index.current(entry.key)?;
         Ok(!aggregate.is_readable(entry.incarnation, version))
     }
 
@@ -172,7 +174,7 @@ impl Page<'_> {
             if let Some(seq) = self.split_at {
                 return Ok(Seq::new(seq.get() - 1));
             }
-            let before = last.get().saturating_sub(record.entries.len() as u64);
+            let before = record.first(last).saturating_sub(1);
             position = shard.skip_backward(Seq::new(before), times);
             read_bytes += payload.len().max(LOOKUP_BYTES);
             if !self.has_room() || read_bytes >= PAGE_BYTES_MAX {
@@ -192,12 +194,8 @@ impl Page<'_> {
         if !options.times.overlaps(at_ms, at_ms) {
             return Ok(());
         }
-        let has_op = |op| match &scope.ops[..] {
-            [] => op == Op::Write,
-            ops => ops.contains(&op),
-        };
         for (seq, entry) in entries {
-            if !(has_op(entry.change.op()) && scope.has_key(entry.key)) {
+            if !(self.has_op(entry.change.op()) && scope.has_key(entry.key)) {
                 continue;
             }
             if let Change::Write { version, events } = entry.change {
@@ -218,6 +216,34 @@ impl Page<'_> {
             }
         }
         Ok(())
+    }
+
+    fn has_op(&self, op: Op) -> bool {
+        match &self.scope.ops[..] {
+            [] => op == Op::Write,
+            ops => ops.contains(&op),
+        }
+    }
+
+    /// Reports the horizons that reach into the page, which went from `since` to `reached`.
+    fn add_expired(&mut self, since: Seq, reached: Seq) {
+        let oldest = if self.options.backwards {
+            reached
+        } else {
+            since
+        };
+        let head = self.shard.head().get();
+        let horizons = self.shard.index.horizons();
+        let concerned = horizons.for_reader(self.scope, |op| self.has_op(op), head);
+        let passed = concerned.filter(|(_, horizon, last)| {
+            *last > oldest.get() && self.options.times.overlaps(i64::MIN, horizon.latest_ms)
+        });
+        let names = Vec::from_iter(
+            passed
+                .take(PAGE_ITEMS_MAX)
+                .map(|(name, ..)| name.to_owned()),
+        );
+        self.omitted.add_expired(names);
     }
 
     const fn has_room(&self) -> bool {

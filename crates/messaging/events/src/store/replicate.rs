@@ -1,6 +1,8 @@
 //! The halves of a commit that a clustered shard runs apart: deciding commands on one node, and
 //! applying their records on every node.
 
+use std::sync::mpsc;
+
 use jiff::Timestamp;
 use source::{Code, Fault};
 use tokio::sync::oneshot;
@@ -21,6 +23,17 @@ impl Shard {
         self.queue
             .run(Box::new(move |writer| drop(sender.send(job(writer)))))?;
         result.await.map_err(|_| Code::Internal.into())
+    }
+
+    /// Like [`run`](Self::run), but blocks.
+    pub(super) fn run_blocking<T: Send + 'static>(
+        &self,
+        job: impl FnOnce(&mut Writer) -> T + Send + 'static,
+    ) -> Result<T, Fault> {
+        let (sender, result) = mpsc::sync_channel(1);
+        self.queue
+            .run(Box::new(move |writer| drop(sender.send(job(writer)))))?;
+        result.recv().map_err(|_| Code::Internal.into())
     }
 }
 

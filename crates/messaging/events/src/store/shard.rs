@@ -14,6 +14,7 @@ use super::manifest::Epochs;
 use super::times::BlockTimes;
 use super::writer::Queue;
 use crate::config::Tuning;
+use crate::model::Lookup;
 use crate::output::ShardStats;
 use crate::watch::Watchers;
 use crate::worker::Worker;
@@ -68,6 +69,10 @@ impl Shard {
     /// The position of a client's cursor, or why it has none here.
     pub(crate) fn resolve(&self, cursor: &Cursor) -> Result<Seq, GapReason> {
         self.epochs.resolve(cursor, self.head())
+    }
+
+    pub(crate) fn state(&self) -> &dyn Lookup {
+        &self.index
     }
 
     pub(crate) fn stats(&self) -> ShardStats {

@@ -8,6 +8,7 @@ use std::fmt;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::time::Instant;
 
 use jiff::Timestamp;
 use journal::JournalError;
@@ -18,6 +19,7 @@ use tracing::{error, info, warn};
 use wire::Seq;
 
 use super::prefetch::Prefetcher;
+use super::reserve::Reserve;
 use super::shard::Shard;
 use crate::limits::WRITE_QUEUE_BYTES_MAX;
 use crate::model::{Command, Decision, Record, Transaction, Written, decide, fault};
@@ -134,6 +136,7 @@ pub(crate) struct Writer {
     /// A background flush is running or has failed.
     is_flushing: Arc<AtomicBool>,
     prefetcher: Prefetcher,
+    reserve: Reserve,
     /// The last write failed. Only the first failure of a series is logged.
     is_failing: bool,
 }
@@ -146,6 +149,7 @@ impl Writer {
             unflushed_bytes,
             is_flushing: Arc::default(),
             prefetcher: Prefetcher::default(),
+            reserve: Reserve::default(),
             is_failing: false,
         }
     }
@@ -208,10 +212,14 @@ impl Writer {
         transaction.reserve(commands.len());
         let (mut records, mut payload) = (Vec::with_capacity(commands.len()), Vec::new());
         self.prefetcher.begin_group(&shard, commands);
+        let now = Instant::now();
         let results = commands.iter().enumerate().map(|(at, command)| {
             self.prefetcher.preload(at, &shard.index, &mut transaction);
             let (written, is_replayed) = match decide(command, &mut transaction, at_ms)? {
                 Decision::Commit(record) => {
+                    if command.has_events() {
+                        self.reserve.admit(&shard, command.bytes() as u64, now)?;
+                    }
                     let written = transaction.apply(&record)?;
                     payload.clear();
                     record.encode_into(&mut payload);

@@ -9,7 +9,7 @@ use std::sync::{Arc, OnceLock};
 
 use feed::{Notifier, Outlet, Token};
 use source::{Access, Batch, Code, ReadStatus, Reader};
-use wire::{Cursor, Seq};
+use wire::{Cursor, GapReason, Seq};
 
 use super::watchers::{Filter, previous};
 use super::window::{Notice, Window};
@@ -32,8 +32,15 @@ pub(super) enum Role {
     Lagging,
 }
 
-/// Changes from the journal, and the position after them.
-type Page = Result<(Vec<Arc<Notice>>, Seq), Code>;
+/// The result of reading the journal.
+#[derive(Clone, Debug)]
+enum Page {
+    /// With the position after them.
+    Changes(Vec<Arc<Notice>>, Seq),
+    /// Retention has overtaken the reader, which continues after this position.
+    Expired(Seq),
+    Failed(Code),
+}
 
 #[derive(Debug)]
 pub(super) struct ShardReader {
@@ -117,10 +124,16 @@ impl ShardReader {
             }
             if self.is_replaying() {
                 match self.poll_page() {
-                    Some(Ok((notices, reached))) => {
+                    Some(Page::Changes(notices, reached)) => {
                         (self.backlog, self.fetched) = (notices.into(), reached)
                     }
-                    Some(Err(code)) => return ReadStatus::Denied(code),
+                    Some(Page::Expired(until)) => {
+                        self.fetched = until;
+                        self.shard.counters.gaps.fetch_add(1, Ordering::Relaxed);
+                        self.notifier.notify();
+                        return ReadStatus::Gap(GapReason::TooOld, self.shard.cursor(until));
+                    }
+                    Some(Page::Failed(code)) => return ReadStatus::Denied(code),
                     None if self.shard.queue.is_closed() => return ReadStatus::Closed,
                     None => return ReadStatus::Idle,
                 }
@@ -235,5 +248,11 @@ fn replay(shard: &Shard, filter: &Filter, after: Seq, until: Seq) -> Page {
         notices.extend(due.map(|(seq, entry)| Arc::new(Notice::new(seq, last, entry))));
         Ok(notices.len() < OWN_QUEUE_LEN)
     });
-    Ok((notices, reached.map_err(|fault| fault.code)?))
+    // After the scan, because compaction may have passed it.
+    let expired = filter.expired_until(shard);
+    match reached {
+        _ if expired > after => Page::Expired(expired.min(until)),
+        Ok(reached) => Page::Changes(notices, reached),
+        Err(fault) => Page::Failed(fault.code),
+    }
 }

@@ -137,15 +137,22 @@ impl Watch {
             Since::Head => Ok(shard.head()),
             Since::Malformed => Err(GapReason::Malformed),
         };
+        let (after, gap) = match resolved {
+            Ok(after) if since.cursor().is_none() => (after, None),
+            Ok(after) => match self.filter.expired_until(shard) {
+                expired if expired > after => (expired, Some(GapReason::TooOld)),
+                _ => (after, None),
+            },
+            Err(reason) => (shard.head(), Some(reason)),
+        };
         shard
             .counters
             .gaps
-            .fetch_add(resolved.is_err().into(), Ordering::Relaxed);
-        let after = resolved.unwrap_or_else(|_| shard.head());
+            .fetch_add(gap.is_some().into(), Ordering::Relaxed);
         let reader = ShardReader::new(shard.clone(), self.filter.clone(), role, after, outlet);
         (
             Box::new(reader),
-            Start::new(since, shard.cursor(after), resolved.err()),
+            Start::new(since, shard.cursor(after), gap),
         )
     }
 }

@@ -15,6 +15,7 @@ use wire::Seq;
 
 use super::window::Notice;
 use crate::model::{Entry, Op, Record, Scope, segments};
+use crate::store::Shard;
 
 /// What one reader wants.
 #[derive(Debug)]
@@ -25,6 +26,17 @@ pub(super) struct Filter {
 }
 
 impl Filter {
+    /// The last change that it needs and that may have expired in `shard`.
+    pub(super) fn expired_until(&self, shard: &Shard) -> Seq {
+        let head = shard.head().get();
+        let horizons = shard.state().horizons();
+        let concerned = self
+            .scopes
+            .iter()
+            .flat_map(|scope| horizons.for_reader(scope, |op| scope.has_op(op), head));
+        Seq::new(concerned.map(|(.., last)| last).max().unwrap_or(0))
+    }
+
     /// True if the change is delivered, or can narrow a range that is.
     pub(super) fn needs(&self, entry: &Entry<'_>) -> bool {
         let op = entry.change.op();
@@ -94,6 +106,9 @@ impl Watchers {
                 for (seq, entry) in record.numbered(*last) {
                     state.enqueue(seq, *last, entry, &mut woken);
                 }
+            }
+            if record.skip().is_some() {
+                state.overflow_all(*last, &mut woken);
             }
             state.head = *last;
         }
@@ -205,6 +220,16 @@ impl Watchers {
 }
 
 impl State {
+    /// Sends every reader to the journal for the changes up to `last`, which this node never had.
+    fn overflow_all(&mut self, last: Seq, woken: &mut Vec<Arc<Notifier>>) {
+        for queue in self.queues.values_mut().filter(|queue| queue.last < last) {
+            let next = self.head.max(queue.last).next();
+            queue.first.get_or_insert(next);
+            queue.notices = Vec::new();
+            woken.push(queue.notifier.clone());
+        }
+    }
+
     fn enqueue(
         &mut self,
         seq: Seq,

@@ -12,6 +12,7 @@ mod migration;
 mod model;
 mod permissions;
 mod races;
+mod retention;
 mod selection;
 mod shards;
 mod snapshots;

@@ -7,6 +7,7 @@
 //! own buffer is a skip list, which would take most of the writer's time. Other aggregates are
 //! looked up in a [`View`] of the tree.
 
+mod items;
 mod keys;
 mod locator;
 mod verify;
@@ -18,7 +19,7 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockReadGuard};
 
 use indexmap::IndexMap;
 use lsm_tree::compaction::Leveled;
@@ -32,16 +33,19 @@ use serde::{Deserialize, Serialize};
 use source::{Code, Fault};
 use tracing::{error, warn};
 
+pub(super) use items::{Item, StoredItem};
 use keys::{
-    AGGREGATE, CHECKPOINT, aggregate_key, chunk_key, highest_key, push_aggregate_key, receipt_key,
-    times_key,
+    AGGREGATE, CHECKPOINT, HORIZON, aggregate_key, chunk_key, highest_key, horizon_key,
+    push_aggregate_key, receipt_key, times_key,
 };
 use locator::Locators;
 use verify::{DAMAGE_MARKER, into_io, invalid, verify_manifest, verify_tables};
 use view::View;
 
 use super::times::Times;
-use crate::model::{Aggregate, Chunk, IdempotencyKey, Lookup, Receipt, Totals, Updates, encode};
+use crate::model::{
+    Aggregate, Chunk, Horizons, IdempotencyKey, Lookup, Receipt, Totals, Updates, encode,
+};
 
 /// An index of another version is rebuilt.
 const FORMAT: u8 = 1;
@@ -76,6 +80,7 @@ pub(super) struct Checkpoint {
 /// The state that is newer than the tree. An `IndexMap` grows without hashing its keys again, and
 /// its table is small enough for the CPU cache.
 struct Recent {
+    /// The default state stands for a removal.
     aggregates: IndexMap<Box<str>, Aggregate>,
     /// Older than `aggregates`, and being moved to the tree.
     moving: Arc<IndexMap<Box<str>, Aggregate>>,
@@ -96,6 +101,8 @@ pub(super) struct Index {
     recent: Mutex<Recent>,
     /// Changed only while `recent` is locked.
     totals: Mutex<Totals>,
+    /// All that are in the tree.
+    horizons: RwLock<Horizons>,
     /// The tree's sequence number for the newest snapshot.
     visible: AtomicU64,
     /// The open snapshots, whose versions must not be collected.
@@ -169,6 +176,7 @@ impl Index {
             mover: Mutex::default(),
             recent: recent.into(),
             totals: Mutex::default(),
+            horizons: RwLock::default(),
             visible: seqno.get().into(),
             seqno,
             snapshots: Mutex::default(),
@@ -179,8 +187,15 @@ impl Index {
 
     pub(super) fn recover(dir: &Path, caches: &SharedCaches) -> io::Result<(Self, Checkpoint)> {
         verify_manifest(dir)?;
-        let index = Self::new(dir, caches)?;
+        let mut index = Self::new(dir, caches)?;
         verify_tables(&index.tree)?;
+        let mut horizons = Horizons::default();
+        for entry in index.tree.prefix([HORIZON], SeqNo::MAX, None) {
+            let (key, value) = entry.into_inner().map_err(into_io)?;
+            let horizon = postcard::from_bytes(&value).map_err(invalid)?;
+            horizons.advance(&String::from_utf8_lossy(&key[1..]), horizon);
+        }
+        index.horizons = horizons.into();
         let checkpoint: Checkpoint =
             match index.tree.get(CHECKPOINT, SeqNo::MAX).map_err(into_io)? {
                 Some(bytes) if bytes.starts_with(&[FORMAT]) => {
@@ -214,6 +229,15 @@ impl Index {
         recent
             .aggregates
             .extend(aggregates.filter(|(_, it)| it.seq > updates.since));
+        // After the aggregates, which a horizon would otherwise forget in an earlier state.
+        for (name, horizon) in updates.horizons.iter() {
+            let mut horizons = self
+                .horizons
+                .write()
+                .unwrap_or_else(PoisonError::into_inner);
+            let advanced = horizons.advance(name, *horizon);
+            self.put(&horizon_key(name), &advanced, seqno, &mut buffer);
+        }
         *lock(&self.totals) = updates.totals;
     }
 
@@ -318,10 +342,16 @@ impl Index {
         *lock(&self.totals)
     }
 
-    /// A complete chunk. These never change.
-    pub(super) fn chunk(&self, key: &str, incarnation: u64, number: u64) -> Result<Chunk, Fault> {
-        let chunk = self.get(&chunk_key(key, incarnation, number), SeqNo::MAX)?;
-        chunk.ok_or_else(|| self.fault(&invalid("an entry is missing")))
+    /// The complete chunk that has `version`. These never change, but can expire.
+    pub(super) fn chunk(&self, key: &str, incarnation: u64, version: u64) -> Result<Chunk, Fault> {
+        let number = Chunk::number_of(version);
+        match self.get(&chunk_key(key, incarnation, number), SeqNo::MAX)? {
+            Some(chunk) => Ok(chunk),
+            None if self.current(key)?.is_readable(incarnation, version) => {
+                Err(self.fault(&invalid("an entry is missing")))
+            }
+            None => Err(Code::EventsTrimmed.into()),
+        }
     }
 
     pub(super) fn times(&self, block: u64) -> Result<Option<Times>, Fault> {
@@ -379,7 +409,10 @@ impl Index {
         // Neighbours share their path through the skip list, which then stays in the CPU cache.
         let seqno = self.seqno.next();
         for_each_sorted(&moving, |key, value| {
-            self.tree.insert(key, value, seqno);
+            match value {
+                [] => self.tree.remove(key, seqno),
+                _ => self.tree.insert(key, value, seqno),
+            };
         });
         lock(&self.recent).moving = Arc::default();
         self.visible.store(seqno + 1, Ordering::Release);
@@ -427,7 +460,8 @@ impl Index {
     }
 }
 
-/// Passes the tree's key and value for each aggregate to `visit`, in the order of the keys.
+/// Passes the tree's key and value for each aggregate to `visit`, in the order of the keys. The
+/// value of a removed one is empty.
 ///
 /// They are first encoded into one buffer, because sorting the map's scattered keys would miss the
 /// CPU cache at almost every comparison.
@@ -440,7 +474,9 @@ fn for_each_sorted(
         let start = buffer.len();
         push_aggregate_key(key, &mut buffer);
         let middle = buffer.len();
-        encode(aggregate, &mut buffer);
+        if aggregate.seq > 0 {
+            encode(aggregate, &mut buffer);
+        }
         bounds.push([start, middle, buffer.len()]);
     }
     bounds.sort_unstable_by_key(|&[start, middle, _]| &buffer[start..middle]);
@@ -464,10 +500,14 @@ impl Lookup for Index {
         drop(recent);
         self.misses.fetch_add(1, Ordering::Relaxed);
         match view.get(&aggregate_key(key), &self.locators) {
-            Ok(Some(entry)) => self.decode(&entry.value),
-            Ok(None) => Ok(Aggregate::default()),
+            Ok(Some(entry)) if !entry.is_tombstone() => self.decode(&entry.value),
+            Ok(_) => Ok(Aggregate::default()),
             Err(error) => Err(self.fault(&into_io(error))),
         }
+    }
+
+    fn horizons(&self) -> RwLockReadGuard<'_, Horizons> {
+        self.horizons.read().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn receipt(&self, key: &str, id: IdempotencyKey) -> Result<Option<Receipt>, Fault> {

@@ -61,7 +61,7 @@ impl View {
         }
     }
 
-    /// Returns the newest entry for the aggregate `key`. The index never removes one.
+    /// Returns the newest entry for the aggregate `key`, which may be a tombstone.
     pub(super) fn get(
         &self,
         key: &[u8],
