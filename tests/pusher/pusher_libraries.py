@@ -104,6 +104,8 @@ class Application(ThreadingHTTPServer):
         }
         self.failing_channel: str | None = None
         self.failures = 0
+        self.body_len_max: int | None = None
+        self.gaps: list[dict[str, str]] = []
         self.invalid: list[str] = []
         self.accepted: dict[str, list[Json]] = {}
         threading.Thread(target=self.serve_forever, args=[0.05], daemon=True).start()
@@ -126,6 +128,10 @@ class Application(ThreadingHTTPServer):
         if not message or not self.backends["node"].is_valid_webhook(headers, body):
             self.invalid.append(body)
             return 401
+        if self.body_len_max and len(body) > self.body_len_max:
+            return 413
+        if message.get("gap"):
+            self.gaps.append(headers)
         if any(event["channel"] == self.failing_channel for event in message["events"]):
             self.failures += 1
             return 503

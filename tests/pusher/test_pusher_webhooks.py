@@ -64,3 +64,28 @@ def test_departures_are_reported_after_a_crash(running, is_cluster, application,
         events = application.webhooks(channel, until="member_removed")
     assert {"channel": channel, "name": "member_removed", "user_id": "ada"} in events
     assert {event["name"] for event in events[-2:]} == {"member_removed", "channel_vacated"}
+
+
+def test_a_rejected_event_becomes_a_gap(running, application, connect, name, monkeypatch):
+    channel = f"private-{name}"
+    monkeypatch.setenv("TIDINGS_PUSHER_SHOP_WEBHOOK_HEADERS_AUTHORIZATION", "Bearer abc")
+    monkeypatch.setattr(application, "body_len_max", 2000)
+    monkeypatch.setattr(application, "gaps", [])
+    with running() as (node, _):
+        node.expected_warnings += [FAILING, "a gap replaces", "a webhook has lost events"]
+        socket = connect(node).subscribe(channel)
+        application.webhooks(channel, until="channel_occupied")
+        socket.send("client-large", "x" * 3000, channel=channel)
+        wait_for(lambda: application.gaps)
+
+        application.failing_channel, application.failures = channel, 0
+        socket.send("client-skipped", {}, channel=channel)
+        wait_for(lambda: application.failures > 1)
+        admin = node.admin.removeprefix("http://")
+        assert node.run("webhooks", "skip", "pusher.shop", "--admin", admin)[0] == 0
+        wait_for(lambda: len(application.gaps) > 1)
+        application.failing_channel = None
+        socket.send("client-last", {}, channel=channel)
+        events = application.webhooks(channel, until="client_event")
+    assert [event.get("event") for event in events[:2]] == [None, "client-last"]
+    assert [headers["authorization"] for headers in application.gaps] == ["Bearer abc"] * 2

@@ -8,6 +8,7 @@
 //! | `/metrics` | OpenMetrics text |
 //! | `/queries` | the statistics and SQL of each live query, costliest first |
 //! | `PUT /reload` | applies the configuration file, and reports the changes or the problems |
+//! | `PUT /webhooks/{name}/skip` | replaces that webhook's failing request with a gap |
 //!
 //! It runs on a thread of its own, so it answers when everything else is busy, and it ends with
 //! the process. Details are for those who ask this machine directly: a request that came through

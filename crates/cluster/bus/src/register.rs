@@ -4,11 +4,13 @@ use async_nats::header::NATS_EXPECTED_LAST_SUBJECT_SEQUENCE;
 use async_nats::jetstream::stream::{self, DiscardPolicy};
 use async_nats::{HeaderMap, Request};
 use bytes::Bytes;
-use serde_json::json;
 
-use crate::connection::{Bus, open_stream};
+use crate::connection::Bus;
 use crate::error::Error;
-use crate::log::{Stored, is_conflict, publish};
+use crate::log::{is_conflict, publish};
+
+/// The part of `max_payload` that is left for headers.
+const HEADER_BYTES: usize = 1024;
 
 /// The value of one key, in a stream that keeps the last message of each.
 #[derive(Debug)]
@@ -41,14 +43,16 @@ impl Bus {
 }
 
 impl Register {
-    /// The current value, as the stream's leader has it.
+    /// The current value.
     pub async fn read(&mut self) -> Result<Option<Bytes>, Error> {
-        let opened = open_stream(self.bus.jetstream(), &self.stream).await?;
-        opened.map_err(|error| Error::of_stream(&self.stream, error))?;
-        let query = json!({ "last_by_subj": self.subject });
-        let stored = Stored::get(&self.bus, &self.stream.name, &query).await?;
+        let stored = self.bus.last_message(&self.stream, &self.subject).await?;
         self.revision = stored.as_ref().map_or(0, |message| message.seq);
         Ok(stored.map(|message| message.payload))
+    }
+
+    /// The size of the largest value that NATS accepts.
+    pub fn value_bytes_max(&self) -> usize {
+        self.bus.client().max_payload().saturating_sub(HEADER_BYTES)
     }
 
     /// Replaces the value that was last read or written. After an error, read it again.

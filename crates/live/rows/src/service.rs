@@ -113,6 +113,14 @@ impl Rows {
         Some(blocker.map_or(problem, |it| format!("waiting for {it}")))
     }
 
+    /// Returns when the database has responded or the connection has failed. It wakes no database
+    /// that is asleep. Cancel-safe.
+    pub async fn ping(&self) {
+        if !self.is_asleep() {
+            drop(self.0.database.describe("select 1").await);
+        }
+    }
+
     /// Why the database has lately refused a write, if it was for lack of space.
     pub fn storage_problem(&self) -> Option<String> {
         self.0.full.problem()

@@ -12,10 +12,6 @@ use hyper::body::Body;
 use hyper::header::{CONTENT_LENGTH, HeaderValue, TRANSFER_ENCODING, UPGRADE};
 use hyper::http::request::Parts;
 use hyper::{Method, Request, Response, StatusCode, Version};
-use hyper_rustls::ConfigBuilderExt;
-use rustls::crypto::aws_lc_rs;
-use rustls::{ClientConfig, RootCertStore};
-use tracing::warn;
 
 use crate::answer::AnswerBody;
 use crate::back_end::{BackEnd, Health, Turn};
@@ -28,6 +24,7 @@ use crate::interim::{Heard, Interim};
 use crate::lane::{Coming, Company, Lane};
 use crate::limits::Limits;
 use crate::route::{self, Way};
+use crate::system_tls::system_tls;
 use crate::transport::Tls;
 use crate::tunnel::Tunnel;
 use crate::upload::{Flow, Progress, Stalled, Upload};
@@ -454,26 +451,6 @@ fn check(limits: &Limits) -> Result<(), ConfigError> {
     match timeouts.iter().find(|(_, timeout)| timeout.is_zero()) {
         Some((name, _)) => Err(ConfigError::Limit(name)),
         None => Ok(()),
-    }
-}
-
-/// Believes whom the system's roots vouch for. Where there are none, no certificate is good, and
-/// plain back ends go on.
-pub fn system_tls() -> ClientConfig {
-    let start = || {
-        let provider = Arc::new(aws_lc_rs::default_provider());
-        ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .expect("the provider has the ciphers of the default versions")
-    };
-    match start().try_with_platform_verifier() {
-        Ok(config) => config.with_no_client_auth(),
-        Err(error) => {
-            warn!(%error, "cannot load system root certificates; HTTPS backends will fail");
-            start()
-                .with_root_certificates(RootCertStore::empty())
-                .with_no_client_auth()
-        }
     }
 }
 

@@ -27,6 +27,8 @@ pub struct AppConfig {
     pub data_bytes: usize,
     /// The URL that receives its webhooks.
     pub webhook: Option<String>,
+    /// Further headers and a proxy for those requests.
+    pub webhook_options: webhooks::RequestOptions,
 }
 
 impl AppConfig {
@@ -41,6 +43,7 @@ impl AppConfig {
             client_events_per_second: CLIENT_EVENTS_PER_SECOND_DEFAULT,
             data_bytes: DATA_BYTES_DEFAULT,
             webhook: None,
+            webhook_options: webhooks::RequestOptions::default(),
         }
     }
 }

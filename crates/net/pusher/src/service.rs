@@ -122,8 +122,9 @@ impl Service {
             key: app.config.key.clone(),
             secret: app.secrets.first()?.clone(),
         });
+        let endpoint = Endpoint::with_format(app.config.webhook.as_ref()?, format).ok()?;
         let webhook = Webhook {
-            endpoint: Endpoint::with_format(app.config.webhook.as_ref()?, format).ok()?,
+            endpoint: endpoint.with_options(app.config.webhook_options.clone()),
             public_scope: Some(format!("pusher:{}", app.config.name)),
             selection: Selection {
                 scope: self.pusher.webhook_topic(&app.config.id).to_string(),

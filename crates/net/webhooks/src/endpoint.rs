@@ -1,19 +1,25 @@
 //! Posts one request to a receiver.
 
 use std::fmt;
-use std::sync::{Arc, LazyLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
-use hyper::header::{CONTENT_TYPE, RETRY_AFTER, USER_AGENT};
+use hyper::header::{CONTENT_TYPE, PROXY_AUTHORIZATION, RETRY_AFTER, USER_AGENT};
+use hyper::http::uri::Scheme;
 use hyper::{Request, Uri};
+use hyper_util::client::proxy::matcher::Intercept;
 use jiff::Timestamp;
+use jiff::civil::DateTime;
+use jiff::tz::Offset;
 use proxy::HttpClient;
 use tokio::time::{Instant, timeout_at};
 
 use crate::checkpoint::Message;
 use crate::error::Error;
-use crate::signing::{KEY_BYTES_MIN, RequestFormat, StandardWebhooks};
+use crate::options::RequestOptions;
+use crate::signing::{KEY_BYTES_MIN, RequestFormat, SignedRequest, StandardWebhooks};
 
 /// The Standard Webhooks specification recommends 15 to 30 s.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -24,24 +30,31 @@ const RESPONSE_BYTES_MAX: usize = 64 << 10;
 /// The longest delay in the specification's example schedule.
 const RETRY_AFTER_MAX: Duration = Duration::from_hours(24);
 
-static CLIENT: LazyLock<HttpClient> = LazyLock::new(proxy::http_client);
-static TITLE_CASE_CLIENT: LazyLock<HttpClient> = LazyLock::new(proxy::title_case_http_client);
+/// The dates of RFC 850 and of `asctime`, which RFC 9110 requires a recipient to read.
+const OBSOLETE_DATE_FORMATS: [&str; 2] = ["%A, %d-%b-%y %H:%M:%S GMT", "%a %b %e %H:%M:%S %Y"];
 
 /// A receiver's URL, and how its requests are signed.
 #[derive(Clone)]
 pub struct Endpoint {
     url: Uri,
     pub(crate) format: Arc<dyn RequestFormat>,
+    options: RequestOptions,
+    proxy: Option<Intercept>,
+    /// Created for the first request, so that checking a configuration reads no certificates.
+    client: Arc<OnceLock<HttpClient>>,
 }
 
 /// What is wrong with an endpoint's settings. It does not repeat them, since both can be secret.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidEndpoint {
     /// The URL does not parse, or has another scheme.
-    #[error("expected an http:// or https:// URL, such as https://app.example/hooks")]
+    #[error(
+        "expected an http:// or https:// URL with a valid host and port, such as \
+         https://app.example/hooks"
+    )]
     Url,
     /// The HTTP client would silently omit them.
-    #[error("remove the user name and password; the signature authenticates each request")]
+    #[error("remove the user name and password; for a gateway, set an `Authorization` header")]
     Credentials,
     /// The specification's libraries would reject it, or it is too short.
     #[error(
@@ -54,16 +67,30 @@ pub enum InvalidEndpoint {
 impl Endpoint {
     /// `secrets` has one secret, or during a rotation several, separated by commas or spaces.
     pub fn new(url: &str, secrets: &str) -> Result<Self, InvalidEndpoint> {
-        let url = parse_url(url)?;
         let format = StandardWebhooks::parse(secrets).ok_or(InvalidEndpoint::Secret)?;
-        let format = Arc::new(format);
-        Ok(Self { url, format })
+        Self::with_format(url, Arc::new(format))
     }
 
     /// A receiver that expects another format than Standard Webhooks.
     pub fn with_format(url: &str, format: Arc<dyn RequestFormat>) -> Result<Self, InvalidEndpoint> {
-        let url = parse_url(url)?;
-        Ok(Self { url, format })
+        Ok(Self {
+            url: parse_url(url)?,
+            format,
+            options: RequestOptions::default(),
+            proxy: None,
+            client: Arc::default(),
+        })
+    }
+
+    /// The same receiver behind a gateway or a proxy.
+    #[must_use]
+    pub fn with_options(self, options: RequestOptions) -> Self {
+        Self {
+            proxy: options.proxy_for(&self.url),
+            options,
+            client: Arc::default(),
+            ..self
+        }
     }
 
     pub(crate) fn host(&self) -> &str {
@@ -79,25 +106,15 @@ impl Endpoint {
             return Ok(());
         };
         let request_bytes = signed.body.len();
-        let mut request = Request::post(&self.url)
-            .header(CONTENT_TYPE, "application/json")
-            .header(USER_AGENT, concat!("Tidings/", env!("CARGO_PKG_VERSION")))
-            .header("webhook-id", &message.id);
-        for (name, value) in signed.headers {
-            request = request.header(name, value);
-        }
-        let request = request
-            .body(Full::new(signed.body))
-            .map_err(|error| Error::Connection(error.to_string()))?;
-        let client = match self.format.needs_title_case() {
-            true => &TITLE_CASE_CLIENT,
-            false => &CLIENT,
-        };
+        let request = self.request(&message.id, signed)?;
+        let client = self.client.get_or_init(|| {
+            proxy::http_client_with(self.proxy.clone(), self.format.needs_title_case())
+        });
         let deadline = Instant::now() + TIMEOUT;
         let response = timeout_at(deadline, client.request(request))
             .await
-            .map_err(|_| Error::Timeout(TIMEOUT))?
-            .map_err(|error| Error::Connection(proxy::error_chain(&error)))?;
+            .map_err(|_| Error::Timeout(TIMEOUT, self.options.proxy_advice(&self.url)))?
+            .map_err(|error| self.connection_error(&error))?;
         let (head, body) = response.into_parts();
         let _ = timeout_at(deadline, Limited::new(body, RESPONSE_BYTES_MAX).collect()).await;
         if head.status.is_success() {
@@ -111,6 +128,38 @@ impl Endpoint {
             retry_after: text.and_then(|text| parse_retry_after(text, Timestamp::now())),
         })
     }
+
+    fn request(&self, id: &str, signed: SignedRequest) -> Result<Request<Full<Bytes>>, Error> {
+        let mut request = Request::post(&self.url)
+            .header(CONTENT_TYPE, "application/json")
+            .header(USER_AGENT, concat!("Tidings/", env!("CARGO_PKG_VERSION")))
+            .header("webhook-id", id);
+        for (name, value) in signed.headers {
+            request = request.header(name, value);
+        }
+        // In a tunnel, the receiver would get them.
+        if let Some(credentials) = self.proxy.as_ref().and_then(Intercept::basic_auth)
+            && self.url.scheme() == Some(&Scheme::HTTP)
+        {
+            request = request.header(PROXY_AUTHORIZATION, credentials);
+        }
+        let mut request = request
+            .body(Full::new(signed.body))
+            .map_err(|error| Error::Connection(error.to_string()))?;
+        request.headers_mut().extend(self.options.headers.clone());
+        Ok(request)
+    }
+
+    fn connection_error(&self, error: &dyn std::error::Error) -> Error {
+        let causes = proxy::error_chain(error);
+        // The errors of TLS arrive as text inside an I/O error.
+        let is_untrusted = causes.contains("UnknownIssuer") || causes.contains("CaUsedAsEndEntity");
+        let advice = match is_untrusted {
+            true => "; set SSL_CERT_FILE to a file with that certificate or its CA".to_owned(),
+            false => self.options.proxy_advice(&self.url),
+        };
+        Error::Connection(causes + &advice)
+    }
 }
 
 impl fmt::Debug for Endpoint {
@@ -119,9 +168,11 @@ impl fmt::Debug for Endpoint {
     }
 }
 
-/// Validates a receiver's URL.
+/// Validates a receiver's URL. One that cannot be sent as it is gets encoded as in a browser.
 pub fn parse_url(text: &str) -> Result<Uri, InvalidEndpoint> {
-    let url: Uri = text.parse().map_err(|_| InvalidEndpoint::Url)?;
+    let verbatim = text.parse().ok().filter(|_| text.is_ascii());
+    let encoded = || url::Url::parse(text).ok()?.as_str().parse().ok();
+    let url: Uri = verbatim.or_else(encoded).ok_or(InvalidEndpoint::Url)?;
     let authority = url.authority().ok_or(InvalidEndpoint::Url)?;
     if authority.as_str().contains('@') {
         return Err(InvalidEndpoint::Credentials);
@@ -137,12 +188,18 @@ pub fn parse_url(text: &str) -> Result<Uri, InvalidEndpoint> {
 fn parse_retry_after(text: &str, now: Timestamp) -> Option<Duration> {
     let delay = match text.parse() {
         Ok(seconds) => Duration::from_secs(seconds),
-        Err(_) => {
-            let date = jiff::fmt::rfc2822::parse(text).ok()?;
-            date.timestamp().duration_since(now).try_into().ok()?
-        }
+        Err(_) => parse_date(text)?.duration_since(now).try_into().ok()?,
     };
     Some(delay.min(RETRY_AFTER_MAX))
+}
+
+fn parse_date(text: &str) -> Option<Timestamp> {
+    if let Ok(date) = jiff::fmt::rfc2822::parse(text) {
+        return Some(date.timestamp());
+    }
+    let mut formats = OBSOLETE_DATE_FORMATS.iter();
+    let date = formats.find_map(|format| DateTime::strptime(format, text).ok())?;
+    Offset::UTC.to_timestamp(date).ok()
 }
 
 #[cfg(test)]
@@ -155,6 +212,8 @@ mod tests {
         for (text, seconds) in [
             ("120", Some(120)),
             ("Sat, 02 Jan 2027 10:05:00 GMT", Some(300)),
+            ("Saturday, 02-Jan-27 10:05:00 GMT", Some(300)),
+            ("Sat Jan  2 10:05:00 2027", Some(300)),
             ("Sat, 02 Jan 2027 09:00:00 GMT", None),
             ("18446744073709551615", Some(86_400)),
             ("-1", None),
@@ -162,6 +221,19 @@ mod tests {
         ] {
             let expected = seconds.map(Duration::from_secs);
             assert_eq!(parse_retry_after(text, now), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn a_url_is_encoded_only_if_it_cannot_be_sent_as_it_is() {
+        for (typed, sent) in [
+            ("http://a/th\u{e9}?q=\u{e9}", "http://a/th%C3%A9?q=%C3%A9"),
+            ("http://a/b\u{200b}", "http://a/b%E2%80%8B"),
+            ("http://a/b c%20d", "http://a/b%20c%20d"),
+            ("http://b\u{fc}ro.example/", "http://xn--bro-hoa.example/"),
+            ("http://a/b/../c?d='e'", "http://a/b/../c?d='e'"),
+        ] {
+            assert_eq!(parse_url(typed).unwrap().to_string(), sent);
         }
     }
 

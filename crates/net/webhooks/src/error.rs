@@ -21,8 +21,8 @@ pub(crate) enum Error {
         retry_after: Option<Duration>,
         request_bytes: usize,
     },
-    #[error("the receiver did not respond within {} s", .0.as_secs())]
-    Timeout(Duration),
+    #[error("the receiver did not respond within {} s{}", .0.as_secs(), .1)]
+    Timeout(Duration, String),
     #[error("the request to `url` failed: {0}")]
     Connection(String),
     #[error("cannot read the scope: {}{}", .0.text(), scope_advice(.0))]
@@ -40,7 +40,7 @@ impl Error {
     pub(crate) fn cause(&self) -> &str {
         match self {
             Self::Response { status, .. } => status.as_str(),
-            Self::Timeout(_) => "timeout",
+            Self::Timeout(..) => "timeout",
             Self::Connection(_) => "connection",
             Self::Source(_) => "source",
             Self::Disk(_) | Self::Bus(_) | Self::NewerFormat(_) => "storage",
@@ -59,6 +59,23 @@ impl Error {
     /// True if the receiver wants no more messages.
     pub(crate) fn is_gone(&self) -> bool {
         matches!(self, Self::Response { status, .. } if *status == StatusCode::GONE)
+    }
+
+    /// True if the receiver will not take a body of this size. With `Retry-After`, it will later.
+    pub(crate) const fn is_too_large(&self) -> bool {
+        matches!(
+            self,
+            Self::Response {
+                status: StatusCode::PAYLOAD_TOO_LARGE,
+                retry_after: None,
+                ..
+            }
+        )
+    }
+
+    /// True if another node of the cluster may not have this problem.
+    pub(crate) const fn is_local(&self) -> bool {
+        matches!(self, Self::Source(_) | Self::Disk(_) | Self::NewerFormat(_))
     }
 
     /// How long the receiver has asked to wait.
@@ -83,6 +100,9 @@ fn advice(status: StatusCode, request_bytes: usize) -> String {
         StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => {
             "; check that it has the same secret, and that its route needs no login or CSRF token"
                 .into()
+        }
+        StatusCode::PROXY_AUTHENTICATION_REQUIRED => {
+            "; check the user name and password in the proxy's URL".into()
         }
         _ if status.is_redirection() => ", and redirects are not followed; check `url`".into(),
         // Django responds to a large body with 400.

@@ -13,6 +13,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use crate::endpoint::Endpoint;
+use crate::probe::{Probe, SourceHealth};
 use crate::sender::{Outage, Sender};
 use crate::status::Monitor;
 use crate::store::Store;
@@ -39,6 +40,7 @@ pub struct Webhooks {
     storage: Arc<dyn Storage>,
     bus: Option<Bus>,
     monitor: Monitor,
+    health: Option<Arc<dyn SourceHealth>>,
     tasks: Mutex<BTreeMap<String, Task>>,
 }
 
@@ -63,8 +65,16 @@ impl Webhooks {
             storage,
             bus,
             monitor,
+            health: None,
             tasks: Mutex::default(),
         }
+    }
+
+    /// In a cluster, this node leaves a webhook to the others while `health` reports an outage.
+    #[must_use]
+    pub fn with_health(mut self, health: Arc<dyn SourceHealth>) -> Self {
+        self.health = Some(health);
+        self
     }
 
     /// Runs exactly these webhooks, and waits until the new ones have subscribed. One whose
@@ -103,9 +113,14 @@ impl Webhooks {
             selection: selection.clone(),
             endpoint: endpoint.subscribe(),
             sources: self.sources.clone(),
+            probe: Probe {
+                health: self.health.clone(),
+                scope: selection.scope.clone(),
+            },
             stopping: stopping.clone(),
             outage: Outage::default(),
             accepted_id: None,
+            snapshot_after: None,
         };
         Task {
             selection,

@@ -1,6 +1,7 @@
 //! Turns a stored message into a signed request.
 
 use base64::Engine;
+use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use hmac::{Hmac, KeyInit, Mac};
@@ -9,6 +10,12 @@ use sha2::Sha256;
 
 /// The minimum of the Standard Webhooks specification.
 pub(crate) const KEY_BYTES_MIN: usize = 24;
+
+/// Some tools drop the final `=` of a variable.
+const KEY_ENCODING: GeneralPurpose = GeneralPurpose::new(
+    &base64::alphabet::STANDARD,
+    GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
+);
 
 /// The requests that a receiver expects.
 pub trait RequestFormat: Send + Sync {
@@ -21,8 +28,8 @@ pub trait RequestFormat: Send + Sync {
         false
     }
 
-    /// True if its requests include gaps. Otherwise they are logged.
-    fn reports_gaps(&self) -> bool {
+    /// True if every receiver expects gaps. Otherwise they are also logged.
+    fn expects_gaps(&self) -> bool {
         false
     }
 }
@@ -42,12 +49,12 @@ pub(crate) struct StandardWebhooks {
 }
 
 impl StandardWebhooks {
-    /// `secrets` are separated by commas or spaces.
+    /// `secrets` are separated by commas or spaces. They can have quotes, which Docker keeps.
     pub(crate) fn parse(secrets: &str) -> Option<Self> {
         let mut keys = Vec::new();
         for secret in secrets.split(',').flat_map(str::split_whitespace) {
-            let encoded = secret.strip_prefix("whsec_")?;
-            let key = BASE64_STANDARD.decode(encoded).ok();
+            let encoded = secret.trim_matches(['"', '\'']).strip_prefix("whsec_")?;
+            let key = KEY_ENCODING.decode(encoded).ok();
             keys.push(key.filter(|key| key.len() >= KEY_BYTES_MIN)?);
         }
         (!keys.is_empty()).then_some(Self { keys })
@@ -72,7 +79,7 @@ impl RequestFormat for StandardWebhooks {
         })
     }
 
-    fn reports_gaps(&self) -> bool {
+    fn expects_gaps(&self) -> bool {
         true
     }
 }

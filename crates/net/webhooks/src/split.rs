@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, HashMap};
 use serde::{Deserialize, Serialize};
 use serde_json::value::{RawValue, to_raw_value};
 
-type Object = BTreeMap<String, Box<RawValue>>;
+pub(crate) type Object = BTreeMap<String, Box<RawValue>>;
 
 /// The arrays that can be divided, in the order in which a receiver applies them.
 const ARRAYS: [&str; 4] = ["rows", "drop", "set", "members"];
@@ -120,7 +120,8 @@ fn part(emptied: &Object, name: &str, start: usize, elements: &[Box<RawValue>]) 
             entry.insert("at".into(), encode(&index));
             entries.push(entry);
         }
-        part.retain(|member, _| ["scope", "cursor", "lagging"].contains(&member.as_str()));
+        let kept = ["scope", "cursor", "lagging", "partial", "altered"];
+        part.retain(|member, _| kept.contains(&member.as_str()));
         part.insert("op".into(), encode(&"patch"));
         part.insert("drop".into(), empty_array());
         part.insert("set".into(), encode(&entries));
@@ -135,11 +136,11 @@ fn part(emptied: &Object, name: &str, start: usize, elements: &[Box<RawValue>]) 
     Some(part)
 }
 
-fn empty_array() -> Box<RawValue> {
+pub(crate) fn empty_array() -> Box<RawValue> {
     encode(&Vec::<()>::new())
 }
 
-fn encode(value: &impl Serialize) -> Box<RawValue> {
+pub(crate) fn encode(value: &impl Serialize) -> Box<RawValue> {
     to_raw_value(value).expect("all keys are strings")
 }
 

@@ -8,6 +8,7 @@ use mutex::lock;
 use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -31,6 +32,32 @@ pub(crate) struct LastError {
     pub(crate) delay_seconds: Option<f64>,
 }
 
+/// The request whose last attempt has failed.
+#[derive(Clone, Debug)]
+pub(crate) struct FailingRequest {
+    pub(crate) id: String,
+    pub(crate) item_count: u64,
+    pub(crate) is_only_gaps: bool,
+    pub(crate) skip: CancellationToken,
+}
+
+/// Why a webhook has no request that can be skipped.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SkipError {
+    /// No webhook has the name.
+    #[error("there is no such webhook; that of [pusher.NAME] is called `pusher.NAME`")]
+    Unknown,
+    /// This node does not have its lease.
+    #[error("this node does not send it; repeat this on the node whose log reports the failure")]
+    Standby,
+    /// Its receiver has rejected nothing.
+    #[error("no request of it is failing")]
+    NotFailing,
+    /// The receiver would not learn of the loss.
+    #[error("its failing request has only a gap, which the receiver must accept")]
+    Gap,
+}
+
 /// The counts begin when the webhook starts on this node.
 #[derive(Clone, Debug, Default, Serialize)]
 pub(crate) struct Status {
@@ -48,6 +75,11 @@ pub(crate) struct Status {
     /// When the receiver was last up to date, unless it is now.
     #[serde(skip)]
     pub(crate) behind_since_ms: Option<i64>,
+    #[serde(skip)]
+    pub(crate) failing_request: Option<FailingRequest>,
+    /// True while this node leaves the lease to others, because it cannot read the source.
+    #[serde(skip)]
+    pub(crate) has_released: bool,
 }
 
 impl Status {
@@ -84,8 +116,27 @@ impl Monitor {
 
     /// True if the webhook `name` has started, and is not left to another node.
     pub fn is_sending(&self, name: &str) -> bool {
-        let state = lock(&self.0).get(name).map(|status| status.borrow().state);
-        state.is_some_and(|state| !matches!(state, State::Starting | State::Standby))
+        lock(&self.0).get(name).is_some_and(|status| {
+            let status = status.borrow();
+            !status.has_released && !matches!(status.state, State::Starting | State::Standby)
+        })
+    }
+
+    /// Replaces the failing request of the webhook `name` with a gap, unless an attempt that is
+    /// under way succeeds. Returns a sentence that names the request.
+    pub fn skip(&self, name: &str) -> Result<String, SkipError> {
+        let all = lock(&self.0);
+        let status = all.get(name).ok_or(SkipError::Unknown)?.borrow();
+        match &status.failing_request {
+            _ if status.has_released || status.state == State::Standby => Err(SkipError::Standby),
+            None => Err(SkipError::NotFailing),
+            Some(request) if request.is_only_gaps => Err(SkipError::Gap),
+            Some(request) => {
+                request.skip.cancel();
+                let FailingRequest { id, item_count, .. } = request;
+                Ok(format!("A gap replaces {id} (items: {item_count})."))
+            }
+        }
     }
 
     pub(crate) fn statuses(&self) -> Vec<Status> {

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bus::{Bus, Register};
+use bytes::Bytes;
 use serde_json::Value;
 use storage::{Mode, Storage};
 use tokio::task::block_in_place;
@@ -26,11 +27,16 @@ const STREAM_BYTES: i64 = 32 << 20;
 /// Well above the largest checkpoint.
 const FILE_BYTES_MAX: u64 = 4 << 20;
 
+/// Room for a checkpoint's first line without the selection, and for the body around the items.
+const ENVELOPE_BYTES: usize = 1024;
+
 pub(crate) struct Store {
     storage: Arc<dyn Storage>,
     path: PathBuf,
     register: Option<Register>,
     selection: Value,
+    /// What was last loaded or saved.
+    saved: Checkpoint,
 }
 
 impl Store {
@@ -46,40 +52,66 @@ impl Store {
             path: Path::new(DIR).join(&key),
             register: bus.map(|bus| bus.register(STREAM, STREAM_BYTES, &key)),
             selection,
+            saved: Checkpoint::Lost,
         }
     }
 
     /// Creates the folder. In a cluster, moves the file's checkpoint to NATS, unless that has one.
     pub(crate) async fn prepare(&mut self) -> Result<(), Error> {
         block_in_place(|| self.create_dir())?;
-        let local = self.read_file()?.encode(&self.selection);
+        let local = self.encode(&self.read_file()?);
         if let Some(register) = &mut self.register {
             if register.read().await?.is_none() {
                 register.write(local).await?;
             }
-            block_in_place(|| self.replace_file(&Checkpoint::Lost.encode(&self.selection)))?;
+            block_in_place(|| self.replace_file(&self.encode(&Checkpoint::Lost)))?;
         }
         Ok(())
     }
 
     pub(crate) async fn load(&mut self) -> Result<Checkpoint, Error> {
-        let Some(register) = &mut self.register else {
-            return self.read_file();
+        self.saved = match &mut self.register {
+            Some(register) => match register.read().await? {
+                Some(bytes) => Checkpoint::decode(&bytes, &self.selection)?,
+                None => Checkpoint::Lost,
+            },
+            None => self.read_file()?,
         };
-        match register.read().await? {
-            Some(bytes) => Checkpoint::decode(&bytes, &self.selection),
-            None => Ok(Checkpoint::Lost),
-        }
+        Ok(self.saved.clone())
+    }
+
+    pub(crate) fn is_saved(&self, checkpoint: &Checkpoint) -> bool {
+        self.saved == *checkpoint
     }
 
     /// Fails if another node has saved since this one has loaded.
-    pub(crate) async fn save(&mut self, checkpoint: &Checkpoint) -> Result<(), Error> {
-        let bytes = checkpoint.encode(&self.selection);
-        match &mut self.register {
-            Some(register) => Ok(register.write(bytes).await?),
-            // `spawn_blocking` could outlive this task, and overwrite its successor's file.
-            None => Ok(block_in_place(|| self.replace_file(&bytes))?),
+    pub(crate) async fn save(&mut self, checkpoint: Checkpoint) -> Result<(), Error> {
+        if self.is_saved(&checkpoint) {
+            return Ok(());
         }
+        let bytes = self.encode(&checkpoint);
+        match &mut self.register {
+            Some(register) => register.write(bytes).await?,
+            // `spawn_blocking` could outlive this task, and overwrite its successor's file.
+            None => block_in_place(|| self.replace_file(&bytes))?,
+        }
+        self.saved = checkpoint;
+        Ok(())
+    }
+
+    /// How large the items of a message can be, so that it can still be stored.
+    pub(crate) fn items_bytes_max(&self) -> usize {
+        let overhead = ENVELOPE_BYTES + self.selection.to_string().len();
+        self.bytes_max().saturating_sub(overhead)
+    }
+
+    fn bytes_max(&self) -> usize {
+        let register = self.register.as_ref();
+        register.map_or(usize::MAX, Register::value_bytes_max)
+    }
+
+    fn encode(&self, checkpoint: &Checkpoint) -> Bytes {
+        checkpoint.encode(&self.selection, self.bytes_max())
     }
 
     fn create_dir(&self) -> io::Result<()> {

@@ -11,12 +11,13 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 use source::{
     Access, Batch, Client, Code, Fault, Kind, Principal, ReadStatus, Reader, Recheck, ShareKey,
-    Sources, SubscribeOptions, Subscription,
+    Since, Sources, SubscribeOptions, Subscription,
 };
 use wire::{Cursor, GapReason};
 
 use crate::checkpoint::Checkpoint;
-use crate::unsent::Unsent;
+use crate::rejection::{Loss, changes_members};
+use crate::unsent::{Unsent, cursor_of};
 
 /// What a webhook receives.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,12 +58,17 @@ pub(crate) struct Subscriber {
     end: Option<Code>,
 }
 
-impl Subscriber {
-    pub(crate) async fn open(
+/// The permission to read a scope, which a source gives only while it is available.
+pub(crate) struct Authorized {
+    subscription: Arc<dyn Subscription>,
+    access: Access,
+}
+
+impl Authorized {
+    pub(crate) async fn new(
         sources: &Sources,
         name: &str,
         selection: &Selection,
-        checkpoint: &Checkpoint,
     ) -> Result<Self, Fault> {
         // The operator has chosen the scope, so it needs no token. A query's policy and row-level
         // security read the claims, and apply under these grants too.
@@ -82,6 +88,22 @@ impl Subscriber {
         };
         let decision = sources.authorize(&[&selection.scope], options, &mut client, &access)?;
         let subscription = decision.await?;
+        Ok(Self {
+            subscription,
+            access,
+        })
+    }
+}
+
+impl Subscriber {
+    /// `loss` explains the first gap, if that is why the `checkpoint` is lost.
+    pub(crate) fn open(
+        authorized: Authorized,
+        checkpoint: &Checkpoint,
+        loss: Option<&Loss>,
+        items_bytes_max: usize,
+    ) -> Self {
+        let subscription = authorized.subscription;
         let outlet = Outlet::new();
         let (reader, start) = subscription.open(&checkpoint.since(), &outlet);
         // A channel without history ignores a cursor, and reports no gap of its own.
@@ -92,20 +114,53 @@ impl Subscriber {
             subscription,
             reader,
             outlet,
-            access,
-            unsent: Unsent::at(start.cursor.clone()),
+            access: authorized.access,
+            unsent: Unsent::at(start.cursor.clone(), items_bytes_max),
             has_new_gap: false,
             end: None,
         };
         let mut lines = Vec::new();
-        if let Some(reason) = start.gap.or(restart) {
+        if let Some(loss) = loss {
+            subscriber.has_new_gap = true;
+            lines.extend((subscriber.gap_for(loss, &[]) + "\n").into_bytes());
+        } else if let Some(reason) = start.gap.or(restart) {
             subscriber.add_gap(reason, &start.cursor, &mut lines);
         }
         for snapshot in &start.snapshots {
             Records::Ndjson.snapshot(&subscriber.key.scopes[0], snapshot, &mut lines);
         }
         subscriber.unsent.push(&lines, start.cursor);
-        Ok(subscriber)
+        subscriber
+    }
+
+    /// The gap that takes the place of `items`.
+    pub(crate) fn gap_for(&self, loss: &Loss, items: &[String]) -> String {
+        let last = items.iter().rev().find_map(|item| cursor_of(item));
+        let cursor = last.unwrap_or_else(|| self.unsent.start().clone());
+        let mut gap = json!({
+            "op": "gap",
+            "reason": loss.reason(),
+            "cursor": cursor.to_string(),
+            "scope": &*self.key.scopes[0],
+        });
+        if let Some(url) = self.subscription.catch_up_url(0) {
+            gap["catch_up"] = url.into();
+        }
+        gap.to_string()
+    }
+
+    /// Adds the current rosters, if `lost` has joins or leaves. A lost roster is not sent again,
+    /// since the receiver would reject that too.
+    pub(crate) fn restore_members(&mut self, lost: &[String]) {
+        if !lost.iter().any(|item| changes_members(item)) {
+            return;
+        }
+        let (_, start) = self.subscription.open(&Since::Head, &Outlet::new());
+        let mut lines = Vec::new();
+        for snapshot in &start.snapshots {
+            Records::Ndjson.snapshot(&self.key.scopes[0], snapshot, &mut lines);
+        }
+        self.unsent.append(&lines);
     }
 
     /// The least time between two deliveries, as an `events:` scope sets it with `latency`.

@@ -5,13 +5,11 @@ use std::collections::VecDeque;
 use serde::Deserialize;
 use wire::Cursor;
 
+use crate::portable::portable;
 use crate::split::{count_within, split};
 
 /// Express accepts 100 KiB by default, which is the smallest common limit.
 const REQUEST_BYTES_MAX: usize = 96 << 10;
-
-/// Leaves room for the other members of an item.
-const PART_BYTES_MAX: usize = 64 << 10;
 
 /// The items of one read that have not been taken yet.
 pub(crate) struct Unsent {
@@ -20,19 +18,26 @@ pub(crate) struct Unsent {
     start: Cursor,
     /// The position after them.
     end: Cursor,
+    request_bytes_max: usize,
 }
 
 impl Unsent {
-    pub(crate) fn at(cursor: Cursor) -> Self {
+    /// The items of a request will have at most `bytes_max`, unless there is only one.
+    pub(crate) fn at(cursor: Cursor, bytes_max: usize) -> Self {
         Self {
             items: VecDeque::new(),
             start: cursor.clone(),
             end: cursor,
+            request_bytes_max: bytes_max.min(REQUEST_BYTES_MAX),
         }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
         self.items.is_empty()
+    }
+
+    pub(crate) const fn start(&self) -> &Cursor {
+        &self.start
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -41,20 +46,25 @@ impl Unsent {
 
     /// Adds the item on each of the `lines`, which lead to the position `end`.
     pub(crate) fn push(&mut self, lines: &[u8], end: Cursor) {
-        for item in str::from_utf8(lines).expect("JSON is UTF-8").lines() {
-            match split(item, PART_BYTES_MAX) {
-                Some(parts) => self.items.extend(parts),
-                None => self.items.push_back(item.to_owned()),
-            }
-        }
+        self.append(lines);
         self.end = end;
+    }
+
+    /// Adds items that do not change the position.
+    pub(crate) fn append(&mut self, lines: &[u8]) {
+        // The rest is for the other members of an item.
+        let part_bytes_max = self.request_bytes_max / 3 * 2;
+        for item in str::from_utf8(lines).expect("JSON is UTF-8").lines() {
+            let parts = split(item, part_bytes_max).unwrap_or_else(|| vec![item.to_owned()]);
+            self.items.extend(parts.into_iter().map(portable));
+        }
     }
 
     /// Returns the items of the next request, and the position after them. There is none between
     /// two items with the same cursor, such as the parts of a snapshot.
     pub(crate) fn take(&mut self) -> (Vec<String>, Option<Cursor>) {
         let sizes = self.items.iter().map(|item| item.len() + ",".len());
-        let count = count_within(sizes, REQUEST_BYTES_MAX);
+        let count = count_within(sizes, self.request_bytes_max);
         let taken = Vec::from_iter(self.items.drain(..count));
         if self.items.is_empty() {
             self.start = self.end.clone();
@@ -68,7 +78,7 @@ impl Unsent {
 }
 
 /// Presence has no cursor. It needs none, since a roster follows each new subscription.
-fn cursor_of(item: &str) -> Option<Cursor> {
+pub(crate) fn cursor_of(item: &str) -> Option<Cursor> {
     #[derive(Deserialize)]
     struct Item<'a> {
         cursor: &'a str,
@@ -89,7 +99,7 @@ mod tests {
         let data = "x".repeat(REQUEST_BYTES_MAX);
         let lines = [None, Some(2), Some(3), Some(3), None]
             .map(|seq| json!({ "cursor": seq.map(cursor), "data": data }).to_string());
-        let mut unsent = Unsent::at(cursor(1).parse().unwrap());
+        let mut unsent = Unsent::at(cursor(1).parse().unwrap(), usize::MAX);
         unsent.push(lines.join("\n").as_bytes(), cursor(4).parse().unwrap());
         for (line, seq) in lines
             .into_iter()

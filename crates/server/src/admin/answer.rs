@@ -9,6 +9,7 @@ use http_body_util::Full;
 use hyper::header::{CACHE_CONTROL, CONNECTION, CONTENT_TYPE, HOST, HeaderMap, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode};
 use prometheus_client::registry::Registry;
+use webhooks::SkipError;
 
 use super::Audience;
 use super::status::{Report, Status};
@@ -49,6 +50,10 @@ impl Answers {
         let path = request.uri().path();
         if let Some(build) = path.strip_prefix("/build/").filter(|_| direct) {
             return self.build(request.method(), build);
+        }
+        let webhook = path.strip_prefix("/webhooks/").filter(|_| direct);
+        if let Some(name) = webhook.and_then(|rest| rest.strip_suffix("/skip")) {
+            return self.skip_request(request.method(), name);
         }
         if direct && path == RELOAD {
             return answer(StatusCode::METHOD_NOT_ALLOWED, TEXT, "use PUT\n");
@@ -116,6 +121,20 @@ impl Answers {
                 TEXT,
                 "the HTTP listener is not running\n",
             ),
+        }
+    }
+
+    /// It needs PUT, which a page on another origin cannot send.
+    fn skip_request(&self, method: &Method, webhook: &str) -> Answer {
+        if *method != Method::PUT {
+            return answer(StatusCode::METHOD_NOT_ALLOWED, TEXT, "use PUT\n");
+        }
+        match self.status.webhooks().skip(webhook) {
+            Ok(report) => answer(StatusCode::OK, TEXT, report + "\n"),
+            Err(error @ SkipError::Unknown) => {
+                answer(StatusCode::NOT_FOUND, TEXT, format!("{error}\n"))
+            }
+            Err(error) => answer(StatusCode::CONFLICT, TEXT, format!("{error}\n")),
         }
     }
 

@@ -141,6 +141,10 @@ impl Status {
         self.state().webhooks = monitor;
     }
 
+    pub(super) fn webhooks(&self) -> webhooks::Monitor {
+        self.state().webhooks.clone()
+    }
+
     /// Everything is open and listening.
     pub(crate) fn serve(&self, parts: Parts) {
         let mut state = self.state();

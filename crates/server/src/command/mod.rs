@@ -10,6 +10,7 @@ mod init;
 mod interface;
 mod query;
 mod sql;
+mod webhooks;
 
 use std::process::ExitCode;
 
@@ -88,6 +89,9 @@ pub(crate) enum ClientCommand {
     Versions(versions::VersionsArgs),
     /// Print each change as it happens.
     Watch(watch::WatchArgs),
+    /// Move a webhook past a request that its receiver keeps rejecting.
+    #[command(subcommand)]
+    Webhooks(webhooks::WebhooksCommand),
 }
 
 /// Runs the command and says how it ended.
@@ -140,6 +144,7 @@ async fn dispatch(command: ClientCommand) -> Result<(), Failure> {
         ClientCommand::Uninstall(args) => sql::uninstall(&args).await.map_err(classify),
         ClientCommand::Versions(args) => args.run().await,
         ClientCommand::Watch(args) => args.run().await,
+        ClientCommand::Webhooks(command) => webhooks::run(&command).await.map_err(classify),
     }
 }
 

@@ -9,13 +9,13 @@ use pusher::{APP_NAME_BYTES_MAX, AppConfig, DATA_BYTES_MAX};
 use toml::{Table, Value};
 use wire::is_channel_name;
 
-use super::webhooks::table_variable;
+use super::webhooks::{Headers, set_proxy, table_variable};
 use super::{ConfigError, Secret, Settings, queries, value};
 
 pub(super) const SECTION: &str = "pusher";
 pub(super) const VARIABLE_PREFIX: &str = "TIDINGS_PUSHER_";
 
-const KEYS: [&str; 7] = [
+const KEYS: [&str; 8] = [
     "id",
     "key",
     "secret",
@@ -23,14 +23,25 @@ const KEYS: [&str; 7] = [
     "client_events_per_second",
     "data_bytes",
     "webhook",
+    "webhook_proxy",
 ];
 
-/// Those that `--print-config` omits. A URL can contain a token.
-const SECRET_KEYS: [&str; 2] = ["secret", "webhook"];
+/// The one key whose value is a table.
+const HEADERS_KEY: &str = "webhook_headers";
 
-/// The values of each application as text, whether they come from the file or a variable.
+/// Those that `--print-config` omits. A URL can contain a token.
+const SECRET_KEYS: [&str; 3] = ["secret", "webhook", "webhook_proxy"];
+
+/// The settings of one application, whether they come from the file or a variable.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct PusherTables(pub(super) BTreeMap<String, BTreeMap<String, Secret>>);
+pub(crate) struct PusherTable {
+    values: BTreeMap<String, Secret>,
+    headers: Headers,
+}
+
+/// The applications by name.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct PusherTables(pub(super) BTreeMap<String, PusherTable>);
 
 impl PusherTables {
     /// The names of all applications.
@@ -39,16 +50,19 @@ impl PusherTables {
     }
 
     fn set(&mut self, name: &str, key: &str, text: &str) {
-        let values = self.0.entry(name.to_owned()).or_default();
+        let values = &mut self.0.entry(name.to_owned()).or_default().values;
         values.extend(Secret::shared(text.trim()).map(|value| (key.to_owned(), value)));
     }
 
     /// The tables for `--print-config`.
     pub(super) fn print(&self) -> String {
         let mut text = String::new();
-        for (name, values) in &self.0 {
+        for (name, table) in &self.0 {
             text += &format!("\n[{SECTION}.{name}]\n");
-            for (key, value) in values {
+            if !table.headers.is_empty() {
+                text += &format!("# {HEADERS_KEY} is set and not shown\n");
+            }
+            for (key, value) in &table.values {
                 text += &match SECRET_KEYS.contains(&key.as_str()) {
                     true => format!("# {key} is set and not shown\n"),
                     false => format!("{key} = {}\n", Value::from(value.as_str())),
@@ -73,9 +87,14 @@ impl Settings {
             self.pusher.0.entry(name.clone()).or_default();
             for (key, value) in entries {
                 let invalid = |problem: &str| self.table_error(SECTION, name, key, problem);
+                if key == HEADERS_KEY {
+                    let headers = Headers::read(value).map_err(invalid)?;
+                    self.pusher.0.entry(name.clone()).or_default().headers = headers;
+                    continue;
+                }
                 if !KEYS.contains(&key.as_str()) {
                     return Err(invalid(&format!(
-                        "unknown key; expected `{}`",
+                        "unknown key; expected `{}`, `{HEADERS_KEY}`",
                         KEYS.join("`, `")
                     )));
                 }
@@ -91,6 +110,12 @@ impl Settings {
     }
 
     pub(super) fn set_pusher_variable(&mut self, variable: &str, text: &str) {
+        for (name, table) in self.pusher.0.iter_mut().rev() {
+            let prefix = table_variable(SECTION, name, HEADERS_KEY) + "_";
+            if let Some(suffix) = variable.strip_prefix(&prefix) {
+                return table.headers.set_variable(suffix, text);
+            }
+        }
         let keys_of = |name: &str| KEYS.map(|key| (name.to_owned(), key));
         let mut keys = Vec::from_iter(self.pusher.names().flat_map(keys_of)).into_iter();
         match keys.find(|(name, key)| table_variable(SECTION, name, key) == variable) {
@@ -109,7 +134,7 @@ impl Settings {
     /// The applications, if all are valid.
     pub(crate) fn pusher_apps(&self) -> Result<Vec<AppConfig>, ConfigError> {
         let mut apps: Vec<AppConfig> = Vec::new();
-        for (name, values) in &self.pusher.0 {
+        for (name, table) in &self.pusher.0 {
             let invalid = |key, problem: &str| self.table_error(SECTION, name, key, problem);
             if self.http.is_none() {
                 return Err(invalid(
@@ -117,7 +142,7 @@ impl Settings {
                     "Pusher's protocol needs `serve.http`, which is off",
                 ));
             }
-            let app = parse_app(name, values).map_err(|(key, problem)| invalid(key, &problem))?;
+            let app = parse_app(name, table).map_err(|(key, problem)| invalid(key, &problem))?;
             for other in &apps {
                 let repeated = [("id", other.id == app.id), ("key", other.key == app.key)];
                 if let Some((key, _)) = repeated.into_iter().find(|(_, is_equal)| *is_equal) {
@@ -132,11 +157,8 @@ impl Settings {
 }
 
 /// An error has the key, and its problem.
-fn parse_app(
-    name: &str,
-    values: &BTreeMap<String, Secret>,
-) -> Result<AppConfig, (&'static str, String)> {
-    let optional = |key: &str| values.get(key).map(Secret::as_str);
+fn parse_app(name: &str, table: &PusherTable) -> Result<AppConfig, (&'static str, String)> {
+    let optional = |key: &str| table.values.get(key).map(Secret::as_str);
     let missing = |key| {
         let variable = table_variable(SECTION, name, key);
         (
@@ -182,6 +204,12 @@ fn parse_app(
     if let Some(url) = optional("webhook") {
         webhooks::parse_url(url).map_err(|error| ("webhook", error.to_string()))?;
         app.webhook = Some(url.to_owned());
+        let variable = table_variable(SECTION, name, HEADERS_KEY);
+        let options = table.headers.to_options(&variable);
+        app.webhook_options = options.map_err(|problem| (HEADERS_KEY, problem))?;
+        let proxy = table.values.get("webhook_proxy");
+        set_proxy(&mut app.webhook_options, proxy, url)
+            .map_err(|problem| ("webhook_proxy", problem))?;
     }
     Ok(app)
 }

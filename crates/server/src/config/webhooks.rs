@@ -11,7 +11,7 @@ use rows::Schema;
 use serde_json::{Map, json};
 use source::{Code, Sources};
 use toml::{Table, Value};
-use webhooks::{Endpoint, InvalidEndpoint, Selection, Webhook};
+use webhooks::{Endpoint, InvalidEndpoint, RequestOptions, Selection, Webhook};
 use wire::{ChannelScope, Scope, is_channel_name};
 
 use super::{ConfigError, Secret, Settings, queries};
@@ -20,13 +20,76 @@ pub(super) const SECTION: &str = "webhooks";
 pub(super) const VARIABLE_PREFIX: &str = "TIDINGS_WEBHOOKS_";
 
 /// The keys whose value is a string, and which a variable can set.
-const TEXT_KEYS: [&str; 3] = ["scope", "url", "secret"];
+const TEXT_KEYS: [&str; 4] = ["scope", "url", "secret", "proxy"];
+
+/// Further headers of a webhook's requests, by their names in lower case.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct Headers(BTreeMap<String, Option<Secret>>);
+
+impl Headers {
+    pub(super) fn read(value: &Value) -> Result<Self, &'static str> {
+        let expected = "expected a table of strings, such as { Authorization = \"Bearer …\" }";
+        let mut headers = BTreeMap::new();
+        for (name, value) in value.as_table().ok_or(expected)? {
+            let value = Secret::shared(value.as_str().ok_or(expected)?.trim());
+            if headers.insert(name.to_lowercase(), value).is_some() {
+                return Err("two names differ only in case; remove one");
+            }
+        }
+        Ok(Self(headers))
+    }
+
+    /// `suffix` is the end of a variable, such as `X_API_KEY`. It names a header of the file, or
+    /// else one with `-` for each `_`. An empty variable counts as unset.
+    pub(super) fn set_variable(&mut self, suffix: &str, text: &str) {
+        let dashed = suffix.to_lowercase().replace('_', "-");
+        let declared = self.0.keys().find(|name| name.replace('_', "-") == dashed);
+        let name = declared.cloned().unwrap_or(dashed);
+        let value = Secret::shared(text.trim());
+        self.0.extend(value.map(|value| (name, Some(value))));
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// `variable` is what the names of the headers' variables start with.
+    pub(super) fn to_options(&self, variable: &str) -> Result<RequestOptions, String> {
+        let mut options = RequestOptions::default();
+        for (name, value) in &self.0 {
+            let result = options.set_header(name, value.as_ref().map_or("", Secret::as_str));
+            result.map_err(|error| error.to_string())?;
+            if value.is_none() {
+                let suffix = name.replace('-', "_").to_uppercase();
+                return Err(format!(
+                    "`{name}` is empty; set it here, or in {variable}_{suffix}"
+                ));
+            }
+        }
+        Ok(options)
+    }
+}
+
+/// Sets the proxy for `url`, if `setting` has one.
+pub(super) fn set_proxy(
+    options: &mut RequestOptions,
+    setting: Option<&Secret>,
+    url: &str,
+) -> Result<(), String> {
+    let Some(setting) = setting else {
+        return Ok(());
+    };
+    let url = webhooks::parse_url(url).map_err(|error| error.to_string())?;
+    let result = options.set_proxy(setting.as_str(), &url);
+    result.map_err(|error| error.to_string())
+}
 
 /// One webhook, as it was written.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct WebhookTable {
     texts: BTreeMap<String, Secret>,
     claims: Table,
+    headers: Headers,
 }
 
 impl WebhookTable {
@@ -42,10 +105,16 @@ impl WebhookTable {
             self.claims = claims
                 .ok_or("expected a table, such as { sub = \"7\" }")?
                 .clone();
+        } else if key == "headers" {
+            self.headers = Headers::read(value)?;
+        } else if key == "proxy" && value.is_bool() {
+            self.set_text(key, &value.to_string());
         } else if TEXT_KEYS.contains(&key) {
             self.set_text(key, value.as_str().ok_or("expected a string")?);
         } else {
-            return Err("unknown key; expected `scope`, `url`, `secret` or `claims`");
+            return Err(
+                "unknown key; expected `scope`, `url`, `secret`, `claims`, `headers` or `proxy`",
+            );
         }
         Ok(())
     }
@@ -80,9 +149,15 @@ impl Settings {
                 return;
             }
         }
+        // In reverse, `a-headers` comes before `a`, whose prefix it shares.
+        for (name, table) in self.webhooks.iter_mut().rev() {
+            if let Some(suffix) = variable.strip_prefix(&variable_of(name, "headers_")) {
+                return table.headers.set_variable(suffix, text);
+            }
+        }
         say!(
-            "warning: {variable} is ignored; it names no `scope`, `url` or `secret` of a \
-             [webhooks.NAME] in the configuration file"
+            "warning: {variable} is ignored; it names no `scope`, `url`, `secret`, `proxy` or \
+             header of a [webhooks.NAME] in the configuration file"
         );
     }
 
@@ -123,6 +198,9 @@ impl Settings {
                     _ => format!("# {key} is set and not shown\n"),
                 };
             }
+            if !table.headers.is_empty() {
+                text += "# headers is set and not shown\n";
+            }
             text += &format!("claims = {}\n", Value::from(table.claims.clone()));
         }
         text
@@ -152,6 +230,10 @@ impl Settings {
             }
             InvalidEndpoint::Secret => invalid("secret", &error.to_string()),
         })?;
+        let options = table.headers.to_options(&variable_of(name, "headers"));
+        let mut options = options.map_err(|problem| invalid("headers", &problem))?;
+        let proxied = set_proxy(&mut options, table.texts.get("proxy"), required("url")?);
+        proxied.map_err(|problem| invalid("proxy", &problem))?;
         let members = table
             .claims
             .iter()
@@ -163,7 +245,7 @@ impl Settings {
         Ok(Webhook {
             selection: Selection { scope, claims },
             public_scope: None,
-            endpoint,
+            endpoint: endpoint.with_options(options),
         })
     }
 

@@ -88,8 +88,11 @@ fn judge(report: &Value) -> Vec<Finding> {
     }
     for (name, error) in report["failing_webhooks"].as_object().into_iter().flatten() {
         let text = format!("{name} is failing: {}", error.as_str().unwrap_or_default());
-        let fix = "correct that, and it resumes by itself";
-        findings.push(Finding::failure("webhooks", &text, fix));
+        let fix = format!(
+            "correct that, and it resumes by itself; to give up a request that the receiver will \
+             never accept, run `tidings webhooks skip {name}`"
+        );
+        findings.push(Finding::failure("webhooks", &text, &fix));
     }
     if findings.is_empty() {
         findings.push(Finding::ok(SUBJECT, "every component is ready"));

@@ -3,6 +3,8 @@
 //! The channels live as long as their listener: they are swept while it serves, and while it
 //! drains their members leave in batches, so that whoever is still here hears of each.
 
+mod health;
+
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -20,6 +22,7 @@ use tokio_util::sync::CancellationToken;
 use web::{BindError, Config, OptionalSources, StreamConfig, WebServer, WebTokens};
 use webhooks::{Monitor, Webhook, Webhooks};
 
+use self::health::Health;
 use super::holds;
 use crate::admin::Status;
 use crate::config::Settings;
@@ -138,9 +141,11 @@ impl WebFaces {
                 pusher::Service::new(pusher, storage.clone(), bus.clone(), monitor.clone());
             Arc::new(service)
         };
+        let pusher = sources.pusher.clone().map(service);
+        let webhooks = Webhooks::new(server.sources().clone(), storage, bus, monitor);
         Ok(Self {
-            pusher: sources.pusher.clone().map(service),
-            webhooks: Webhooks::new(server.sources().clone(), storage, bus, monitor).into(),
+            pusher,
+            webhooks: webhooks.with_health(Health::new(sources)).into(),
             server: Arc::new(server),
             hub: sources.channels.clone(),
             holds: sources.holds.clone(),

@@ -23,6 +23,7 @@ struct Message<'a> {
 
 #[derive(Deserialize)]
 struct Item<'a> {
+    op: Option<&'a str>,
     /// A gap has none.
     #[serde(borrow)]
     data: Option<&'a RawValue>,
@@ -33,17 +34,25 @@ struct Body<'a> {
     /// That of the attempt, because Python's library rejects a request that is 300 s old.
     time_ms: i64,
     events: Vec<&'a RawValue>,
+    /// Our addition. As an event, it would break a handler that expects a `channel` in each.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    gap: bool,
 }
 
 impl RequestFormat for PusherRequests {
     fn sign(&self, _: &str, body: &Bytes, now: Timestamp) -> Option<SignedRequest> {
         let message: Message<'_> = serde_json::from_slice(body).ok()?;
         let events = Vec::from_iter(message.data.iter().filter_map(|item| item.data));
-        if events.is_empty() {
+        let gap = message.data.iter().any(|item| item.op == Some("gap"));
+        if events.is_empty() && !gap {
             return None;
         }
         let time_ms = now.as_millisecond();
-        let body = encode(&Body { time_ms, events });
+        let body = encode(&Body {
+            time_ms,
+            events,
+            gap,
+        });
         Some(SignedRequest {
             headers: [
                 ("x-pusher-key", self.key.clone()),
