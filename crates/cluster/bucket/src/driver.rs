@@ -18,7 +18,7 @@ use crate::store::Shared;
 use crate::{Error, upgrade};
 
 /// Writes in one commit. It bounds the size of the head and the memory for bodies.
-const GROUP_LEN_MAX: usize = 64;
+pub(crate) const GROUP_LEN_MAX: usize = 64;
 
 /// How often the head is read without a hint, while there are subscribers and while there are none.
 const POLL_WATCHED: Duration = Duration::from_secs(5);
@@ -59,6 +59,8 @@ impl Driver {
     pub(crate) async fn run(mut self, mut queue: mpsc::Receiver<Queued>) {
         let mut group = Vec::new();
         let mut upgrade = JoinSet::new();
+        // This node may have stopped between a commit and the deletion of its files.
+        self.delete(self.follower.obsolete.clone());
         loop {
             let has_outage = self.shared.outage().is_some();
             if upgrade.is_empty() && !has_outage && self.shared.catalog.has_outdated() {

@@ -53,7 +53,8 @@ pub(crate) enum Synced {
 /// A commit of this node that the log contains.
 #[derive(Debug)]
 pub(crate) struct Confirmed {
-    /// The files that its retention removed.
+    /// The files that its retention removed. If a checkpoint is due, those of all commits since the
+    /// last one, in case their writers stopped before they had deleted them.
     pub(crate) obsolete: Vec<FileId>,
     pub(crate) is_checkpoint_due: bool,
 }
@@ -70,6 +71,8 @@ pub(crate) struct Follower {
     pub(crate) position: Position,
     /// Records applied since a checkpoint was last due.
     backlog: usize,
+    /// The files that those records removed.
+    pub(crate) obsolete: Vec<FileId>,
     /// The receipt of this node's latest attempt to commit.
     pub(crate) receipt: Option<u64>,
     /// Set when the commit with that receipt is applied.
@@ -93,6 +96,7 @@ impl Follower {
             stored,
             position,
             backlog: 0,
+            obsolete: Vec::new(),
             receipt: None,
             confirmed: None,
         };
@@ -126,6 +130,7 @@ impl Follower {
         self.stored = loaded.stored;
         self.position = loaded.position;
         self.backlog = loaded.backlog;
+        self.obsolete = loaded.obsolete;
         Ok(Synced::Reloaded)
     }
 
@@ -188,8 +193,10 @@ impl Follower {
             self.backlog += commit.records.len().max(1);
             let interval = self.catalog.entries() / CHECKPOINT_RATIO;
             let is_checkpoint_due = self.backlog >= interval.max(self.config.checkpoint_every);
+            self.obsolete.extend_from_slice(&obsolete);
             if is_checkpoint_due {
                 self.backlog = 0;
+                obsolete = std::mem::take(&mut self.obsolete);
             }
             if self.receipt == Some(commit.receipt) {
                 self.confirmed = Some(Confirmed {

@@ -10,6 +10,9 @@ use wire::{ContentHash, Epoch};
 use crate::Error;
 
 const FORMAT: u32 = 1;
+/// The format of an object that a release without retention must refuse. There is no format 2.
+const RETENTION_FORMAT: u32 = 3;
+const FORMATS: [u32; 2] = [FORMAT, RETENTION_FORMAT];
 const HINT_FORMAT: u8 = 1;
 pub(crate) const HINT_LEN: usize = 9;
 
@@ -84,9 +87,32 @@ struct Envelope<T> {
     content: T,
 }
 
-pub(crate) fn encode(content: &impl Serialize) -> Bytes {
+/// The content of an object.
+pub(crate) trait Content: Serialize {
+    /// True if a release without retention would misread it.
+    fn needs_retention(&self) -> bool;
+}
+
+impl Content for Head {
+    fn needs_retention(&self) -> bool {
+        let mut records = self.commits.iter().flat_map(|commit| &commit.records);
+        records.any(Record::needs_retention)
+    }
+}
+
+impl Content for Checkpoint {
+    fn needs_retention(&self) -> bool {
+        self.state.needs_retention()
+    }
+}
+
+/// Uses the oldest format that can hold `content`, so that nodes can be upgraded one by one.
+pub(crate) fn encode(content: &impl Content) -> Bytes {
     let envelope = Envelope {
-        format: FORMAT,
+        format: match content.needs_retention() {
+            true => RETENTION_FORMAT,
+            false => FORMAT,
+        },
         content,
     };
     let json = serde_json::to_vec(&envelope);
@@ -100,11 +126,11 @@ pub(crate) fn decode<T: DeserializeOwned>(name: &Path, bytes: &[u8]) -> Result<T
     }
     let name = name.to_string();
     let detail = match serde_json::from_slice::<Envelope<T>>(bytes) {
-        Ok(envelope) if envelope.format == FORMAT => return Ok(envelope.content),
+        Ok(envelope) if FORMATS.contains(&envelope.format) => return Ok(envelope.content),
         result => result.err().map(|error| error.to_string()),
     };
     Err(match serde_json::from_slice(bytes) {
-        Ok(Version { format }) if format != FORMAT => Error::Format { name, format },
+        Ok(Version { format }) if !FORMATS.contains(&format) => Error::Format { name, format },
         _ => Error::Damaged {
             name,
             detail: detail.unwrap_or_default(),

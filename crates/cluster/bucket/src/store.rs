@@ -8,10 +8,11 @@ use std::time::Duration;
 use documents::replica::{Bounds, Catalog, Located, Reply, Sequencer, Snapshot, Submission};
 use documents::{
     CanRead, Change, Current, Fetched, Health, ListPage, ListRequest, Lookup, Matches, OpenError,
-    Outage, ReadError, Resolved, ServiceError, StillAllowed, Store, Unavailable, VersionsPage,
-    VersionsRequest, Which, WriteError, WriteOp, Written,
+    Outage, ReadError, Resolved, Retention, ServiceError, StillAllowed, Store, Unavailable,
+    VersionsPage, VersionsRequest, Which, WriteError, WriteOp, Written,
 };
 use feed::Feed;
+use jiff::Timestamp;
 use source::BoxFuture;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc, watch};
@@ -19,7 +20,7 @@ use tokio::time::{Instant, timeout};
 use wire::{ContentHash, DocPath};
 
 use crate::cache::Files;
-use crate::driver::{Driver, Queued};
+use crate::driver::{Driver, GROUP_LEN_MAX, Queued};
 use crate::follower::{Follower, StoredHead};
 use crate::{Bucket, Error, checkpoint, format, upgrade};
 
@@ -72,6 +73,7 @@ pub(crate) struct Shared {
     pub(crate) bucket: Bucket,
     pub(crate) catalog: Arc<Catalog>,
     pub(crate) config: Config,
+    pub(crate) retention: Retention,
     pub(crate) feed: Feed<Change>,
     pub(crate) files: Files,
     /// The number of this node's last commit.
@@ -100,6 +102,15 @@ impl BucketStore {
     /// Loads the bucket's documents, or creates an empty world in it. The bucket must have passed
     /// [`Bucket::probe`]. Cancel-safe.
     pub async fn open(bucket: Bucket, config: Config) -> Result<Self, Error> {
+        Self::open_with_retention(bucket, config, Retention::default()).await
+    }
+
+    /// Like [`Self::open`]. This node's writes and [`Store::expire`] follow `retention`.
+    pub async fn open_with_retention(
+        bucket: Bucket,
+        config: Config,
+        retention: Retention,
+    ) -> Result<Self, Error> {
         let stored = loop {
             if let Some(stored) = StoredHead::read(&bucket).await? {
                 break stored;
@@ -111,6 +122,7 @@ impl BucketStore {
         let shared = Arc::new(Shared {
             catalog: follower.catalog.clone(),
             config,
+            retention,
             feed: follower.catalog.feed(),
             files: Files::new(bucket.clone()),
             bucket,
@@ -185,7 +197,11 @@ impl BucketStore {
         }
     }
 
-    fn enqueue(&self, submission: Submission) -> Result<Reply, WriteError> {
+    fn run(&self, submission: Submission) -> Result<Reply, WriteError> {
+        Ok(self.enqueue(submission)?.recv().map_err(|_| stopped())?)
+    }
+
+    fn enqueue(&self, submission: Submission) -> Result<sync_mpsc::Receiver<Reply>, WriteError> {
         if self.shared.is_closed.load(Ordering::Relaxed) {
             return Err(WriteError::Closed);
         }
@@ -193,13 +209,13 @@ impl BucketStore {
         let (sender, receiver) = sync_mpsc::sync_channel(1);
         let queued = self.queue.try_send((submission, sender));
         queued.map_err(|error| Unavailable::Unreachable(format!("write queue: {error}")))?;
-        Ok(receiver.recv().map_err(|_| stopped())?)
+        Ok(receiver)
     }
 }
 
 impl Sequencer for BucketStore {
     fn submit(&self, submission: Submission) -> Reply {
-        let reply = self.enqueue(submission);
+        let reply = self.run(submission);
         reply.unwrap_or_else(|error| Err(ServiceError::Write(error)).into())
     }
 }
@@ -261,12 +277,25 @@ impl Store for BucketStore {
         if !allowed() {
             return Err(WriteError::NotPermitted);
         }
-        self.enqueue(op.into())?
-            .result
-            .map_err(|error| match error {
-                ServiceError::Write(error) => error,
-                error => WriteError::Storage(io::Error::other(error)),
-            })
+        self.run(op.into())?.result.map_err(write_error)
+    }
+
+    fn expire(&self, now: Timestamp) -> Result<usize, WriteError> {
+        let expiries = self.shared.catalog.expiries(&self.shared.retention, now);
+        let mut count = 0;
+        // One group at a time, so that clients' writes wait for one commit at most.
+        for group in expiries.chunks(GROUP_LEN_MAX) {
+            let replies = group.iter().map(|expiry| self.enqueue(expiry.clone()));
+            for reply in replies.collect::<Result<Vec<_>, _>>()? {
+                match reply.recv().map_err(|_| stopped())?.result {
+                    Ok(_) => count += 1,
+                    // Another node or a write came first.
+                    Err(ServiceError::Write(WriteError::NotFound)) => {}
+                    Err(error) => return Err(write_error(error)),
+                }
+            }
+        }
+        Ok(count)
     }
 
     fn sequencer(&self) -> Option<&dyn Sequencer> {
@@ -359,6 +388,13 @@ impl Shared {
             _ => Some(Error::Timeout(CATCH_UP_TIMEOUT).to_string()),
         };
         reason.map_or(Ok(()), |reason| Err(Unavailable::Unreachable(reason)))
+    }
+}
+
+fn write_error(error: ServiceError) -> WriteError {
+    match error {
+        ServiceError::Write(error) => error,
+        error => WriteError::Storage(io::Error::other(error)),
     }
 }
 

@@ -94,7 +94,9 @@ impl Driver {
                 Err(error) => return Err(error),
             }
         }
-        Ok(catalog.plan(group, bodies, Timestamp::now(), std::time::Instant::now()))
+        let retention = &self.shared.retention;
+        let now = std::time::Instant::now();
+        Ok(catalog.plan(group, bodies, retention, Timestamp::now(), now))
     }
 
     /// Uploads the files that earlier attempts have not. Returns true if there were any.
@@ -235,7 +237,7 @@ impl Driver {
     }
 
     /// Deletes those of `files` that are obsolete, in the background.
-    fn delete(&self, files: impl IntoIterator<Item = FileId>) {
+    pub(crate) fn delete(&self, files: impl IntoIterator<Item = FileId>) {
         let files = files.into_iter();
         let obsolete = files.filter(|file| self.shared.catalog.is_obsolete(file));
         let names: Vec<_> = obsolete.map(|file| format::file_name(&file)).collect();

@@ -7,7 +7,7 @@
 //!
 //! The copy has the checkpoint but no journal, so opening it always starts a new epoch.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -16,9 +16,10 @@ use journal::Inspected;
 use storage::{Disk, Storage};
 use wire::{Epoch, Seq};
 
+use crate::index::Removed;
 use crate::layout::{self, CHECKPOINT, JOURNAL_DIR, LinkTarget, OWN_DIR, Place, VERSIONS_DIR};
 use crate::open::scan::{self, Names};
-use crate::record::{Record, WriteRecord};
+use crate::record::{Record, WriteKind, WriteRecord};
 use crate::{OpenError, Progress, checkpoint, redo, version_file};
 
 /// How often a read is repeated because the server deleted a file that it needed.
@@ -160,8 +161,35 @@ impl Backup {
             None => self.add_logged(&unsynced),
         }
         self.keep_lost(unsynced)?;
-        for (seq, write) in after.records {
+        self.apply(after.records, settled, &mut committed);
+        self.documents.retain(|link, document| {
+            let version = committed.get(link).copied();
+            // A link can have been moved back by hand.
+            document.version = document.version.max(version.unwrap_or(0));
+            let is_uncommitted = !document.is_linked && document.version == 1 && version.is_none();
+            !is_uncommitted || checkpoint.is_none()
+        });
+        Ok(true)
+    }
+
+    /// Applies the journal, whose writes up to `settled` the walk has seen. Updates the last
+    /// `committed` version of each link.
+    fn apply(
+        &mut self,
+        records: BTreeMap<Seq, WriteRecord>,
+        settled: Seq,
+        committed: &mut HashMap<PathBuf, u64>,
+    ) {
+        let mut removed = Removed::default();
+        let mut gone = HashSet::new();
+        for (seq, write) in records {
             let (place, version) = (Place::of(&write.change.path), write.change.version);
+            if write.kind == WriteKind::Removal {
+                removed.insert(&write.change.path, version);
+                gone.insert(place.link());
+                continue;
+            }
+            gone.remove(&place.link());
             committed.insert(place.link(), version);
             if seq > settled {
                 let document = Document {
@@ -173,14 +201,11 @@ impl Backup {
                 self.documents.insert(document.place.link(), document);
             }
         }
-        self.documents.retain(|link, document| {
-            let version = committed.get(link).copied();
-            // A link can have been moved back by hand.
-            document.version = document.version.max(version.unwrap_or(0));
-            let is_uncommitted = !document.is_linked && document.version == 1 && version.is_none();
-            !is_uncommitted || checkpoint.is_none()
-        });
-        Ok(true)
+        self.documents.retain(|link, _| !gone.contains(link));
+        // The copy has no journal, so its checkpoint must keep the numbers used.
+        if let Some(file) = &mut self.checkpoint {
+            checkpoint::add_removed(&mut file.bytes, &removed);
+        }
     }
 
     /// Adds the documents that recovery would restore from the readable part of a corrupt journal.
@@ -292,7 +317,13 @@ impl Backup {
         // A newer version proves that the document was unarchived.
         if let Some(archived) = document.archived.filter(|_| current <= document.version) {
             let (path, text) = (place.sidecar(), layout::sidecar_text(archived));
-            visit(BackupEntry::File(&path, text, file.modified))?;
+            // Retention counts from the sidecar's time. If that is unknown, a later one is safe.
+            let modified = match read(&self.disk, &path)? {
+                Some(sidecar) if sidecar.bytes == text => sidecar.modified,
+                _ if archived => Timestamp::now(),
+                _ => file.modified,
+            };
+            visit(BackupEntry::File(&path, text, modified))?;
         }
         Ok(())
     }

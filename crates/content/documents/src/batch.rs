@@ -10,7 +10,7 @@ use wire::DocPath;
 use crate::file_store::Parts;
 use crate::landing::Staged;
 use crate::path_locks::PathGuard;
-use crate::{Draft, Op, write};
+use crate::{Draft, Op};
 
 /// A document between staging and acknowledgement. It is undone before its lock is released.
 struct Member<'a> {
@@ -64,7 +64,7 @@ impl Parts {
         if draft.body.is_empty() || self.index().document(&draft.path).is_some() {
             return None;
         }
-        let landing = write::landing(Op::Publish, draft, None);
+        let landing = self.landing(Op::Publish, draft, None);
         let composed = landing.compose();
         if !self.can_log(&landing, &composed) {
             return None;

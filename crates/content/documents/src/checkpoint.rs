@@ -21,6 +21,10 @@
 //! …              for each document again, absent in files of release 0.1.0:
 //!                  2+n    tags of its front matter and text
 //! …       1      revision of the titles and tags, 2; absent before inline tags were read
+//! …              for each path of a removed document, or merged directory:
+//!                  1      format, 1
+//!                  2+n    path
+//!                  8      last version number
 //! end-4   4      CRC-32C of all before it
 //! ```
 //!
@@ -36,7 +40,7 @@ use storage::{File, Mode, Stamp, Storage, UnixNanos};
 use wire::{ContentHash, DocPath, Epoch, Seq};
 
 use crate::file_store::{Config, Parts};
-use crate::index::{Description, Document, MetadataPool, Standing, VersionEntry};
+use crate::index::{Description, Document, MetadataPool, Removed, Standing, VersionEntry};
 use crate::layout::{CHECKPOINT, OWN_DIR};
 use crate::{PublisherMetadata, version_file};
 
@@ -44,6 +48,8 @@ const MAGIC: &[u8; 8] = b"TIDEINDX";
 const FORMAT: u32 = 1;
 /// The rules by which titles and tags were read. Those of another revision are read again.
 const DESCRIPTION_REVISION: u8 = 2;
+/// The first byte of each entry of [`Removed`].
+const REMOVED_FORMAT: u8 = 1;
 const CHECKSUM_LEN: usize = 4;
 /// Journal growth that makes a checkpoint due, however few changes it holds.
 const CHECKPOINT_BYTES: u64 = 64 << 20;
@@ -70,6 +76,8 @@ pub(crate) struct Checkpoint {
     pub(crate) seq: Seq,
     /// The documents.
     pub(crate) documents: Vec<Arc<Document>>,
+    /// The numbers of removed documents.
+    pub(crate) removed: Removed,
     /// True if it was written by a release that read titles and tags by other rules.
     pub(crate) is_description_stale: bool,
 }
@@ -127,10 +135,12 @@ impl Parts {
         let epoch = self.committer.journal().epoch();
         let settled = self.settled_before()?;
         let (seq, documents) = self.committer.at_rest(|seq, index| (seq, index.snapshot()));
+        // A removal waits for the lock that is held here, so this belongs to `seq` too.
+        let removed = self.index().removed.clone();
         self.sync_logged()?;
         self.committer.pay_up_to(&*self.storage, seq)?;
         let (temp, file) = self.temps.write_unsynced(b"", Mode::Private)?;
-        write(&*file, epoch, seq, &documents, settled)?;
+        write(&*file, epoch, seq, &documents, &removed, settled)?;
         temp.replace(Path::new(CHECKPOINT))?;
         self.storage.sync_dir(Path::new(OWN_DIR))?;
         let ring = self.config.ring_len as u64;
@@ -163,6 +173,7 @@ fn write(
     epoch: &Epoch,
     seq: Seq,
     documents: &[Arc<Document>],
+    removed: &Removed,
     settled: UnixNanos,
 ) -> io::Result<()> {
     let (mut offset, mut checksum) = (0, 0);
@@ -196,7 +207,19 @@ fn write(
         write_chunk(&mut out, false)?;
     }
     out.0.push(DESCRIPTION_REVISION);
+    out.removed(removed);
     write_chunk(&mut out, true)
+}
+
+/// Adds `removed` to the bytes of a checkpoint, unless they are corrupt or of an earlier revision.
+pub(crate) fn add_removed(bytes: &mut Vec<u8>, removed: &Removed) {
+    if !removed.is_empty() && decode(bytes).is_some_and(|read| !read.is_description_stale) {
+        bytes.truncate(bytes.len() - CHECKSUM_LEN);
+        let mut out = Writer(std::mem::take(bytes));
+        out.removed(removed);
+        out.u32(crc32c::crc32c(&out.0));
+        *bytes = out.0;
+    }
 }
 
 fn decode(bytes: &[u8]) -> Option<Checkpoint> {
@@ -227,11 +250,17 @@ fn decode(bytes: &[u8]) -> Option<Checkpoint> {
             }
         }
     }
+    let is_description_stale = input.u8() != Some(DESCRIPTION_REVISION);
+    let mut removed = Removed::default();
+    while input.u8() == Some(REMOVED_FORMAT) {
+        removed.raise(input.text()?, input.u64()?);
+    }
     Some(Checkpoint {
         epoch,
         seq,
         documents,
-        is_description_stale: input.u8() != Some(DESCRIPTION_REVISION),
+        removed,
+        is_description_stale,
     })
 }
 
@@ -276,6 +305,14 @@ impl Writer {
         self.u32(document.versions().len() as u32);
         for version in document.versions() {
             self.version(version, settled);
+        }
+    }
+
+    fn removed(&mut self, removed: &Removed) {
+        for (path, number) in removed.entries() {
+            self.0.push(REMOVED_FORMAT);
+            self.text(path);
+            self.u64(number);
         }
     }
 

@@ -32,6 +32,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, RwLock};
 
 use bytes::Bytes;
 use feed::Feed;
+use jiff::Timestamp;
 use journal::{Journal, JournalError, Ticket};
 use storage::Storage;
 use wire::{Cursor, DocPath, Seq};
@@ -102,6 +103,8 @@ struct Told {
 pub(crate) enum Effect {
     /// The current version was edited by hand.
     Edit(VersionEntry, Description),
+    /// The document was removed.
+    Removal,
     /// The document was archived or unarchived.
     Standing(Standing),
     /// There is a further version.
@@ -113,6 +116,8 @@ impl Effect {
         // Writers hold a reservation and their path's lock, so nothing can be in the way.
         let applied = match self {
             Self::Edit(entry, description) => index.replace_version(path, entry, Some(description)),
+            Self::Removal => index.remove_document(path).is_some(),
+            Self::Standing(Standing::Archived) => index.archive(path, Some(Timestamp::now())),
             Self::Standing(standing) => index.set_standing(path, standing),
             Self::Version(entry, description) => index.insert_version(path, entry, description),
         };

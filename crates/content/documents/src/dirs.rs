@@ -16,6 +16,7 @@ use storage::{Kind, Storage};
 pub(crate) struct Dirs {
     storage: Arc<dyn Storage>,
     durable: Mutex<HashSet<PathBuf>>,
+    pruning: Mutex<()>,
 }
 
 /// Why a directory can't be had.
@@ -39,7 +40,14 @@ impl Dirs {
         Self {
             storage,
             durable: Mutex::new(HashSet::from([PathBuf::new()])),
+            pruning: Mutex::new(()),
         }
+    }
+
+    /// Held while a writer reserves its path, and while unused directories are deleted. So a writer
+    /// either keeps its directories, or finds them gone.
+    pub(crate) fn exclude_pruning(&self) -> MutexGuard<'_, ()> {
+        mutex::lock(&self.pruning)
     }
 
     /// Makes `dir` and what is above it, where missing, and makes them durable. What was made is
@@ -93,7 +101,7 @@ impl Dirs {
         Ok(())
     }
 
-    /// Removes directories that a write made in vain, innermost first. One that is in use by now
+    /// Removes directories that are not needed, innermost first. One that is in use by now
     /// stays.
     pub(crate) fn remove(&self, made: &[PathBuf]) {
         for dir in made.iter().rev() {

@@ -16,6 +16,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use feed::Feed;
+use jiff::Timestamp;
 use storage::{Disk, Lock, Storage};
 use wire::{ContentHash, DocPath};
 
@@ -28,8 +29,8 @@ use crate::temp::Temps;
 use crate::write_back::{Worker, WriteBack};
 use crate::{
     CanRead, Change, Current, Draft, Fetched, ListPage, ListRequest, Lookup, Matches, OpenError,
-    ReadError, Resolved, StillAllowed, Store, VersionsPage, VersionsRequest, Which, WriteError,
-    WriteOp, Written, checkpoint,
+    ReadError, Resolved, Retention, StillAllowed, Store, VersionsPage, VersionsRequest, Which,
+    WriteError, WriteOp, Written, checkpoint,
 };
 
 /// The bounds of a store.
@@ -44,6 +45,8 @@ pub struct Config {
     pub checkpoint_every: u64,
     /// The longest segment of the journal.
     pub segment_bytes_max: u64,
+    /// What is removed without a request.
+    pub retention: Retention,
 }
 
 impl Config {
@@ -58,6 +61,7 @@ impl Default for Config {
             new_epoch: false,
             checkpoint_every: Self::CHECKPOINT_EVERY,
             segment_bytes_max: journal::Config::SEGMENT_BYTES_MAX,
+            retention: Retention::default(),
         }
     }
 }
@@ -236,6 +240,10 @@ impl Store for FileStore {
         self.current_number(path)
     }
 
+    fn last_number(&self, path: &DocPath) -> u64 {
+        self.parts.index().last_number(path)
+    }
+
     fn fetch(&self, path: &DocPath, which: Which) -> Result<Fetched, ReadError> {
         self.fetch(path, which)
     }
@@ -271,6 +279,10 @@ impl Store for FileStore {
         allowed: &dyn Fn(&DocPath) -> bool,
     ) -> Option<Vec<bool>> {
         Some(self.parts.create_batch(drafts, allowed))
+    }
+
+    fn expire(&self, now: Timestamp) -> Result<usize, WriteError> {
+        self.parts.expire(now)
     }
 
     fn close(&self) -> Result<(), OpenError> {

@@ -37,7 +37,7 @@ use crate::temp::Temp;
 use crate::undo::Undo;
 use crate::version_file::{self, Composed};
 use crate::write_back::LOGGED_BYTES_MAX;
-use crate::{Change, Op, PublisherMetadata, StillAllowed, WriteError};
+use crate::{Change, Op, PublisherMetadata, StillAllowed, WriteError, retention};
 
 /// How often a writer makes a directory again that a failing neighbour removed under its hands.
 const ATTEMPTS_MAX: usize = 8;
@@ -49,6 +49,8 @@ pub(crate) struct Landing<'a> {
     pub(crate) path: &'a DocPath,
     pub(crate) body: &'a [u8],
     pub(crate) metadata: &'a PublisherMetadata,
+    /// The number of the new version.
+    pub(crate) number: u64,
     /// Keep so many versions, the new one included.
     pub(crate) retention: Option<u64>,
     pub(crate) options: DraftOptions,
@@ -69,12 +71,6 @@ pub(crate) struct Landed {
 }
 
 impl Landing<'_> {
-    fn number(&self) -> u64 {
-        self.before
-            .as_ref()
-            .map_or(1, |(current, _)| current.number + 1)
-    }
-
     /// The version that the link leads to so far.
     fn linked(&self) -> Option<u64> {
         match &self.before {
@@ -84,13 +80,12 @@ impl Landing<'_> {
     }
 
     fn kept_from(&self) -> u64 {
-        self.retention
-            .map_or(0, |keep| (self.number() + 1).saturating_sub(keep))
+        retention::kept_from(self.number, self.retention)
     }
 
     pub(crate) fn compose(&self) -> Composed {
         let previous = self.before.as_ref().map(|(current, _)| current.file_hash);
-        Composed::new(self.number(), previous, self.metadata, self.body)
+        Composed::new(self.number, previous, self.metadata, self.body)
     }
 
     fn record(&self, composed: &Composed) -> WriteRecord {
@@ -99,7 +94,7 @@ impl Landing<'_> {
                 op: self.op,
                 path: self.path.clone(),
                 composed_path: self.path.composed(),
-                version: self.number(),
+                version: self.number,
                 hash: composed.content_hash,
                 agent: self
                     .metadata
@@ -189,7 +184,7 @@ impl Parts {
         if !is_logged && let Err(error) = self.committer.pay(&*self.storage, &staged.place.dir) {
             tracing::warn!(%path, %error, "directory sync failed after commit");
         }
-        if kept_from > 0 {
+        if kept_from > 1 {
             self.retain(path, &staged.place, kept_from);
         }
         self.after_writes(1);
@@ -218,13 +213,16 @@ impl Parts {
         composed: Composed,
         is_logged: bool,
     ) -> Result<Staged<'a>, WriteError> {
-        let reservation = self.index().reserve_with(landing.path, landing.options)?;
+        let reservation = {
+            let _no_pruning = self.dirs.exclude_pruning();
+            self.index().reserve_with(landing.path, landing.options)?
+        };
         let place = Place::of(landing.path);
         self.check_link(&place, &landing)?;
         let description =
             Description::of(landing.path, landing.metadata.clone().into(), landing.body);
         let mut undo = Undo::new(self);
-        let link = self.temps.link(&place.link_text(landing.number()))?;
+        let link = self.temps.link(&place.link_text(landing.number))?;
         let file = if is_logged && landing.before.is_none() {
             let create = |to: &Path| self.storage.create_new(to, Mode::Public);
             let file = self.place_version(create, &place, &landing, is_logged, &mut undo)?;
@@ -285,7 +283,7 @@ impl Parts {
         is_logged: bool,
         undo: &mut Undo<'_>,
     ) -> Result<T, WriteError> {
-        let number = landing.number();
+        let number = landing.number;
         let mut attempts = 0;
         loop {
             attempts += 1;
@@ -325,7 +323,12 @@ impl Parts {
         } else {
             self.dirs.ensure(&place.versions(), &is_known, &mut made)
         };
+        let is_reused = !has_document && !made.contains(&place.versions());
         undo.made_dirs(made);
+        let result = result.and_then(|()| match is_reused {
+            true => Ok(self.delete_stale_sidecar(place)?),
+            false => Ok(()),
+        });
         result.map_err(|error| match error {
             DirError::Taken(dir) => self.collision(&dir),
             DirError::Io(error) if error.kind() == io::ErrorKind::NotADirectory => {
@@ -333,6 +336,15 @@ impl Parts {
             }
             DirError::Io(error) => error.into(),
         })
+    }
+
+    /// A removal that failed may have left a sidecar, which would archive a new document.
+    fn delete_stale_sidecar(&self, place: &Place) -> io::Result<()> {
+        match self.storage.remove_file(&place.sidecar()) {
+            Ok(()) => self.storage.sync_dir(&place.versions()),
+            Err(error) if is_absent(&error) => Ok(()),
+            Err(error) => Err(error),
+        }
     }
 
     fn collision(&self, dir: &Path) -> WriteError {
@@ -471,7 +483,7 @@ fn foreign_link(path: &DocPath, text: &Path) -> WriteError {
 }
 
 /// True if the name, or a directory on the way to it, doesn't exist.
-fn is_absent(error: &io::Error) -> bool {
+pub(crate) fn is_absent(error: &io::Error) -> bool {
     matches!(
         error.kind(),
         io::ErrorKind::NotFound | io::ErrorKind::NotADirectory

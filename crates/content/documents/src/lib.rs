@@ -31,6 +31,7 @@ mod plain_file;
 mod read;
 mod record;
 mod redo;
+mod removal;
 pub mod replica;
 mod retention;
 mod rules;
@@ -83,7 +84,7 @@ pub use open::nesting::check_ancestors;
 pub use open::origin::Origin;
 pub use open::{Difference, Report, lock_data_dir};
 pub use plain_file::{describe_invalid_utf8, detect_utf16, is_markdown};
-pub use retention::RetentionRule;
+pub use retention::{Retention, RetentionRule};
 pub use service::{
     Action, ETags, InvalidETag, Moved, Precondition, Service, ServiceError, WriteRequest,
 };
@@ -97,7 +98,7 @@ pub use watch::DocumentSource;
 pub enum Op {
     /// A version was made by APPEND.
     Append,
-    /// The document was archived.
+    /// The document was archived, or retention removed it afterwards.
     Archive,
     /// A version was made by PUBLISH, or the document was unarchived.
     Publish,

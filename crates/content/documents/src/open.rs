@@ -12,9 +12,9 @@
 //!   or a copy, or when there is no checkpoint to compare with.
 //!
 //! Nothing on disk is changed before everything was read, so a directory that can't be read refuses
-//! the start and nothing is lost; the exceptions are [`redo`], which comes first, and the
-//! conversion of the older layout. Every step can be killed: the next opening finds the same
-//! differences again.
+//! the start and nothing is lost; the exceptions are the end of a [`removal`] and [`redo`], which
+//! come first, and the conversion of the older layout. Every step can be killed: the next opening
+//! finds the same differences again.
 
 mod known;
 pub(crate) mod nesting;
@@ -34,19 +34,19 @@ use journal::{Journal, Opened};
 use storage::{Lock, LockError, Storage};
 use wire::{DocPath, Epoch, Seq};
 
-use self::known::Replay;
+use self::known::{Known, Replay};
 use self::reconcile::{Fix, Outcome};
 use self::scan::{Found, FoundLink};
 use crate::checkpoint::{self, Checkpoint, Schedule};
 use crate::commit::Committer;
 use crate::dirs::Dirs;
 use crate::file_store::{Config, Counters, Parts, Progress};
-use crate::index::Index;
+use crate::index::{Index, Removed};
 use crate::layout::{self, JOURNAL_DIR, LOCK, OWN_DIR, Place};
 use crate::path_locks::PathLocks;
 use crate::temp::Temps;
 use crate::write_back::WriteBack;
-use crate::{Change, OpenError, redo};
+use crate::{Change, OpenError, Retention, redo, removal};
 
 pub use self::report::{Difference, Report};
 
@@ -64,9 +64,14 @@ pub(crate) fn open(
     let dirs = Dirs::new(Arc::clone(&storage));
     let mut past = Past::read(&storage, &config)?;
     let mut settled = settle::Settled::default();
+    if let Some(checkpoint) = &past.checkpoint {
+        let removals = past.replay.unfinished_removals(checkpoint);
+        removal::finish(&*storage, &dirs, &removals);
+    }
     // Opening the journal has made its records durable, so no link can get ahead of its record.
     redo::restore(&*storage, &temps, &dirs, &mut settled.set_aside)?;
-    let tree = Tree::read(&*storage, &temps, &mut past, progress)?;
+    let tree = Tree::read(&*storage, &temps, &mut past, &config.retention, progress)?;
+    removal::finish(&*storage, &dirs, &tree.unrecorded_removals);
     let mut report = Report::new(past.break_reason(&config), &tree.differences);
 
     settle::repair_all(&*storage, &temps, &tree.cases, &mut settled)?;
@@ -142,6 +147,8 @@ struct Past {
     journal: Option<Journal>,
     replay: Replay,
     checkpoint: Option<Checkpoint>,
+    /// From the checkpoint, and from as much of the journal as can be read.
+    removed: Removed,
     /// Why the sequence can't go on, if so.
     reason: Option<String>,
 }
@@ -161,6 +168,13 @@ impl Past {
         if reason.is_none() {
             reason = misfit(journal.as_ref(), &replay, checkpoint.as_ref());
         }
+        let removed = checkpoint
+            .as_ref()
+            .map(|checkpoint| checkpoint.removed.clone());
+        let mut removed = removed.unwrap_or_default();
+        for (path, last) in replay.removals() {
+            removed.insert(path, last);
+        }
         if reason.is_some() {
             // What the journal says can't be trusted to be all; the checkpoint still knows hashes.
             replay = Replay::default();
@@ -169,6 +183,7 @@ impl Past {
             journal,
             replay,
             checkpoint,
+            removed,
             reason,
         })
     }
@@ -223,6 +238,8 @@ struct Tree {
     converted: usize,
     differences: Vec<Difference>,
     taken_back: HashSet<Seq>,
+    /// Expired documents whose versions were deleted on a full disk, with their last numbers.
+    unrecorded_removals: Vec<(DocPath, u64)>,
 }
 
 impl Tree {
@@ -230,6 +247,7 @@ impl Tree {
         storage: &dyn Storage,
         temps: &Temps,
         past: &mut Past,
+        retention: &Retention,
         progress: &mut dyn FnMut(Progress),
     ) -> Result<Self, OpenError> {
         let mut documents = Vec::new();
@@ -250,6 +268,7 @@ impl Tree {
             converted,
             ..Self::default()
         };
+        tree.index.removed = std::mem::take(&mut past.removed);
         let touched = past.checkpoint.as_ref().map(|it| past.replay.touched(it));
         let mut expected = past.checkpoint.as_mut().map(|it| past.replay.expected(it));
         for (done, found) in documents.into_iter().enumerate() {
@@ -262,22 +281,43 @@ impl Tree {
             };
             let known = expected.as_mut().and_then(|it| it.take(&path));
             let is_first = expected.is_none();
-            let outcome = reconcile::found(storage, &path, &found, known.as_ref(), is_first)
-                .map_err(|source| scan::unreadable(&found.place.versions(), source))?;
+            let outcome =
+                reconcile::found(storage, &path, &found, known.as_ref(), is_first, retention)
+                    .map_err(|source| scan::unreadable(&found.place.versions(), source))?;
             if touched.as_ref().is_some_and(|it| it.contains(&path)) {
                 tree.touched.push(found.place);
+            }
+            if let Some(known) = known.filter(|_| outcome.difference.is_some()) {
+                tree.keep_numbers(&path, &known, retention);
             }
             tree.add(path, outcome);
         }
         if let Some(mut expected) = expected {
             for path in expected.remaining() {
                 if let Some(known) = expected.take(&path) {
+                    if let Some(last) = tree.keep_numbers(&path, &known, retention) {
+                        tree.unrecorded_removals.push((path.clone(), last));
+                    }
                     tree.add(path, reconcile::missing(&known));
                 }
             }
         }
         progress(Progress { done: total, total });
         Ok(tree)
+    }
+
+    /// If a removal without a record can explain missing files, keeps the document's numbers used,
+    /// and returns the last.
+    fn keep_numbers(
+        &mut self,
+        path: &DocPath,
+        known: &Known,
+        retention: &Retention,
+    ) -> Option<u64> {
+        let last = known.versions.keys().next_back().copied();
+        let last = last.filter(|_| known.archived && retention.has_age(path))?;
+        self.index.removed.insert(path, last);
+        Some(last)
     }
 
     fn add(&mut self, path: DocPath, outcome: Outcome) {

@@ -45,10 +45,17 @@ impl FileStore {
             served(index.document(path))?.current().clone()
         };
         let file = Place::of(path).version(known.number);
-        if self.parts.storage.stat(&file)?.stamp() != known.stamp {
-            self.take_edit(path, known.number)?;
+        let checked = match self.parts.storage.stat(&file) {
+            Ok(stat) if stat.stamp() == known.stamp => Ok(()),
+            Ok(_) => self.take_edit(path, known.number).map(drop),
+            Err(error) => Err(error.into()),
+        };
+        let current = self.parts.index().current(path)?;
+        // Retention may have deleted the file if it is no longer the current one.
+        if current.version == known.number {
+            checked?;
         }
-        self.parts.index().current(path)
+        Ok(current)
     }
 
     /// The current version's number as the index has it, without a look at the disk, so that it

@@ -6,7 +6,7 @@
 //! file-hash: sha256-…       the hash of the whole version file
 //! hash: sha256-…            the hash of its body
 //! kept-from: "3"            only with retention: versions below are removed after the write
-//! kind: version             or state, import, edit: what the write did to the files
+//! kind: version             or state, import, edit, removal: what the write did to the files
 //! op: publish
 //! path: /notes/tea.md
 //! told: "41"                every change up to here was told, or taken back, before this record
@@ -60,6 +60,8 @@ pub(crate) enum WriteKind {
     Edit,
     /// It made the version file out of a flat file that bore the document's name.
     Import,
+    /// Retention removed the archived document, with all its files.
+    Removal,
     /// The document's state changed and no file of a version.
     State,
     /// It made the version file.
@@ -76,6 +78,7 @@ impl WriteKind {
         match self {
             Self::Edit => "edit",
             Self::Import => "import",
+            Self::Removal => "removal",
             Self::State => "state",
             Self::Version => "version",
         }
@@ -192,6 +195,7 @@ impl WriteRecord {
             kind: match get("kind")? {
                 "edit" => WriteKind::Edit,
                 "import" => WriteKind::Import,
+                "removal" => WriteKind::Removal,
                 "state" => WriteKind::State,
                 "version" => WriteKind::Version,
                 _ => return Err(RecordError("kind")),

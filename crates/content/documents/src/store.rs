@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use feed::Feed;
+use jiff::Timestamp;
 use source::BoxFuture;
 use wire::{ContentHash, DocPath};
 
@@ -37,6 +38,12 @@ pub trait Store: std::fmt::Debug + Send + Sync {
     /// Returns the last known version number of a document, without I/O.
     fn current_number(&self, path: &DocPath) -> Option<u64>;
 
+    /// Returns the number that the next version at `path` will exceed, also if the document has
+    /// been removed. Only a store without a [`sequencer`](Self::sequencer) has to know the latter.
+    fn last_number(&self, path: &DocPath) -> u64 {
+        self.current_number(path).unwrap_or(0)
+    }
+
     /// Reads one version of a document.
     fn fetch(&self, path: &DocPath, which: Which) -> Result<Fetched, ReadError>;
 
@@ -70,6 +77,12 @@ pub trait Store: std::fmt::Debug + Send + Sync {
         _allowed: &dyn Fn(&DocPath) -> bool,
     ) -> Option<Vec<bool>> {
         None
+    }
+
+    /// Removes what the store's [`Retention`](crate::Retention) does not keep at `now`, and returns
+    /// the number of documents that were due. Whatever fails is due again in the next call.
+    fn expire(&self, _now: Timestamp) -> Result<usize, WriteError> {
+        Ok(0)
     }
 
     /// Returns the interface through which the [`Service`](crate::Service) writes to a store that

@@ -42,7 +42,7 @@ impl FileStore {
         let before = self.before(&draft.path)?;
         rules::check_expected(before.as_ref(), 0)?;
         draft.add_default_type();
-        let mut landing = landing(Op::Publish, &draft, before);
+        let mut landing = self.parts.landing(Op::Publish, &draft, before);
         landing.adopts_flat = true;
         let landed = self.parts.land(landing, &|| true)?;
         Ok((created(&landed), landed.kept))
@@ -93,7 +93,7 @@ impl FileStore {
         before: Option<Before>,
         still_allowed: StillAllowed<'_>,
     ) -> Result<Written, WriteError> {
-        let landing = landing(op, draft, before);
+        let landing = self.parts.landing(op, draft, before);
         let landed = self.parts.land(landing, still_allowed)?;
         Ok(created(&landed))
     }
@@ -180,18 +180,26 @@ impl Parts {
         sidecar.replace(&place.sidecar())?;
         self.storage.sync_dir(&place.versions())
     }
-}
 
-pub(crate) fn landing<'a>(op: Op, draft: &'a Draft, before: Option<Before>) -> Landing<'a> {
-    Landing {
-        op,
-        path: &draft.path,
-        body: &draft.body,
-        metadata: &draft.metadata,
-        retention: draft.retention,
-        options: draft.options,
-        adopts_flat: false,
-        before: before.map(|before| (before.current, before.standing)),
+    /// Describes the version that `draft` becomes. The caller holds the path's lock.
+    pub(crate) fn landing<'a>(
+        &self,
+        op: Op,
+        draft: &'a Draft,
+        before: Option<Before>,
+    ) -> Landing<'a> {
+        let retention = &self.config.retention;
+        Landing {
+            op,
+            path: &draft.path,
+            body: &draft.body,
+            metadata: &draft.metadata,
+            number: self.index().last_number(&draft.path) + 1,
+            retention: retention.versions_kept(&draft.path, draft.retention),
+            options: draft.options,
+            adopts_flat: false,
+            before: before.map(|before| (before.current, before.standing)),
+        }
     }
 }
 

@@ -3,6 +3,7 @@
 use anyhow::Context;
 use bucket::{BucketStore, BucketUrl, Config, Peers, decode_hint, encode_hint};
 use bus::Bus;
+use documents::Retention;
 use documents::replica::Bounds;
 use futures_util::StreamExt;
 use tokio::net::TcpListener;
@@ -25,7 +26,10 @@ pub(super) async fn open(
         outage_grace: broker::OUTAGE_GRACE,
         ..Config::default()
     };
-    let opening = Box::pin(async { BucketStore::open(url.connect()?, config).await });
+    let retention = Retention::new(&settings.document_retention);
+    let opening = Box::pin(async {
+        BucketStore::open_with_retention(url.connect()?, config, retention).await
+    });
     let store = opening.await.with_context(|| describe_opening(url))?;
     tracing::info!(bucket = %url, "opened the document bucket");
     if let Some(address) = settings.bucket.listen {

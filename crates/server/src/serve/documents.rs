@@ -1,11 +1,13 @@
 //! Chooses and opens the document store.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::Context;
 use auth::Authority;
 use bus::Bus;
-use documents::{DisabledStore, FileStore, OpenError, Store};
+use documents::{DisabledStore, FileStore, OpenError, Retention, Store, WriteError};
+use jiff::Timestamp;
 use storage::Lock;
 use tokio::task::JoinSet;
 
@@ -46,6 +48,13 @@ pub(super) async fn open(
     if files.is_none() && store.health().documents == 0 && has_documents(&settings.data) {
         tracing::warn!("documents in the data directory are not served; see `tidings migrate`");
     }
+    if let Some(interval) = Retention::new(&settings.document_retention).interval() {
+        if files.is_some() || store.sequencer().is_some() {
+            tasks.spawn(expire(store.clone(), interval));
+        } else {
+            tracing::warn!("`documents.retention` is ignored: this server stores no documents");
+        }
+    }
     Ok(Documents {
         store,
         files,
@@ -53,6 +62,27 @@ pub(super) async fn open(
         _lock: data_lock,
         _tasks: tasks,
     })
+}
+
+/// Applies retention until the store is closed. Cancelling it leaves the current pass running.
+async fn expire(store: Arc<dyn Store>, interval: Duration) {
+    let mut is_failing = false;
+    loop {
+        let store = store.clone();
+        let pass = tokio::task::spawn_blocking(move || store.expire(Timestamp::now()));
+        let Ok(result) = pass.await else { return };
+        match &result {
+            Ok(0) => {}
+            Ok(documents) => tracing::debug!(documents, "applied `documents.retention`"),
+            Err(WriteError::Closed) => return,
+            // The bucket's outage has been logged.
+            Err(WriteError::Unavailable(_) | WriteError::Unconfirmed(_)) => {}
+            Err(_) if is_failing => {}
+            Err(error) => tracing::warn!(%error, "cannot apply `documents.retention`; retrying"),
+        }
+        is_failing = result.is_err();
+        tokio::time::sleep(interval).await;
+    }
 }
 
 /// Locks the data directory, as a server must whose store is not in local files.
@@ -83,6 +113,7 @@ async fn open_file_store(
     let config = documents::Config {
         ring_len: settings.ring_len,
         new_epoch,
+        retention: Retention::new(&settings.document_retention),
         ..documents::Config::default()
     };
     let opening = tokio::task::spawn_blocking(move || {

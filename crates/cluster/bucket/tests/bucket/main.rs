@@ -10,4 +10,5 @@ mod formats;
 mod migration;
 mod nodes;
 mod rate_limit;
+mod retention;
 mod support;

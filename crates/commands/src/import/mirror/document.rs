@@ -106,8 +106,8 @@ impl Syncer {
             metadata: Metadata::new(),
         };
         let mut outcome = Outcome::Created;
-        if let Some(listed) = remote {
-            let existing = self.fetch(&job.path, listed).await?;
+        let existing = self.fetch_unless_removed(&job.path, remote).await?;
+        if let Some((listed, existing)) = remote.as_mut().zip(existing) {
             let is_known = [Some(hash), job.base].contains(&Some(listed.hash));
             if !(self.update || self.owns(&existing) || is_known && !listed.is_archived) {
                 return Ok(Outcome::Refused(foreign(listed)));
@@ -158,6 +158,24 @@ impl Syncer {
         self.client.archive(&job.path).await?;
         listed.is_archived = true;
         Ok(Some(Outcome::Archived))
+    }
+
+    /// Like [`Self::fetch`], but clears `remote` if retention has removed the archived document.
+    async fn fetch_unless_removed(
+        &self,
+        path: &DocPath,
+        remote: &mut Option<Remote>,
+    ) -> Result<Option<Document>, Error> {
+        let Some(listed) = remote else {
+            return Ok(None);
+        };
+        match self.fetch(path, listed).await {
+            Err(error) if error.status() == Some(Status::NotFound) && listed.is_archived => {
+                *remote = None;
+                Ok(None)
+            }
+            result => result.map(Some),
+        }
     }
 
     /// Reads the current version, and updates `listed` to match it.

@@ -166,6 +166,8 @@ fn tags<'a>(metadata: &'a PublisherMetadata, body_tags: &'a str) -> impl Iterato
 pub(crate) struct Document {
     path: DocPath,
     standing: Standing,
+    /// When it was last archived, in Unix milliseconds, or 0 if that is unknown.
+    archived_at_ms: i64,
     description: Description,
     /// The last name of `path` is one that isn't listed. Kept here because a walk through all
     /// documents has this at hand, and the name only behind one more pointer.
@@ -191,6 +193,7 @@ impl Document {
             is_hidden: is_hidden(path.name()),
             path,
             standing,
+            archived_at_ms: 0,
             description,
             versions,
         })
@@ -214,6 +217,19 @@ impl Document {
     /// True if its path is answered as archived.
     pub(crate) fn is_archived(&self) -> bool {
         self.standing == Standing::Archived
+    }
+
+    /// When it was archived, if it is and the time is known.
+    pub(crate) fn archived_at(&self) -> Option<Timestamp> {
+        let is_known = self.is_archived() && self.archived_at_ms != 0;
+        Timestamp::from_millisecond(self.archived_at_ms)
+            .ok()
+            .filter(|_| is_known)
+    }
+
+    /// Sets what [`Self::archived_at`] returns.
+    pub(crate) fn set_archived_at(&mut self, time: Option<Timestamp>) {
+        self.archived_at_ms = time.map_or(0, Timestamp::as_millisecond);
     }
 
     /// What the current version says of itself.

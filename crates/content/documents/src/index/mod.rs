@@ -26,6 +26,7 @@ mod fold;
 mod hashes;
 mod metadata_pool;
 mod page;
+mod removed;
 mod reservation;
 mod tally;
 mod term;
@@ -39,6 +40,7 @@ mod tests;
 
 use std::sync::Arc;
 
+use jiff::Timestamp;
 use wire::{ContentHash, DocPath};
 
 use self::hashes::{HashIndex, Rank};
@@ -51,7 +53,8 @@ use crate::draft::DraftOptions;
 pub(crate) use self::document::{Description, Document, Standing, VersionEntry};
 pub use self::fold::{fold, is_invisible};
 pub(crate) use self::metadata_pool::MetadataPool;
-pub(crate) use self::page::{list, visit};
+pub(crate) use self::page::{list, select, visit};
+pub(crate) use self::removed::Removed;
 pub(crate) use self::reservation::{Collision, Reservation};
 pub(crate) use self::term::Term;
 
@@ -69,6 +72,8 @@ pub(crate) struct Index {
     hashes: HashIndex,
     metadata: MetadataPool,
     reserved: Arc<Reserved>,
+    /// The numbers that removed documents have used.
+    pub(crate) removed: Removed,
     len: usize,
 }
 
@@ -151,6 +156,35 @@ impl Index {
         self.change(path, |document| document.set_standing(standing))
     }
 
+    /// Archives a document, or dates an archived one. False if there is none.
+    pub(crate) fn archive(&mut self, path: &DocPath, time: Option<Timestamp>) -> bool {
+        self.change(path, |document| {
+            document.set_standing(Standing::Archived);
+            document.set_archived_at(time);
+        })
+    }
+
+    /// Forgets a document, except that its numbers stay used.
+    pub(crate) fn remove_document(&mut self, path: &DocPath) -> Option<Arc<Document>> {
+        let document = self.root.remove(path)?;
+        for version in document.versions() {
+            let rank = rank(&document, version.number);
+            self.hashes
+                .remove(version.content_hash, rank, path, version.number);
+        }
+        self.len -= 1;
+        self.removed.insert(path, document.current().number);
+        Some(document)
+    }
+
+    /// The next version at `path` follows this number.
+    pub(crate) fn last_number(&self, path: &DocPath) -> u64 {
+        match self.document(path) {
+            Some(document) => document.current().number,
+            None => self.removed.last_number(path),
+        }
+    }
+
     /// Applies what an edit by hand made of a version that is there: its entry, and for the
     /// current version what it says of itself. False if there is no such version.
     pub(crate) fn replace_version(
@@ -179,9 +213,9 @@ impl Index {
         true
     }
 
-    /// Forgets one version whose file is gone, unless it is the only one: a document is never
-    /// forgotten, because its numbers stay used. If it was the current one, the version before
-    /// it is current then, and `description` must be that one's. False if nothing was removed.
+    /// Forgets one version whose file is gone, unless it is the only one. If it was the current
+    /// one, the version before it is current then, and `description` must be that one's. False if
+    /// nothing was removed.
     pub(crate) fn remove_version(
         &mut self,
         path: &DocPath,

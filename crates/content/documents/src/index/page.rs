@@ -66,6 +66,26 @@ pub(crate) fn visit<I: Deref<Target = Index>>(
     walked.map(drop)
 }
 
+/// Returns the paths of the documents that pass `filter`, whatever their standing and name.
+pub(crate) fn select<I: Deref<Target = Index>>(
+    look: impl Fn() -> I,
+    filter: impl Fn(&Document) -> bool,
+) -> Vec<DocPath> {
+    let mut paths = Vec::new();
+    let _ = in_parts(
+        &look,
+        &DocPath::root(),
+        Bookmark::start(),
+        Reach::All,
+        |part| {
+            let selected = part.filter(|document| filter(document));
+            paths.extend(selected.map(|document| document.path().clone()));
+            ControlFlow::<()>::Continue(())
+        },
+    );
+    paths
+}
+
 /// The entry under which a directory shows `document`, which `part` met last.
 fn entry(part: &Walk<'_>, document: &Document) -> Option<ListEntry> {
     let (name, is_own) = part.top()?;

@@ -136,6 +136,45 @@ impl Directory {
         Ok(())
     }
 
+    /// Removes the document at `path`, and the directories that hold nothing else.
+    pub(super) fn remove(&mut self, path: &DocPath) -> Option<Arc<Document>> {
+        // The depth of the last directory on the way that stays.
+        let mut kept_depth = 0;
+        let mut directory = &*self;
+        let mut names = path.segments().enumerate();
+        let document = loop {
+            let (depth, name) = names.next()?;
+            if directory.children.len() > 1 {
+                kept_depth = depth;
+            }
+            match directory.children.get(name)? {
+                Node::Directory(next) => directory = next,
+                Node::Document(document) => {
+                    break names.next().is_none().then(|| document.clone())?;
+                }
+            }
+        };
+        self.count(path, document.tally(), Tally::default());
+        let mut kept = self;
+        let mut names = path.segments();
+        for name in names.by_ref().take(kept_depth) {
+            let Some(Node::Directory(next)) = kept.children.get_mut(name) else {
+                unreachable!("only directories lie above a document");
+            };
+            kept = next;
+        }
+        let name = names.next()?;
+        kept.children.remove(name);
+        let composed = String::from_iter(name.nfc());
+        if let Some(variants) = kept.variants.get_mut(&composed) {
+            variants.retain(|variant| **variant != *name);
+            if variants.is_empty() {
+                kept.variants.remove(&composed);
+            }
+        }
+        Some(document)
+    }
+
     /// Changes the document at `path` in place.
     pub(super) fn update<R>(
         &mut self,

@@ -74,6 +74,10 @@ impl Known {
 
     fn apply(&mut self, write: &WriteRecord, seq: Seq, is_told: bool) {
         let number = write.change.version;
+        if write.kind == WriteKind::Removal {
+            *self = Self::default();
+            return;
+        }
         self.archived = write.archived;
         if write.kind != WriteKind::State {
             self.unlinked = false;
@@ -191,6 +195,31 @@ impl Replay {
             checkpoint_seq: checkpoint.seq,
             is_description_stale: checkpoint.is_description_stale,
         }
+    }
+
+    /// The path and the last version of each removed document.
+    pub(crate) fn removals(&self) -> impl Iterator<Item = (&DocPath, u64)> {
+        let writes = self.writes_after(Seq::ZERO);
+        let removals = writes.filter(|write| write.kind == WriteKind::Removal);
+        removals.map(|write| (&write.change.path, write.change.version))
+    }
+
+    /// The removals whose files may remain: those after the checkpoint that no write has followed.
+    pub(crate) fn unfinished_removals(&self, checkpoint: &Checkpoint) -> Vec<(DocPath, u64)> {
+        let mut removals = BTreeMap::new();
+        for WriteRecord { change, kind, .. } in self.writes_after(checkpoint.seq) {
+            match kind {
+                WriteKind::Removal => removals.insert(change.path.clone(), change.version),
+                _ => removals.remove(&change.path),
+            };
+        }
+        Vec::from_iter(removals)
+    }
+
+    fn writes_after(&self, start: Seq) -> impl Iterator<Item = &WriteRecord> {
+        let records = self.records.iter();
+        let valid = records.filter(move |(seq, _)| *seq > start && !self.voided.contains(seq));
+        valid.map(|(_, write)| write)
     }
 
     /// The documents whose directories may owe a sync: those with a record after the checkpoint,

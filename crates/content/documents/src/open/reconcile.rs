@@ -15,6 +15,7 @@
 use std::collections::BTreeMap;
 use std::io;
 
+use jiff::Timestamp;
 use storage::Storage;
 use wire::{ContentHash, DocPath, Seq};
 
@@ -23,6 +24,7 @@ use super::scan::{Found, FoundLink};
 use crate::index::{Description, Document, Standing, VersionEntry};
 use crate::layout::{self, Place};
 use crate::record::WriteKind;
+use crate::retention::{self, Retention};
 use crate::version_file::{self, Stored};
 
 /// What becomes of a document.
@@ -40,6 +42,8 @@ pub(crate) struct Outcome {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Fix {
     AdoptFlat(u64),
+    /// Deletes a version that the rules of retention do not keep.
+    Expire(u64),
     MoveLink(u64),
     RemoveLink,
     RemoveVersion(u64),
@@ -87,7 +91,10 @@ struct Case<'a> {
     known: Option<&'a Known>,
     /// There are no records at all: the tree is met for the first time, or an epoch is lost.
     is_first: bool,
+    retention: &'a Retention,
     loaded: BTreeMap<u64, Loaded>,
+    /// When its sidecar was written.
+    archived_at: Option<Timestamp>,
     outcome: Outcome,
 }
 
@@ -98,6 +105,7 @@ pub(crate) fn found(
     found: &Found,
     known: Option<&Known>,
     is_first: bool,
+    retention: &Retention,
 ) -> io::Result<Outcome> {
     let mut case = Case {
         storage,
@@ -106,7 +114,9 @@ pub(crate) fn found(
         link: found.link.clone(),
         known,
         is_first,
+        retention,
         loaded: BTreeMap::new(),
+        archived_at: None,
         outcome: Outcome::default(),
     };
     case.load()?;
@@ -260,9 +270,23 @@ impl Case<'_> {
             return Ok(());
         };
         self.set_aside_beyond(current);
-        self.compare_versions(current);
+        // Expired versions are not compared, so deleting them needs neither a record nor space.
+        let kept_from = self.kept_from(current);
+        let kept = self.loaded.split_off(&kept_from);
+        let expired = std::mem::replace(&mut self.loaded, kept);
+        self.compare_versions(kept_from, current);
         let standing = self.standing(current)?;
+        self.outcome
+            .fixes
+            .extend(expired.into_keys().map(Fix::Expire));
         self.build(current, standing)
+    }
+
+    /// The oldest version that retention keeps. It keeps all if the current one cannot be read.
+    fn kept_from(&self, current: u64) -> u64 {
+        let is_readable = !self.loaded.get(&current).is_none_or(Loaded::is_unreadable);
+        let kept = self.retention.versions_kept(self.path, None);
+        retention::kept_from(current, kept.filter(|_| is_readable))
     }
 
     /// The link of a first version that was taken back leads to nothing.
@@ -352,14 +376,14 @@ impl Case<'_> {
         }
     }
 
-    fn compare_versions(&mut self, current: u64) {
+    fn compare_versions(&mut self, kept_from: u64, current: u64) {
         let Some(known) = self.known.filter(|known| !known.versions.is_empty()) else {
             if !self.is_first {
                 self.differs("was added");
             }
             return;
         };
-        for &number in known.versions.keys() {
+        for (&number, _) in known.versions.range(kept_from..) {
             let is_taken_back = versions_in_flight(known).any(|write| {
                 write.version == number && self.outcome.taken_back.contains(&write.seq)
             });
@@ -426,6 +450,7 @@ impl Case<'_> {
         {
             if known.has_in_flight(WriteKind::State) {
                 archived = known.archived;
+                self.archived_at = Some(Timestamp::now());
                 self.outcome.fixes.push(Fix::WriteSidecar(archived));
             } else {
                 self.differs("had its archived state changed");
@@ -438,10 +463,11 @@ impl Case<'_> {
     }
 
     /// The sidecar counts; without one, the flag of the newest version.
-    fn archived_on_disk(&self, current: u64) -> io::Result<bool> {
+    fn archived_on_disk(&mut self, current: u64) -> io::Result<bool> {
         if self.found.has_sidecar {
             let said = read_sidecar(self.storage, &self.found.place)?;
-            if let Some(archived) = said {
+            if let Some((archived, modified)) = said {
+                self.archived_at = Some(modified);
                 return Ok(archived);
             }
         }
@@ -464,6 +490,11 @@ impl Case<'_> {
             .map(|loaded| loaded.entry().clone())
             .collect();
         self.outcome.document = Document::new(self.path.clone(), standing, description, versions);
+        if let Some(document) = &mut self.outcome.document {
+            // Without a sidecar, the flag is in the current version's file.
+            let modified = document.current().modified;
+            document.set_archived_at(Some(self.archived_at.unwrap_or(modified)));
+        }
         Ok(())
     }
 
@@ -497,9 +528,12 @@ impl Case<'_> {
     }
 }
 
-fn read_sidecar(storage: &dyn Storage, place: &Place) -> io::Result<Option<bool>> {
+/// Returns the state, and when it was written.
+fn read_sidecar(storage: &dyn Storage, place: &Place) -> io::Result<Option<(bool, Timestamp)>> {
     /// `false` and a line feed, and room for a stray carriage return.
     const SIDECAR_LEN_MAX: u64 = 16;
     let file = storage.open(&place.sidecar())?;
-    Ok(layout::parse_sidecar(&file.read_all(SIDECAR_LEN_MAX)?))
+    let modified = version_file::timestamp(file.stat()?.modified);
+    let archived = layout::parse_sidecar(&file.read_all(SIDECAR_LEN_MAX)?);
+    Ok(archived.map(|archived| (archived, modified)))
 }

@@ -21,6 +21,8 @@ use crate::temp::Temps;
 #[derive(Debug, Default)]
 pub(super) struct Settled {
     pub(super) set_aside: Vec<String>,
+    /// The number of versions that retention deleted.
+    expired: usize,
 }
 
 /// Repairs every document, and logs one warning for all the files that this quarantines.
@@ -42,6 +44,12 @@ pub(super) fn repair_all(
              after a crash, these are writes that were never acknowledged; run `tidings doctor`"
         );
     }
+    if settled.expired > 0 {
+        tracing::info!(
+            count = settled.expired,
+            "deleted versions by `documents.retention`"
+        );
+    }
     repaired
 }
 
@@ -54,7 +62,7 @@ fn repair(
 ) -> io::Result<()> {
     let place = &case.place;
     for fix in &case.fixes {
-        if !matches!(fix, Fix::SetAside(_)) {
+        if !matches!(fix, Fix::Expire(_) | Fix::SetAside(_)) {
             tracing::info!(path = %case.path, ?fix, "recovering an interrupted write");
         }
         match fix {
@@ -64,6 +72,12 @@ fn repair(
                     .link(&place.link_text(*number))?
                     .replace(&place.link())?;
             }
+            Fix::Expire(number) => match storage.remove_file(&place.version(*number)) {
+                Ok(()) => settled.expired += 1,
+                Err(error) => {
+                    tracing::warn!(path = %case.path, number, %error, "cannot delete old version");
+                }
+            },
             Fix::MoveLink(number) => temps
                 .link(&place.link_text(*number))?
                 .replace(&place.link())?,
@@ -80,6 +94,10 @@ fn repair(
                 sidecar.replace(&place.sidecar())?;
             }
         }
+    }
+    // An expired version that reappears is deleted again.
+    if case.fixes.iter().all(|fix| matches!(fix, Fix::Expire(_))) {
+        return Ok(());
     }
     storage.sync_dir(&place.versions())?;
     storage.sync_dir(&place.dir)

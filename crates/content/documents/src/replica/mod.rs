@@ -19,14 +19,15 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use feed::Feed;
+use jiff::Timestamp;
 use wire::{ContentHash, Cursor, DocPath, Epoch, Seq};
 
 use self::record::{Entry, KeyRecord, Text};
 use crate::header::Header;
-use crate::index::{self, Index, Standing, VersionEntry};
+use crate::index::{self, Document, Index, Standing, VersionEntry};
 use crate::{
     CanRead, Change, Current, Fetched, ListPage, ListRequest, Lookup, Matches, Op, ReadError,
-    Resolved, VersionInfo, VersionsPage, VersionsRequest, Which,
+    Resolved, Retention, VersionInfo, VersionsPage, VersionsRequest, Which,
 };
 
 pub use plan::{Plan, Reply, Sequencer, Submission};
@@ -74,19 +75,39 @@ impl Catalog {
     pub fn apply(&self, record: &Record, now: Instant) -> Result<Vec<FileId>, Inconsistent> {
         let (mut history, mut index) = (self.history(), self.index_mut());
         let mut obsolete = Vec::new();
-        let (op, path, agent) = match &record.0 {
+        let change = match &record.0 {
+            Entry::Archive {
+                path,
+                archived: true,
+                at,
+            } => {
+                index.archive(&path.0, at.as_ref().map(|time| time.0));
+                Some(change(Op::Archive, &index, &path.0, None)?)
+            }
+            Entry::Archive { path, .. } => {
+                index.set_standing(&path.0, Standing::Live);
+                Some(change(Op::Publish, &index, &path.0, None)?)
+            }
+            Entry::Date { path, at } => {
+                index.archive(&path.0, Some(at.0));
+                None
+            }
             Entry::Key(key) => {
                 history.expire_keys(now);
                 history.insert_key(key.clone(), now + KEY_LIFETIME);
-                return Ok(obsolete);
+                None
             }
-            Entry::Archive { path, archived } => {
-                let (op, standing) = match archived {
-                    true => (Op::Archive, Standing::Archived),
-                    false => (Op::Publish, Standing::Live),
-                };
-                index.set_standing(&path.0, standing);
-                (op, &path.0, None)
+            Entry::Remove { path: Text(path) } => {
+                let change = change(Op::Archive, &index, path, None)?;
+                if let Some(document) = index.remove_document(path) {
+                    obsolete.extend(document.versions().map(|entry| FileId::new(path, entry)));
+                }
+                history.outdated.remove(path);
+                Some(change)
+            }
+            Entry::Trim { path, keep_from } => {
+                obsolete = trim(&mut index, &path.0, *keep_from);
+                None
             }
             Entry::Version {
                 op,
@@ -98,32 +119,25 @@ impl Catalog {
                 if !index.insert_version(path, version.into(), summary.into()) {
                     return Err(Inconsistent(path.clone()));
                 }
-                let versions = index
-                    .document(path)
-                    .into_iter()
-                    .flat_map(|it| it.versions());
-                let expired = versions.take_while(|it| it.number < *keep_from);
-                obsolete.extend(expired.map(|entry| FileId::new(path, entry)));
-                for file in &obsolete {
-                    index.remove_version(path, file.number, None);
-                }
-                history.versions = history.versions + 1 - obsolete.len();
+                obsolete = trim(&mut index, path, *keep_from);
+                history.versions += 1;
                 history.record_summary(path, summary);
-                (*op, path, summary.metadata.get("agent"))
+                let agent = summary.metadata.get("agent").map(String::as_str);
+                Some(change(*op, &index, path, agent)?)
             }
         };
-        let current = index.current(path);
-        let current = current.map_err(|_| Inconsistent(path.clone()))?;
-        let change = Change {
-            op,
-            path: path.clone(),
-            composed_path: path.composed(),
-            version: current.version,
-            hash: current.hash,
-            agent: agent.map(|agent| agent.as_str().into()),
-        };
-        history.push(change, self.bounds.ring_len);
+        history.versions -= obsolete.len();
+        if let Some(change) = change {
+            history.push(change, self.bounds.ring_len);
+        }
         Ok(obsolete)
+    }
+
+    /// Returns a submission for each document of which `retention` removes something at `now`.
+    pub fn expiries(&self, retention: &Retention, now: Timestamp) -> Vec<Submission> {
+        let is_due = |document: &Document| retention.due(document, now).is_some();
+        let paths = index::select(|| self.index(), is_due).into_iter();
+        paths.map(|path| Submission::expire(path, now)).collect()
     }
 
     /// Takes over the state of `other`.
@@ -177,10 +191,11 @@ impl Catalog {
 
     /// Returns true if no record refers to `file` and none ever can, so that it may be deleted.
     pub fn is_obsolete(&self, file: &FileId) -> bool {
-        self.index().document(&file.path).is_some_and(|document| {
-            let stored = document.version(file.number).map(|entry| entry.file_hash);
-            file.number <= document.current().number && stored != Some(file.hash)
-        })
+        let index = self.index();
+        let document = index.document(&file.path);
+        let stored = document.and_then(|document| document.version(file.number));
+        file.number <= index.last_number(&file.path)
+            && stored.is_none_or(|entry| entry.file_hash != file.hash)
     }
 
     /// See [`Store::resolve`](crate::Store::resolve).
@@ -251,6 +266,37 @@ impl Catalog {
     fn index_mut(&self) -> RwLockWriteGuard<'_, Index> {
         self.index.write().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Describes the current version of the document at `path` as a change.
+fn change(
+    op: Op,
+    index: &Index,
+    path: &DocPath,
+    agent: Option<&str>,
+) -> Result<Change, Inconsistent> {
+    let current = index.current(path);
+    let current = current.map_err(|_| Inconsistent(path.clone()))?;
+    Ok(Change {
+        op,
+        path: path.clone(),
+        composed_path: path.composed(),
+        version: current.version,
+        hash: current.hash,
+        agent: agent.map(Into::into),
+    })
+}
+
+/// Removes the versions below `keep_from`, and returns their files.
+fn trim(index: &mut Index, path: &DocPath, keep_from: u64) -> Vec<FileId> {
+    let versions = index
+        .document(path)
+        .into_iter()
+        .flat_map(Document::versions);
+    let expired = versions.take_while(|entry| entry.number < keep_from);
+    let mut files = Vec::from_iter(expired.map(|entry| FileId::new(path, entry)));
+    files.retain(|file| index.remove_version(path, file.number, None));
+    files
 }
 
 impl History {

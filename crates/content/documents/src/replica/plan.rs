@@ -1,6 +1,6 @@
 //! Turns a group of writes into the records and files of one commit.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::io;
 use std::time::Instant;
 
@@ -11,7 +11,8 @@ use wire::{Cursor, DocPath};
 
 use super::record::{Entry, KeyRecord, StoredResult, Summary, Text, Version};
 use super::{Catalog, FileId, History, Record};
-use crate::index::{Description, Index, Reservation, Standing};
+use crate::index::{Description, Document, Index, Reservation, Standing};
+use crate::retention::{self, Due, Retention};
 use crate::rules::{self, Before, Decision};
 use crate::service::WriteTarget;
 use crate::version_file::Composed;
@@ -38,6 +39,9 @@ pub struct Submission {
 /// What to do unless the submission's key is known.
 #[derive(Clone, Debug)]
 enum Task {
+    /// Does what retention requires for this document at this time. Fails with
+    /// [`WriteError::NotFound`] if that is nothing.
+    Expire(DocPath, Timestamp),
     /// Nothing. The result is [`ReadError::NotFound`], which is not stored.
     FindKey,
     /// Stores the key, with the current version of this document as its result.
@@ -47,6 +51,13 @@ enum Task {
 }
 
 impl Submission {
+    pub(super) const fn expire(path: DocPath, now: Timestamp) -> Self {
+        Self {
+            task: Task::Expire(path, now),
+            key: None,
+        }
+    }
+
     /// Looks up the result of a request that takes several writes.
     pub(crate) const fn find_key(key: Digest) -> Self {
         Self {
@@ -83,7 +94,7 @@ impl Submission {
     pub fn appends_to(&self) -> Option<&DocPath> {
         match &self.task {
             Task::Write(op @ WriteOp::Append(..), _) => Some(op.path()),
-            Task::FindKey | Task::StoreKey(_) | Task::Write(..) => None,
+            Task::Expire(..) | Task::FindKey | Task::StoreKey(_) | Task::Write(..) => None,
         }
     }
 }
@@ -141,6 +152,7 @@ impl Catalog {
         &self,
         group: &[Submission],
         bodies: HashMap<DocPath, Bytes>,
+        retention: &Retention,
         modified: Timestamp,
         now: Instant,
     ) -> Plan {
@@ -151,10 +163,12 @@ impl Catalog {
             index: &index,
             history: &history,
             keys_max: self.bounds.keys_max,
+            retention,
             modified,
             cursor: Cursor::new(history.epoch.clone(), history.seq()),
             bodies,
             documents: HashMap::new(),
+            removed: HashSet::new(),
             keys: HashMap::new(),
             reservations: Vec::new(),
             plan: Plan::default(),
@@ -172,10 +186,12 @@ struct Planner<'a> {
     index: &'a Index,
     history: &'a History,
     keys_max: usize,
+    retention: &'a Retention,
     modified: Timestamp,
     cursor: Cursor,
     bodies: HashMap<DocPath, Bytes>,
     documents: HashMap<DocPath, Before>,
+    removed: HashSet<DocPath>,
     keys: HashMap<Digest, KeyRecord>,
     /// Make the group's new documents collide with each other.
     reservations: Vec<Reservation>,
@@ -215,6 +231,7 @@ impl Planner<'_> {
 
     fn run(&mut self, task: &Task) -> Result<Written, ServiceError> {
         match task {
+            Task::Expire(path, now) => Ok(self.expire(path, *now).ok_or(WriteError::NotFound)?),
             Task::FindKey => Err(ServiceError::Read(ReadError::NotFound)),
             Task::StoreKey(path) => {
                 let document = self.document(path).ok_or(WriteError::NotFound)?;
@@ -226,7 +243,37 @@ impl Planner<'_> {
 
     fn document(&self, path: &DocPath) -> Option<Before> {
         let planned = self.documents.get(path).cloned();
-        planned.or_else(|| self.index.document(path).map(Before::of))
+        planned.or_else(|| self.stored(path).map(Before::of))
+    }
+
+    /// The catalog's document, unless the group has removed it.
+    fn stored(&self, path: &DocPath) -> Option<&Document> {
+        let document = self.index.document(path);
+        document.filter(|_| !self.removed.contains(path))
+    }
+
+    fn expire(&mut self, path: &DocPath, now: Timestamp) -> Option<Written> {
+        // A document that the group has written waits for the next pass.
+        let document = self
+            .stored(path)
+            .filter(|_| !self.documents.contains_key(path))?;
+        let due = self.retention.due(document, now)?;
+        let before = Before::of(document);
+        let path = Text(path.clone());
+        let entry = match due {
+            Due::Date => Entry::Date {
+                path,
+                at: Text(now),
+            },
+            Due::Remove => {
+                self.removed.insert(path.0.clone());
+                self.cursor.seq = self.cursor.seq.next();
+                Entry::Remove { path }
+            }
+            Due::Trim(keep_from) => Entry::Trim { path, keep_from },
+        };
+        self.plan.records.push(Record(entry));
+        Some(self.written(Outcome::Unchanged, &before))
     }
 
     fn written(&self, outcome: Outcome, document: &Before) -> Written {
@@ -289,7 +336,8 @@ impl Planner<'_> {
         before: Before,
     ) -> (Outcome, Before) {
         let path = Text(path.clone());
-        let record = Record(Entry::Archive { path, archived });
+        let at = Some(Text(self.modified));
+        let record = Record(Entry::Archive { path, archived, at });
         self.plan.records.push(record);
         let (outcome, standing) = match archived {
             true => (Outcome::Archived, Standing::Archived),
@@ -306,7 +354,10 @@ impl Planner<'_> {
     ) -> Result<(Outcome, Before), WriteError> {
         self.reservations
             .push(self.index.reserve_with(&draft.path, draft.options)?);
-        let number = before.map_or(1, |before| before.current.number + 1);
+        // The catalog's number is that of a document that the group has removed, too.
+        let planned = before.map(|before| before.current.number);
+        let number = planned.unwrap_or_else(|| self.index.last_number(&draft.path)) + 1;
+        let kept = self.retention.versions_kept(&draft.path, draft.retention);
         let previous_hash = before.map(|before| before.current.file_hash);
         let file = Composed::new(number, previous_hash, &draft.metadata, &draft.body);
         let version = Version {
@@ -328,7 +379,7 @@ impl Planner<'_> {
             path: Text(draft.path.clone()),
             version,
             summary: Summary::from(&after.description),
-            keep_from: (number + 1).saturating_sub(draft.retention.unwrap_or(u64::MAX)),
+            keep_from: retention::kept_from(number, kept),
         }));
         self.bodies.insert(draft.path, draft.body);
         Ok((Outcome::Created, after))

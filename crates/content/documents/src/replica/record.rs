@@ -13,10 +13,20 @@ use crate::{
     WriteError, Written,
 };
 
-/// One step of the log: a change, or the result of a write with an idempotency key.
+/// One step of the log: a change, a step of retention, or the result of a write with a key.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Record(pub(super) Entry);
+
+impl Record {
+    /// Returns true if only a release that has [`Retention`](crate::Retention) can apply it.
+    pub const fn needs_retention(&self) -> bool {
+        match self.0 {
+            Entry::Date { .. } | Entry::Remove { .. } | Entry::Trim { .. } => true,
+            Entry::Archive { .. } | Entry::Key(_) | Entry::Version { .. } => false,
+        }
+    }
+}
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -24,8 +34,25 @@ pub(super) enum Entry {
     Archive {
         path: Text<DocPath>,
         archived: bool,
+        /// Absent in the records of earlier releases.
+        #[serde(default)]
+        at: Option<Text<Timestamp>>,
+    },
+    /// Gives a time to a document that was archived without one.
+    Date {
+        path: Text<DocPath>,
+        at: Text<Timestamp>,
     },
     Key(KeyRecord),
+    /// Removes an archived document.
+    Remove {
+        path: Text<DocPath>,
+    },
+    /// Removes the versions below `keep_from`.
+    Trim {
+        path: Text<DocPath>,
+        keep_from: u64,
+    },
     Version {
         op: Op,
         path: Text<DocPath>,

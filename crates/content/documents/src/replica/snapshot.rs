@@ -7,12 +7,13 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use feed::{Feed, Next, Outlet, Scope};
+use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use wire::{ContentHash, Cursor, DocPath, Epoch, Seq};
 
 use super::record::{KeyRecord, Summary, Text, Version};
 use super::{Bounds, Catalog, FileId, History, Inconsistent, KEY_LIFETIME};
-use crate::index::{Document, Index, Standing, VersionEntry};
+use crate::index::{Document, Index, Removed, Standing, VersionEntry};
 use crate::layout::Place;
 use crate::version_file::file_len_max;
 use crate::{Change, FileStore, Op};
@@ -26,6 +27,8 @@ pub struct Snapshot {
     documents: Vec<StoredDocument>,
     /// Each with its remaining lifetime in seconds.
     keys: Vec<(KeyRecord, u64)>,
+    #[serde(default, skip_serializing_if = "Removed::is_empty")]
+    removed: Removed,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -42,6 +45,8 @@ struct RecentChange {
 struct StoredDocument {
     path: Text<DocPath>,
     state: Standing,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    archived_at: Option<Text<Timestamp>>,
     summary: Summary,
     versions: Vec<Version>,
 }
@@ -61,6 +66,11 @@ impl Snapshot {
     pub fn head(&self) -> Cursor {
         let seq = self.recent.last().map_or(self.floor, |change| change.seq);
         Cursor::new(self.epoch.0.clone(), Seq::new(seq))
+    }
+
+    /// Returns true if only a release that has [`Retention`](crate::Retention) can restore it.
+    pub fn needs_retention(&self) -> bool {
+        !self.removed.is_empty()
     }
 
     /// Returns the file of every version.
@@ -83,6 +93,7 @@ impl Snapshot {
         let documents = index.documents().map(|document| StoredDocument {
             path: Text(document.path().clone()),
             state: document.standing(),
+            archived_at: document.archived_at().map(Text),
             summary: document.description().into(),
             versions: document.versions().map(Version::from).collect(),
         });
@@ -92,6 +103,7 @@ impl Snapshot {
             recent: recent.collect(),
             documents: documents.collect(),
             keys: Vec::new(),
+            removed: index.removed.clone(),
         }
     }
 }
@@ -100,6 +112,7 @@ impl Catalog {
     /// Builds a catalog from a snapshot.
     pub fn restore(snapshot: Snapshot, bounds: Bounds, now: Instant) -> Result<Self, Inconsistent> {
         let mut index = Index::new();
+        index.removed = snapshot.removed;
         let mut history = History {
             epoch: snapshot.epoch.0,
             floor: Seq::new(snapshot.floor),
@@ -115,7 +128,10 @@ impl Catalog {
             history.versions += versions.len();
             history.record_summary(&path, &stored.summary);
             let document = Document::new(path.clone(), stored.state, description, versions);
-            let inserted = document.and_then(|document| index.insert_document(document).ok());
+            let inserted = document.and_then(|mut document| {
+                document.set_archived_at(stored.archived_at.map(|time| time.0));
+                index.insert_document(document).ok()
+            });
             inserted.ok_or(Inconsistent(path))?;
         }
         for stored in snapshot.recent {

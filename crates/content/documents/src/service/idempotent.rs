@@ -123,7 +123,10 @@ impl Service {
         let path = self.store.spelling(&requested);
         let (verb, before) = (intent["verb"].as_str()?, intent["before"].as_u64()?);
         let current = match self.store.current(&path) {
-            Err(ReadError::NotFound) if before == 0 => return Some(Recovery::NotApplied),
+            Err(ReadError::NotFound) if before == 0 || verb == "publish" => {
+                let has_no_newer = self.store.last_number(&path) <= before;
+                return has_no_newer.then_some(Recovery::NotApplied);
+            }
             result => result.ok()?,
         };
         let fetch = |version| self.store.fetch(&path, Which::Version(version)).ok();
@@ -147,7 +150,8 @@ impl Service {
                 for version in before + 1..=current.version {
                     let body = fetch(version)?.body;
                     let sent = match verb {
-                        "append" => fetch(version - 1).and_then(|base| appended(&body, &base.body)),
+                        "append" if version == 1 => None,
+                        "append" => appended(&body, &fetch(version - 1)?.body),
                         _ => Some(&*body),
                     };
                     if sent.map(ContentHash::of) == Some(hash) {
@@ -164,7 +168,7 @@ impl Service {
     pub(super) fn intent(&self, request: &WriteRequest) -> Value {
         let has_body = matches!(request.action, Action::Append | Action::Publish);
         json!({
-            "before": self.store.current_number(&self.store.spelling(&request.path)).unwrap_or(0),
+            "before": self.store.last_number(&self.store.spelling(&request.path)),
             "hash": has_body.then(|| ContentHash::of(&request.body)),
             "path": request.path.as_str(),
             "verb": encode_action(request.action),

@@ -111,6 +111,33 @@ fn recovery_finds_an_interrupted_write_among_later_versions() {
 }
 
 #[test]
+fn recovery_does_not_repeat_an_append_whose_base_retention_deleted() {
+    let (_, service, _) = open(&CrashingDisk::new());
+    publish(&service, "one");
+    let mut append = request(Action::Append, "two");
+    append.metadata.push(("retention".into(), "1".into()));
+    let intent = service.intent(&append);
+    service.write(&Caller::anonymous(), &append).unwrap();
+    assert!(service.recover(&intent, render).is_none());
+}
+
+#[test]
+fn recovery_distinguishes_a_new_document_from_the_removed_one() {
+    let (store, service, _) = open(&CrashingDisk::new());
+    let create = request(Action::Publish, "one");
+    let first = service.intent(&create);
+    publish(&service, "one");
+    store.parts.index_mut().remove_document(&create.path);
+    assert!(service.recover(&first, render).is_none());
+
+    let second = service.intent(&create);
+    let recover = || service.recover(&second, render).unwrap();
+    assert!(matches!(recover(), Recovery::NotApplied));
+    publish(&service, "one");
+    assert!(matches!(recover(), Recovery::Applied(response) if response.body == "Created 2"));
+}
+
+#[test]
 fn a_move_that_a_crash_interrupted_runs_again_under_its_key() {
     let disk = CrashingDisk::new();
     let key = key_digest("ann", "move");

@@ -17,6 +17,7 @@ mod moving;
 mod opening;
 mod random;
 mod refusals;
+mod retention;
 mod scale;
 mod silence;
 mod support;
