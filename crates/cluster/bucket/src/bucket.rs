@@ -148,19 +148,25 @@ impl Bucket {
     pub async fn probe(&self) -> Result<(), Error> {
         let name = Path::from(format!("probes/{:016x}", random()));
         let update = PutMode::Update(self.put(&name, "probe".into()).await?);
+        let result = self.check_conditions(&name, &update).await;
+        self.discard(vec![name]).await;
+        result
+    }
+
+    /// Tries each condition on the object `name`, whose current version `update` expects.
+    async fn check_conditions(&self, name: &Path, update: &PutMode) -> Result<(), Error> {
         // A retry is also rejected if the first attempt was applied and its response lost.
         let is_updated =
-            self.accepts(&name, &update).await? || self.require(&name).await?.0 != "probe";
+            self.accepts(name, update).await? || self.require(name).await?.0 != "probe";
         let defect = if !is_updated {
             Some("rejects a valid If-Match")
-        } else if self.accepts(&name, &update).await? {
+        } else if self.accepts(name, update).await? {
             Some("ignores If-Match")
-        } else if self.accepts(&name, &PutMode::Create).await? {
+        } else if self.accepts(name, &PutMode::Create).await? {
             Some("ignores If-None-Match")
         } else {
             None
         };
-        self.discard(vec![name]).await;
         defect.map_or(Ok(()), |defect| Err(Error::Unconditional(defect)))
     }
 
@@ -178,7 +184,11 @@ impl Bucket {
                 result => result.map(|_| true),
             }
         };
-        self.retry(put).await
+        self.retry(put).await.map_err(|error| match condition {
+            _ if !error.is_unimplemented() => error,
+            PutMode::Create => Error::Unconditional("does not implement If-None-Match"),
+            _ => Error::Unconditional("does not implement If-Match"),
+        })
     }
 
     async fn retry<T, F>(&self, request: impl Fn() -> F) -> Result<T, Error>

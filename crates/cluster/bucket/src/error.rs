@@ -82,8 +82,9 @@ pub enum Error {
 }
 
 impl Error {
-    /// Returns true if the store did not respond, or responded with a 5xx status. An untrusted
-    /// certificate does not count. `object_store` gives that, and the status, only as text.
+    /// Returns true if the store did not respond, or responded with a 5xx status other than 501. An
+    /// untrusted certificate does not count. `object_store` gives that, and the status, only as
+    /// text.
     pub fn is_outage(&self) -> bool {
         let Self::Request(error) = self else {
             return matches!(self, Self::Timeout(_));
@@ -91,7 +92,7 @@ impl Error {
         let text = self.to_string();
         let mut causes = std::iter::successors(error.source(), |&cause| cause.source());
         let has_no_response = causes.any(<dyn std::error::Error>::is::<HttpError>);
-        text.contains("status code: 5")
+        text.contains("status code: 5") && !self.is_unimplemented()
             || has_no_response && !text.contains("invalid peer certificate")
     }
 
@@ -100,7 +101,7 @@ impl Error {
     pub(crate) fn is_transient(&self) -> bool {
         use object_store::Error::{AlreadyExists, Generic, Precondition};
         match self {
-            Self::Request(error) => {
+            Self::Request(error) if !self.is_unimplemented() => {
                 matches!(
                     **error,
                     AlreadyExists { .. } | Generic { .. } | Precondition { .. }
@@ -108,6 +109,18 @@ impl Error {
             }
             _ => matches!(self, Self::Timeout(_)),
         }
+    }
+
+    /// Returns true if the store, or its client, lacks a feature that the request uses.
+    pub(crate) fn is_unimplemented(&self) -> bool {
+        use object_store::Error::{NotImplemented, NotSupported};
+        let Self::Request(error) = self else {
+            return false;
+        };
+        let text = error.to_string();
+        let signs = ["status code: 501 ", "<Code>NotImplemented<"];
+        matches!(**error, NotImplemented { .. } | NotSupported { .. })
+            || signs.iter().any(|sign| text.contains(sign))
     }
 
     /// Returns true if the store refused the request because of a rate limit. `object_store` gives
