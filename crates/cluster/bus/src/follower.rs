@@ -1,10 +1,12 @@
 //! Follows a log without a JetStream consumer.
 //!
 //! NATS republishes each stored message on core NATS, which is the fast path and may drop messages.
-//! Whatever is missing is fetched by sequence number from any replica. A message counts as lost only
-//! if [no replica has it](crate::replicas). A poll of the head finds a lost last message, a
+//! Whatever is missing is fetched by sequence number from any replica. A message counts as lost
+//! only if [no replica has it](crate::replicas). A poll of the head finds a lost last message, a
 //! recreated stream and an outage.
 
+use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -12,7 +14,7 @@ use async_nats::{Message, StatusCode, Subscriber};
 use futures_util::StreamExt;
 use mutex::lock;
 use serde_json::json;
-use tokio::sync::mpsc;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use wire::{Cursor, Seq};
 
@@ -32,16 +34,23 @@ const REGRESSION_GRACE: Duration = Duration::from_secs(3);
 const FETCH_MESSAGES: usize = 1024;
 const FETCH_BYTES: usize = 4 << 20;
 
+/// What is read ahead of the owner. A single record may be larger.
+const QUEUE_EVENTS: usize = 64;
+const QUEUE_BYTES: usize = 2 << 20;
+
+/// An event, and its share of [`QUEUE_BYTES`].
+type Queued = (Event, OwnedSemaphorePermit);
+
 /// The events of a log, in order. It never ends: failures are retried, and reported by
 /// [`Log::outage`]. Dropping it stops following.
 #[derive(Debug)]
-pub struct Follower(mpsc::Receiver<Event>);
+pub struct Follower(mpsc::Receiver<Queued>);
 
 impl Follower {
     /// Waits for the next event. Cancel-safe.
     pub async fn next(&mut self) -> Event {
         match self.0.recv().await {
-            Some(event) => event,
+            Some((event, _room)) => event,
             // The runtime is shutting down.
             None => std::future::pending().await,
         }
@@ -49,7 +58,7 @@ impl Follower {
 
     /// The next event, if it has arrived.
     pub fn try_next(&mut self) -> Option<Event> {
-        self.0.try_recv().ok()
+        self.0.try_recv().ok().map(|(event, _room)| event)
     }
 }
 
@@ -67,13 +76,14 @@ impl Log {
     }
 
     fn start_follower(&self, after: Option<Cursor>, expects_purges: bool) -> Follower {
-        let (events, receiver) = mpsc::channel(64);
+        let (events, receiver) = mpsc::channel(QUEUE_EVENTS);
         let task = Task {
             log: self.clone(),
             head: self.known_head(),
             is_started: after.is_some(),
             assembler: Assembler::after(after.unwrap_or_else(|| self.known_head().cursor)),
             events: events.clone(),
+            room: Arc::new(Semaphore::new(QUEUE_BYTES)),
             live: None,
             regressed: None,
             expects_purges,
@@ -93,7 +103,8 @@ struct Task {
     head: Head,
     is_started: bool,
     assembler: Assembler,
-    events: mpsc::Sender<Event>,
+    events: mpsc::Sender<Queued>,
+    room: Arc<Semaphore>,
     /// The republished messages. Dropped while far behind, so that they do not pile up in memory.
     live: Option<Subscriber>,
     /// Since when the leader reports a head below this follower's position.
@@ -141,7 +152,7 @@ impl Task {
 
     /// Takes republished messages until `deadline`, or until one is out of sequence.
     async fn listen(&mut self, deadline: Instant) {
-        let mut poll = std::pin::pin!(sleep_until(deadline));
+        let mut poll = pin!(sleep_until(deadline));
         while let Some(live) = &mut self.live {
             let message = tokio::select! {
                 biased;
@@ -284,8 +295,7 @@ impl Task {
         }
         let hole = self.assembler.skip(end);
         if self.expects_purges && is_below_floor {
-            // If the follower is gone, this task is about to be dropped.
-            let _ = self.events.send(hole).await;
+            self.enqueue(hole).await;
         } else {
             self.send(hole).await;
         }
@@ -338,10 +348,23 @@ impl Task {
             let stream = self.log.stream();
             tracing::warn!(stream, %cursor, ?reason, "messages of the stream are missing");
         }
-        if timeout(POLL_INTERVAL, self.events.reserve()).await.is_err() {
+        self.enqueue(event).await;
+    }
+
+    async fn enqueue(&mut self, event: Event) {
+        let bytes = match &event {
+            Event::Record(record) => record.payload.len().min(QUEUE_BYTES),
+            Event::Reset(..) => 0,
+        };
+        let mut sending = pin!(async {
+            let room = self.room.clone().acquire_many_owned(bytes as u32).await;
+            let room = room.expect("the semaphore is never closed");
+            // If the follower is gone, this task is about to be dropped.
+            let _ = self.events.send((event, room)).await;
+        });
+        if timeout(POLL_INTERVAL, &mut sending).await.is_err() {
             self.live = None;
+            sending.await;
         }
-        // If the follower is gone, this task is about to be dropped.
-        let _ = self.events.send(event).await;
     }
 }
