@@ -72,6 +72,15 @@ impl Server {
         Some(self)
     }
 
+    /// Sets `keepalives_idle`, unless the connection string has it.
+    #[must_use]
+    pub fn with_default_keepalive(mut self, seconds: &str) -> Self {
+        if self.0.get("keepalives_idle").is_none_or(str::is_empty) {
+            self.0.set("keepalives_idle", seconds);
+        }
+        self
+    }
+
     /// Checks that the root certificate file, if there is one, can be loaded. Blocks on the disk.
     pub fn check_root(&self) -> io::Result<()> {
         match self.0.get("sslrootcert") {

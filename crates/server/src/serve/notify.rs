@@ -36,6 +36,12 @@ use crate::sources::Sources;
 const PAUSE_MIN: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 
+/// In a cluster, longer than the interval at which other nodes try for the lease.
+const HANDOVER_PAUSE: Duration = Duration::from_secs(1);
+
+/// In a cluster, another node may still reach Postgres, so a lost connection is noticed sooner.
+const CLUSTER_KEEPALIVE_SECONDS: &str = "2";
+
 /// Notifications that are published at once; more wait in the connection.
 const AT_ONCE_MAX: usize = 256;
 
@@ -76,6 +82,10 @@ impl Notices {
             let checked = database.check_root();
             checked.with_context(|| format!("holds.notify_root: {}", path.display()))?;
         }
+        let database = match sources.bus {
+            Some(_) => database.with_default_keepalive(CLUSTER_KEEPALIVE_SECONDS),
+            None => database,
+        };
         let malformed = Counter::default();
         let mut registry = mutex::lock(registry);
         let holds = registry.sub_registry_with_prefix("tidings_holds");
@@ -115,7 +125,8 @@ impl Notices {
             if begun.elapsed() > PAUSE_MAX {
                 backoff.reset();
             }
-            sleep(backoff.pause()).await;
+            let pause_min = self.bus.as_ref().map_or(Duration::ZERO, |_| HANDOVER_PAUSE);
+            sleep(backoff.pause().max(pause_min)).await;
         }
     }
 

@@ -5,16 +5,19 @@
 //! transaction, so every follower finds a range missing and reads its results again.
 
 use std::convert::Infallible;
+use std::mem::replace;
 use std::time::Duration;
 
 use database::Error;
 use row_log::{BATCH_BYTES, Writer};
-use tokio::time::sleep;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
 use super::record::Assembler;
 use super::{Member, origin, slot};
 use crate::client::connection::Connection;
+use crate::client::handshake::connect;
 use crate::engine::Postgres;
 use crate::failure::Failure;
 use crate::replication::{Received, Replication, SILENCE_SECONDS, acknowledge, seconds, silent};
@@ -24,6 +27,12 @@ const UNREACHABLE_PAUSE: Duration = Duration::from_secs(1);
 /// How many turns a node starts at one position before it replaces the slot. A failover or a lost
 /// connection costs one.
 const TURNS_PER_POSITION_MAX: u32 = 3;
+
+/// After this much silence, the leader checks that Postgres is only busy, and can be reached.
+const SUSPECT_SECONDS: u64 = 3;
+
+/// Several times what a new connection takes, also across continents.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 const PUBLICATION_POLL: Duration = Duration::from_millis(100);
 
@@ -90,7 +99,12 @@ impl Postgres {
                 stored: from,
             };
             info!(slot = name, "reading the cluster's replication slot");
-            reader.copy(member.log.writer().await?).await
+            let writer = member.log.writer().await?;
+            let (silence, observed) = watch::channel(0);
+            tokio::select! {
+                failed = reader.copy(writer, &silence) => failed,
+                error = Box::pin(self.until_unreachable(observed)) => Err(error.into()),
+            }
         };
         let Err(failure): Result<Infallible, Failure> = copy.await;
         // The publication did not exist at the slot's position, and never will.
@@ -98,6 +112,26 @@ impl Postgres {
             slot::drop_slot(&self.control, &name).await?;
         }
         Err(failure.error)
+    }
+
+    /// Returns when the stream is silent, and Postgres does not respond to a new connection either.
+    /// Another node may still reach it, and should not wait for the stream's own timeout.
+    async fn until_unreachable(&self, mut silence: watch::Receiver<u64>) -> Error {
+        loop {
+            let is_suspect = |seconds: &u64| *seconds >= SUSPECT_SECONDS;
+            drop(silence.wait_for(is_suspect).await);
+            let has_responded = match timeout(PROBE_TIMEOUT, connect(&self.replication, &[])).await
+            {
+                // A refusal, as for too many connections, is a response.
+                Ok(Err(failure)) => !failure.code.is_empty(),
+                connected => connected.is_ok(),
+            };
+            if !has_responded && is_suspect(&silence.borrow()) {
+                let reason = "Postgres responds neither on the stream nor to a new connection";
+                return Error::Unavailable(reason.into());
+            }
+            sleep(Duration::from_secs(SUSPECT_SECONDS)).await;
+        }
     }
 }
 
@@ -130,7 +164,12 @@ struct SlotReader {
 
 impl SlotReader {
     /// Appends one record at a time. Whatever arrives meanwhile goes into the next.
-    async fn copy(mut self, mut writer: Writer<'_>) -> Result<Infallible, Failure> {
+    /// Reports in `silence` for how many seconds nothing has arrived.
+    async fn copy(
+        mut self,
+        mut writer: Writer<'_>,
+        silence: &watch::Sender<u64>,
+    ) -> Result<Infallible, Failure> {
         let (mut seconds, mut silent_ticks) = (seconds(), 0);
         while silent_ticks < SILENCE_SECONDS {
             let is_heartbeat = tokio::select! {
@@ -142,6 +181,7 @@ impl SlotReader {
             if self.assemble()? {
                 silent_ticks = 0;
             }
+            silence.send_if_modified(|seconds| replace(seconds, silent_ticks) != silent_ticks);
             if is_heartbeat || self.assembler.has_progress() {
                 let record = self.assembler.take();
                 let position = record.to;
