@@ -44,11 +44,16 @@ const LOGGED_REQUEST_TIMEOUT: Duration = broker::OUTAGE_GRACE.saturating_mul(3);
 pub trait Transport: Debug + Send + Sync {
     /// Queues `message` without blocking. Returns false if it cannot be sent now.
     fn broadcast(&self, message: Bytes) -> bool;
+
+    /// Why messages are lost although the transport is connected, if that is known.
+    fn problem(&self) -> Option<String> {
+        None
+    }
 }
 
 pub(crate) struct Cluster {
     node: NodeId,
-    transport: Arc<dyn Transport>,
+    pub(crate) transport: Arc<dyn Transport>,
     /// Taken before the hub's rooms.
     state: Mutex<State>,
 }

@@ -27,7 +27,12 @@ pub(super) fn examine(settings: &Settings, found: &mut Vec<Finding>) {
             Err(error) => Finding::bad(
                 "bucket",
                 format!("{url}: {error}"),
-                "check `documents.store` and the AWS_*, GOOGLE_* or AZURE_* variables",
+                match error.downcast_ref() {
+                    Some(bucket::Error::Unconditional(_)) => {
+                        "point `documents.store` at a bucket of such a provider"
+                    }
+                    _ => "check `documents.store` and the AWS_*, GOOGLE_* or AZURE_* variables",
+                },
             ),
         });
     }
@@ -39,8 +44,10 @@ pub(super) fn examine(settings: &Settings, found: &mut Vec<Finding>) {
 async fn bus(settings: &Settings) -> anyhow::Result<Vec<Finding>> {
     let bus = settings.bus.connect().await?;
     let bus = bus.expect("the bus is enabled");
+    bus.probe_permissions().await?;
     let mut found = vec![match bus.probe().await.and(bus.probe_logs().await) {
         Ok(()) => replicas(&bus),
+        Err(Error::Refused(problem)) => Finding::bad("bus", problem, RETRY),
         Err(error @ Error::Full(_)) => Finding::bad("bus", error.to_string(), RAISE_LIMIT),
         Err(error) => Finding::bad(
             "bus",
@@ -52,6 +59,9 @@ async fn bus(settings: &Settings) -> anyhow::Result<Vec<Finding>> {
         Ok(quotas) => found.extend(storage(&quotas)),
         Err(error) => found.push(Finding::warn(STORAGE, error.to_string(), RETRY)),
     }
+    // Only a warning, because the configuration may not use the subject.
+    let denials = bus.denials().into_iter();
+    found.extend(denials.map(|denial| Finding::warn("bus", denial.to_string(), RETRY)));
     Ok(found)
 }
 

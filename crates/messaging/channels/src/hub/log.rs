@@ -171,8 +171,10 @@ impl Hub {
     }
 
     pub(super) fn unavailable(&self) -> Fault {
-        if self.is_clustered() {
-            return crate::cluster::unavailable();
+        if let Some(cluster) = self.cluster() {
+            let mut fault = crate::cluster::unavailable();
+            fault.detail = cluster.transport.problem();
+            return fault;
         }
         let detail = "the channel journal cannot be written; check the server's log and disk";
         Fault::detailed(Code::Busy, detail).retry_after(RETRY_SOON)
