@@ -10,7 +10,7 @@ use storage::Storage;
 use wire::{Epoch, Seq};
 
 use crate::commit::{Batch, Place, Queue, Taken, Ticket, WriteFailure, Writer};
-use crate::open::{self, Copies, Opened, Record};
+use crate::open::{self, Copies, Inspected, Opened, Record};
 use crate::segment::{self, Segment};
 use crate::{Config, JournalError, OpenError, create};
 
@@ -104,6 +104,25 @@ impl Journal {
         visit: &mut dyn FnMut(Record<'_>),
     ) -> Result<Opened, OpenError> {
         open::open(storage, config, Copies::Accept, visit)
+    }
+
+    /// Passes every record to `visit` again, in order. Call it before the first append.
+    ///
+    /// [`Journal::open`] knows only at the end whether the records can be trusted. An owner that
+    /// applies them here instead need not hold them in memory until then.
+    pub fn replay(&self, visit: &mut dyn FnMut(Record<'_>)) -> Result<(), OpenError> {
+        let dir = &self.config.dir;
+        let reason = match open::read(&*self.storage, dir, visit)? {
+            Inspected::Sound { oldest, last, .. }
+                if oldest == self.oldest() && last == self.last() =>
+            {
+                return Ok(());
+            }
+            Inspected::Unusable(reason) => reason.to_string(),
+            _ => "its records have changed since it was opened".to_owned(),
+        };
+        let error = io::Error::new(io::ErrorKind::InvalidData, reason);
+        Err(OpenError::at(dir)(error))
     }
 
     pub(crate) fn start(

@@ -4,8 +4,8 @@
 //! under a sequence number of its owner's; the numbers rise strictly and may skip. The bytes are
 //! drawn in `docs/formats.md`.
 //!
-//! [`Journal`] is replayed whole at every start. For records that are kept and read by position,
-//! see [`log`].
+//! [`Journal`] is replayed whole at every start, with one batch in memory at a time. For records
+//! that are kept and read by position, see [`log`].
 //!
 //! # What it promises
 //! - *Durability.* [`Journal::wait`] returns `Ok` only after the record was synced. Whatever was
@@ -44,6 +44,7 @@ pub mod log;
 mod open;
 mod scan;
 mod segment;
+mod window;
 
 pub use commit::Ticket;
 pub use config::Config;

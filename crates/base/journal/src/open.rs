@@ -5,14 +5,17 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use storage::Storage;
+use storage::{Refusal, Storage};
 use thiserror::Error;
 use wire::{Epoch, Seq};
 
 use crate::format::{BYTES_CEILING, HEADER_LEN, Header, HeaderError, Identity};
 use crate::scan::{self, Scan, Tail};
 use crate::segment::{self, Segment};
+use crate::window::{Contents, Window};
 use crate::{Config, Journal, OpenError};
+
+const FILE_BYTES_MAX: u64 = (BYTES_CEILING + HEADER_LEN) as u64;
 
 /// One record, as it is replayed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -264,14 +267,24 @@ pub(crate) struct Read {
 impl Read {
     /// Visits the intact records of the segment `bytes`, which begins with `header`.
     pub(crate) fn scan(header: Header, bytes: &[u8], visit: &mut dyn FnMut(Record<'_>)) -> Self {
+        let Ok(read) = Self::scan_contents(header, &mut &*bytes, visit);
+        read
+    }
+
+    /// Like [`scan`](Self::scan), for a segment that need not be in memory.
+    pub(crate) fn scan_contents<C: Contents>(
+        header: Header,
+        contents: &mut C,
+        visit: &mut dyn FnMut(Record<'_>),
+    ) -> Result<Self, C::Error> {
         let last = Seq::new(header.first_seq.get().saturating_sub(1));
-        let scan = scan::scan(bytes, header.salt(), last, visit);
-        Self {
+        let (scan, last_batch) = scan::scan(contents, header.salt(), last, visit)?;
+        Ok(Self {
             header,
-            len: bytes.len() as u64,
+            len: contents.len() as u64,
             scan,
-            last_batch: bytes[scan.last_batch as usize..scan.end as usize].to_vec(),
-        }
+            last_batch,
+        })
     }
 
     fn position(&self) -> Replay {
@@ -291,15 +304,22 @@ fn read_segment(
     visit: &mut dyn FnMut(Record<'_>),
 ) -> Result<Read, Stop> {
     let path = segment::path(dir, first_seq);
-    let (bytes, identity) = load(storage, &path).map_err(OpenError::at(&path))?;
-    let header = Header::decode(&bytes).map_err(|error| match error {
+    let failed = |error| OpenError::at(&path)(error);
+    let file = storage.open(&path).map_err(failed)?;
+    let stat = file.stat().map_err(failed)?;
+    if stat.len > FILE_BYTES_MAX {
+        return Err(failed(Refusal::TooLong.into()).into());
+    }
+    let mut window = Window::new(&*file, stat.len as usize);
+    let header = window.read(0..HEADER_LEN).map_err(failed)?;
+    let header = Header::decode(header).map_err(|error| match error {
         HeaderError::Damaged => damaged(first_seq, 0),
         HeaderError::Format(format) => Stop::Unusable(Unusable::Format {
             segment: name(first_seq),
             format,
         }),
     })?;
-    if header.identity != identity && copies == Copies::Reject {
+    if header.identity != Identity::of(&stat) && copies == Copies::Reject {
         return Err(Stop::Unusable(Unusable::Identity {
             segment: name(first_seq),
         }));
@@ -312,12 +332,10 @@ fn read_segment(
             segment: name(first_seq),
         }));
     }
-    Ok(Read::scan(header, &bytes, visit))
+    Ok(Read::scan_contents(header, &mut window, visit).map_err(failed)?)
 }
 
 pub(crate) fn load(storage: &dyn Storage, path: &Path) -> io::Result<(Vec<u8>, Identity)> {
-    const FILE_BYTES_MAX: u64 = (BYTES_CEILING + HEADER_LEN) as u64;
-
     let file = storage.open(path)?;
     let identity = Identity::of(&file.stat()?);
     Ok((file.read_all(FILE_BYTES_MAX)?, identity))

@@ -9,10 +9,13 @@
 //! was never synced. It is taken for torn. The owner's checkpoint, which names the sequence number
 //! it reaches, narrows that down.
 
+use std::ops::Range;
+
 use wire::Seq;
 
 use crate::format::{HEADER_LEN, RECORD_HEADER_LEN, RecordHeader};
 use crate::open::Record;
+use crate::window::Contents;
 
 /// What the records of a segment came to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,56 +41,75 @@ pub(crate) enum Tail {
 }
 
 /// Visits the whole records of a segment; `last` is the record before the segment.
-pub(crate) fn scan(
-    segment: &[u8],
+///
+/// Also returns the last batch. Its bytes are those that were verified, because a second read
+/// after a failed sync could return others.
+pub(crate) fn scan<C: Contents>(
+    segment: &mut C,
     salt: u32,
     mut last: Seq,
     visit: &mut dyn FnMut(Record<'_>),
-) -> Scan {
+) -> Result<(Scan, Vec<u8>), C::Error> {
     let mut at = HEADER_LEN.min(segment.len());
-    let mut last_batch = at as u64;
+    let mut last_batch = at;
     let mut ordered = true;
-    while let Some((record, header)) = record_at(segment, at, salt) {
+    while let Some((record, header)) = record_after(segment, last_batch..at, salt)? {
         if record.seq <= last || header.batch_start > at as u64 {
             ordered = false;
             break;
         }
         last = record.seq;
-        last_batch = header.batch_start;
+        last_batch = header.batch_start as usize;
         visit(record);
         at += RECORD_HEADER_LEN + header.payload_len;
     }
+    let batch = segment.read(last_batch..at)?.to_vec();
     let tail = if at == segment.len() {
         Tail::None
-    } else if ordered && !later_batch_follows(segment, at, salt) {
+    } else if ordered && !later_batch_follows(segment, at, salt)? {
         Tail::Torn
     } else {
         Tail::Damaged
     };
-    Scan {
+    let scan = Scan {
         end: at as u64,
         last,
-        last_batch,
+        last_batch: last_batch as u64,
         tail,
-    }
+    };
+    Ok((scan, batch))
 }
 
-fn record_at(segment: &[u8], at: usize, salt: u32) -> Option<(Record<'_>, RecordHeader)> {
-    let bytes = &segment[at..];
-    let header = RecordHeader::decode(bytes, salt)?;
-    let payload = header.payload(bytes)?;
-    let record = Record {
-        seq: header.seq,
-        payload,
+/// The record that follows `batch`. Every read includes `batch`, which keeps it in memory.
+fn record_after<C: Contents>(
+    segment: &mut C,
+    batch: Range<usize>,
+    salt: u32,
+) -> Result<Option<(Record<'_>, RecordHeader)>, C::Error> {
+    let header_end = batch.end + RECORD_HEADER_LEN;
+    let bytes = segment.read(batch.start..header_end)?.get(batch.len()..);
+    let Some(header) = bytes.and_then(|bytes| RecordHeader::decode(bytes, salt)) else {
+        return Ok(None);
     };
-    Some((record, header))
+    let bytes = segment.read(batch.start..header_end + header.payload_len)?;
+    let bytes = bytes.get(batch.len()..).unwrap_or_default();
+    let seq = header.seq;
+    let record = header.payload(bytes).map(|payload| Record { seq, payload });
+    Ok(record.map(|record| (record, header)))
 }
 
 /// Whether any record behind the bad spot belongs to a batch that began behind it.
-fn later_batch_follows(segment: &[u8], bad: usize, salt: u32) -> bool {
-    let bad_at = bad as u64;
-    (bad + 1..segment.len()).any(|at| {
-        RecordHeader::decode(&segment[at..], salt)
-            .is_some_and(|header| header.batch_start > bad_at && header.batch_start <= at as u64)
-    })
+fn later_batch_follows<C: Contents>(
+    segment: &mut C,
+    bad: usize,
+    salt: u32,
+) -> Result<bool, C::Error> {
+    for at in bad + 1..segment.len() {
+        let header = RecordHeader::decode(segment.read(at..at + RECORD_HEADER_LEN)?, salt);
+        let later = bad as u64 + 1..=at as u64;
+        if header.is_some_and(|header| later.contains(&header.batch_start)) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }

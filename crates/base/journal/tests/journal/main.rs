@@ -7,4 +7,5 @@ mod copy;
 mod crash;
 mod log;
 mod replay;
+mod streaming;
 mod support;
