@@ -3,6 +3,9 @@
 //! One thread writes all waiting entries with one sync, and then applies them. A restart continues
 //! the epoch with every acknowledged entry that is still retained. A journal that is damaged, or is
 //! a copy and so would reuse sequence numbers, is set aside for a new epoch.
+//!
+//! A restart reads the journal twice: `open` verifies it, and `start` applies one entry at a time.
+//! So only the sink keeps entries in memory, within its own limits.
 
 use std::collections::VecDeque;
 use std::future::ready;
@@ -37,7 +40,7 @@ const SEGMENT_BYTES_MIN: u64 = 64 << 10;
 /// The time in Unix microseconds, the id and the payload.
 type Record<'a> = (i64, Option<&'a str>, &'a [u8]);
 
-/// The error and the time of the failed sync, after which the journal rejects every write.
+/// The error and the time of the failed sync or replay, after which every write is rejected.
 type Poison = OnceLock<(String, Instant)>;
 
 /// The location and limits of a [`JournalBroker`].
@@ -60,8 +63,8 @@ pub struct JournalBroker {
     poison: Arc<Poison>,
     /// True if the last write failed for lack of disk space.
     is_full: Arc<AtomicBool>,
-    /// The writer and the retained entries, until it starts.
-    unstarted: Mutex<Option<(Writer, Vec<Stored>)>>,
+    /// The writer, until it starts.
+    unstarted: Mutex<Option<Writer>>,
 }
 
 #[derive(Debug)]
@@ -88,7 +91,7 @@ struct Stored {
 
 #[derive(Debug)]
 struct Writer {
-    journal: Journal,
+    journal: Arc<Journal>,
     config: JournalConfig,
     queue: mpsc::Receiver<Request>,
     queued_bytes: Arc<AtomicUsize>,
@@ -102,7 +105,7 @@ struct Writer {
 }
 
 impl JournalBroker {
-    /// Reads the journal, or begins one with `new_epoch`. Blocks on the disk.
+    /// Verifies the journal, or begins one with `new_epoch`. Blocks on the disk.
     pub fn open(
         storage: Arc<dyn Storage>,
         config: JournalConfig,
@@ -114,22 +117,22 @@ impl JournalBroker {
             record_bytes_max: 2 * QUEUE_BYTES_MAX,
             ..journal::Config::new(&config.dir)
         };
-        let mut records = Vec::new();
-        let mut read = |record: journal::Record<'_>| records.push(Stored::decode(record));
-        let opened = Journal::open(storage.clone(), limits.clone(), &mut read)?;
-        let (journal, retained) = match (opened, records.into_iter().collect::<Option<_>>()) {
-            (Opened::Ready { journal, .. }, Some(retained)) => (journal, retained),
-            (opened, _) => {
+        let mut is_decodable = true;
+        let opened = Journal::open(storage.clone(), limits.clone(), &mut |record| {
+            is_decodable &= Stored::decode(record).is_some();
+        })?;
+        let journal = match opened {
+            Opened::Ready { journal, .. } if is_decodable => journal,
+            opened => {
                 warn_of_new_epoch(&opened, &config);
-                let journal = Journal::create(storage, limits, new_epoch, Seq::new(1))?;
-                (journal, Vec::new())
+                Journal::create(storage, limits, new_epoch, Seq::new(1))?
             }
         };
         let ((sender, queue), queued_bytes) = (mpsc::channel(), Arc::<AtomicUsize>::default());
         let (span, runs) = (config.span, VecDeque::new());
         let writer = Writer {
             segment_start: journal.oldest(),
-            journal,
+            journal: Arc::new(journal),
             config,
             queue,
             queued_bytes: queued_bytes.clone(),
@@ -144,7 +147,7 @@ impl JournalBroker {
             queued_bytes,
             poison: writer.poison.clone(),
             is_full: writer.is_full.clone(),
-            unstarted: Mutex::new(Some((writer, retained))),
+            unstarted: Mutex::new(Some(writer)),
         })
     }
 }
@@ -167,13 +170,13 @@ impl Broker for JournalBroker {
         let unstarted = self.unstarted.lock();
         let unstarted = unstarted.unwrap_or_else(PoisonError::into_inner).take();
         let (started, result) = oneshot::channel();
-        if let Some((writer, retained)) = unstarted {
+        if let Some(writer) = unstarted {
             let thread = std::thread::Builder::new().name("broker".into());
-            if let Err(error) = thread.spawn(move || writer.run(sink, retained, started)) {
+            if let Err(error) = thread.spawn(move || writer.run(sink, started)) {
                 return Box::pin(ready(Err(BrokerError::Unavailable(error.to_string()))));
             }
         }
-        Box::pin(async { result.await.map_err(|_| stopped()) })
+        Box::pin(async { result.await.unwrap_or_else(|_| Err(stopped())) })
     }
 
     fn publish(&self, payload: Bytes, id: Option<&str>) -> Pending<Published> {
@@ -218,13 +221,24 @@ impl Broker for JournalBroker {
 
 impl Writer {
     /// Runs until the broker is dropped.
-    fn run(mut self, sink: Arc<dyn Sink>, retained: Vec<Stored>, started: oneshot::Sender<()>) {
+    fn run(mut self, sink: Arc<dyn Sink>, started: oneshot::Sender<Result<(), BrokerError>>) {
         let floor = Seq::new(self.journal.oldest().get() * self.config.span - 1);
         let mut applier = Applier::new(sink, &Cursor::new(self.journal.epoch().clone(), floor));
-        for stored in retained {
-            self.apply(stored, &mut applier);
+        let replayed = self.journal.clone().replay(&mut |record| {
+            // `open` has decoded the same records.
+            if let Some(stored) = Stored::decode(record) {
+                self.apply(stored, &mut applier);
+            }
+        });
+        if let Err(error) = replayed {
+            // A new entry would follow a hole that the sink does not know of.
+            let cause = &error.source;
+            let reason = format!("cannot read the {error}: {cause}; check the disk and restart");
+            self.poison.get_or_init(|| (reason.clone(), Instant::now()));
+            let _ = started.send(Err(BrokerError::Unavailable(reason)));
+            return;
         }
-        let _ = started.send(());
+        let _ = started.send(Ok(()));
         while let Ok(first) = self.queue.recv() {
             let requests: Vec<_> = [first].into_iter().chain(self.queue.try_iter()).collect();
             let mut group = Vec::with_capacity(requests.len());
@@ -241,14 +255,17 @@ impl Writer {
     }
 
     fn discard(&mut self, first_kept: Seq) -> Result<(), BrokerError> {
-        let unavailable = |error: JournalError| BrokerError::Unavailable(error.to_string());
+        let failed = |error: JournalError| match error.is_storage_full() {
+            true => BrokerError::StorageFull,
+            false => BrokerError::Unavailable(error.to_string()),
+        };
         // This comes first, because a new segment needs room.
-        self.journal.retain_from(first_kept).map_err(unavailable)?;
+        self.journal.retain_from(first_kept).map_err(failed)?;
         // Only whole segments can be deleted, so the open one ends once it has a discarded record.
         if first_kept > self.segment_start {
-            self.journal.begin_segment().map_err(unavailable)?;
+            self.journal.begin_segment().map_err(failed)?;
             self.segment_start = self.journal.last().next();
-            self.journal.retain_from(first_kept).map_err(unavailable)?;
+            self.journal.retain_from(first_kept).map_err(failed)?;
         }
         while self
             .runs

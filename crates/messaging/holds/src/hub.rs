@@ -15,7 +15,6 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use feed::{Feed, History};
-use jiff::Timestamp;
 use journal::{JournalError, Ticket};
 use thiserror::Error;
 use wire::{Cursor, Epoch, GapReason, Seq};
@@ -32,6 +31,7 @@ use crate::watch::Watch;
 mod cluster;
 mod finite;
 mod follow;
+mod recovery;
 
 pub use cluster::Peers;
 pub use finite::ChannelStatus;
@@ -162,33 +162,6 @@ impl Hub {
     /// If the length of the ring is no power of two.
     pub fn new(epoch: Epoch, limits: Limits) -> Self {
         Self::start(epoch, Seq::ZERO, Seq::ZERO, limits, None)
-    }
-
-    /// A hub that goes on where `store` ended, at `now`, which is `time` for everybody else.
-    pub fn with_store(mut store: Store, limits: Limits, now: Duration, time: Timestamp) -> Self {
-        let past = store.take_past();
-        store.set_clock(now, time);
-        let journal = store.journal();
-        let (epoch, last) = (journal.epoch().clone(), journal.last());
-        let floor = Seq::new(journal.oldest().get().saturating_sub(1));
-        let hub = Self::start(epoch, last, floor, limits, Some(store));
-        let mut state = hub.state();
-        for one in past {
-            let cursor = Cursor::new(hub.shared.epoch.clone(), one.seq);
-            let repeats_for = one.repeats_for(time);
-            let frame = Frame::new(cursor, now, one.channel, one.content, one.twins);
-            if let (Some(left), Some(id)) = (repeats_for, frame.repeat_id()) {
-                let named = (frame.channel().clone(), id.into());
-                state.order.recall(named, now + left, now);
-            }
-            if frame.is_marker() {
-                // Release 3a063c3 issued the sequence after a marker without journalling it.
-                state.last = state.last.max(one.seq.next());
-            }
-            hub.keep(&mut state, frame);
-        }
-        drop(state);
-        hub
     }
 
     fn start(epoch: Epoch, last: Seq, floor: Seq, limits: Limits, store: Option<Store>) -> Self {

@@ -48,7 +48,7 @@ pub struct Item {
 pub struct LongId;
 
 /// What one kind of hold is told.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub enum Variant {
     /// Every kind whose session has all of this: it ends after what was published before.
     End(Meta),
@@ -112,7 +112,7 @@ pub enum StreamAction {
 }
 
 /// An answer to requests that wait.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Response {
     /// The status.
     pub code: u16,
@@ -141,6 +141,16 @@ pub enum ResponseBody {
     Bytes(Bytes),
     /// The body that the request would get anyway, changed by a JSON patch.
     Patch(Box<RawValue>),
+}
+
+impl PartialEq for ResponseBody {
+    fn eq(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Bytes(own), Self::Bytes(other)) => own == other,
+            (Self::Patch(own), Self::Patch(other)) => own.get() == other.get(),
+            (Self::Bytes(_) | Self::Patch(_), _) => false,
+        }
+    }
 }
 
 /// What becomes of a WebSocket.

@@ -4,8 +4,8 @@
 //! ([`Item`]), and whoever is held is told. A [`Hub`] gives every publication a place, keeps the
 //! last of each channel, and replays them to a client that comes back with a position: all or
 //! nothing, ahead of anything live, and a gap with its reason where that can't be done (P3). With
-//! a [`Store`] on disk positions outlive the process, killed or not; without one another start is
-//! another epoch (P5).
+//! a [journal](Hub::open) positions outlive the process, killed or not; without one another start
+//! is another epoch (P5).
 //!
 //! Two dialects come in, `M0-*` and GRIP's `Grip-*`, and behave alike but for whose the ids are:
 //! on an M0 hold they are ours, on a GRIP hold the published bytes are the back end's own and stay
@@ -76,7 +76,7 @@ pub use item::{
 pub use keep_alive::{KeepAlive, Rhythm};
 pub use limits::Limits;
 pub use session::{Beginning, Ending, Question, Session, Step};
-pub use store::{Store, StoreError};
+pub use store::StoreError;
 pub use subscribe::token_path;
 pub use tally::Tally;
 pub use terms::{Lost, Terms, Told};

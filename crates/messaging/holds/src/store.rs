@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use jiff::Timestamp;
-use journal::{Config, Journal, JournalError, Opened, Record, Ticket};
+use journal::{Config, Journal, JournalError, Ticket, Unusable};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use storage::Storage;
@@ -29,14 +29,19 @@ const RECORD_BYTES_MAX: usize = 5 << 20;
 
 /// The journal of publications.
 #[derive(Debug)]
-pub struct Store {
+pub(crate) struct Store {
     journal: Journal,
-    /// What the journal held when it was opened, until the hub takes it.
-    past: Vec<Past>,
     bytes_max: u64,
     written: Mutex<Written>,
     /// What the hub's clock is behind, in milliseconds since 1970.
     clock_begin_ms: i64,
+}
+
+/// What [`Store::open`] has found.
+pub(crate) enum Opened {
+    Ready(Box<Store>),
+    Absent,
+    Unusable(Unusable),
 }
 
 /// How much was written, and where each segment's worth of it began.
@@ -49,7 +54,6 @@ struct Written {
 /// One publication of before.
 #[derive(Debug)]
 pub(crate) struct Past {
-    pub(crate) seq: Seq,
     pub(crate) channel: Channel,
     pub(crate) content: Content,
     pub(crate) twins: Arc<[Channel]>,
@@ -74,46 +78,39 @@ struct RecordJson {
 }
 
 impl Store {
-    /// Opens the journal in `dir` of `storage`, or begins one under `epoch`. Blocks on the disk.
-    ///
-    /// The second value says why positions of before are void, if they are.
-    pub fn open(
+    /// Verifies the journal in `dir`, without decoding its records. Blocks on the disk.
+    pub(crate) fn open(
+        storage: Arc<dyn Storage>,
+        dir: &Path,
+        bytes_max: u64,
+    ) -> Result<Opened, StoreError> {
+        let mut written = Written::default();
+        let opened = Journal::open(storage, journal_config(dir), &mut |record| {
+            written.add(record.payload.len(), record.seq);
+        })?;
+        Ok(match opened {
+            journal::Opened::Ready { journal, .. } => {
+                Opened::Ready(Box::new(Self::new(journal, bytes_max, written)))
+            }
+            journal::Opened::Absent => Opened::Absent,
+            journal::Opened::Unusable { reason } => Opened::Unusable(reason),
+        })
+    }
+
+    /// Begins a journal in `dir`, and sets aside the one that is there. Blocks on the disk.
+    pub(crate) fn create(
         storage: Arc<dyn Storage>,
         dir: &Path,
         epoch: Epoch,
         bytes_max: u64,
-    ) -> Result<(Self, Option<String>), StoreError> {
-        let config = Config {
-            record_bytes_max: RECORD_BYTES_MAX,
-            ..Config::new(dir)
-        };
-        let mut past = Vec::new();
-        let mut written = Written::default();
-        let mut unread = None;
-        let opened = Journal::open(storage.clone(), config.clone(), &mut |record| {
-            written.add(record.payload.len(), record.seq);
-            match Past::read(record) {
-                Some(one) => past.push(one),
-                None => _ = unread.get_or_insert(record.seq),
-            }
-        })?;
-        let reason = match (opened, unread) {
-            (Opened::Ready { journal, .. }, None) => {
-                return Ok((Self::new(journal, past, bytes_max, written), None));
-            }
-            (Opened::Ready { .. }, Some(seq)) => Some(format!("cannot decode record {seq}")),
-            (Opened::Absent, _) => None,
-            (Opened::Unusable { reason }, _) => Some(reason.to_string()),
-        };
-        let journal = Journal::create(storage, config, epoch, Seq::new(1))?;
-        let store = Self::new(journal, Vec::new(), bytes_max, Written::default());
-        Ok((store, reason))
+    ) -> Result<Self, StoreError> {
+        let journal = Journal::create(storage, journal_config(dir), epoch, Seq::new(1))?;
+        Ok(Self::new(journal, bytes_max, Written::default()))
     }
 
-    fn new(journal: Journal, past: Vec<Past>, bytes_max: u64, written: Written) -> Self {
+    fn new(journal: Journal, bytes_max: u64, written: Written) -> Self {
         Self {
             journal,
-            past,
             bytes_max,
             written: Mutex::new(written),
             clock_begin_ms: 0,
@@ -123,10 +120,6 @@ impl Store {
     /// Says that it is `time` when the hub's clock shows `now`.
     pub(crate) fn set_clock(&mut self, now: Duration, time: Timestamp) {
         self.clock_begin_ms = time.as_millisecond() - millis(now);
-    }
-
-    pub(crate) fn take_past(&mut self) -> Vec<Past> {
-        std::mem::take(&mut self.past)
     }
 
     pub(crate) const fn journal(&self) -> &Journal {
@@ -191,6 +184,13 @@ impl Written {
     }
 }
 
+fn journal_config(dir: &Path) -> Config {
+    Config {
+        record_bytes_max: RECORD_BYTES_MAX,
+        ..Config::new(dir)
+    }
+}
+
 fn millis(duration: Duration) -> i64 {
     i64::try_from(duration.as_millis()).unwrap_or(i64::MAX)
 }
@@ -203,16 +203,31 @@ impl Past {
         REPEAT_WINDOW.checked_sub(Duration::from_millis(age))
     }
 
-    fn read(record: Record<'_>) -> Option<Self> {
-        let json: RecordJson = serde_json::from_slice(record.payload).ok()?;
-        let twins = json.twins.into_iter().map(|twin| Channel::new(&twin).ok());
+    /// Decodes the record after that of `previous`. A publication to several channels has a record
+    /// for each, and their frames share its content and channel names, as when it was published.
+    pub(crate) fn read(payload: &[u8], previous: Option<&Frame>) -> Option<Self> {
+        let json: RecordJson = serde_json::from_slice(payload).ok()?;
+        let channel = Channel::new(&json.channel).ok()?;
+        let known = previous.into_iter();
+        let mut known = known.flat_map(|frame| frame.twins().iter().chain([frame.channel()]));
+        let twins = json.twins.iter().map(|name| match known.next() {
+            Some(twin) if twin.as_str() == name => Some(twin.clone()),
+            _ => Channel::new(name).ok(),
+        });
         let content = match json.item {
-            Some(item) => Content::Item(Box::new(Item::from_json(item.get().as_bytes()).ok()?)),
+            Some(item) => {
+                let mut item = Item::from_json(item.get().as_bytes()).ok()?;
+                if let Some(earlier) = previous.and_then(Frame::item)
+                    && earlier.variants == item.variants
+                {
+                    item.variants = earlier.variants.clone();
+                }
+                Content::Item(Box::new(item))
+            }
             None => Content::Hole,
         };
         Some(Self {
-            seq: record.seq,
-            channel: Channel::new(&json.channel).ok()?,
+            channel,
             content,
             twins: twins.collect::<Option<_>>()?,
             at_ms: json.at,

@@ -62,9 +62,19 @@ pub(crate) fn restart_histories(
 /// A held stream can resume by a publisher's id, which has no epoch. The marker gives it a gap for
 /// whatever was published after the backup.
 fn mark_holds_lost(disk: Arc<Disk>) -> anyhow::Result<()> {
-    let (store, _) = holds::Store::open(disk, Path::new(HOLDS_DIR), epoch()?, u64::MAX)?;
-    let limits = holds::Limits::default();
-    let hub = holds::Hub::with_store(store, limits, Duration::ZERO, Timestamp::now());
+    let limits = holds::Limits {
+        journal_bytes: u64::MAX,
+        ..holds::Limits::default()
+    };
+    let dir = Path::new(HOLDS_DIR);
+    let (hub, _) = holds::Hub::open(
+        disk,
+        dir,
+        epoch()?,
+        limits,
+        Duration::ZERO,
+        Timestamp::now(),
+    )?;
     Ok(hub.lose_all(Duration::ZERO)?)
 }
 

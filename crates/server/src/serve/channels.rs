@@ -1,13 +1,13 @@
 //! Opens the channels: in memory, on a journal, or on the bus.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::Context;
 use broker::{JournalBroker, JournalConfig};
+use bus::async_nats::Subject;
 use bus::async_nats::connection::State;
-use bus::async_nats::{Client, Subject};
 use bus::{Bus, JetStreamBroker, LogConfig};
 use bytes::Bytes;
 use channels::limits::BLOCK_LEN;
@@ -72,7 +72,18 @@ async fn open_hub(
     let bytes_max = (limits.history_bytes as u64).max(LOG_BYTES_MIN);
     let backend = match bus {
         Some(bus) if is_served => bus_backend(name, bus, bytes_max).await?,
-        None if is_served && needs_journal => journal_backend(dir, settings, bytes_max).await?,
+        None if is_served && needs_journal => {
+            let config = JournalConfig {
+                dir,
+                bytes_max,
+                span: BLOCK_LEN,
+            };
+            let broker = open_journal(settings, config).await;
+            Backend {
+                broker: broker.context("open the channel journal")?,
+                cluster: None,
+            }
+        }
         _ => return Ok(Hub::with_users(declarations, new_epoch()?, limits, users)),
     };
     let hub = Hub::with_backend(declarations, limits, users, backend);
@@ -96,25 +107,19 @@ pub(super) fn new_epoch() -> anyhow::Result<Epoch> {
     Ok(Epoch::from_random(random))
 }
 
-async fn journal_backend(
-    dir: PathBuf,
+pub(super) fn open_storage(settings: &Settings) -> anyhow::Result<Arc<Disk>> {
+    let disk = Disk::open(&settings.data).map(Arc::new);
+    disk.with_context(|| format!("open {}", settings.data.display()))
+}
+
+pub(super) async fn open_journal(
     settings: &Settings,
-    bytes_max: u64,
-) -> anyhow::Result<Backend> {
-    let storage =
-        Disk::open(&settings.data).with_context(|| format!("open {}", settings.data.display()))?;
-    let config = JournalConfig {
-        dir,
-        bytes_max,
-        span: BLOCK_LEN,
-    };
+    config: JournalConfig,
+) -> anyhow::Result<Arc<JournalBroker>> {
+    let storage = open_storage(settings)?;
     let epoch = new_epoch()?;
-    let open = move || JournalBroker::open(Arc::new(storage), config, epoch);
-    let broker = tokio::task::spawn_blocking(open).await?;
-    Ok(Backend {
-        broker: Arc::new(broker.context("open the channel journal")?),
-        cluster: None,
-    })
+    let open = move || JournalBroker::open(storage, config, epoch);
+    Ok(Arc::new(tokio::task::spawn_blocking(open).await??))
 }
 
 async fn bus_backend(name: &str, bus: &Bus, bytes_max: u64) -> anyhow::Result<Backend> {
@@ -149,7 +154,8 @@ async fn join(name: &str, hub: &Hub, bus: &Bus) -> anyhow::Result<()> {
 /// Broadcasts on core NATS, in order.
 #[derive(Debug)]
 struct CoreNats {
-    client: Client,
+    bus: Bus,
+    subject: String,
     queue: mpsc::Sender<(Bytes, OwnedSemaphorePermit)>,
     capacity: Arc<Semaphore>,
 }
@@ -167,7 +173,8 @@ impl CoreNats {
             }
         });
         Self {
-            client: bus.client().clone(),
+            bus: bus.clone(),
+            subject: bus.subject(&[name]),
             queue,
             capacity: Arc::new(Semaphore::new(BROADCAST_BYTES_MAX)),
         }
@@ -178,7 +185,11 @@ impl Transport for CoreNats {
     fn broadcast(&self, message: Bytes) -> bool {
         let size = u32::try_from(message.len()).unwrap_or(u32::MAX);
         let permit = self.capacity.clone().try_acquire_many_owned(size);
-        self.client.connection_state() == State::Connected
+        self.bus.client().connection_state() == State::Connected
             && permit.is_ok_and(|permit| self.queue.try_send((message, permit)).is_ok())
+    }
+
+    fn problem(&self) -> Option<String> {
+        Some(self.bus.denial(&self.subject)?.to_string())
     }
 }

@@ -12,17 +12,16 @@ use std::time::Duration;
 use anyhow::Context;
 use auth::jwt::Signer;
 use bus::Bus;
-use holds::{Hub, Store};
+use holds::Hub;
 use jiff::Timestamp;
 use prometheus_client::registry::Registry;
 use proxy::Proxy;
-use storage::Disk;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 use web::Front;
 
-use super::channels::new_epoch;
+use super::channels::{new_epoch, open_storage};
 use crate::config::Settings;
 use crate::metrics::ProxyMetrics;
 use crate::sources::Sources;
@@ -33,45 +32,37 @@ const DIR: &str = ".tidings/holds";
 /// How often it is looked for what waited too long: a fifth of the shortest wait.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The held streams of this node, with what was published before. Blocks on the disk.
+/// The held streams of this node, with what was published before.
 pub(super) async fn open(settings: &Settings, bus: Option<&Bus>) -> anyhow::Result<Hub> {
     let hub = match bus {
         Some(bus) => cluster::open(settings, bus)
             .await
             .context("open the holds stream")?,
-        None => open_hub(settings)?,
+        None => open_hub(settings).await?,
     };
     hub.set_channels_per_hold(settings.holds.channels_per_hold);
     Ok(hub)
 }
 
-fn open_hub(settings: &Settings) -> anyhow::Result<Hub> {
+async fn open_hub(settings: &Settings) -> anyhow::Result<Hub> {
     let epoch = new_epoch()?;
     let limits = settings.holds.limits;
     if !settings.holds.journal {
         return Ok(Hub::new(epoch, limits));
     }
-    let storage =
-        Disk::open(&settings.data).with_context(|| format!("open {}", settings.data.display()))?;
-    let opened = Store::open(
-        Arc::new(storage),
-        Path::new(DIR),
-        epoch,
-        limits.journal_bytes,
-    );
-    let (store, reason) = opened.context("open the journal of held streams")?;
+    let storage = open_storage(settings)?;
+    let time = Timestamp::now();
+    let open = move || Hub::open(storage, Path::new(DIR), epoch, limits, Duration::ZERO, time);
+    // The allocator reuses memory only on the thread that allocated it, until that thread ends.
+    let opened = tokio::task::spawn_blocking(open).await?;
+    let (hub, reason) = opened.context("open the journal of held streams")?;
     if let Some(reason) = reason {
         warn!(
             reason,
             "holds journal started a new epoch; reconnecting clients will receive a gap"
         );
     }
-    Ok(Hub::with_store(
-        store,
-        limits,
-        Duration::ZERO,
-        Timestamp::now(),
-    ))
+    Ok(hub)
 }
 
 /// The listener in front of back ends, if there are any, or URLs that open streams without them.

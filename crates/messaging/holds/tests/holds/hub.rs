@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use feed::{Outlet, Token};
 use holds::limits::{ITEM_ID_LEN_MAX, PREDECESSOR_WAIT, WAITING_BYTES_MAX, WAITING_MAX};
-use holds::{Channel, Hub, Item, Limits, Next, Outcome, Since, Store, Watch, parse_items};
+use holds::{Channel, Hub, Item, Limits, Next, Outcome, Since, Watch, parse_items};
 use jiff::Timestamp;
 use proptest::prelude::*;
 use testkit::disk::{Call, CrashingDisk, Survives};
@@ -295,10 +295,13 @@ fn open(disk: &CrashingDisk, new: u8) -> Option<Hub> {
 /// A hub that begins so many seconds after 1970.
 fn open_at(disk: &CrashingDisk, new: u8, seconds: i64) -> Option<Hub> {
     let storage = Arc::new(disk.clone());
-    let opened = Store::open(storage, Path::new("holds"), epoch(new), 1 << 20);
-    let (store, _) = opened.ok()?;
+    let limits = Limits {
+        journal_bytes: 1 << 20,
+        ..Limits::default()
+    };
     let time = Timestamp::from_second(seconds).expect("a time");
-    Some(Hub::with_store(store, Limits::default(), NOW, time))
+    let opened = Hub::open(storage, Path::new("holds"), epoch(new), limits, NOW, time);
+    opened.ok().map(|(hub, _)| hub)
 }
 
 #[test]

@@ -8,4 +8,5 @@ mod hub;
 mod log;
 mod ordering;
 mod parser;
+mod recovery;
 mod session;

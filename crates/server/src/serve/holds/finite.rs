@@ -3,18 +3,18 @@
 use std::sync::Arc;
 
 use anyhow::{Context, anyhow};
-use broker::{Broker, JournalBroker, JournalConfig, MemoryBroker};
+use broker::{Broker, JournalConfig, MemoryBroker};
 use bus::{Bus, JetStreamBroker, LogConfig};
 use holds::Hub;
 use holds::finite::Streams;
 use jiff::Timestamp;
-use storage::Disk;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, warn};
 
 use super::{SWEEP_INTERVAL, new_epoch};
 use crate::backup::STREAMS_DIR;
 use crate::config::Settings;
+use crate::serve::channels::open_journal;
 
 /// Adds the finite streams to `hub`, and maintains them until the process ends. Not cancel-safe.
 pub(in crate::serve) async fn open(
@@ -35,7 +35,15 @@ pub(in crate::serve) async fn open(
             }
             Err(error) => return Err(error).context("open the log of finite streams"),
         },
-        None if settings.holds.journal => Arc::new(open_journal(settings).await?),
+        None if settings.holds.journal => {
+            let config = JournalConfig {
+                dir: STREAMS_DIR.into(),
+                bytes_max: u64::MAX,
+                span: 1,
+            };
+            let broker = open_journal(settings, config).await;
+            broker.context("open the journal of finite streams")?
+        }
         None => Arc::new(MemoryBroker::new(new_epoch()?)),
     };
     let started = Streams::start(broker, settings.holds.finite, bus.is_some()).await;
@@ -52,20 +60,6 @@ fn log_config(settings: &Settings) -> LogConfig {
         in_memory: !settings.holds.journal,
         ..LogConfig::default()
     }
-}
-
-async fn open_journal(settings: &Settings) -> anyhow::Result<JournalBroker> {
-    let storage =
-        Disk::open(&settings.data).with_context(|| format!("open {}", settings.data.display()))?;
-    let config = JournalConfig {
-        dir: STREAMS_DIR.into(),
-        bytes_max: u64::MAX,
-        span: 1,
-    };
-    let epoch = new_epoch()?;
-    let open = move || JournalBroker::open(Arc::new(storage), config, epoch);
-    let broker = tokio::task::spawn_blocking(open).await?;
-    broker.context("open the journal of finite streams")
 }
 
 async fn maintain(streams: Streams) {
