@@ -137,6 +137,7 @@ impl Keys {
         let opened =
             Journal::open_accepting_copies(storage.clone(), config.clone(), &mut |record| {
                 replay.take(record.seq, record.payload);
+                replay.state.expire(now);
             })?;
         let journal = match opened {
             Opened::Ready { journal, .. } => journal,
@@ -158,7 +159,7 @@ impl Keys {
             keys_max,
             state: Mutex::new(replay.state),
         }));
-        keys.forget(now);
+        keys.delete_segments();
         keys.settle(intents, recover);
         Ok(keys)
     }
@@ -223,23 +224,19 @@ impl Keys {
 
     /// Forgets what is older than [`KEPT_FOR`].
     fn forget(&self, now: Timestamp) {
-        let oldest = {
-            let mut state = self.state();
-            let mut forgot = false;
-            while let Some((at, seq, id)) = state.reserved.front().copied() {
-                if now.duration_since(at) < KEPT_FOR {
-                    break;
-                }
-                state.reserved.pop_front();
-                state.remove(id, seq);
-                forgot = true;
-            }
-            let oldest = state.reserved.front().map(|(_, seq, _)| *seq);
-            forgot.then(|| oldest.unwrap_or(state.last))
-        };
-        if let Some(oldest) = oldest
-            && let Err(error) = self.0.journal.retain_from(oldest)
-        {
+        let has_expired = self.state().expire(now);
+        if has_expired {
+            self.delete_segments();
+        }
+    }
+
+    /// Deletes the segments before the oldest reservation.
+    fn delete_segments(&self) {
+        let state = self.state();
+        let oldest = state.reserved.front().map(|(_, seq, _)| *seq);
+        let oldest = oldest.unwrap_or(state.last);
+        drop(state);
+        if let Err(error) = self.0.journal.retain_from(oldest) {
             warn!(%error, "cannot delete expired idempotency keys");
         }
     }
@@ -286,6 +283,18 @@ impl Keys {
 }
 
 impl State {
+    /// Removes the keys that are older than [`KEPT_FOR`]. Returns true if there were any.
+    fn expire(&mut self, now: Timestamp) -> bool {
+        let count = self.reserved.len();
+        while let Some((at, seq, id)) = self.reserved.front().copied()
+            && now.duration_since(at) >= KEPT_FOR
+        {
+            self.reserved.pop_front();
+            self.remove(id, seq);
+        }
+        self.reserved.len() < count
+    }
+
     fn remove(&mut self, id: Digest, seq: Seq) {
         if let Place::Occupied(place) = self.entries.entry(id)
             && place.get().seq == seq
