@@ -89,9 +89,13 @@ class Cluster:
         """In its own container, it would use its default ports and sockets."""
         weed = tools.need("seaweedfs")
         assert f" {self.services['s3']['image'].split(':')[1]} " in run(weed, "version")
-        ports = [f"{part}.port" for part in ["filer", "master", "volume"]]
-        ports += [f"{part}.port.grpc" for part in ["filer", "master", "s3", "volume"]]
-        flags = [f"-{port}={free_port()}" for port in ports]
+        flags = [f"-{part}.port={free_port()}" for part in ["filer", "master", "volume"]]
+        for part in ["filer", "master", "s3", "volume"]:
+            port = free_port()
+            flags.append(f"-{part}.port.grpc={port}")
+            # No flag moves this socket.
+            leftover = Path(f"/tmp/seaweedfs-{part}-grpc-{port}.sock")
+            self.stack.callback(leftover.unlink, missing_ok=True)
         flags += [f"-{part}.localSocket={part}.sock" for part in ["filer", "s3"]]
         self.start("s3", weed, flags, self.environment("s3"))
 

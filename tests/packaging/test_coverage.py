@@ -44,7 +44,9 @@ CANNOT_RUN = {
     "It needs a container engine and a registry. Tests run its variables and health check": [
         "Containerfile"
     ],
-    "It needs Grafana, which the tools lack. promtool checks its queries": ["grafana/tidings.json"],
+    "Neither Debian nor conda-forge has Grafana. promtool checks its queries": [
+        "grafana/tidings.json"
+    ],
     "It needs the Prometheus Operator. promtool checks its rules": [
         "helm/tidings/templates/prometheus.yaml"
     ],
