@@ -67,7 +67,7 @@ const FIREFOX: Tool = tool("firefox", Debian("firefox-esr")).probed("firefox-esr
 pub const LARAVEL_CURRENT: Tool =
     tool("laravel-current", Unstable(LARAVEL_PACKAGES)).probed("php", &["-r", LARAVEL_PROBE], "13");
 
-/// Builds NATS and the checker of histories. An older Go downloads the version that a module asks for.
+/// Builds NATS and the checker of histories. An older Go downloads the version that a module needs.
 pub const GO: Tool = tool("go", Conda("go-nocgo")).probed("go", &["version"], "1.21");
 
 /// Debian's version has no atomic batches.
