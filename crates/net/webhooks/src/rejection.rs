@@ -115,7 +115,7 @@ pub(crate) fn changes_members(item: &str) -> bool {
     outline.members.is_some() && outline.kind.as_deref() != Some("sync")
 }
 
-/// The members of a snapshot or patch that has one row, the name of its array, and that row's entry.
+/// For an item with one row: its members, the name of its array, and that row's entry.
 fn sole_row(item: &str) -> Option<(Object, &'static str, Object)> {
     let members: Object = serde_json::from_str(item).ok()?;
     let mut names = ["rows", "set"].into_iter();
