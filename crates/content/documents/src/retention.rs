@@ -2,7 +2,7 @@
 //!
 //! | | In files | In a shared store |
 //! |---|---|---|
-//! | A write adds a version | The write deletes the oldest, as with its own `retention` | Likewise |
+//! | A write adds a version | It deletes the oldest, as with its own `retention` | Likewise |
 //! | A document has too many already | Opening deletes them | [`Store::expire`] does |
 //! | An archived document is too old | [`Store::expire`] removes it | Likewise |
 //!
