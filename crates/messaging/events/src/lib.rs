@@ -21,8 +21,8 @@ mod log;
 mod model;
 pub mod output;
 mod permission;
-mod sweeper;
 mod store;
+mod sweeper;
 mod watch;
 mod worker;
 
@@ -31,8 +31,8 @@ pub use config::{Config, Tuning};
 pub use limits::Limits;
 pub use log::EventLog;
 pub use model::{
-    Command, Data, Effect, Event, Events, Expect, Expiry, IdempotencyKey, Key, Op, RetentionRule, Routing,
-    Scope, TimeRange, Write,
+    Command, Data, Effect, Event, Events, Expect, Expiry, IdempotencyKey, Key, Op, RetentionRule,
+    Routing, Scope, TimeRange, Write,
 };
 pub use permission::{Action, Policies};
 pub use store::{ListOptions, LogOptions, OpenError, Progress, ReadOptions, Recovery};

@@ -242,8 +242,8 @@ impl EventLog {
         self.sweep(now, true)
     }
 
-    /// Like [`expire`](Self::expire), but keeps a batch up to a hundredth of its age longer, so that
-    /// frequent calls do not add a trim for every append. The log's owner calls this regularly.
+    /// Like [`expire`](Self::expire), but keeps a batch up to a hundredth of its age longer, so
+    /// that frequent calls do not add a trim for every append. The server calls this regularly.
     pub fn expire_in_steps(&self, now: Timestamp) -> Result<(), Fault> {
         self.sweep(now, false)
     }

@@ -1,4 +1,4 @@
-//! Runs the [sweeps](crate::model::Sweep) of one shard: reads its journal, and submits their commands.
+//! Runs the [`Sweep`]s of one shard: reads its journal, and submits their commands.
 
 use std::sync::mpsc;
 

@@ -164,8 +164,8 @@ impl Projection {
             };
             warn!(
                 ranges = omitted.len(),
-                "a projection missed events that were trimmed or deleted, such as {missed} of `{}`; \
-                 handle `Step::omitted`, and call `warn_omitted(false)`",
+                "a projection missed events that were trimmed or deleted, such as {missed} of \
+                 `{}`; handle `Step::omitted`, and call `warn_omitted(false)`",
                 first.name
             );
         }

@@ -1,7 +1,8 @@
 //! What compaction leaves of consecutive records.
 //!
 //! A record stays whole, loses its unreadable events, or is dropped once all its changes are
-//! [obsolete](super::horizon::Horizon::is_obsolete). One [`Skip`] stands for each run of dropped records:
+//! [obsolete](super::horizon::Horizon::is_obsolete). One [`Skip`] stands for each run of dropped
+//! records:
 //!
 //! ```text
 //! before   1 cart, expired   2 cart, expired   3 order   4 order, trimmed          5 cart, expired

@@ -7,7 +7,7 @@
 //! Monday      changes 1 and 2 write version 1 of the carts a and b
 //! Tuesday     change 3 writes version 2 of a
 //!             the sweep passes 1 and 2. It trims a (4), deletes b (5), and moves the horizon to 2
-//!             compaction may now drop the records 1 and 2, and a reader from before them gets a gap
+//!             compaction may now drop the records 1 and 2, and an older cursor gets a gap
 //! Wednesday   the sweep passes 3 to 5. It deletes a (7), and moves the horizon to 5
 //!             b is forgotten, and its name is free
 //! ```

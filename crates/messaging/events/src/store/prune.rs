@@ -1,6 +1,6 @@
 //! Removes the index entries of what has expired.
 //!
-//! The search runs beside the writer. The writer then removes each entry that has not changed since.
+//! The search runs beside the writer. The writer then removes the entries that are unchanged.
 
 use source::{Code, Fault};
 use tracing::warn;

@@ -1,25 +1,47 @@
-//! A log in format 1 opens whole. See `testdata/format-1/README.md`.
+//! A log in each format opens whole. The directories in `testdata` describe their contents.
 
 use std::process::Command as Process;
 
 use events::{Command, Config, Effect, IdempotencyKey, LogOptions, Write};
 use serde_json::{Value, json};
+use tempfile::TempDir;
 
-use crate::support::{batch, open};
+use crate::support::{batch, open, summary};
 
 const FIXTURE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/format-1");
 
-#[test]
-fn format_1_keeps_its_events_cursors_and_idempotency_keys() {
+fn copy_of(fixture: &str) -> TempDir {
     let dir = tempfile::tempdir().unwrap();
     let mut copy = Process::new("cp");
-    assert!(
-        copy.args(["-R", &format!("{FIXTURE}/.tidings")])
-            .arg(dir.path())
-            .status()
-            .unwrap()
-            .success()
-    );
+    copy.args(["-R", &format!("{fixture}/.tidings")]);
+    assert!(copy.arg(dir.path()).status().unwrap().success());
+    dir
+}
+
+#[test]
+fn format_2_keeps_its_horizons() {
+    let dir = copy_of(concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/format-2"));
+    let log = open(dir.path(), &Config::default());
+    let options = LogOptions {
+        since: "275d917595c4:0".parse().ok(),
+        limit: 100,
+        ..Default::default()
+    };
+    let page = log.read_log(&"acme".parse().unwrap(), &options).unwrap();
+    let batches = Vec::from_iter(page.batches.iter().map(|batch| summary(&json!(batch))));
+    assert_eq!(batches, ["write acme/orders/1 1 1"]);
+    let carts =
+        json!({ "name": "acme/carts", "incarnation": 0, "from": 0, "to": 0, "expired": true });
+    assert_eq!(json!(page.omitted), json!([carts]));
+    let create = Command::append("acme/carts/1".parse().unwrap(), Some(0), batch("1"));
+    let created = &log.execute_blocking(create).unwrap().versions[0];
+    assert_eq!((created.incarnation, created.version), (2, 1));
+    assert_eq!(created.cursor.seq.get(), 13);
+}
+
+#[test]
+fn format_1_keeps_its_events_cursors_and_idempotency_keys() {
+    let dir = copy_of(FIXTURE);
     let log = open(dir.path(), &Config::default());
     let expected = std::fs::read_to_string(format!("{FIXTURE}/shards.ndjson")).unwrap();
     assert_eq!(expected.lines().count(), log.stats().shards.len());
