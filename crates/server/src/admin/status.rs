@@ -350,7 +350,12 @@ impl State {
     fn bus(&self) -> Report {
         let bus = self.parts.as_ref().and_then(|parts| parts.bus.as_ref());
         let problem = bus.and_then(bus::Bus::problem);
-        self.problem(self.wait_cause("bus").or(problem.as_deref()))
+        let mut report = self.problem(self.wait_cause("bus").or(problem.as_deref()));
+        // The other sources work, so the node stays ready.
+        if let Some(denial) = bus.and_then(|bus| bus.denials().pop()) {
+            report.details["permission"] = denial.to_string().into();
+        }
+        report
     }
 
     fn channels(&self) -> Report {
