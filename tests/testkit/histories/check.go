@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"strings"
 )
@@ -31,6 +32,9 @@ const (
 
 // One cause often breaks the same promise many times.
 const examplesMax = 3
+
+// The test can turn retention off, as it must for a server that lacks it.
+var isRetentionOn = !strings.Contains(os.Getenv("TIDINGS_CLUSTER_WITHOUT"), "Retention")
 
 // A Verdict collects the anomalies of a history.
 type Verdict struct {
@@ -108,6 +112,10 @@ func checkCoverage(source Source, entries []Entry, verdict *Verdict) {
 		require("read", has(read, succeeded))
 		require("conflict", has(write, conflict))
 	}
+	if source == events {
+		require("compaction", has(compact, succeeded))
+		require("subscriber that retention overtook", has(gap, "") || !isRetentionOn)
+	}
 	if source == finite {
 		require("clean end", has(end, ""))
 	}
@@ -123,16 +131,15 @@ func failovers(entries []Entry) int {
 	total := 0
 	last := map[string]Entry{}
 	for _, entry := range entries {
-		subscriber := entry.Client
-		previous, exists := last[subscriber]
+		previous, exists := last[entry.Client]
 		switch entry.Kind {
 		case gap:
-			delete(last, subscriber)
+			delete(last, entry.Client)
 		case change, rows:
 			if exists && previous.Node != entry.Node {
 				total++
 			}
-			last[subscriber] = entry
+			last[entry.Client] = entry
 		}
 	}
 	return total

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -41,6 +42,8 @@ type Request struct {
 	key string
 	// True if it may be sent again, to the next node.
 	isRepeatable bool
+	// Replaces requestTimeMax.
+	timeMax time.Duration
 }
 
 // A Response is one that no retry would change.
@@ -87,7 +90,7 @@ func (client *Client) newWrite(object string) (Entry, bool) {
 	entry := client.begin(write, object)
 	entry.Value = client.newValue()
 	// Retention frees keys too.
-	return entry, object != expiring && client.random.IntN(2) == 0
+	return entry, object != aging && client.random.IntN(2) == 0
 }
 
 // send moves `entry` to the node that has responded.
@@ -119,7 +122,8 @@ func exchange(address string, request Request) (*Response, error) {
 	if request.key != "" {
 		outgoing.Header.Set("Idempotency-Key", request.key)
 	}
-	incoming, err := (&http.Client{Transport: transport, Timeout: requestTimeMax}).Do(outgoing)
+	sender := http.Client{Transport: transport, Timeout: cmp.Or(request.timeMax, requestTimeMax)}
+	incoming, err := sender.Do(outgoing)
 	if err != nil {
 		return nil, err
 	}

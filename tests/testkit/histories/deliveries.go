@@ -20,16 +20,12 @@ func checkDeliveries(sequence *Sequence, verdict *Verdict) {
 
 // checkChanges expects every version once and in order. Each subscriber began before the first.
 func checkChanges(sequence *Sequence, deliveries []Entry, verdict *Verdict) {
-	var previous, lastGap Entry
+	var previous Entry
 	received := 0
-	// A gap covers the writes up to its cursor.
-	skipTo := func(version int, next Entry) {
-		for ; received < version; received++ {
-			cursor := Cursor(sequence.cursors[received+1].text)
-			if lastGap.Kind != gap || cursor.sequence() > lastGap.Cursor.sequence() {
-				reason := fmt.Sprintf("version %d was not delivered, and no gap covers it", received+1)
-				verdict.report(missedDelivery, reason, next)
-			}
+	expect := func(version int, next Entry) {
+		if received < version {
+			reason := fmt.Sprintf("version %d was not delivered, and no gap covers it", received+1)
+			verdict.report(missedDelivery, reason, next)
 		}
 	}
 	for _, delivery := range deliveries {
@@ -43,14 +39,13 @@ func checkChanges(sequence *Sequence, deliveries []Entry, verdict *Verdict) {
 				reason := fmt.Sprintf("version %d follows %d", first, received)
 				verdict.report(outOfOrder, reason, delivery)
 			}
-			skipTo(first-1, delivery)
+			expect(first-1, delivery)
 			received = max(received, delivery.Version)
-			lastGap = Entry{}
 		case gap:
-			if sequence.object != expiring {
+			if sequence.object != aging {
 				verdict.report(needlessGap, "the server still had every change", previous, delivery)
 			}
-			lastGap = delivery
+			received = sequence.skip(received, delivery, verdict)
 		case end:
 			isClose := func(entry Entry) bool {
 				return entry.Kind == closing && entry.Call < delivery.Return
@@ -67,7 +62,19 @@ func checkChanges(sequence *Sequence, deliveries []Entry, verdict *Verdict) {
 		}
 		previous = delivery
 	}
-	skipTo(sequence.lastAcknowledged(), deliveries[len(deliveries)-1])
+	expect(sequence.lastAcknowledged(), deliveries[len(deliveries)-1])
+}
+
+// skip returns the last version that a gap covers. All of them must have expired.
+func (sequence *Sequence) skip(received int, gap Entry, verdict *Verdict) int {
+	for {
+		next, exists := sequence.cursors[received+1]
+		if !exists || Cursor(next.text).sequence() > gap.Cursor.sequence() {
+			return received
+		}
+		received++
+		sequence.checkRemoval(received, gap, verdict)
+	}
 }
 
 func follows(delivery, previous Entry) bool {

@@ -28,9 +28,12 @@ func (source Source) hasVersions() bool {
 	return source == documents || source == events || source == mutations
 }
 
-// The aggregate and the document that the server's retention applies to, and the events it keeps.
+// The objects of the event log and of the documents, and the server's rules of retention.
 const (
-	expiring         = "expiring"
+	kept    = "kept"
+	bounded = "bounded" // It keeps its last versions.
+	aging   = "aging"   // It loses its old events, and then its versions can start over.
+
 	retainedVersions = 5
 	retainedMicros   = 2_000_000
 )
@@ -89,7 +92,8 @@ type Entry struct {
 	Value   string  `json:",omitempty"`
 	Expect  *int    `json:",omitempty"`
 	// What a write made, a read or a conflict found, or a claim's attempt. 0 if it is not known.
-	Version int `json:",omitempty"`
+	Version     int `json:",omitempty"`
+	Incarnation int `json:",omitempty"`
 	// The lowest version that a read found, or that a trim keeps.
 	Floor  int    `json:",omitempty"`
 	Cursor Cursor `json:",omitempty"`
@@ -101,11 +105,17 @@ type Entry struct {
 type Item struct {
 	Version int
 	Value   string
+	Cursor  Cursor `json:",omitempty"`
 }
 
 func (entry Entry) String() string {
 	line, _ := json.Marshal(entry)
 	return string(line)
+}
+
+// isOrderedByCursor is true if the checker has to number the writes of its object.
+func (entry Entry) isOrderedByCursor() bool {
+	return !entry.Source.hasVersions() || entry.Object == aging
 }
 
 func (entry Entry) isAcknowledged(kind Kind) bool {
@@ -130,6 +140,10 @@ func (cursor Cursor) sequence() uint64 {
 	return sequence
 }
 
+func (cursor Cursor) previous() Cursor {
+	return Cursor(fmt.Sprint(cursor.epoch(), ":", cursor.sequence()-1))
+}
+
 func readHistory(path string) ([]Entry, error) {
 	file, err := os.Open(path)
 	if err != nil {
@@ -148,13 +162,13 @@ func readHistory(path string) ([]Entry, error) {
 }
 
 func filter(entries []Entry, keep func(Entry) bool) []Entry {
-	var kept []Entry
+	var matching []Entry
 	for _, entry := range entries {
 		if keep(entry) {
-			kept = append(kept, entry)
+			matching = append(matching, entry)
 		}
 	}
-	return kept
+	return matching
 }
 
 // groupBy keeps the order of the entries, and orders the groups by their first.

@@ -34,8 +34,12 @@ func (sequence *Sequence) step(now state, request Entry) (bool, state) {
 		if sequence.source != events {
 			return request.Version == now.version, now
 		}
+		if sequence.object == aging && len(request.Items) == 0 {
+			next.floor = now.version + 1
+			return sequence.isRemovable(now.version, request.Return), next
+		}
 		// Retention is a trim that no client has sent.
-		if sequence.object == expiring {
+		if sequence.object != kept {
 			next.floor = max(now.floor, request.Floor)
 		}
 		return request.Version == now.version && request.Floor == next.floor, next

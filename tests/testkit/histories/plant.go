@@ -35,7 +35,7 @@ var plants = []Plant{
 		})
 	}},
 	{"a retry is applied again", repeatedWrite, watched, func(entries []Entry) []Entry {
-		again := *first(entries, func(entry Entry) bool { return entry.Kind == change && entry.Value != "" })
+		again := *first(entries, func(entry Entry) bool { return is(change)(entry) && entry.Value != "" })
 		again.Version += 1_000
 		again.Cursor += "000000"
 		return append(entries, again)
@@ -86,20 +86,29 @@ var plants = []Plant{
 		return entries
 	}},
 	{"events vanish without a trim", earlyRemoval, []Source{events}, func(entries []Entry) []Entry {
-		shortened := last(entries, func(entry Entry) bool { return entry.Kind == read && entry.Object != expiring })
+		shortened := last(entries, func(entry Entry) bool { return entry.Kind == read && entry.Object == kept })
 		shortened.Floor, shortened.Items = shortened.Version+1, nil
 		return entries
 	}},
+	{"a gap covers a change that has not expired", earlyRemoval, []Source{events}, func(entries []Entry) []Entry {
+		recent := first(entries, isAging)
+		recent.Kind, recent.Return = gap, 1
+		return entries
+	}},
+	{"an aggregate starts over in an earlier incarnation", lostWrite, []Source{events}, func(entries []Entry) []Entry {
+		last(entries, isAging).Incarnation = 0
+		return entries
+	}},
 	{"a subscriber misses its first change", missedDelivery, watched, func(entries []Entry) []Entry {
-		first(entries, isOwed).Kind = position
+		first(entries, is(change)).Kind = position
 		return entries
 	}},
 	{"a subscriber misses its last change", missedDelivery, watched, func(entries []Entry) []Entry {
-		last(entries, isOwed).Kind = position
+		last(entries, is(change)).Kind = position
 		return entries
 	}},
 	{"two changes are swapped", outOfOrder, watched, func(entries []Entry) []Entry {
-		earlier := first(entries, isOwed)
+		earlier := first(entries, is(change))
 		later := last(entries, func(entry Entry) bool {
 			return entry.Kind == change && entry.Client == earlier.Client && entry.Object == earlier.Object
 		})
@@ -110,7 +119,7 @@ var plants = []Plant{
 		return append(entries, *last(entries, is(change)))
 	}},
 	{"a gap replaces a retained change", needlessGap, watched, func(entries []Entry) []Entry {
-		first(entries, isOwed).Kind = gap
+		first(entries, is(change)).Kind = gap
 		return entries
 	}},
 	{"a stream ends before its last event", earlyEnd, []Source{finite}, func(entries []Entry) []Entry {
@@ -165,8 +174,10 @@ var plants = []Plant{
 		lost.Value, lost.Outcome, lost.Version, lost.Cursor = "planted", unknown, 0, ""
 		return append(entries, lost)
 	}},
-	{"a gap replaces an expired change", "", []Source{documents, events}, func(entries []Entry) []Entry {
-		last(entries, func(entry Entry) bool { return entry.Kind == change && entry.Object == expiring }).Kind = gap
+	{"a gap replaces an expired change", "", []Source{events}, func(entries []Entry) []Entry {
+		expired := first(entries, isAging)
+		expired.Kind = gap
+		expired.Return += retainedMicros
 		return entries
 	}},
 }
@@ -195,21 +206,21 @@ func plantInFile(path string) error {
 	return errors.Join(failures...)
 }
 
+// is and isWrite leave out the aggregate whose changes can expire unseen.
 func is(kind Kind) func(Entry) bool {
-	return func(entry Entry) bool { return entry.Kind == kind }
+	return func(entry Entry) bool { return entry.Kind == kind && entry.Object != aging }
 }
 
 func isWrite(entry Entry) bool {
-	return entry.isAcknowledged(write)
+	return entry.isAcknowledged(write) && entry.Object != aging
 }
 
 func isClaim(entry Entry) bool {
 	return entry.isAcknowledged(claim)
 }
 
-// isOwed is true for a change that no gap can excuse.
-func isOwed(entry Entry) bool {
-	return entry.Kind == change && entry.Object != expiring
+func isAging(entry Entry) bool {
+	return entry.Kind == change && entry.Object == aging
 }
 
 // first and last panic if nothing matches, since the history is then too small for the plant.

@@ -75,8 +75,8 @@ func record(arguments []string) error {
 		output:  json.NewEncoder(file),
 		workloads: map[Source]Workload{
 			channels:  Topic{publishToChannel},
-			documents: newVersioned(Documents{}, "kept", expiring),
-			events:    EventLog{newVersioned(Aggregates{}, "kept", expiring)},
+			documents: newVersioned(Documents{}, kept, bounded),
+			events:    EventLog{newVersioned(Aggregates{}, kept, bounded, aging)},
 			finite:    streams,
 			holds:     Topic{publishToHold},
 			mailboxes: &Mailbox{binary: *binary},
@@ -194,6 +194,7 @@ func (recorder *Recorder) finish() {
 		}()
 	}
 	recorder.writers.Wait()
+	recorder.startReplays()
 	err := recorder.waitForEach("catch up", func(subscriber *Subscriber) bool {
 		return !slices.ContainsFunc(recorder.acknowledged, func(entry Entry) bool {
 			return entry.Call >= since && subscriber.covers(entry) && !subscriber.hasReceived(entry)

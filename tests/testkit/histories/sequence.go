@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 )
@@ -43,7 +44,10 @@ func newSequence(entries []Entry, verdict *Verdict) *Sequence {
 		knownAt:   map[int]int64{},
 		writes:    map[string]Entry{},
 	}
-	if !sequence.source.hasVersions() {
+	if sequence.object == aging {
+		checkIncarnations(entries, verdict)
+	}
+	if entries[0].isOrderedByCursor() {
 		numberByCursor(entries)
 	}
 	for _, entry := range entries {
@@ -53,9 +57,8 @@ func newSequence(entries []Entry, verdict *Verdict) *Sequence {
 	}
 	isDelivered := map[string]bool{}
 	for _, entry := range entries {
-		if entry.Kind == change || entry.isAcknowledged(write) && entry.Version > 0 {
-			sequence.add(Item{entry.Version, entry.Value}, entry, verdict)
-			sequence.addCursor(entry, verdict)
+		if entry.showsWrite() {
+			sequence.add(Item{entry.Version, entry.Value, entry.Cursor}, entry, verdict)
 		}
 		for _, item := range entry.Items {
 			sequence.add(item, entry, verdict)
@@ -71,21 +74,53 @@ func newSequence(entries []Entry, verdict *Verdict) *Sequence {
 	return sequence
 }
 
-// numberByCursor gives each write and change the rank of its cursor as its version.
-func numberByCursor(entries []Entry) {
-	isNumbered := func(entry Entry) bool {
-		return entry.Cursor != "" && (entry.Kind == change || entry.isAcknowledged(write))
+// checkIncarnations requires the incarnation, or else the version, to rise with the cursor.
+func checkIncarnations(entries []Entry, verdict *Verdict) {
+	writes := filter(entries, Entry.showsWrite)
+	slices.SortStableFunc(writes, func(one, other Entry) int {
+		return cmp.Compare(one.Cursor.sequence(), other.Cursor.sequence())
+	})
+	for index := 1; index < len(writes); index++ {
+		earlier, later := writes[index-1], writes[index]
+		order := cmp.Or(later.Incarnation-earlier.Incarnation, later.Version-earlier.Version)
+		if order < 0 || (order == 0) != (later.Cursor == earlier.Cursor) {
+			verdict.report(lostWrite, "a version was used again", earlier, later)
+		}
 	}
+}
+
+// showsWrite is true for a change, and for an acknowledgement unless it says only "repeated".
+func (entry Entry) showsWrite() bool {
+	return entry.Kind == change ||
+		entry.isAcknowledged(write) && (entry.Cursor != "" || entry.Version > 0)
+}
+
+// numberByCursor replaces each version with the rank of its cursor.
+func numberByCursor(entries []Entry) {
 	var positions []uint64
-	for _, entry := range filter(entries, isNumbered) {
-		positions = append(positions, entry.Cursor.sequence())
+	for _, entry := range entries {
+		if entry.showsWrite() {
+			positions = append(positions, entry.Cursor.sequence())
+		}
+		for _, item := range entry.Items {
+			positions = append(positions, item.Cursor.sequence())
+		}
 	}
 	slices.Sort(positions)
 	positions = slices.Compact(positions)
-	for index, entry := range entries {
-		if isNumbered(entry) {
-			rank, _ := slices.BinarySearch(positions, entry.Cursor.sequence())
-			entries[index].Version = rank + 1
+	rank := func(cursor Cursor) int {
+		index, _ := slices.BinarySearch(positions, cursor.sequence())
+		return index + 1
+	}
+	for index := range entries {
+		entry := &entries[index]
+		if entry.showsWrite() {
+			entry.Version = rank(entry.Cursor)
+		}
+		entry.Items = slices.Clone(entry.Items)
+		for place, item := range entry.Items {
+			entry.Items[place].Version = rank(item.Cursor)
+			entry.Floor, entry.Version = entry.Items[0].Version, rank(item.Cursor)
 		}
 	}
 }
@@ -95,6 +130,7 @@ func (sequence *Sequence) add(item Item, entry Entry, verdict *Verdict) {
 	if item.Version < 1 {
 		return
 	}
+	sequence.addCursor(item, entry, verdict)
 	sequence.last = max(sequence.last, item.Version)
 	if earlier, exists := sequence.knownAt[item.Version]; !exists || entry.Return < earlier {
 		sequence.knownAt[item.Version] = entry.Return
@@ -123,13 +159,13 @@ func (sequence *Sequence) add(item Item, entry Entry, verdict *Verdict) {
 	}
 }
 
-func (sequence *Sequence) addCursor(entry Entry, verdict *Verdict) {
-	if entry.Cursor == "" {
+func (sequence *Sequence) addCursor(item Item, entry Entry, verdict *Verdict) {
+	if item.Cursor == "" {
 		return
 	}
-	if first, exists := sequence.cursors[entry.Version]; !exists {
-		sequence.cursors[entry.Version] = sighting{string(entry.Cursor), entry}
-	} else if first.text != string(entry.Cursor) {
+	if first, exists := sequence.cursors[item.Version]; !exists {
+		sequence.cursors[item.Version] = sighting{string(item.Cursor), entry}
+	} else if first.text != string(item.Cursor) {
 		verdict.report(movedCursor, "these differ", first.entry, entry)
 	}
 }
@@ -168,21 +204,27 @@ func checkReads(sequence *Sequence, verdict *Verdict) {
 
 // checkRemoval requires a cause for the absence of `version`, which `witness` has reported.
 func (sequence *Sequence) checkRemoval(version int, witness Entry, verdict *Verdict) {
-	// The server's clock is not the monotonic one, and is rounded.
-	const toleranceMicros = 100_000
-	isTrim := func(entry Entry) bool {
-		return entry.Kind == trim && entry.Floor > version && entry.Call < witness.Return
-	}
-	if version < 1 || slices.ContainsFunc(sequence.entries, isTrim) {
-		return
-	}
-	// A write that nobody has seen counts as begun at time 0, which errs towards no anomaly.
-	begun := func(version int) int64 { return sequence.writes[sequence.values[version].text].Call }
-	newer := version + retainedVersions
-	isOld := begun(version)+retainedMicros-toleranceMicros < witness.Return
-	isSurplus := newer <= sequence.last && begun(newer) < witness.Return
-	if sequence.object != expiring || !isOld && !isSurplus {
+	if !sequence.isRemovable(version, witness.Return) {
 		reason := fmt.Sprintf("version %d was neither trimmed nor expired", version)
 		verdict.report(earlyRemoval, reason, witness)
 	}
+}
+
+// isRemovable is true if a trim or retention can have removed `version` by the given time.
+func (sequence *Sequence) isRemovable(version int, time int64) bool {
+	// The server's clock is not the monotonic one, and is rounded.
+	const toleranceMicros = 100_000
+	// A write that nobody has seen counts as begun at time 0, which errs towards no anomaly.
+	begun := func(version int) int64 { return sequence.writes[sequence.values[version].text].Call }
+	switch {
+	case version < 1:
+		return true
+	case sequence.object == aging:
+		return begun(version)+retainedMicros-toleranceMicros < time
+	case sequence.object == bounded:
+		return version+retainedVersions <= sequence.last && begun(version+retainedVersions) < time
+	}
+	return slices.ContainsFunc(sequence.entries, func(entry Entry) bool {
+		return entry.Kind == trim && entry.Floor > version && entry.Call < time
+	})
 }

@@ -33,12 +33,12 @@ func newVersioned(store Store, objects ...string) *Versioned {
 
 func (workload *Versioned) work(client *Client, tick int) {
 	object := workload.objects[tick%len(workload.objects)]
-	// In one tick of three, the clients write different objects.
-	if tick%3 == 0 {
+	// In one tick of five, the clients write different objects.
+	if tick%5 == 0 {
 		object = workload.objects[client.random.IntN(len(workload.objects))]
 	}
 	var expect *int
-	if client.random.IntN(2) == 0 {
+	if client.random.IntN(2) == 0 && object != aging {
 		version := int(workload.versions[object].Load())
 		expect = &version
 	}
@@ -66,7 +66,9 @@ func (workload *Versioned) finish(client *Client) {
 	for _, object := range workload.objects {
 		outdated := 1
 		client.insist("write", func() bool { return workload.write(client, object, nil) == succeeded })
-		client.insist("conflict", func() bool { return workload.write(client, object, &outdated) == conflict })
+		client.insist("conflict", func() bool {
+			return object == aging || workload.write(client, object, &outdated) == conflict
+		})
 		for node := range client.nodes {
 			client.insist("read", func() bool { return workload.read(client, object, node) == succeeded })
 		}
@@ -103,11 +105,12 @@ func expectation(entry Entry) string {
 
 func interpretVersion(entry *Entry, response *Response) {
 	var body struct {
-		Version int
-		Cursor  Cursor
+		Version, Incarnation int
+		Cursor               Cursor
 	}
 	if response.isSuccess() {
 		response.decode(&body)
+		entry.Incarnation = body.Incarnation
 		entry.Outcome, entry.Version, entry.Cursor = succeeded, body.Version, body.Cursor
 	} else if response.Error.Code == "version-conflict" || response.Error.Code == "condition-failed" {
 		entry.Outcome, entry.Version = conflict, response.Error.CurrentVersion
@@ -118,9 +121,9 @@ func interpretVersion(entry *Entry, response *Response) {
 type Aggregates struct{}
 
 type batch struct {
-	Version int
-	Cursor  Cursor
-	Events  []struct{ Data string }
+	Version, Incarnation int
+	Cursor               Cursor
+	Events               []struct{ Data string }
 }
 
 func (batch batch) value() string {
@@ -146,11 +149,11 @@ func (Aggregates) read(client *Client, entry Entry) Entry {
 		if response.isSuccess() {
 			response.decode(&body)
 			entry.Outcome, entry.Version, entry.Floor = succeeded, body.Version, body.Floor
-		} else if response.Error.Code == "not-found" {
+		} else if response.Error.Code == "not-found" || response.Error.Code == "aggregate-deleted" {
 			entry.Outcome, entry.Floor = succeeded, 1
 		}
 		for _, batch := range body.Batches {
-			entry.Items = append(entry.Items, Item{batch.Version, batch.value()})
+			entry.Items = append(entry.Items, Item{batch.Version, batch.value(), batch.Cursor})
 		}
 	})
 }
@@ -160,18 +163,27 @@ type EventLog struct{ *Versioned }
 
 func (workload EventLog) work(client *Client, tick int) {
 	workload.Versioned.work(client, tick)
-	object := workload.objects[0]
-	floor := int(workload.versions[object].Load()) - client.random.IntN(3)
+	floor := int(workload.versions[kept].Load()) - client.random.IntN(3)
 	switch choice := client.random.IntN(24); {
 	case choice < 3 && floor > 1:
-		entry := client.begin(trim, object)
+		entry := client.begin(trim, kept)
 		entry.Floor = floor
-		path := fmt.Sprintf("events/check/%s/1?trim=%d", object, floor)
+		path := fmt.Sprintf("events/check/%s/1?trim=%d", kept, floor)
 		client.perform(entry, Request{method: "POST", path: path, isRepeatable: true}, expectSuccess)
 	case choice == 3:
-		request := Request{method: "POST", path: "event-log/compact"}
-		client.perform(client.begin(compact, object), request, expectSuccess)
+		go workload.compact(client)
 	}
+}
+
+// finish compacts, so that the replays read what a compaction has left.
+func (workload EventLog) finish(client *Client) {
+	client.insist("compaction", func() bool { return workload.compact(client) == succeeded })
+	workload.Versioned.finish(client)
+}
+
+func (EventLog) compact(client *Client) Outcome {
+	request := Request{method: "POST", path: "event-log/compact", timeMax: retryTimeMax}
+	return client.perform(client.begin(compact, kept), request, expectSuccess).Outcome
 }
 
 // Documents are replaced by each write.
@@ -194,7 +206,7 @@ func (Documents) read(client *Client, entry Entry) Entry {
 		if response.isSuccess() {
 			version, _ := strconv.Atoi(response.header.Get("Tidings-Version"))
 			entry.Outcome, entry.Version, entry.Floor = succeeded, version, version
-			entry.Items = []Item{{version, string(response.body)}}
+			entry.Items = []Item{{Version: version, Value: string(response.body)}}
 		} else if response.status == http.StatusNotFound {
 			entry.Outcome, entry.Floor = succeeded, 1
 		}
@@ -271,7 +283,7 @@ func (Counters) read(client *Client, entry Entry) Entry {
 func withRows(entry Entry, all []keyedRow) Entry {
 	for _, keyed := range all {
 		if strconv.Itoa(keyed.Row.ID) == entry.Object {
-			entry.Items = append(entry.Items, Item{keyed.Row.Version, keyed.Row.Value})
+			entry.Items = append(entry.Items, Item{Version: keyed.Row.Version, Value: keyed.Row.Value})
 			entry.Version = keyed.Row.Version
 		}
 	}

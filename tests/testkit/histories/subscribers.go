@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"math"
 	"net"
 	"net/http"
 	"net/url"
@@ -17,48 +18,55 @@ import (
 // A Subscriber always reconnects with its cursor, to its home node or, without one, to another.
 type Subscriber struct {
 	*Client
-	// Nil for the reader of all finite streams.
+	// Nil for a reader of all finite streams.
 	objects []string
+	follow  follower
 	node    int
 	cursor  Cursor
+	// The number of finite streams that it has read.
+	streams int
 
 	// True from the first frame of a connection until it ends.
-	isLive bool
-	// How far it has come: the highest versions, the values, and the cursor of the last gap.
+	isLive      bool
+	firstCursor Cursor
+	// How far it has come. That only ends a wait, and is not part of the verdict.
 	versions map[string]int
 	received map[string]bool
-	gap      Cursor
+	passed   Cursor
+}
+
+func (recorder *Recorder) subscribe(client *Client, objects []string, since Cursor, follow follower) {
+	subscriber := &Subscriber{
+		Client:   client,
+		objects:  objects,
+		follow:   follow,
+		cursor:   since,
+		versions: map[string]int{},
+		received: map[string]bool{},
+	}
+	recorder.subscribers = append(recorder.subscribers, subscriber)
+	go subscriber.run()
 }
 
 func (recorder *Recorder) startSubscribers(streams *FiniteStreams) error {
-	homes := []int{noNode}
-	for node := range recorder.nodes {
-		homes = append(homes, node)
-	}
-	for _, home := range homes {
+	for home := noNode; home < len(recorder.nodes); home++ {
 		start := func(source Source, name string, objects []string, follow follower) {
 			if home != noNode {
 				name = fmt.Sprint(name, "@", home)
 			}
-			subscriber := &Subscriber{
-				Client:   recorder.newClient(source, name, home),
-				objects:  objects,
-				versions: map[string]int{},
-				received: map[string]bool{},
-			}
-			recorder.subscribers = append(recorder.subscribers, subscriber)
-			go subscriber.run(follow)
+			recorder.subscribe(recorder.newClient(source, name, home), objects, "", follow)
 		}
 		topic := []string{topicName}
 		start(channels, "watch", topic, watch("channel:room?id="+topicName, deliverChange))
 		start(holds, "watch", topic, watch("hold:"+topicName, deliverChange))
 		start(finite, "reader", nil, readStreams(streams))
-		for _, object := range []string{"kept", expiring} {
-			own := []string{object}
-			start(documents, object, own, watch("doc:/check/"+object+"/", deliverChange))
-			start(events, object, own, watch("events:check/"+object, deliverChange))
+		for _, object := range []string{kept, bounded} {
+			start(documents, object, []string{object}, watch("doc:/check/"+object+"/", deliverChange))
+		}
+		for _, object := range []string{kept, bounded, aging} {
+			start(events, object, []string{object}, watch("events:check/"+object, deliverChange))
 			if home == noNode {
-				start(events, "projection-"+object, own, project)
+				start(events, "projection-"+object, []string{object}, project)
 			}
 		}
 		for _, query := range []string{"incremental", "executed"} {
@@ -70,16 +78,31 @@ func (recorder *Recorder) startSubscribers(streams *FiniteStreams) error {
 			})
 		}
 	}
-	// The others read from the beginning.
+	// A finite stream is read from its start.
 	return recorder.waitForEach("subscribe", func(subscriber *Subscriber) bool {
-		return subscriber.isLive || subscriber.source == finite
+		return subscriber.firstCursor != "" || subscriber.source == finite
 	})
+}
+
+// startReplays has each subscriber start over, which shows what a node has lost after delivering it.
+func (recorder *Recorder) startReplays() {
+	for _, original := range recorder.subscribers {
+		since := original.firstCursor
+		if original.source == finite {
+			since = ""
+		}
+		if original.source != mutations {
+			name := strings.TrimPrefix(original.name, string(original.source)+"-") + "-replay"
+			client := recorder.newClient(original.source, name, original.home)
+			recorder.subscribe(client, original.objects, since, original.follow)
+		}
+	}
 }
 
 // A follower receives from the subscriber's node until `stay` or the connection ends.
 type follower func(stay context.Context, subscriber *Subscriber)
 
-func (subscriber *Subscriber) run(follow follower) {
+func (subscriber *Subscriber) run() {
 	for {
 		length := time.Hour
 		if subscriber.home == noNode {
@@ -89,7 +112,7 @@ func (subscriber *Subscriber) run(follow follower) {
 			subscriber.node = subscriber.home
 		}
 		stay, leave := context.WithTimeout(context.Background(), length)
-		follow(stay, subscriber)
+		subscriber.follow(stay, subscriber)
 		leave()
 		subscriber.mutex.Lock()
 		subscriber.isLive = false
@@ -108,9 +131,9 @@ func (subscriber *Subscriber) hasReceived(written Entry) bool {
 	case !subscriber.covers(written):
 		return false
 	case subscriber.source != mutations && written.Cursor != "" &&
-		subscriber.gap.sequence() >= written.Cursor.sequence():
+		subscriber.passed.sequence() >= written.Cursor.sequence():
 		return true
-	case subscriber.source.hasVersions():
+	case !written.isOrderedByCursor():
 		return subscriber.versions[written.Object] >= written.Version
 	}
 	return subscriber.received[written.Value]
@@ -133,8 +156,11 @@ func (subscriber *Subscriber) deliver(entry Entry) {
 	subscriber.isLive = entry.Kind != failure
 	subscriber.versions[entry.Object] = max(subscriber.versions[entry.Object], entry.Version)
 	subscriber.received[entry.Value] = true
-	if entry.Kind == gap {
-		subscriber.gap = entry.Cursor
+	if entry.Kind == gap || entry.Object == aging {
+		subscriber.passed = entry.Cursor
+	}
+	if subscriber.firstCursor == "" {
+		subscriber.firstCursor = entry.Cursor
 	}
 }
 
@@ -171,14 +197,14 @@ func eachLine(body io.ReadCloser, receive func(line string)) bool {
 
 // A Frame is a line of a watch.
 type Frame struct {
-	Op, Event, Data, Hash, Reason string
-	Cursor                        Cursor
-	Version, From, To             int
-	RetryAfter                    *int `json:"retry_after_ms"`
-	Error                         *Frame
-	Rows                          []keyedRow
-	Set                           []json.RawMessage
-	Drop                          [][]string
+	Op, Event, Data, Hash, Reason  string
+	Cursor                         Cursor
+	Version, Incarnation, From, To int
+	RetryAfter                     *int `json:"retry_after_ms"`
+	Error                          *Frame
+	Rows                           []keyedRow
+	Set                            []json.RawMessage
+	Drop                           [][]string
 }
 
 func watch(scope string, receive func(*Subscriber, Frame) error) follower {
@@ -220,7 +246,7 @@ func deliverChange(subscriber *Subscriber, frame Frame) error {
 	case frame.Op == "write" && frame.From != frame.To:
 		return fmt.Errorf("no write has several versions")
 	case frame.Op == "write":
-		entry.Version = frame.To
+		entry.Version, entry.Incarnation = frame.To, frame.Incarnation
 	case frame.Event == "message":
 		entry.Value = frame.Data
 	default:
@@ -310,10 +336,6 @@ func project(stay context.Context, subscriber *Subscriber) {
 	if err != nil {
 		return
 	}
-	if response.Error.Code == "cursor-invalid" {
-		subscriber.deliver(Entry{Kind: gap, Cursor: response.Error.Head, Detail: string(response.body)})
-		return
-	}
 	if !response.isSuccess() {
 		subscriber.deliver(Entry{Kind: failure, Detail: string(response.body)})
 		return
@@ -324,13 +346,27 @@ func project(stay context.Context, subscriber *Subscriber) {
 		Cursor  Cursor
 	}
 	response.decode(&page)
-	// Only the oldest versions are ever removed.
-	for _, versions := range page.Omitted {
-		subscriber.deliver(Entry{Kind: omitted, Floor: versions.From, Version: versions.To})
+	// Expired changes have no versions, so they count as a gap wherever the page has room for one.
+	hasGaps := subscriber.objects[0] == aging && len(page.Omitted) > 0
+	reportOmitted := func(before int, cursor Cursor) {
+		if hasGaps {
+			subscriber.deliver(Entry{Kind: gap, Cursor: cursor})
+		}
+		for ; !hasGaps && len(page.Omitted) > 0 && page.Omitted[0].From <= before; page.Omitted = page.Omitted[1:] {
+			subscriber.deliver(Entry{Kind: omitted, Floor: page.Omitted[0].From, Version: page.Omitted[0].To})
+		}
 	}
 	for _, batch := range page.Batches {
-		subscriber.deliver(Entry{Kind: change, Cursor: batch.Cursor, Version: batch.Version, Value: batch.value()})
+		reportOmitted(batch.Version, batch.Cursor.previous())
+		subscriber.deliver(Entry{
+			Kind:        change,
+			Cursor:      batch.Cursor,
+			Version:     batch.Version,
+			Incarnation: batch.Incarnation,
+			Value:       batch.value(),
+		})
 	}
+	reportOmitted(math.MaxInt, page.Cursor)
 	subscriber.deliver(Entry{Kind: position, Cursor: page.Cursor})
 }
 
@@ -381,12 +417,15 @@ func (subscriber *Subscriber) hold(stay context.Context, mode, name string) bool
 
 // readStreams reads each finite stream to its clean end.
 func readStreams(streams *FiniteStreams) follower {
-	number := 0
 	return func(stay context.Context, subscriber *Subscriber) {
-		for int64(number) < streams.created.Load() && subscriber.hold(stay, "finite", streamName(number)) {
-			subscriber.deliver(Entry{Kind: end, Object: streamName(number)})
+		for int64(subscriber.streams) < streams.created.Load() {
+			name := streamName(subscriber.streams)
+			if !subscriber.hold(stay, "finite", name) {
+				return
+			}
+			subscriber.deliver(Entry{Kind: end, Object: name})
 			subscriber.cursor = ""
-			number++
+			subscriber.streams++
 		}
 	}
 }

@@ -32,6 +32,7 @@ pub const NATS_OUTAGE: &[&str] = &[
     "cannot follow the stream",
     "a shard of the event log is unavailable",
     "cannot free trimmed events yet",
+    "cannot remove expired events yet",
     "channels are unavailable until",
     "cannot send a channel message",
     "cannot record which channels have a history",

@@ -41,12 +41,15 @@ const SCHEMA: &str = "
 
 const RETENTION: &str = r#"
 [[events.retention]]
-scope = "check/expiring"
-max_age_ms = 2000
+scope = "check/bounded"
 max_versions = 5
 
+[[events.retention]]
+scope = "check/aging"
+max_age_ms = 2000
+
 [[documents.retention]]
-path = "/check/expiring/"
+path = "/check/bounded/"
 max_versions = 3
 "#;
 
@@ -71,7 +74,6 @@ fn every_source_continues_through_each_fault() {
         fault.inject(&mut run.cluster, &mut run.clients, &mut random);
     }
     eprintln!("{}", run.check());
-    // This history is the one that is sure to have every kind of operation on every node.
     eprintln!("{}", run.clients.find_planted_anomalies());
 }
 

@@ -12,13 +12,15 @@
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use serde_json::json;
 use testkit::cluster::{Deployment, NODES};
 use testkit::process::wait_for;
 use testkit::tcp::Link;
+use tokio::runtime::Runtime;
 
 use super::{Random, Run, is_left_out};
 
@@ -40,10 +42,12 @@ enum Fault {
     PauseNats,
     /// The server is killed, and a bit is flipped in the messages of each of its streams.
     DamageNats,
+    /// The server that can be damaged becomes the leader of every stream.
+    MoveLeaders,
 }
 
 impl Fault {
-    const ALL: [Self; 10] = [
+    const ALL: [Self; 11] = [
         Self::KillNode,
         Self::EmptyDisk,
         Self::PauseNode,
@@ -54,10 +58,14 @@ impl Fault {
         Self::KillNats,
         Self::PauseNats,
         Self::DamageNats,
+        Self::MoveLeaders,
     ];
 
     fn is_of_nats(self) -> bool {
-        matches!(self, Self::KillNats | Self::PauseNats | Self::DamageNats)
+        matches!(
+            self,
+            Self::KillNats | Self::PauseNats | Self::DamageNats | Self::MoveLeaders
+        )
     }
 }
 
@@ -90,8 +98,9 @@ impl Outage {
             Fault::PauseNats => cluster.nats.signal(index, "STOP"),
             Fault::DamageNats => {
                 cluster.nats.kill(index);
-                damage_streams(&cluster.nats.data(index), random);
+                damage_streams(cluster, index, random);
             }
+            Fault::MoveLeaders => move_leaders(cluster, index),
         }
     }
 
@@ -107,6 +116,8 @@ impl Outage {
             Fault::LoseResponses => links.all().for_each(Link::restore),
             Fault::KillNats | Fault::DamageNats => cluster.nats.spawn(index),
             Fault::PauseNats => cluster.nats.signal(index, "CONT"),
+            // The server may have been catching up at first.
+            Fault::MoveLeaders => move_leaders(cluster, index),
         }
     }
 }
@@ -153,7 +164,7 @@ fn schedule(duration: Duration, random: &mut Random) -> Vec<Outage> {
         let choice = random.below(faults.len());
         let fault = faults[choice];
         let index = match fault {
-            Fault::DamageNats => damaged,
+            Fault::DamageNats | Fault::MoveLeaders => damaged,
             _ => random.below(NODES),
         };
         // Some outages are shorter than a lease or an election, and some longer.
@@ -173,6 +184,18 @@ fn schedule(duration: Duration, random: &mut Random) -> Vec<Outage> {
         }
         start += Duration::from_millis(random.below(5000) as u64);
     }
+    // At last, a node has to read everything while the damaged server leads.
+    for (fault, index) in [
+        (Fault::MoveLeaders, damaged),
+        (Fault::EmptyDisk, random.below(NODES)),
+    ] {
+        outages.push(Outage {
+            fault,
+            index,
+            start: duration,
+            end: duration + Duration::from_secs(2),
+        });
+    }
     outages.retain(|outage| !is_left_out(&format!("{:?}", outage.fault)));
     outages
 }
@@ -181,7 +204,11 @@ fn schedule(duration: Duration, random: &mut Random) -> Vec<Outage> {
 fn restart_exited_nodes(run: &mut Run) {
     for index in 0..NODES {
         if let Some(status) = run.cluster.nodes[index].exit_status() {
-            run.note(&format!("node {index} ended with {status}"));
+            let log = run.cluster.nodes[index].log();
+            let error = log.lines().rfind(|line| line.starts_with("tidings:"));
+            let note = format!("node {index} has exited: {}", error.unwrap_or_default());
+            eprintln!("{}: {note}", thread::current().name().unwrap());
+            run.note(&note);
             assert!(status.code().is_some(), "node {index} ended with {status}");
             run.cluster.nodes[index].spawn();
         }
@@ -189,16 +216,10 @@ fn restart_exited_nodes(run: &mut Run) {
 }
 
 /// Leaves Raft's own logs alone: NATS itself can lose acknowledged messages if they are damaged.
-fn damage_streams(data: &Path, random: &mut Random) {
-    let sorted = |directory: &Path| {
-        let entries = fs::read_dir(directory).into_iter().flatten().flatten();
-        let mut paths = Vec::from_iter(entries.map(|entry| entry.path()));
-        paths.sort();
-        paths
-    };
+fn damage_streams(cluster: &Deployment, index: usize, random: &mut Random) {
     let mut damaged = 0;
-    for stream in sorted(&data.join("jetstream/$G/streams")) {
-        let mut blocks = sorted(&stream.join("msgs"));
+    for stream in stream_directories(cluster, index) {
+        let mut blocks = sorted_files(&stream.join("msgs"));
         blocks.retain(|path| path.extension().is_some_and(|extension| extension == "blk"));
         blocks.retain(|path| path.metadata().unwrap().len() > 0);
         if blocks.is_empty() {
@@ -213,5 +234,34 @@ fn damage_streams(data: &Path, random: &mut Random) {
         block.write_all_at(&byte, offset).unwrap();
         damaged += 1;
     }
-    assert!(damaged > 0, "{} has no messages", data.display());
+    assert!(damaged > 0, "NATS server {index} has no messages");
+}
+
+/// Does not wait for the elections, which other faults can prevent.
+fn move_leaders(cluster: &Deployment, index: usize) {
+    let request = async {
+        let address = cluster.nats.addresses()[index];
+        let nats = async_nats::connect(address.to_string()).await.ok()?;
+        for directory in stream_directories(cluster, index) {
+            let stream = directory.file_name()?.display();
+            let subject = format!("$JS.API.STREAM.LEADER.STEPDOWN.{stream}");
+            let body = json!({ "placement": { "preferred": format!("n{index}") } }).to_string();
+            let sent = nats.publish_with_reply(subject, nats.new_inbox(), body.into());
+            sent.await.ok()?;
+        }
+        nats.flush().await.ok()
+    };
+    let attempt = async { tokio::time::timeout(Duration::from_secs(1), request).await };
+    let _may_fail = Runtime::new().unwrap().block_on(attempt);
+}
+
+fn stream_directories(cluster: &Deployment, index: usize) -> Vec<PathBuf> {
+    sorted_files(&cluster.nats.data(index).join("jetstream/$G/streams"))
+}
+
+fn sorted_files(directory: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+    let mut paths = Vec::from_iter(entries.map(|entry| entry.path()));
+    paths.sort();
+    paths
 }
