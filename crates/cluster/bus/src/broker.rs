@@ -13,11 +13,13 @@ use bytes::Bytes;
 use mutex::lock;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
+use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
 use wire::{Cursor, Seq};
 
 use crate::connection::RETRY_DELAY;
 use crate::error::{AppendError, Error};
+use crate::follower::Follower;
 use crate::log::Log;
 use crate::record::{Event, Record, Reset};
 
@@ -38,6 +40,9 @@ const GROUP_BYTES: usize = 512 << 10;
 
 /// What each waiting entry adds to its length, for [`QUEUE_BYTES_MAX`].
 const ENTRY_OVERHEAD: usize = 256;
+
+/// The events that a start passes to its thread at once: as many as a follower reads ahead.
+const REPLAY_EVENTS_MAX: usize = 64;
 
 /// The id and the payload of each entry of a record.
 type Group<'a> = Vec<(Option<&'a str>, &'a [u8])>;
@@ -98,16 +103,20 @@ impl JetStreamBroker {
 impl Broker for JetStreamBroker {
     fn start(&self, sink: Arc<dyn Sink>) -> Pending<()> {
         let (shared, queue) = (self.shared.clone(), self.queue.downgrade());
+        let (starting, started) = oneshot::channel();
         self.runtime.spawn(async move {
-            let mut follower = shared.log.follow(None);
+            let Some(mut follower) = shared.clone().replay(sink.clone(), started).await else {
+                return;
+            };
             while queue.strong_count() > 0 {
                 if let Ok(event) = timeout(OUTAGE_GRACE, follower.next()).await {
-                    shared.apply(event, &*sink);
+                    shared.apply(&event, &*sink);
                 }
             }
         });
         let shared = self.shared.clone();
         self.spawn(async move {
+            let _starting = starting;
             // A long log takes a while, so only an outage ends the wait.
             loop {
                 match shared.catch_up().await {
@@ -174,6 +183,40 @@ impl Broker for JetStreamBroker {
 }
 
 impl Shared {
+    /// Applies the log from its start until the sender of `started` is dropped. Returns `None` if
+    /// the runtime shuts down.
+    ///
+    /// Memory that another thread frees is slow to be reused. So one thread runs the sink, where a
+    /// task would leave a history's worth behind on each worker. The records are freed on the
+    /// runtime, which has allocated them.
+    async fn replay(
+        self: Arc<Self>,
+        sink: Arc<dyn Sink>,
+        mut started: oneshot::Receiver<()>,
+    ) -> Option<Follower> {
+        let mut follower = self.log.follow(None);
+        let (batches, mut received) = mpsc::channel::<(Vec<Event>, oneshot::Sender<_>)>(1);
+        spawn_blocking(move || {
+            while let Some((batch, reply)) = received.blocking_recv() {
+                for event in &batch {
+                    self.apply(event, &*sink);
+                }
+                let _ = reply.send(batch);
+            }
+        });
+        loop {
+            let mut batch = tokio::select! {
+                biased;
+                _ = &mut started => return Some(follower),
+                event = follower.next() => vec![event],
+            };
+            batch.extend(std::iter::from_fn(|| follower.try_next()).take(REPLAY_EVENTS_MAX));
+            let (reply, applied) = oneshot::channel();
+            batches.send((batch, reply)).await.ok()?;
+            applied.await.ok()?;
+        }
+    }
+
     async fn write(self: Arc<Self>, mut queued: mpsc::Receiver<Queued>) {
         while let Some(first) = queued.recv().await {
             let (mut bytes, mut group) = (first.payload.len(), vec![first]);
@@ -239,24 +282,25 @@ impl Shared {
             .map_err(|_| BrokerError::Unavailable(late()))
     }
 
-    fn apply(&self, event: Event, sink: &dyn Sink) {
+    fn apply(&self, event: &Event, sink: &dyn Sink) {
         let applied = self.applied.borrow().clone();
         let is_applied = |cursor: &Cursor| applied.as_ref().is_some_and(|it| covers(it, cursor));
         let cursor = match event {
             Event::Record(Record { cursor, .. }) | Event::Reset(cursor, Reset::Hole)
-                if is_applied(&cursor) =>
+                if is_applied(cursor) =>
             {
                 return;
             }
             Event::Record(record) => {
-                if self.apply_record(&record, sink).is_none() {
+                if self.apply_record(record, sink).is_none() {
                     let (stream, cursor) = (self.log.stream(), &record.cursor);
                     tracing::warn!(stream, %cursor, "skipped a record of an unknown format");
                     sink.reset(&end_of(cursor));
                 }
-                record.cursor
+                record.cursor.clone()
             }
-            Event::Reset(mut cursor, _) => {
+            Event::Reset(cursor, _) => {
+                let mut cursor = cursor.clone();
                 // Subscribers would take the records of an earlier epoch for new ones.
                 let head = self.log.known_head();
                 if head.cursor.epoch == cursor.epoch {
