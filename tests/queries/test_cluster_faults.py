@@ -79,13 +79,33 @@ def append(node, data):
     return node.http.post("/v1/events/a/b/c", json=[{"type": "t", "data": data}])
 
 
-def test_a_node_with_a_full_disk_names_it_and_resumes(new_cluster):
+def node_on_small_disk(cluster):
     script = 'mkdir -p disk && mount -t tmpfs -o size=64m tmpfs disk && exec "$@"'
     wrapper = ["unshare", "--map-root-user", "--mount", "sh", "-c", script, "sh"]
-    cluster = new_cluster()
     if not shutil.which("unshare") or subprocess.call([*wrapper, "true"], cwd=cluster.folder):
         pytest.skip("the test of a full disk: allow unprivileged user namespaces on Linux")
-    full = cluster.node("full", wrapper, TIDINGS_SERVE_DATA="disk/data")
+    return cluster.node("full", wrapper, TIDINGS_SERVE_DATA="disk/data")
+
+
+def test_a_log_that_has_filled_the_nodes_disk_can_be_trimmed(new_cluster):
+    node = node_on_small_disk(new_cluster())
+    node.expected_warnings.append("appends fail because the disk is full")
+    data = "x" * 1_000_000
+    version = 0
+    while (response := append(node, data)).is_success:
+        version = response.json()["version"]
+    assert version > 20
+    assert response.json()["error"]["code"] == "storage-full"
+    assert "the disk of disk/data/" in response.text
+
+    node.http.post("/v1/events/a/b/c", params={"trim": version}).raise_for_status()
+    node.http.post("/v1/event-log/compact").raise_for_status()
+    assert append(node, data).json()["version"] == version + 1
+
+
+def test_a_node_with_a_full_disk_names_it_and_resumes(new_cluster):
+    cluster = new_cluster()
+    full = node_on_small_disk(cluster)
     full.expected_warnings += ["No space left on device", "the disk is", SUSPENDED]
     other = cluster.node("other")
     # That makes it the shard's writer.

@@ -158,11 +158,21 @@ impl<'a> Proposer<'a> {
         Ok(())
     }
 
-    /// While NATS has room only for trims, deletes and snapshots, refuses the appends of `batch`
-    /// and returns the rest. The retry of a stored append still gets its result.
+    /// While NATS or this node's disk has room only for removals and compaction, refuses the
+    /// appends of `batch` and returns the rest. The retry of a stored append still gets its result.
     async fn keep_headroom(&self, batch: &Batch) -> Result<Option<Batch>, AppendError> {
         let replica = self.replica;
-        let Some(error) = replica.log.headroom_error() else {
+        let appends = batch.iter().filter(|(_, command)| command.has_events());
+        let bytes = appends.map(|(_, command)| command.bytes() as u64).sum();
+        if bytes == 0 {
+            return Ok(None);
+        }
+        let nats_error = replica.log.headroom_error();
+        let admitted = match &nats_error {
+            Some(error) => Err(Fault::detailed(Code::StorageFull, error.to_string())),
+            None => replica.shard.admit_append(bytes, Instant::now().into()),
+        };
+        let Err(fault) = admitted else {
             return Ok(None);
         };
         replica.catch_up().await.map_err(retryable)?;
@@ -170,9 +180,10 @@ impl<'a> Proposer<'a> {
         let (appends, rest): (Batch, Batch) =
             (self.still_pending(batch).into_iter()).partition(|(_, command)| command.has_events());
         let refusals = appends.iter().map(|(number, _)| {
-            replica.log.report_refusal(&error);
-            let fault = Fault::detailed(Code::StorageFull, error.to_string());
-            (*number, Err(fault))
+            if let Some(error) = &nats_error {
+                replica.log.report_refusal(error);
+            }
+            (*number, Err(fault.clone()))
         });
         replica.resolve(refusals.collect());
         Ok(Some(rest))

@@ -16,6 +16,7 @@ use wire::{Epoch, Seq};
 use super::compact::Compaction;
 use super::index::{Checkpoint, Index, SharedCaches};
 use super::manifest::Epochs;
+use super::reserve::Reserve;
 use super::shard::{Shard, Workers};
 use super::writer::Writer;
 use crate::config::Tuning;
@@ -138,6 +139,7 @@ impl Opener<'_> {
             index,
             queue: Default::default(),
             compaction: Compaction::new(checkpoint.reclaimed_bytes),
+            reserve: Reserve::new(self.index_dir.to_owned()),
             times: Default::default(),
             workers: self.workers.clone(),
             tuning: tuning.clone(),

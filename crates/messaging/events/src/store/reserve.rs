@@ -3,8 +3,11 @@
 //! A trim is a write, and compaction writes a segment before it frees the old one. So appends stop
 //! while both still fit. On a disk of 100 MiB, that is after about 60 MiB.
 
+use std::path::PathBuf;
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use mutex::lock;
 use source::{Code, Fault};
 use tracing::{error, info};
 
@@ -17,8 +20,15 @@ const MEASURE_INTERVAL: Duration = Duration::from_millis(100);
 /// Deleting every aggregate takes about this fraction of the journal.
 const REMOVALS_SHARE: u64 = 10;
 
-#[derive(Default)]
+#[derive(Debug)]
 pub(super) struct Reserve {
+    /// Names the disk in errors.
+    dir: PathBuf,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
     measured_at: Option<Instant>,
     /// What may be appended before the next measurement.
     allowance_bytes: u64,
@@ -26,43 +36,53 @@ pub(super) struct Reserve {
 }
 
 impl Reserve {
-    /// Fails if an append of about `bytes` would use the reserve.
-    pub(super) fn admit(&mut self, shard: &Shard, bytes: u64, now: Instant) -> Result<(), Fault> {
-        let is_recent = (self.measured_at).is_some_and(|at| now - at < MEASURE_INTERVAL);
-        if is_recent && bytes <= self.allowance_bytes {
-            self.allowance_bytes -= bytes;
+    pub(super) fn new(dir: PathBuf) -> Self {
+        Self {
+            dir,
+            state: Mutex::default(),
+        }
+    }
+}
+
+impl Shard {
+    /// Fails if appending about `bytes` would use the reserve.
+    pub(crate) fn admit_append(&self, bytes: u64, now: Instant) -> Result<(), Fault> {
+        let mut state = lock(&self.reserve.state);
+        let is_recent = (state.measured_at).is_some_and(|at| now - at < MEASURE_INTERVAL);
+        if is_recent && bytes <= state.allowance_bytes {
+            state.allowance_bytes -= bytes;
             return Ok(());
         }
-        self.measured_at = Some(now);
-        let free_bytes = shard.journal.free_bytes().unwrap_or(u64::MAX);
-        let reserve_bytes = reserve_bytes(shard);
+        state.measured_at = Some(now);
+        let free_bytes = self.journal.free_bytes().unwrap_or(u64::MAX);
+        let reserve_bytes = self.reserve_bytes();
         let Some(spare_bytes) = free_bytes.checked_sub(reserve_bytes + bytes) else {
-            self.allowance_bytes = 0;
+            state.allowance_bytes = 0;
             let detail = format!(
-                "the disk of the data directory has {} KiB free, and the event log keeps {} KiB \
-                 for compaction; free some space, or trim or delete events and run `tidings events \
-                 compact`",
+                "the disk of {} has {} KiB free, and the event log keeps {} KiB for compaction; \
+                 free some space, or trim or delete events and run `tidings events compact`",
+                self.reserve.dir.display(),
                 free_bytes >> 10,
                 reserve_bytes >> 10
             );
-            if !std::mem::replace(&mut self.is_reached, true) {
-                error!("the event log rejects appends: {detail}");
+            if !std::mem::replace(&mut state.is_reached, true) {
+                error!("appends fail because the disk is full: {detail}");
             }
             return Err(Fault::detailed(Code::StorageFull, detail));
         };
-        self.allowance_bytes = spare_bytes / 2;
+        state.allowance_bytes = spare_bytes / 2;
         // Not at once, or appends of two sizes would fill the log with these messages.
-        if spare_bytes > reserve_bytes / 2 && std::mem::take(&mut self.is_reached) {
+        if spare_bytes > reserve_bytes / 2 && std::mem::take(&mut state.is_reached) {
             info!("the event log has room for appends again");
         }
         Ok(())
     }
-}
 
-/// Room for one rewritten segment, the records of trims and deletes, and the index's next flush.
-fn reserve_bytes(shard: &Shard) -> u64 {
-    let journal_bytes = shard.journal.bytes();
-    let segment_bytes = shard.tuning.segment_bytes;
-    let removal_bytes = (journal_bytes / REMOVALS_SHARE).min(segment_bytes);
-    journal_bytes.min(segment_bytes) + removal_bytes + shard.index.buffered_bytes()
+    /// Room for one rewritten segment, the records of removals, and the index's next flush.
+    fn reserve_bytes(&self) -> u64 {
+        let journal_bytes = self.journal.bytes();
+        let segment_bytes = self.tuning.segment_bytes;
+        let removal_bytes = (journal_bytes / REMOVALS_SHARE).min(segment_bytes);
+        journal_bytes.min(segment_bytes) + removal_bytes + self.index.buffered_bytes()
+    }
 }

@@ -11,6 +11,7 @@ use wire::{Cursor, Epoch, GapReason, Seq};
 use super::compact::Compaction;
 use super::index::Index;
 use super::manifest::Epochs;
+use super::reserve::Reserve;
 use super::times::BlockTimes;
 use super::writer::Queue;
 use crate::config::Tuning;
@@ -38,6 +39,7 @@ pub(crate) struct Shard {
     pub(super) index: Index,
     pub(crate) queue: Queue,
     pub(super) compaction: Compaction,
+    pub(super) reserve: Reserve,
     pub(super) times: BlockTimes,
     pub(crate) watchers: Watchers,
     pub(crate) workers: Workers,

@@ -19,7 +19,6 @@ use tracing::{error, info, warn};
 use wire::Seq;
 
 use super::prefetch::Prefetcher;
-use super::reserve::Reserve;
 use super::shard::Shard;
 use crate::limits::WRITE_QUEUE_BYTES_MAX;
 use crate::model::{Command, Decision, Record, Transaction, Written, decide, fault};
@@ -136,7 +135,6 @@ pub(crate) struct Writer {
     /// A background flush is running or has failed.
     is_flushing: Arc<AtomicBool>,
     prefetcher: Prefetcher,
-    reserve: Reserve,
     /// The last write failed. Only the first failure of a series is logged.
     is_failing: bool,
 }
@@ -149,7 +147,6 @@ impl Writer {
             unflushed_bytes,
             is_flushing: Arc::default(),
             prefetcher: Prefetcher::default(),
-            reserve: Reserve::default(),
             is_failing: false,
         }
     }
@@ -218,7 +215,7 @@ impl Writer {
             let (written, is_replayed) = match decide(command, &mut transaction, at_ms)? {
                 Decision::Commit(record) => {
                     if command.has_events() {
-                        self.reserve.admit(&shard, command.bytes() as u64, now)?;
+                        shard.admit_append(command.bytes() as u64, now)?;
                     }
                     let written = transaction.apply(&record)?;
                     payload.clear();
