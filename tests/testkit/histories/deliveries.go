@@ -20,7 +20,7 @@ func checkDeliveries(sequence *Sequence, verdict *Verdict) {
 
 // checkChanges expects every version once and in order. Each subscriber began before the first.
 func checkChanges(sequence *Sequence, deliveries []Entry, verdict *Verdict) {
-	var previous Entry
+	var previous, lastChange Entry
 	received := 0
 	expect := func(version int, next Entry) {
 		if received < version {
@@ -57,10 +57,19 @@ func checkChanges(sequence *Sequence, deliveries []Entry, verdict *Verdict) {
 		if delivery.Cursor == "" {
 			continue
 		}
-		if previous.Cursor != "" && delivery.Kind != gap && !follows(delivery, previous) {
-			verdict.report(outOfOrder, "the cursor does not follow the last", previous, delivery)
+		// Each node numbers a channel's unstored items by itself, between the stored events. So a
+		// position can go back on another node, but not behind a change.
+		bound := previous
+		if sequence.source == channels && delivery.Kind == position {
+			bound = lastChange
+		}
+		if bound.Cursor != "" && delivery.Kind != gap && !follows(delivery, bound) {
+			verdict.report(outOfOrder, "the cursor does not follow the last", bound, delivery)
 		}
 		previous = delivery
+		if delivery.Kind != position {
+			lastChange = delivery
+		}
 	}
 	expect(sequence.lastAcknowledged(), deliveries[len(deliveries)-1])
 }

@@ -115,6 +115,11 @@ var plants = []Plant{
 		*earlier, *later = *later, *earlier
 		return entries
 	}},
+	{"a position goes back behind a change", outOfOrder, watched, func(entries []Entry) []Entry {
+		back := *last(entries, is(change))
+		back.Kind, back.Cursor = position, back.Cursor.previous()
+		return append(entries, back)
+	}},
 	{"a change is delivered twice", outOfOrder, watched, func(entries []Entry) []Entry {
 		return append(entries, *last(entries, is(change)))
 	}},

@@ -113,6 +113,14 @@ impl Nats {
         }
     }
 
+    /// Shuts a running server down with SIGTERM.
+    pub fn stop(&mut self, index: usize) {
+        self.signal(index, "TERM");
+        let child = self.servers[index].child.as_mut().expect("NATS runs");
+        wait_for("NATS to stop", || !matches!(child.try_wait(), Ok(None)));
+        self.servers[index].child = None;
+    }
+
     /// Sends `signal`, such as `STOP`, to a running server.
     pub fn signal(&self, index: usize, signal: &str) {
         let child = self.servers[index].child.as_ref().expect("NATS runs");

@@ -40,7 +40,7 @@ enum Fault {
     LoseResponses,
     KillNats,
     PauseNats,
-    /// The server is killed, and a bit is flipped in the messages of each of its streams.
+    /// The server is stopped, and a bit is flipped in the messages of each of its streams.
     DamageNats,
     /// The server that can be damaged becomes the leader of every stream.
     MoveLeaders,
@@ -97,7 +97,8 @@ impl Outage {
             Fault::KillNats => cluster.nats.kill(index),
             Fault::PauseNats => cluster.nats.signal(index, "STOP"),
             Fault::DamageNats => {
-                cluster.nats.kill(index);
+                // After a kill, it would repair its recent messages from Raft's log.
+                cluster.nats.stop(index);
                 damage_streams(cluster, index, random);
             }
             Fault::MoveLeaders => move_leaders(cluster, index),
