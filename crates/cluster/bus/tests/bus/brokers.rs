@@ -177,6 +177,27 @@ async fn a_failed_sync_of_the_journal_is_an_outage() {
 }
 
 #[tokio::test]
+async fn a_journal_that_cannot_be_replayed_is_an_outage_and_loses_nothing() {
+    let disk = CrashingDisk::new();
+    let broker = journal(&disk, 1, 1 << 20).unwrap();
+    Recorder::of(&broker).await;
+    broker.publish("kept".into(), None).await.unwrap();
+
+    let disk = disk.kill();
+    let broker = journal(&disk, 2, 1 << 20).unwrap();
+    disk.deny("journal");
+    assert!(broker.start(Arc::new(Recorder::default())).await.is_err());
+    let reason = broker.outage().unwrap().reason;
+    assert!(reason.starts_with("cannot read the journal"), "{reason}");
+    disk.allow("journal");
+    assert!(broker.publish("rejected".into(), None).await.is_err());
+
+    let broker = journal(&disk.kill(), 3, 1 << 20).unwrap();
+    let entries = Recorder::of(&broker).await.entries();
+    assert!(entries.iter().map(|entry| &entry.payload).eq(["kept"]));
+}
+
+#[tokio::test]
 async fn a_journal_of_format_1_is_read_and_another_format_begins_a_new_epoch() {
     for (format, expected) in [(1, 1), (2, 0)] {
         let (disk, epoch) = (CrashingDisk::new(), Epoch::from_random([1; 6]));
