@@ -135,6 +135,25 @@ fn a_key_is_forgotten_after_a_day_and_not_before() {
 }
 
 #[test]
+fn a_start_deletes_the_expired_keys_and_keeps_the_later_ones() {
+    let disk = disk();
+    let keys = open(&disk, now(), &None);
+    let interleaved = fresh(&keys, "expired", "one");
+    keys.0.journal.begin_segment().unwrap();
+    let later = now() + SignedDuration::from_hours(1);
+    let Ok(Begun::Fresh(reservation)) = begin(&keys, "recent", "one", later) else {
+        panic!("the key is new");
+    };
+    interleaved.complete(kept("first"));
+    reservation.complete(kept("second"));
+    drop(keys);
+    let keys = open(&disk, now() + KEPT_FOR, &None);
+    assert_eq!(keys.0.journal.oldest(), Seq::new(2));
+    assert_eq!(keys.state().entries.len(), 1);
+    assert_eq!(repeat(&keys, "recent", "one").body, "second");
+}
+
+#[test]
 fn a_further_key_is_refused_when_there_are_as_many_as_may_be() {
     let keys = open(&disk(), now(), &None);
     for key in ["a", "b", "c", "d"] {
