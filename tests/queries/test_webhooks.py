@@ -27,6 +27,7 @@ presence = true
 policy = "false"
 events = ["message"]
 """
+PAID = {"type": "paid"}
 AS_ADA = 'claims = { sub = "ada" }\n'
 OTHER_SECRET = "whsec_" + "QUJD" * 8
 SIGN = """openssl req -x509 -newkey rsa:2048 -nodes -keyout key -out cert -subj /CN=receiver
@@ -226,6 +227,27 @@ def test_a_quiet_scope_resumes_without_a_gap_and_a_restore_gives_one(app, receiv
     assert app.run("restore", "copy.tar", "--skip-database")[0] == 0
     app.start()
     assert names(receiver.until("quiet", reason="epoch")) == ["/quiet/a.md", "gap"]
+
+
+@sqlite
+def test_a_restore_gives_one_gap_although_the_event_log_accepts_the_old_cursor(app, receiver):
+    def append(name):
+        server.send("POST", "/v1/events", json={"appends": [{"name": name, "events": [PAID]}]})
+        return names(receiver.until("orders", name=name))
+
+    server = Server(app, receiver.table("orders", "events:acme/orders;op=write"))
+    cursor = server.send("GET", "/v1/events/acme/orders")["cursor"]
+    stored = app.folder / "tidings-data/.tidings/webhooks/orders"
+    wait_for(lambda: stored.exists() and f'"{cursor}"' in stored.read_text())
+    assert app.run("backup", "copy.tar", "--skip-database")[0] == 0
+    append("acme/orders/lost")
+    app.stop()
+    app.env["TIDINGS_SERVE_DATA"] = "restored"
+    assert app.run("restore", "copy.tar", "--skip-database")[0] == 0
+    app.start()
+    assert append("acme/orders/1") == ["acme/orders/lost", "gap", "acme/orders/1"]
+    server.restart()
+    assert append("acme/orders/2").count("gap") == 1
 
 
 @sqlite

@@ -104,6 +104,10 @@ impl Checkpoint {
         }
     }
 
+    pub(crate) fn has_other_epoch_than(&self, other: &Cursor) -> bool {
+        matches!(self, Self::At(cursor, _) if cursor.epoch != other.epoch)
+    }
+
     /// Messages that are too large to store count as lost until they have been accepted.
     pub(crate) fn encode(&self, selection: &Value, bytes_max: usize) -> Bytes {
         let (cursor, messages) = match self {

@@ -109,6 +109,11 @@ impl Subscriber {
         // A channel without history ignores a cursor, and reports no gap of its own.
         let has_skipped = *checkpoint != Checkpoint::New && !start.is_resumed;
         let restart = has_skipped.then_some(GapReason::Restart);
+        // A restore also turns the checkpoint back, to a cursor that the restored log accepts. Only
+        // the new epoch shows that the receiver may have events that the log has lost.
+        let is_event_log = Sources::kind(&subscription.share_key().scopes[0]) == "events";
+        let is_restored = is_event_log && checkpoint.has_other_epoch_than(&start.cursor);
+        let restore = is_restored.then_some(GapReason::Epoch);
         let mut subscriber = Self {
             key: subscription.share_key(),
             subscription,
@@ -123,7 +128,7 @@ impl Subscriber {
         if let Some(loss) = loss {
             subscriber.has_new_gap = true;
             lines.extend((subscriber.gap_for(loss, &[]) + "\n").into_bytes());
-        } else if let Some(reason) = start.gap.or(restart) {
+        } else if let Some(reason) = start.gap.or(restart).or(restore) {
             subscriber.add_gap(reason, &start.cursor, &mut lines);
         }
         for snapshot in &start.snapshots {
