@@ -42,6 +42,19 @@ def stored(id, version, topic="topic", state=b"state"):
     return StoredEvent(id, version, topic, state)
 
 
+def test_a_snapshot_that_outlives_its_events_is_not_taken_for_the_current_state(server):
+    with Application(server.environment() | {"IS_SNAPSHOTTING_ENABLED": "y"}) as app:
+        aggregate = Aggregate()
+        app.save(aggregate)
+        app.take_snapshot(aggregate.id)
+        aggregate.trigger_event(Aggregate.Event)
+        app.save(aggregate)
+        server.client.events.delete(f"Application/events/{aggregate.id}")
+        with pytest.raises(OperationalError, match="its snapshot may be outdated"):
+            app.repository.get(aggregate.id)
+        assert app.recorder.select_events(uuid4(), gt=1) == []
+
+
 def test_readers_of_notifications_report_events_that_were_deleted(recorder, caplog):
     recorder.insert_events([stored("gone", 1), stored("gone", 2), stored("kept", 1)])
     name = recorder.store.name("events", "gone")

@@ -12,11 +12,17 @@ from typing import Any
 from uuid import UUID
 
 from eventsourcing.application import LRUCache
-from eventsourcing.persistence import AggregateRecorder, IntegrityError, StoredEvent
+from eventsourcing.persistence import (
+    AggregateRecorder,
+    IntegrityError,
+    OperationalError,
+    StoredEvent,
+)
 
 from ..messages import Append
 from ..process_local import ProcessLocal
 from .encoding import to_event, to_stored_event
+from .snapshots import TidingsSnapshotRecorder
 from .store import Plan, Store
 
 _OFFSETS_MAX = 10_000
@@ -53,6 +59,10 @@ class TidingsAggregateRecorder(AggregateRecorder):
         first, last = (high, low) if desc else (low, high)
         extra_limit = None if limit is None else limit + 1
         batches = self.store.read(name, first, last, backwards=desc, limit=extra_limit)
+        if batches is None:
+            if gt is not None:
+                self._reject_orphaned_snapshot(originator_id, name)
+            return []
         events = [to_stored_event(batch.events[0]) for batch in batches]
         if events:
             self._offsets.get().put(name, batches[0].version - events[0].originator_version)
@@ -62,6 +72,14 @@ class TidingsAggregateRecorder(AggregateRecorder):
             if (gt is None or event.originator_version > gt)
             and (lte is None or event.originator_version <= lte)
         ][:limit]
+
+    def _reject_orphaned_snapshot(self, originator_id: UUID | str, name: str) -> None:
+        """Without this, the repository would take an old snapshot for the current state."""
+        if TidingsSnapshotRecorder(self.store).select_events(originator_id, desc=True, limit=1):
+            raise OperationalError(
+                f"the events of {name} have expired or were deleted, so its snapshot may be "
+                f"outdated; remove its snapshots from {self.store.org}/snapshots too"
+            )
 
     def _insert(
         self, stored_events: Sequence[StoredEvent], more: Plan = lambda _: []
@@ -93,7 +111,7 @@ class TidingsAggregateRecorder(AggregateRecorder):
             return self._offsets.get().get(name)
         # Versions 0 and 1 usually begin an aggregate. If not, expecting 0 fails harmlessly.
         if version > 1 or has_conflicted:
-            for batch in self.store.read(name, backwards=True, limit=1):
+            for batch in self.store.read(name, backwards=True, limit=1) or []:
                 offset = batch.version - to_stored_event(batch.events[0]).originator_version
                 self._offsets.get().put(name, offset)
                 return offset

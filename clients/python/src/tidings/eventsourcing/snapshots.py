@@ -46,7 +46,8 @@ class TidingsSnapshotRecorder(AggregateRecorder):
         last = self._name(originator_id, 0 if gt is None else gt + 1)
         names = self._list(after, last, limit if desc else None)
         names = (names if desc else names[::-1])[:limit]
-        return [to_stored_event(it.events[0]) for name in names for it in self.store.read(name)]
+        batches = [batch for name in names for batch in self.store.read(name) or []]
+        return [to_stored_event(batch.events[0]) for batch in batches]
 
     def _name(self, originator_id: UUID | str, version: int) -> str:
         number = _VERSION_MAX - min(max(version, 0), _VERSION_MAX)

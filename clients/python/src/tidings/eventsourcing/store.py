@@ -57,19 +57,19 @@ class Store:
         *,
         backwards: bool = False,
         limit: int | None = None,
-    ) -> list[Batch]:
-        """Reads an aggregate. One that is missing or deleted has no batches."""
+    ) -> list[Batch] | None:
+        """Reads an aggregate. Returns `None` if it is missing or deleted."""
         read = partial(self.log.read, name, from_version=from_version, to_version=to_version)
         with persistence_errors():
             try:
                 return retry(lambda: list(read(backwards=backwards, limit=limit)))
             except AggregateDeleted:
-                return []
+                return None
             except NotFound as error:
                 # Without a number, it is the route that does not exist.
                 if error.number is None:
                     raise
-                return []
+                return None
 
     def insert(self, plan: Plan) -> list[tuple[int, int]]:
         """Appends atomically. Returns the version and the sequence number of each entry.
