@@ -143,6 +143,7 @@ struct State {
 struct Pending {
     frame: Frame,
     ticket: Ticket,
+    record_len: usize,
     /// Its publisher was told that it waits, and does not come again.
     has_waited: bool,
 }
@@ -442,13 +443,14 @@ impl Hub {
             self.tell(state, frame);
             return Ok((cursor, None));
         };
-        let ticket = store
+        let (ticket, record_len) = store
             .append(&frame)
             .inspect_err(|_| state.fail(&frame, has_waited))?;
         state.last = cursor.seq;
         state.pending.push_back(Pending {
             frame,
             ticket: ticket.clone(),
+            record_len,
             has_waited,
         });
         Ok((cursor, Some(ticket)))
@@ -473,7 +475,10 @@ impl Hub {
             && let Some(first) = state.pending.pop_front()
         {
             match store.wait(&first.ticket) {
-                Ok(()) => self.tell(&mut state, first.frame),
+                Ok(()) => {
+                    store.count(first.record_len, first.frame.cursor().seq);
+                    self.tell(&mut state, first.frame);
+                }
                 Err(_) => state.fail(&first.frame, first.has_waited),
             }
         }

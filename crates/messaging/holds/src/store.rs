@@ -126,8 +126,8 @@ impl Store {
         &self.journal
     }
 
-    /// Queues `frame`. [`wait`](Self::wait) makes it durable.
-    pub(crate) fn append(&self, frame: &Frame) -> Result<Ticket, JournalError> {
+    /// Queues `frame`, and returns the length of its record. [`wait`](Self::wait) makes it durable.
+    pub(crate) fn append(&self, frame: &Frame) -> Result<(Ticket, usize), JournalError> {
         let item = frame.item().map(|item| {
             let json = String::from_utf8(item.to_json()).expect("JSON is text");
             RawValue::from_string(json).expect("it was written as JSON just now")
@@ -141,10 +141,13 @@ impl Store {
             item,
         };
         let payload = serde_json::to_vec(&record).expect("keys are texts");
-        let seq = frame.cursor().seq;
-        let ticket = self.journal.append(seq, &payload)?;
-        self.written().add(payload.len(), seq);
-        Ok(ticket)
+        let ticket = self.journal.append(frame.cursor().seq, &payload)?;
+        Ok((ticket, payload.len()))
+    }
+
+    /// Counts a durable record towards the journal's limit. One that failed takes no space.
+    pub(crate) fn count(&self, record_len: usize, seq: Seq) {
+        self.written().add(record_len, seq);
     }
 
     /// Blocks until the record of `ticket` is on the disk or has failed.

@@ -123,3 +123,26 @@ fn a_start_with_a_lower_limit_frees_a_full_disk() {
     let (hub, _) = open(&disk, 2, limits);
     hub.publish(vec![large], NOW).unwrap();
 }
+
+#[test]
+fn writes_that_a_full_disk_rejects_do_not_push_stored_items_out_of_the_journal() {
+    let limits = Limits {
+        journal_bytes: 16 << 20,
+        ..Limits::default()
+    };
+    let disk = CrashingDisk::new();
+    let (hub, _) = open(&disk, 1, limits);
+    hub.publish_to(&channels(&["b"]), &item("first"), NOW)
+        .unwrap();
+    let large = item(&"x".repeat(1 << 20));
+    for _ in 0..10 {
+        hub.publish(vec![large.clone()], NOW).unwrap();
+    }
+    disk.set_capacity(Some(0));
+    for _ in 0..20 {
+        assert!(hub.publish(vec![large.clone()], NOW).is_err());
+    }
+    disk.set_capacity(None);
+    let (hub, _) = open(&disk.kill(), 2, limits);
+    assert_eq!(resume(&hub, &["b"], 0).map(|frames| frames.len()), Ok(1));
+}
