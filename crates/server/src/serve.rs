@@ -445,6 +445,7 @@ async fn serve(settings: &Settings, access: &Access, launch: Launch<'_>) -> anyh
     let reloader = Box::pin(reloader).await?;
     status.serve(Parts::new(&sources, settings, faces.web_server().cloned()));
     banner::warn(&authority);
+    settings.log_retention();
     for notice in authority.current().event_log_warnings() {
         tracing::info!("{notice}");
     }

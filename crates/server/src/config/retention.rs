@@ -16,6 +16,9 @@ const MAX_VERSIONS: &str = "max_versions";
 /// 100 years. A longer age is a mistake in its unit, and could overflow a timestamp.
 const AGE_MS_MAX: u64 = 36_500 * 24 * 3_600_000;
 
+/// A smaller number without a unit was probably meant as days or hours, and would remove everything.
+const BARE_AGE_MS_MIN: u64 = 1000;
+
 /// What the two lists call the parts of a rule.
 struct List {
     name: &'static str,
@@ -88,6 +91,22 @@ impl Settings {
             }
         }
         Ok(())
+    }
+
+    /// Shows each rule at a start, since it removes data without a request.
+    pub(crate) fn log_retention(&self) {
+        for rule in &self.document_retention {
+            let path = rule.path.to_string();
+            let archived_max_age = rule.archived_max_age.map(value::print_duration);
+            let max_versions = rule.max_versions;
+            tracing::info!(path, max_versions, archived_max_age, "documents expire");
+        }
+        for rule in &self.events.retention {
+            let scope = rule.scope.to_string();
+            let max_age = rule.max_age.map(value::print_duration);
+            let max_versions = rule.max_versions;
+            tracing::info!(scope, max_versions, max_age, "events expire");
+        }
     }
 
     /// Both lists as TOML. It is empty without rules, and does not depend on their order.
@@ -174,9 +193,8 @@ impl List {
             )
         })?;
         let max_versions = limit(table, MAX_VERSIONS, value::integer, "a positive integer")?;
-        let milliseconds = |text: &str| value::milliseconds(text).filter(|age| *age <= AGE_MS_MAX);
-        let wanted = "a duration from 1 ms to 100 years, such as 60000 or \"7d\"";
-        let max_age_ms = limit(table, self.age_key, milliseconds, wanted)?;
+        let wanted = "a duration of up to 100 years with its unit, such as \"7d\" or \"500ms\"";
+        let max_age_ms = limit(table, self.age_key, parse_age_ms, wanted)?;
         if max_versions.is_none() && max_age_ms.is_none() {
             let problem = format!(
                 "the rule has no limit; set `{MAX_VERSIONS}` or `{}`, or remove the rule",
@@ -198,7 +216,7 @@ impl List {
             text += &format!("{MAX_VERSIONS} = {count}\n");
         }
         if let Some(age) = rule.max_age {
-            text += &format!("{} = {}\n", self.age_key, age.as_millis());
+            text += &format!("{} = \"{}\"\n", self.age_key, value::print_duration(age));
         }
         text
     }
@@ -224,6 +242,11 @@ fn limit(
     number.map(Some).ok_or_else(|| (key, problem()))
 }
 
+fn parse_age_ms(text: &str) -> Option<u64> {
+    let lacks_unit = value::integer(text).is_some_and(|age| age < BARE_AGE_MS_MIN);
+    value::milliseconds(text).filter(|age| !lacks_unit && *age <= AGE_MS_MAX)
+}
+
 fn parse_path(text: &str) -> Result<DocPath, String> {
     if text.contains('*') {
         return Err("a rule covers everything below its path, and takes no `*`".to_owned());
@@ -246,7 +269,7 @@ mod tests {
 
     const LOGS: &str = "[[documents.retention]]\npath = '/logs/'\nmax_versions = 10\n";
     const TASKS: &str = "[[documents.retention]]\npath = '/tasks'\narchived_max_age_ms = '7d'\n";
-    const ACME: &str = "[[events.retention]]\nscope = 'acme/cart'\nmax_age_ms = 500\n";
+    const ACME: &str = "[[events.retention]]\nscope = 'acme/cart'\nmax_age_ms = '500ms'\n";
 
     fn read(text: &str) -> Result<Settings, String> {
         let mut settings = Settings::default();
@@ -334,6 +357,10 @@ mod tests {
             ),
             (
                 "path = '/a'\narchived_max_age_ms = -1",
+                "6: documents.retention.archived_max_age_ms: expected a duration",
+            ),
+            (
+                "path = '/a'\narchived_max_age_ms = 30",
                 "6: documents.retention.archived_max_age_ms: expected a duration",
             ),
             (

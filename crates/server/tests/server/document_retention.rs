@@ -14,7 +14,7 @@ const RULES: &str = "
 [[documents.retention]]
 path = '/notes/'
 max_versions = 2
-archived_max_age_ms = 1
+archived_max_age_ms = '1ms'
 ";
 
 fn start(home: &Path, environment: &[(String, String)]) -> ServerProcess {
