@@ -192,7 +192,8 @@ impl Past {
         let asked = config
             .new_epoch
             .then(|| "requested by the operator".to_owned());
-        self.reason.clone().or(asked)
+        // A backup has no journal, so after a restore its absence is no finding.
+        asked.or_else(|| self.reason.clone())
     }
 }
 

@@ -98,7 +98,8 @@ fn advice(status: StatusCode, request_bytes: usize) -> String {
     match status {
         StatusCode::GONE => ", so nothing more is sent; run `tidings reload` to resume".into(),
         StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => {
-            "; check that it has the same secret, and that its route needs no login or CSRF token"
+            "; check that it has the same secret, that its route needs no login or CSRF token, and \
+             that `headers` has any credentials that a gateway needs"
                 .into()
         }
         StatusCode::PROXY_AUTHENTICATION_REQUIRED => {

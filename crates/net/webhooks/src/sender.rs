@@ -393,8 +393,10 @@ impl Sender {
 
     fn record_gap(&self) {
         self.status.send_modify(|status| status.gaps += 1);
-        if !self.endpoint.borrow().format.expects_gaps() {
-            let webhook = &self.name;
+        let webhook = &self.name;
+        if self.endpoint.borrow().format.expects_gaps() {
+            info!(webhook, "a webhook reports a gap to its receiver");
+        } else {
             warn!(webhook, "a webhook has lost events");
         }
     }

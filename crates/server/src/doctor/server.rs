@@ -89,8 +89,8 @@ fn judge(report: &Value) -> Vec<Finding> {
     for (name, error) in report["failing_webhooks"].as_object().into_iter().flatten() {
         let text = format!("{name} is failing: {}", error.as_str().unwrap_or_default());
         let fix = format!(
-            "correct that, and it resumes by itself; to give up a request that the receiver will \
-             never accept, run `tidings webhooks skip {name}`"
+            "correct that, and it resumes by itself; if the receiver accepts other requests but \
+             never this one, run `tidings webhooks skip {name}`"
         );
         findings.push(Finding::failure("webhooks", &text, &fix));
     }

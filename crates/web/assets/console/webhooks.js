@@ -32,7 +32,7 @@ export function webhookNotice({ name, host, state, waiting, last_error: error })
   return notice(
     "bad",
     `The webhook ${name} is failing`,
-    prose(error.message),
+    prose(`Cause: ${error.message}.`),
     element("p", "", "It posts to ", element("code", "", host), ". ", waiting > 0 && backlog),
     Boolean(retry) &&
       prose(`The next attempt is at ${retry}, or after \`tidings reload\`.`, "soft"),
@@ -51,7 +51,7 @@ function webhookRow({ name, scope, host, state, waiting, items, gaps, lag_second
     count(gaps),
     // Only the node that sends knows it.
     state !== "standby" && count(waiting),
-    last_error && `${clock(last_error.at_ms)}: ${last_error.message}`,
+    last_error && prose(`${clock(last_error.at_ms)}: ${last_error.message}`),
   ];
 }
 

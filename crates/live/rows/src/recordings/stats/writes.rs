@@ -67,9 +67,10 @@ fn unlisted(route: &str, writes: &[Write], config: &RecordingsConfig) -> Option<
         text += &ignore_effects(&ignored);
     }
     text += &format!(
-        " Before you put {settings} under `[recordings]` in tidings.toml, remove what needs a \
-         reader. Caches and last-seen times are usually safe. Never allow marking things as read, \
-         creating records, or saving whole rows; give such a route `mode = \"notify\"`:"
+        " Before you put {settings} under `[recordings]` in tidings.toml, remove each write that \
+         only a person's visit should cause. Caches and last-seen times are usually safe. Never \
+         allow marking things as read, creating records, or saving whole rows; give such a route \
+         `mode = \"notify\"`:"
     );
     Some(Advice {
         fix: Some(fix),
