@@ -10,15 +10,11 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use async_nats::connection::State;
-use async_nats::jetstream::response::Response;
-use async_nats::jetstream::stream::Info;
-use async_nats::jetstream::{self, ErrorCode};
+use async_nats::jetstream;
 use async_nats::rustls;
 use async_nats::{AuthError, Client, ConnectError, ConnectErrorKind, ConnectOptions, ServerAddr};
 use mutex::lock;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 use tokio::sync::RwLock;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -340,50 +336,6 @@ fn check_server(client: &Client) -> Result<(), Error> {
         return Err(Error::Refused(fix.into()));
     }
     Ok(())
-}
-
-/// The outer error is a failed request, and the inner one JetStream's response.
-pub(crate) type ApiResult<T> = Result<Result<T, jetstream::Error>, Error>;
-
-/// Calls the JetStream API.
-pub(crate) async fn call<T: DeserializeOwned>(
-    jetstream: &JetStream,
-    subject: String,
-    body: &(impl Serialize + Sync),
-) -> ApiResult<T> {
-    if jetstream.client().connection_state() != State::Connected {
-        return Err(Error::unavailable("not connected"));
-    }
-    let response = jetstream.request(subject.clone(), body).await;
-    let explain = |error| (jetstream.denials).explain(&format!("$JS.API.{subject}"), error);
-    Ok(match response.map_err(explain)? {
-        Response::Ok(value) => Ok(value),
-        Response::Err { error } => Err(error),
-    })
-}
-
-/// Describes a stream.
-pub(crate) async fn stream_info(jetstream: &JetStream, name: &str) -> ApiResult<Info> {
-    let none = serde_json::Map::new();
-    call(jetstream, format!("STREAM.INFO.{name}"), &none).await
-}
-
-/// Describes a stream, and creates it first if it does not exist.
-pub(crate) async fn open_stream(
-    jetstream: &JetStream,
-    config: &jetstream::stream::Config,
-) -> ApiResult<Info> {
-    let name = &config.name;
-    match stream_info(jetstream, name).await? {
-        Err(error) if error.error_code() == ErrorCode::STREAM_NOT_FOUND => {}
-        found => return Ok(found),
-    }
-    match call(jetstream, format!("STREAM.CREATE.{name}"), config).await? {
-        Err(error) if error.error_code() == ErrorCode::STREAM_NAME_EXIST => {
-            stream_info(jetstream, name).await
-        }
-        created => Ok(created),
-    }
 }
 
 /// Repeats `attempt` while NATS is unavailable, for as long as start-up may take.

@@ -230,8 +230,8 @@ impl Task {
         Err(Error::unavailable("the stream has lost stored messages"))
     }
 
-    /// Takes as many of the next messages as one replica delivers in sequence. Returns the number
-    /// of the message that it sent instead of the next, if it did.
+    /// Takes as many of the next messages as one replica delivers in sequence. If it lacks the next,
+    /// returns the first that it may have instead.
     async fn fetch(&mut self) -> Option<u64> {
         let client = self.log.0.bus.client().clone();
         let (inbox, stream) = (client.new_inbox(), self.log.stream());
@@ -251,6 +251,9 @@ impl Task {
             if part.seq != self.assembler.seq() + 1 {
                 return Some(part.seq);
             }
+            if part.numbers.is_none() {
+                return Some(part.seq + 1);
+            }
             self.push(part).await;
         }
     }
@@ -260,7 +263,10 @@ impl Task {
         let next = self.assembler.seq() + 1;
         let query = self.query_from(next);
         let mut found = self.get(query.to_json()).await?.map(Stored::into_part);
-        let known = found.as_ref().map(|part| part.seq);
+        // Another replica may have an intact copy of a message without its numbers.
+        let known = found
+            .as_ref()
+            .map(|part| part.seq + u64::from(part.numbers.is_none()));
         let bus = &self.log.0.bus;
         if known != Some(next) {
             let better = bus.search_replicas(self.log.stream(), &query, known);

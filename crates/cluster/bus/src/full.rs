@@ -21,7 +21,8 @@ use mutex::lock;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-use crate::connection::{Bus, Shared, stream_info};
+use crate::api::stream_info;
+use crate::connection::{Bus, Shared};
 use crate::error::Error;
 use crate::log::check_leader;
 

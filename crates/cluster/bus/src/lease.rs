@@ -15,7 +15,8 @@ use serde_json::json;
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use crate::connection::{ApiResult, Bus, JetStream, call, open_stream, stream_info};
+use crate::api::{ApiResult, call, open_stream, stream_info};
+use crate::connection::{Bus, JetStream};
 use crate::error::{Error, is_too_large};
 use crate::full::lack_of_room;
 use crate::log::{Stored, publish};

@@ -4,6 +4,7 @@
 //! [`Lease`] elects one node for a job, and [`JetStreamBroker`] orders entries from any node.
 //! A [`Register`] stores one value. `docs/formats.md` lists the streams, subjects and headers.
 
+mod api;
 mod broker;
 mod connection;
 mod credentials;

@@ -22,7 +22,8 @@ use serde_json::Value;
 use tokio::time::{Instant, sleep};
 use wire::{Cursor, Epoch, Seq};
 
-use crate::connection::{ApiResult, Bus, RETRY_DELAY, call, open_stream, patiently};
+use crate::api::{ApiResult, call, open_stream};
+use crate::connection::{Bus, RETRY_DELAY, patiently};
 use crate::error::{AppendError, Error};
 use crate::random_id;
 use crate::record::{self, PART, Part};
@@ -508,10 +509,14 @@ impl Stored {
     pub(crate) fn into_part(self) -> Part {
         let mut lines = self.headers.lines();
         let numbers = lines.find_map(|line| line.strip_prefix(PART)?.strip_prefix(':'));
+        let after_end = self.headers.split_once("\r\n\r\n").map(|(_, rest)| rest);
+        let is_intact = after_end == Some("");
         Part {
             seq: self.seq,
             time: self.time,
-            numbers: numbers.and_then(record::parse_numbers),
+            numbers: numbers
+                .filter(|_| is_intact)
+                .and_then(record::parse_numbers),
             payload: self.payload,
         }
     }

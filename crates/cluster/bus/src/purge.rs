@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use wire::Cursor;
 
-use crate::connection::call;
+use crate::api::call;
 use crate::error::Error;
 use crate::log::Log;
 

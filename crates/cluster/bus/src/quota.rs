@@ -8,7 +8,8 @@ use futures_util::future::try_join_all;
 use mutex::lock;
 use serde_json::{Value, json};
 
-use crate::connection::{Bus, call, stream_info};
+use crate::api::{call, stream_info};
+use crate::connection::Bus;
 use crate::error::Error;
 use crate::log::{IMPOSSIBLE_SEQUENCE, check_leader, is_conflict, publish};
 use crate::random_id;

@@ -44,7 +44,8 @@ pub struct Record {
 pub(crate) struct Part {
     pub(crate) seq: u64,
     pub(crate) time: Timestamp,
-    /// Its index and the record's number of parts, unless another program published it.
+    /// Its index and the record's number of parts, unless another program published it, or its
+    /// headers are [damaged](crate::replicas).
     pub(crate) numbers: Option<(u32, u32)>,
     pub(crate) payload: Bytes,
 }
@@ -53,10 +54,12 @@ impl Part {
     /// Reads a republished message, or a response to a direct get.
     pub(crate) fn parse(headers: &HeaderMap, payload: Bytes) -> Option<Self> {
         let header = |name| headers.get_last(name).map(|value| value.as_str());
+        // NATS appends this header first, so a broken end of the stored ones merges with it.
+        let is_intact = header("Nats-Stream").is_some();
         Some(Self {
             seq: header("Nats-Sequence")?.parse().ok()?,
             time: header("Nats-Time-Stamp")?.parse().ok()?,
-            numbers: header(PART).and_then(parse_numbers),
+            numbers: header(PART).filter(|_| is_intact).and_then(parse_numbers),
             payload,
         })
     }

@@ -13,6 +13,9 @@
 //!
 //! So neither a hole nor the floor can be taken from one server, even if that is the leader.
 //!
+//! The checksum of NATS omits the length of a message's headers. If that is damaged, the server
+//! returns the message with broken headers and a shifted payload, which counts as lacking it.
+//!
 //! 1. A [`Survey`] repeats a direct get, which NATS routes to a random replica, until each has
 //!    responded. A message trace shows which one did. The best response wins, so a survey errs
 //!    towards a message that was purged a moment ago.
@@ -33,7 +36,8 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout_at};
 use tracing::{info, warn};
 
-use crate::connection::{Bus, REQUEST_TIMEOUT, RETRY_DELAY, call, open_stream, stream_info};
+use crate::api::{call, open_stream, stream_info};
+use crate::connection::{Bus, REQUEST_TIMEOUT, RETRY_DELAY};
 use crate::error::Error;
 use crate::log::{Stored, check_leader, is_in_contact};
 use crate::permissions::INBOXES;
@@ -128,8 +132,10 @@ impl Survey {
             self.responses.insert(request, None);
         } else {
             let part = Part::parse(message.headers.as_ref()?, message.payload)?;
-            self.responses.insert(request, Some(part.seq));
-            if query.prefers(part.seq, self.best_seq()) {
+            let is_usable = part.numbers.is_some() || matches!(query, Query::Last { .. });
+            self.responses
+                .insert(request, is_usable.then_some(part.seq));
+            if is_usable && query.prefers(part.seq, self.best_seq()) {
                 self.best = Some(part);
             }
         }

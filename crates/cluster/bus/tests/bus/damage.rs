@@ -21,15 +21,19 @@ const PATIENCE: Duration = Duration::from_secs(90);
 enum Damage {
     /// The server hides one message.
     FlipBit(u64),
+    /// The server returns one message with this many more bytes of headers, and fewer of payload.
+    MoveHeadersEnd(u64, i8),
     /// The server loses the second half of the messages.
     Truncate,
     /// The server's floor moves to the end of the stream.
     Remove,
 }
 
-const LOGS: [(&str, Damage); 4] = [
+const LOGS: [(&str, Damage); 6] = [
     ("middle", Damage::FlipBit(11)),
     ("last", Damage::FlipBit(MESSAGES)),
+    ("shorter", Damage::MoveHeadersEnd(11, -8)),
+    ("longer", Damage::MoveHeadersEnd(11, 8)),
     ("truncated", Damage::Truncate),
     ("removed", Damage::Remove),
 ];
@@ -38,15 +42,25 @@ fn payload(seq: u64) -> String {
     format!("payload-{seq:02}")
 }
 
+fn last_offset(bytes: &[u8], text: &str) -> usize {
+    let mut windows = bytes.windows(text.len());
+    let offset = windows.rposition(|window| window == text.as_bytes());
+    offset.unwrap()
+}
+
 fn damage(nats: &Nats, stream: &str, damage: Damage) {
     let path = (nats.data(DAMAGED)).join(format!("jetstream/$G/streams/{stream}/msgs/1.blk"));
     let mut bytes = fs::read(&path).unwrap();
     match damage {
         Damage::FlipBit(seq) => {
-            let text = payload(seq);
-            let mut windows = bytes.windows(text.len());
-            let offset = windows.position(|window| window == text.as_bytes());
-            bytes[offset.unwrap()] ^= 1;
+            let offset = last_offset(&bytes, &payload(seq));
+            bytes[offset] ^= 1;
+        }
+        Damage::MoveHeadersEnd(seq, distance) => {
+            let before_payload = &bytes[..last_offset(&bytes, &payload(seq))];
+            // The length precedes the headers, in four bytes with the lowest first.
+            let offset = last_offset(before_payload, "NATS/1.0") - 4;
+            bytes[offset] = bytes[offset].checked_add_signed(distance).unwrap();
         }
         Damage::Truncate => bytes.truncate(bytes.len() / 2),
         Damage::Remove => return fs::remove_file(path).unwrap(),

@@ -132,7 +132,8 @@ pub(super) fn loss(cursor: &Cursor, reason: Reset) -> String {
                          it with their caches"
             .into(),
         Reset::Hole | Reset::Start => format!(
-            "messages up to {} are missing; restore the stream from a backup",
+            "messages up to {} are missing on every NATS server that is up; start the others, or \
+             else restore the stream from a backup",
             cursor.seq
         ),
     }

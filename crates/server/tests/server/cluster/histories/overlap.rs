@@ -211,6 +211,9 @@ fn restart_exited_nodes(run: &mut Run) {
             eprintln!("{}: {note}", thread::current().name().unwrap());
             run.note(&note);
             assert!(status.code().is_some(), "node {index} ended with {status}");
+            // Two NATS servers still have every message.
+            let is_loss = note.contains("are missing") || note.contains("is invalid");
+            assert!(!is_loss, "{note}");
             run.cluster.nodes[index].spawn();
         }
     }
