@@ -16,6 +16,9 @@ use super::{Op, Scope};
 /// The name of the horizon that covers everything while a [skip](super::Skip) is unexplained.
 pub(super) const UNEXPLAINED: &str = "";
 
+/// What readers are given as the name of that horizon.
+pub(crate) const ANY_TYPE: &str = "*";
+
 /// No field ever decreases. The default has given up nothing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Horizon {
@@ -141,7 +144,7 @@ impl Horizons {
         head: u64,
     ) -> impl Iterator<Item = (&'a str, &'a Horizon, u64)> {
         let unexplained = self.0.get(UNEXPLAINED).filter(|horizon| head < horizon.seq);
-        let unexplained = unexplained.map(|horizon| ("*", horizon));
+        let unexplained = unexplained.map(|horizon| (ANY_TYPE, horizon));
         let any_org = scope.names[0].is_empty().then(String::new);
         let prefixes = scope.names[0].iter().map(|org| format!("{org}/"));
         let candidates = prefixes.chain(any_org).flat_map(|prefix| {

@@ -22,7 +22,7 @@ pub(crate) use decide::{Decision, decide};
 pub use event::{Data, Event, Events};
 pub(crate) use event::{as_bytes, encode};
 pub use horizon::Expiry;
-pub(crate) use horizon::Horizons;
+pub(crate) use horizon::{ANY_TYPE, Horizons};
 pub use key::Key;
 pub(crate) use key::{segment, segments};
 pub(crate) use layout::Layout;

@@ -134,6 +134,7 @@ impl Opener<'_> {
         let shard = Shard {
             epoch,
             epochs,
+            is_cache: self.epochs.is_some(),
             watchers: Watchers::new(opened.log.last()),
             journal: opened.log,
             index,

@@ -68,7 +68,7 @@ impl Shard {
             (page.fill_forward(since.unwrap_or(Seq::ZERO), head)?, head)
         };
         // After the scan, because compaction may have passed it.
-        page.add_expired(since.unwrap_or(Seq::ZERO), reached);
+        page.add_expired(since.unwrap_or(Seq::ZERO), reached)?;
         Ok(LogPage {
             batches: page.batches,
             omitted: page.omitted.ranges,
@@ -226,7 +226,7 @@ impl Page<'_> {
     }
 
     /// Reports the horizons that reach into the page, which went from `since` to `reached`.
-    fn add_expired(&mut self, since: Seq, reached: Seq) {
+    fn add_expired(&mut self, since: Seq, reached: Seq) -> Result<(), Fault> {
         let oldest = if self.options.backwards {
             reached
         } else {
@@ -243,7 +243,11 @@ impl Page<'_> {
                 .take(PAGE_ITEMS_MAX)
                 .map(|(name, ..)| name.to_owned()),
         );
+        for name in &names {
+            self.shard.check_reportable(name)?;
+        }
         self.omitted.add_expired(names);
+        Ok(())
     }
 
     const fn has_room(&self) -> bool {

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use journal::log::{Log, LogError};
-use source::{Code, Fault};
+use source::{Code, Fault, RETRY_SOON};
 use tracing::error;
 use wire::{Cursor, Epoch, GapReason, Seq};
 
@@ -15,7 +15,7 @@ use super::reserve::Reserve;
 use super::times::BlockTimes;
 use super::writer::Queue;
 use crate::config::Tuning;
-use crate::model::Lookup;
+use crate::model::{ANY_TYPE, Lookup};
 use crate::output::ShardStats;
 use crate::watch::Watchers;
 use crate::worker::Worker;
@@ -35,6 +35,8 @@ pub(crate) struct Workers {
 pub(crate) struct Shard {
     pub(crate) epoch: Epoch,
     pub(crate) epochs: Epochs,
+    /// True on a cluster's node, whose shard is a copy of a NATS stream.
+    pub(super) is_cache: bool,
     pub(crate) journal: Arc<Log>,
     pub(super) index: Index,
     pub(crate) queue: Queue,
@@ -71,6 +73,18 @@ impl Shard {
     /// The position of a client's cursor, or why it has none here.
     pub(crate) fn resolve(&self, cursor: &Cursor) -> Result<Seq, GapReason> {
         self.epochs.resolve(cursor, self.head())
+    }
+
+    /// Fails if a reader should try again rather than be told that the horizon `name` has passed it.
+    ///
+    /// A node that reads a snapshot learns that changes have expired before it learns whose they
+    /// were. Reporting them at once would give other tenants a gap.
+    pub(crate) fn check_reportable(&self, name: &str) -> Result<(), Fault> {
+        if self.is_cache && name == ANY_TYPE {
+            let fault = Fault::detailed(Code::BusUnavailable, "this node is reading a snapshot");
+            return Err(fault.retry_after(RETRY_SOON));
+        }
+        Ok(())
     }
 
     pub(crate) fn state(&self) -> &dyn Lookup {

@@ -249,10 +249,9 @@ fn replay(shard: &Shard, filter: &Filter, after: Seq, until: Seq) -> Page {
         Ok(notices.len() < OWN_QUEUE_LEN)
     });
     // After the scan, because compaction may have passed it.
-    let expired = filter.expired_until(shard);
-    match reached {
-        _ if expired > after => Page::Expired(expired.min(until)),
-        Ok(reached) => Page::Changes(notices, reached),
-        Err(fault) => Page::Failed(fault.code),
+    match (filter.expired_until(shard, after), reached) {
+        (Ok(Some(expired)), _) => Page::Expired(expired.min(until)),
+        (Ok(None), Ok(reached)) => Page::Changes(notices, reached),
+        (Err(fault), _) | (_, Err(fault)) => Page::Failed(fault.code),
     }
 }

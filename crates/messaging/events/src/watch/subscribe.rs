@@ -139,9 +139,10 @@ impl Watch {
         };
         let (after, gap) = match resolved {
             Ok(after) if since.cursor().is_none() => (after, None),
-            Ok(after) => match self.filter.expired_until(shard) {
-                expired if expired > after => (expired, Some(GapReason::TooOld)),
-                _ => (after, None),
+            Ok(after) => match self.filter.expired_until(shard, after) {
+                Ok(Some(expired)) => (expired, Some(GapReason::TooOld)),
+                // The reader checks again, and reports a failure.
+                Ok(None) | Err(_) => (after, None),
             },
             Err(reason) => (shard.head(), Some(reason)),
         };

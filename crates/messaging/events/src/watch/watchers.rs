@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex};
 
 use feed::Notifier;
 use mutex::lock;
-use source::Code;
+use source::{Code, Fault};
 use wire::Seq;
 
 use super::window::Notice;
@@ -26,15 +26,20 @@ pub(super) struct Filter {
 }
 
 impl Filter {
-    /// The last change that it needs and that may have expired in `shard`.
-    pub(super) fn expired_until(&self, shard: &Shard) -> Seq {
+    /// The last change after `after` that it needs and that may have expired in `shard`.
+    pub(super) fn expired_until(&self, shard: &Shard, after: Seq) -> Result<Option<Seq>, Fault> {
         let head = shard.head().get();
         let horizons = shard.state().horizons();
         let concerned = self
             .scopes
             .iter()
             .flat_map(|scope| horizons.for_reader(scope, |op| scope.has_op(op), head));
-        Seq::new(concerned.map(|(.., last)| last).max().unwrap_or(0))
+        let mut expired = None;
+        for (name, _, last) in concerned.filter(|(.., last)| *last > after.get()) {
+            shard.check_reportable(name)?;
+            expired = expired.max(Some(Seq::new(last)));
+        }
+        Ok(expired)
     }
 
     /// True if the change is delivered, or can narrow a range that is.

@@ -4,6 +4,7 @@
 mod oracle;
 
 use std::fs;
+use std::hash::{BuildHasher, RandomState};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -11,6 +12,7 @@ use events::{Command, Config, Effect, EventLog, IdempotencyKey, Recovery, Write}
 use jiff::Timestamp;
 use source::{Code, ReadStatus, Since};
 use testkit::disk::{CrashingDisk, Survives};
+use testkit::process::wait_for;
 use wire::{Cursor, GapReason};
 
 use crate::cluster::Cluster;
@@ -215,6 +217,47 @@ fn lagging_and_new_nodes_arrive_at_the_same_aggregates() {
             assert!(watch.reader.position().seq < head(&writer).seq);
         }
     }
+}
+
+#[test]
+fn a_node_that_reads_a_snapshot_gives_another_org_no_gap() {
+    testkit::needs!("nats");
+    let cluster = Cluster::new();
+    let writer = cluster.join("writer", &with_retention(), &cluster.bus());
+    let writer = writer.unwrap();
+    let (lagging, link) = cluster.linked_node("lagging");
+    let first = append(&lagging, "b/kept/1", "first").unwrap();
+    let mut watch = Subscriber::open(&lagging, "b", &Since::After(first));
+    link.cut();
+    append(&writer, "a/aged/1", "1").unwrap();
+    // These put the skipped change and the record of its expiry into different parts.
+    for _ in 0..20 {
+        append(&writer, "b/kept/1", &noise(400_000)).unwrap();
+    }
+    expire_all(&writer);
+    writer.compact().unwrap();
+    link.restore();
+
+    let mut received = 0;
+    while received < 20 {
+        let (changes, status) = watch.read();
+        received += changes.len();
+        match status {
+            ReadStatus::Idle | ReadStatus::More => {}
+            ReadStatus::Denied(Code::BusUnavailable) => {
+                wait_for("recovery", || subscribe(&lagging, "b").is_ok());
+                watch = Subscriber::open(&lagging, "b", &Since::After(watch.reader.position()));
+            }
+            other => panic!("{other:?}"),
+        }
+    }
+}
+
+/// Text that compression does not shrink much.
+fn noise(len: usize) -> String {
+    let hasher = RandomState::new();
+    let words = (0..len / 16).map(|index| format!("{:016x}", hasher.hash_one(index)));
+    words.collect()
 }
 
 #[test]
