@@ -119,15 +119,16 @@ func checkRows(sequence *Sequence, deliveries []Entry, verdict *Verdict) {
 	}
 }
 
-// checkAgreement compares the rows of the incremental query, which are exact at each cursor.
+// checkAgreement compares the rows of the incremental query at each cursor. A node that polls can
+// be ahead of its sequence number, but then has an epoch of its own.
 func checkAgreement(deliveries []Entry, verdict *Verdict) {
-	firstAt := map[uint64]Entry{}
+	firstAt := map[Cursor]Entry{}
 	for _, delivery := range deliveries {
 		if delivery.Kind != rows || !strings.Contains(delivery.Client, "incremental") {
 			continue
 		}
-		if first, exists := firstAt[delivery.Cursor.sequence()]; !exists {
-			firstAt[delivery.Cursor.sequence()] = delivery
+		if first, exists := firstAt[delivery.Cursor]; !exists {
+			firstAt[delivery.Cursor] = delivery
 		} else if first.Version != delivery.Version {
 			verdict.report(wrongRows, "two subscribers disagree", first, delivery)
 		}
