@@ -55,6 +55,16 @@ def test_a_snapshot_that_outlives_its_events_is_not_taken_for_the_current_state(
         assert app.recorder.select_events(uuid4(), gt=1) == []
 
 
+def test_a_cached_aggregate_that_outlives_its_events_is_not_taken_for_the_current_state(server):
+    with Application(server.environment() | {"AGGREGATE_CACHE_MAXSIZE": "10"}) as app:
+        aggregate = Aggregate()
+        app.save(aggregate)
+        assert app.repository.get(aggregate.id) == aggregate
+        server.client.events.delete(f"Application/events/{aggregate.id}")
+        with pytest.raises(OperationalError, match="a cached copy may be outdated"):
+            app.repository.get(aggregate.id)
+
+
 def test_readers_of_notifications_report_events_that_were_deleted(recorder, caplog):
     recorder.insert_events([stored("gone", 1), stored("gone", 2), stored("kept", 1)])
     name = recorder.store.name("events", "gone")

@@ -61,7 +61,7 @@ class TidingsAggregateRecorder(AggregateRecorder):
         batches = self.store.read(name, first, last, backwards=desc, limit=extra_limit)
         if batches is None:
             if gt is not None:
-                self._reject_orphaned_snapshot(originator_id, name)
+                self._reject_outdated_state(originator_id, name)
             return []
         events = [to_stored_event(batch.events[0]) for batch in batches]
         if events:
@@ -73,13 +73,20 @@ class TidingsAggregateRecorder(AggregateRecorder):
             and (lte is None or event.originator_version <= lte)
         ][:limit]
 
-    def _reject_orphaned_snapshot(self, originator_id: UUID | str, name: str) -> None:
-        """Without this, the repository would take an old snapshot for the current state."""
+    def _reject_outdated_state(self, originator_id: UUID | str, name: str) -> None:
+        """Fails if the repository may be updating a cached aggregate or a snapshot.
+
+        It would take an empty list of later events as proof that its state is current.
+        """
+        problem = f"the events of {name} have expired or were deleted"
         if TidingsSnapshotRecorder(self.store).select_events(originator_id, desc=True, limit=1):
             raise OperationalError(
-                f"the events of {name} have expired or were deleted, so its snapshot may be "
-                f"outdated; remove its snapshots from {self.store.org}/snapshots too"
+                f"{problem}, so its snapshot may be outdated; "
+                f"remove its snapshots from {self.store.org}/snapshots too"
             )
+        with suppress(KeyError):
+            self._offsets.get().get(name)
+            raise OperationalError(f"{problem}, so a cached copy may be outdated")
 
     def _insert(
         self, stored_events: Sequence[StoredEvent], more: Plan = lambda _: []
