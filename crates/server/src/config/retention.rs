@@ -193,7 +193,8 @@ impl List {
             )
         })?;
         let max_versions = limit(table, MAX_VERSIONS, value::integer, "a positive integer")?;
-        let wanted = "a duration of up to 100 years with its unit, such as \"7d\" or \"500ms\"";
+        let wanted =
+            "a duration of up to 36500d with its unit, such as \"7d\", \"2h\" or \"500ms\"";
         let max_age_ms = limit(table, self.age_key, parse_age_ms, wanted)?;
         if max_versions.is_none() && max_age_ms.is_none() {
             let problem = format!(
