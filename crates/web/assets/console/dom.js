@@ -78,13 +78,21 @@ export function notice(tone, title, ...children) {
 }
 
 /**
+ * Inline text in which backticks mark code.
+ * @param {string} text
+ */
+export function inlineProse(text) {
+  const parts = text.split("`");
+  const children = parts.map((part, index) => (index % 2 ? element("code", "", part) : part));
+  return element("span", "", ...children);
+}
+
+/**
  * A paragraph in which backticks mark code.
  * @param {string} text
  */
 export function prose(text, className = "") {
-  const parts = text.split("`");
-  const children = parts.map((part, index) => (index % 2 ? element("code", "", part) : part));
-  return element("p", className, ...children);
+  return element("p", className, inlineProse(text));
 }
 
 /**

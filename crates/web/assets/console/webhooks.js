@@ -1,6 +1,6 @@
 /** The overview's table of webhooks, and its notices of those that fail. */
 
-import { badge, card, element, notice, prose, recordTable } from "./dom.js";
+import { badge, card, element, inlineProse, notice, prose, recordTable } from "./dom.js";
 import { clock, count, duration, plural } from "./format.js";
 
 /**
@@ -51,7 +51,7 @@ function webhookRow({ name, scope, host, state, waiting, items, gaps, lag_second
     count(gaps),
     // Only the node that sends knows it.
     state !== "standby" && count(waiting),
-    last_error && prose(`${clock(last_error.at_ms)}: ${last_error.message}`),
+    last_error && inlineProse(`${clock(last_error.at_ms)}: ${last_error.message}`),
   ];
 }
 
