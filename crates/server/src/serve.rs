@@ -444,11 +444,7 @@ async fn serve(settings: &Settings, access: &Access, launch: Launch<'_>) -> anyh
     let reloader = Reloader::new(launch.load, settings, &sources, faces.reloadable(), &status);
     let reloader = Box::pin(reloader).await?;
     status.serve(Parts::new(&sources, settings, faces.web_server().cloned()));
-    banner::warn(&authority);
-    settings.log_retention();
-    for notice in authority.current().event_log_warnings() {
-        tracing::info!("{notice}");
-    }
+    banner::log_start(settings, &authority);
     (launch.announce)(faces.addresses(admin));
     let reloaded = Reloaded {
         authority,

@@ -182,8 +182,8 @@ class LogEntry:
 class Omitted:
     """Versions that were trimmed or deleted before they were read. Both bounds are inclusive.
 
-    If `expired`, retention has removed changes of `name` without a trace, which may include deletes.
-    The name can then be `ORG/TYPE`, and the numbers are 0.
+    If `expired`, retention has removed changes of `name` without a trace, which may include
+    deletes. The name can then be `ORG/TYPE`, and the numbers are 0.
     """
 
     name: str

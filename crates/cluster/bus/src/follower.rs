@@ -230,8 +230,8 @@ impl Task {
         Err(Error::unavailable("the stream has lost stored messages"))
     }
 
-    /// Takes as many of the next messages as one replica delivers in sequence. If it lacks the next,
-    /// returns the first that it may have instead.
+    /// Takes as many of the next messages as one replica delivers in sequence. If it lacks the
+    /// next, returns the first that it may have instead.
     async fn fetch(&mut self) -> Option<u64> {
         let client = self.log.0.bus.client().clone();
         let (inbox, stream) = (client.new_inbox(), self.log.stream());

@@ -16,7 +16,7 @@ const MAX_VERSIONS: &str = "max_versions";
 /// 100 years. A longer age is a mistake in its unit, and could overflow a timestamp.
 const AGE_MS_MAX: u64 = 36_500 * 24 * 3_600_000;
 
-/// A smaller number without a unit was probably meant as days or hours, and would remove everything.
+/// A smaller number without a unit probably means days or hours, and would remove everything.
 const BARE_AGE_MS_MIN: u64 = 1000;
 
 /// What the two lists call the parts of a rule.

@@ -84,6 +84,15 @@ pub(super) fn warn(authority: &Authority) {
     }
 }
 
+/// Logs what an operator should know about the tokens and the retention rules.
+pub(super) fn log_start(settings: &Settings, authority: &Authority) {
+    warn(authority);
+    settings.log_retention();
+    for notice in authority.current().event_log_warnings() {
+        tracing::info!("{notice}");
+    }
+}
+
 fn text(settings: &Settings, access: &Access, addresses: Addresses) -> String {
     let Addresses {
         mark,

@@ -75,7 +75,7 @@ impl Shard {
         self.epochs.resolve(cursor, self.head())
     }
 
-    /// Fails if a reader should try again rather than be told that the horizon `name` has passed it.
+    /// Fails if a reader should retry rather than be told that the horizon `name` has passed it.
     ///
     /// A node that reads a snapshot learns that changes have expired before it learns whose they
     /// were. Reporting them at once would give other tenants a gap.
