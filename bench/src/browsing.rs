@@ -1,4 +1,4 @@
-//! The parts that `bench/browsing` measures, with a Django application and simulated browsers.
+//! The parts that the Python scripts in `bench/browsing` and `bench/recorders` measure.
 
 use std::path::{self, Path};
 use std::process::Command;
@@ -32,17 +32,32 @@ pub(crate) fn refetches(arguments: &Arguments) -> anyhow::Result<Section> {
     })
 }
 
+pub(crate) fn recorders(arguments: &Arguments) -> anyhow::Result<Section> {
+    let mut python = python(&["bench/recorders/main.py"], arguments)?;
+    Ok(Section {
+        title: "A recorded request in each language, with a plain one as the floor",
+        file: "recorders",
+        figures: script::figures(&mut python).context("bench/recorders/main.py")?,
+    })
+}
+
 fn run(part: &str, arguments: &Arguments) -> anyhow::Result<Vec<Figure>> {
-    let target = path::absolute(crate::target_dir())?;
     let baseline = arguments.baseline.as_deref();
     let baseline = baseline.map(|binary| [Path::new("--baseline"), binary]);
+    let mut python = python(&["bench/browsing/main.py", part], arguments)?;
+    python.args(baseline.into_iter().flatten());
+    script::figures(&mut python).context("bench/browsing/main.py")
+}
+
+fn python(script_and_part: &[&str], arguments: &Arguments) -> anyhow::Result<Command> {
+    let target = path::absolute(crate::target_dir())?;
     let mut python = Command::new(target.join("python/bin/python"));
     python
-        .args(["-B", "bench/browsing/main.py", part])
+        .arg("-B")
+        .args(script_and_part)
         .arg(&arguments.binary)
-        .args(baseline.into_iter().flatten())
         .args(arguments.quick.then_some("--quick"))
-        .env("PYTHONPATH", "tests/support")
+        .env("PYTHONPATH", "tests/support:bench/browsing")
         .env("TIDINGS_XTASK", target.join("debug/xtask"));
-    script::figures(&mut python).context("bench/browsing/main.py")
+    Ok(python)
 }

@@ -123,7 +123,7 @@ enum Part {
     Documents,
     /// Every `endpoints-*` part: the tracker as ordinary endpoints, with recordings.
     Endpoints,
-    /// The time that recording adds to a Django request, and the cost of a first subscription.
+    /// What a view and its first subscription cost Postgres.
     EndpointsCost,
     /// Requests, latency and CPU for 1,000 users, beside polling and `NOTIFY`.
     EndpointsLoad,
@@ -178,6 +178,8 @@ enum Part {
     Client,
     /// Restoring 10,000 stored rows in a browser.
     Restore,
+    /// The time that a recorder adds to a request, in Django, Express, Rails and Laravel.
+    Recorders,
     /// `restart-memory`, `retention`, `webhook-failover` and `damaged-replica`.
     Recovery,
     /// The peak memory of a restart beside that of the running server, for each source.
@@ -259,7 +261,7 @@ impl Part {
 
     /// The members of `all`, most important first.
     const PAGE: &str = "endpoints-load endpoints-open endpoints-cost endpoints-stampede \
-        endpoints-memory browsing refetches mysql tracker tracker-reads tracker-load \
+        endpoints-memory recorders browsing refetches mysql tracker tracker-reads tracker-load \
         tracker-restart tracker-label shop untidy tracker-skip \
         tracker-drizzle orm large-result tls documents topics tls-restart query-latency \
         events-append query-restart events-watch latency cluster-latency cluster-failover \
@@ -434,6 +436,7 @@ async fn measure(part: Part, arguments: &Arguments) -> anyhow::Result<Section> {
         Part::QueryReplication => queries::replication::measure(binary, is_quick).await?,
         Part::QueryRestart => queries::restart::measure(binary, is_quick).await?,
         Part::QueryTransaction => queries::transaction::measure(binary, is_quick).await?,
+        Part::Recorders => browsing::recorders(arguments)?,
         Part::Refetches => browsing::refetches(arguments)?,
         Part::RestartMemory => recovery::restart_memory::measure(binary, is_quick).await?,
         Part::Retention => recovery::retention::measure(binary, is_quick).await?,
