@@ -338,6 +338,11 @@ def test_the_rules_that_need_no_application():
     subprocess.run(["ruby", APP.with_name("rules_test.rb")], check=True)
 
 
+def test_the_calls_to_one_server():
+    tools.need("rails")
+    subprocess.run(["ruby", APP.with_name("node_test.rb")], check=True)
+
+
 def test_an_api_records_only_on_request(sqlite_backend, tmp_path):
     with running(application("sqlite", "api"), sqlite_backend, tmp_path) as site:
         site.http.get(f"/teams/{TEAM}")

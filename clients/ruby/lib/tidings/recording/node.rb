@@ -15,8 +15,6 @@ module Tidings
 
     # The keep-alive connections to one server.
     class Node
-      # A firewall can drop an idle connection without notice, which would look like a hang.
-      IDLE_MAX_S = 30
       TOKEN_FIX = "set TIDINGS_TOKEN to a token from `tidings token add --record`"
       URL_FIX = "check that Tidings runs there, or set TIDINGS_URL"
       FIXES = {
@@ -31,8 +29,7 @@ module Tidings
       def initialize(url, token)
         @url = url.chomp("/")
         @address = url.rpartition("@").last
-        @headers = { "Content-Type" => "application/json" }
-        @headers["Authorization"] = "Bearer #{token}" unless token.empty?
+        @token = token
         @idle = Concurrent::Array.new
       end
 
@@ -40,13 +37,12 @@ module Tidings
       # @param path [String]
       # @param body [String]
       # @param timeout_s [Numeric]
-      # @return [String, nil] the body of a successful response
+      # @return [String] the body of a successful response
       # @raise [CallError]
       def call(method, path, body, timeout_s)
-        response = request(method, path, body, timeout_s)
-        return response.body if response.is_a?(Net::HTTPSuccess)
+        status, response = request(method, path, body, timeout_s)
+        return response if status < 300
 
-        status = response.code.to_i
         fix = FIXES[status] || detail(response) || URL_FIX
         raise CallError.new("#{address} responded with #{status}; #{fix}", status)
       end
@@ -54,14 +50,9 @@ module Tidings
       private
 
       def request(method, path, body, timeout_s)
-        uri = URI(@url + path)
-        raise URI::InvalidURIError unless uri.is_a?(URI::HTTP) && uri.hostname.present?
-
-        reuse_or_connect(uri, timeout_s) do |http|
-          http.open_timeout = http.read_timeout = http.write_timeout = timeout_s
-          http.send_request(method, uri.path, body, @headers)
-        end
-      rescue Timeout::Error
+        start = "#{method} #{uri.path}#{path} HTTP/1.1\r\n#{headers}"
+        reuse_or_connect("#{start}Content-Length: #{body.bytesize}\r\n\r\n#{body}", timeout_s)
+      rescue Timeout::Error, Errno::ETIMEDOUT
         raise CallError, "#{address} did not respond within #{timeout_s} s; #{URL_FIX} or " \
                          "TIDINGS_TIMEOUT_S"
       rescue URI::InvalidURIError, ArgumentError
@@ -70,40 +61,46 @@ module Tidings
         raise CallError, "cannot reach #{address} (#{e.class}); #{URL_FIX}"
       end
 
-      def reuse_or_connect(uri, timeout_s, &)
-        http = @idle.pop
+      def uri
+        @uri ||= URI(@url).tap do |uri|
+          raise URI::InvalidURIError unless uri.is_a?(URI::HTTP) && !uri.hostname.to_s.empty?
+        end
+      end
+
+      def headers
+        @headers ||= begin
+          raise ArgumentError if @token.match?(/[\r\n]/)
+
+          port = ":#{uri.port}" unless uri.port == uri.default_port
+          authorization = "Authorization: Bearer #{@token}\r\n" unless @token.empty?
+          "Host: #{uri.host}#{port}\r\nContent-Type: application/json\r\n#{authorization}"
+        end
+      end
+
+      def reuse_or_connect(request, timeout_s)
+        connection = take_idle
         begin
-          return use(http, &) if http
-        rescue EOFError, Errno::ECONNRESET, Errno::EPIPE
+          return use(connection, request, timeout_s) if connection
+        rescue EOFError, Errno::ECONNRESET, Errno::EPIPE, OpenSSL::SSL::SSLError
           # The server has closed the idle connection. Both calls are safe to repeat.
         end
-        use(connect(uri, timeout_s), &)
+        use(Connection.new(uri, timeout_s), request, timeout_s)
       end
 
-      # `Net::HTTP` closes its socket after an error.
-      def use(http)
-        yield(http).tap { @idle.push(http) }
-      end
+      def take_idle
+        while (connection = @idle.pop)
+          return connection if connection.reusable?
 
-      def connect(uri, timeout_s)
-        await_lookup(uri.hostname, timeout_s) unless Resolv::AddressRegex.match?(uri.hostname)
-        options = { open_timeout: timeout_s, keep_alive_timeout: IDLE_MAX_S, max_retries: 0 }
-        Net::HTTP.start(uri.hostname, uri.port, nil, use_ssl: uri.scheme == "https", **options)
-      end
-
-      # Before Ruby 3.4, `open_timeout` does not limit a DNS lookup.
-      def await_lookup(host, timeout_s)
-        lookup = Thread.new do
-          Addrinfo.getaddrinfo(host, nil, nil, :STREAM)
-        rescue SocketError => e
-          e
+          connection.close
         end
-        raise Timeout::Error unless lookup.join(timeout_s)
-        raise lookup.value if lookup.value.is_a?(SocketError)
+      end
+
+      def use(connection, request, timeout_s)
+        connection.exchange(request, timeout_s).tap { @idle << connection if connection.reusable? }
       end
 
       def detail(response)
-        JSON.parse(response.body).fetch("error").values_at("detail", "message").compact.first
+        JSON.parse(response).fetch("error").values_at("detail", "message").compact.first
       rescue StandardError
         nil
       end

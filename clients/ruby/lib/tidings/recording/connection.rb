@@ -1,0 +1,106 @@
+# frozen_string_literal: true
+
+module Tidings
+  module Recording
+    # A keep-alive HTTP/1.1 connection. It sends a request in one write, and reads only the headers
+    # that frame a body. With `Net::HTTP`, a call takes several times as much CPU.
+    class Connection
+      # A firewall can drop an idle connection without notice, which would look like a hang.
+      IDLE_MAX_S = 30
+      # No response of Tidings to a recorder is nearly this large.
+      BODY_BYTES_MAX = 64 * 1024
+      STATUS = %r{\AHTTP/1\.[01] +([2-5]\d\d)\b}
+      CLOSING = %r{\AHTTP/1\.0|^connection:.*close}i
+      CHUNKED = /^transfer-encoding:.*chunked/i
+      LENGTH = /^content-length:[ \t]*(\d+)/i
+
+      # The response is not HTTP, or is too large.
+      class MalformedResponse < StandardError; end
+
+      # @param uri [URI::HTTP]
+      # @param timeout_s [Numeric] for each step
+      def initialize(uri, timeout_s)
+        host = uri.hostname
+        await_lookup(host, timeout_s) unless Resolv::AddressRegex.match?(host)
+        socket = Socket.tcp(host, uri.port, connect_timeout: timeout_s)
+        socket.setsockopt(:TCP, :NODELAY, true)
+        @io = Net::BufferedIO.new(uri.is_a?(URI::HTTPS) ? secure(socket, host, timeout_s) : socket)
+      ensure
+        socket&.close unless @io
+      end
+
+      # @return [Boolean] true after a complete response, until it has been idle for too long
+      def reusable? = !@io.closed? && now_s - @used_at_s < IDLE_MAX_S
+
+      # @return [void]
+      def close = @io.close
+
+      # @param request [String] with its headers and body
+      # @param timeout_s [Numeric] for each write and read
+      # @return [Array(Integer, String)] the status and the body of the response
+      def exchange(request, timeout_s)
+        @io.read_timeout = @io.write_timeout = timeout_s
+        @io.write(request)
+        headers = @io.readuntil("\r\n\r\n")
+        status = headers[STATUS, 1]&.to_i or raise MalformedResponse
+        body = status == 204 ? "" : read_body(headers)
+        @used_at_s = now_s
+        [status, body]
+      ensure
+        # The rest of this response must never be taken for the next one.
+        close if body.nil? || CLOSING.match?(headers)
+      end
+
+      private
+
+      # Tidings sends a length, but a proxy need not.
+      def read_body(headers)
+        return read_chunks if CHUNKED.match?(headers)
+
+        length = headers[LENGTH, 1]
+        length ? read(length.to_i) : @io.read(BODY_BYTES_MAX, "".b, true).tap { close }
+      end
+
+      def read_chunks(body = "".b)
+        until (size = @io.readline.hex).zero?
+          read(size, body)
+          @io.readline
+        end
+        nil until @io.readline.empty?
+        body
+      end
+
+      def read(size, body = "".b)
+        raise MalformedResponse unless size.between?(0, BODY_BYTES_MAX - body.bytesize)
+
+        @io.read(size, body)
+      end
+
+      def secure(socket, host, timeout_s)
+        # This verifies the certificate against the system's authorities. The name is checked below.
+        context = OpenSSL::SSL::SSLContext.new.tap { _1.set_params(verify_hostname: false) }
+        tls = OpenSSL::SSL::SSLSocket.new(socket, context)
+        tls.sync_close = true
+        tls.hostname = host unless Resolv::AddressRegex.match?(host)
+        while (wait = tls.connect_nonblock(exception: false)).is_a?(Symbol)
+          raise Timeout::Error unless socket.public_send(wait, timeout_s)
+        end
+        tls.post_connection_check(host)
+        tls
+      end
+
+      # Before Ruby 3.4, `connect_timeout` does not limit a DNS lookup.
+      def await_lookup(host, timeout_s)
+        lookup = Thread.new do
+          Addrinfo.getaddrinfo(host, nil, nil, :STREAM)
+        rescue SocketError => e
+          e
+        end
+        raise Timeout::Error unless lookup.join(timeout_s)
+        raise lookup.value if lookup.value.is_a?(SocketError)
+      end
+
+      def now_s = Process.clock_gettime(Process::CLOCK_MONOTONIC)
+    end
+  end
+end
