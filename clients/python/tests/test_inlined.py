@@ -28,6 +28,12 @@ def test_equal_values_share_a_number_only_in_equal_expressions(expected: str) ->
     assert from_psycopg(sql, ["x"] * len(rest), are_inlined=True)[0] == expected
 
 
+def test_each_execution_of_a_statement_compares_its_own_values() -> None:
+    sql = "SELECT f(a, %s) FROM t GROUP BY f(a, %s)"
+    for params, expected in [([1, 1], [1]), ([1, True], [1, True]), (["x", "x"], ["x"])]:
+        assert from_psycopg(sql, params, are_inlined=True)[1] == expected
+
+
 def test_a_string_stays_a_string_where_it_must_be_a_literal() -> None:
     converted = from_psycopg("SELECT date %s", ["'; --"], are_inlined=True)
     assert converted == ("SELECT date '''; --'", [])

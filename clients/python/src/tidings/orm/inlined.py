@@ -13,13 +13,15 @@ its place, and statements whose values are equal by chance should still share a 
 import re
 from collections.abc import Hashable, Mapping
 from dataclasses import dataclass
-from functools import cache
+from functools import cache, lru_cache
 
 _MATCHING_CLAUSE = re.compile(r"\bgroup\s+by\b|\bdistinct\b", re.IGNORECASE)
-_TOKEN = re.compile(r"""'[^']*'|"[^"]*"|%%|%(?:\([^)]+\))?s|::\w+|\w+|\S""")
+_TOKEN = re.compile(r"""'[^']*'|"[^"]*"|%%|(?P<placeholder>%(?:\([^)]+\))?s)|::\w+|\w+|\S""")
 _BEFORE_STRING = re.compile(r"\b(date|interval|time(stamp(tz)?)?|extract\s*\()\s*$", re.IGNORECASE)
 _BEFORE_POSITION = re.compile(r"\bby\s+$", re.IGNORECASE)
 _LOOKBEHIND_CHARS = 32
+# Bounds the size of each entry in the cache of places, which holds no parameter's value.
+_CACHED_SQL_CHARS_MAX = 8192
 
 _SEPARATORS = {
     *(",", "as", "asc", "by", "desc", "distinct", "except", "fetch", "for", "from", "group"),
@@ -43,6 +45,14 @@ class _Span:
     """What gives it a type, if it is a single operand."""
     length: int = 0
     """Its tokens, without casts. A pair of brackets counts as one."""
+
+
+@dataclass(eq=False, slots=True)
+class _Text:
+    """The tokens of a span, and where its placeholders start in the statement."""
+
+    pattern: str
+    starts: list[int]
 
 
 @dataclass(slots=True)
@@ -75,23 +85,40 @@ def places(sql: str, values: Mapping[int, object]) -> dict[int, Hashable]:
 
     `values` has the value of the placeholder at each start.
     """
-    matches = list(_TOKEN.finditer(sql))
-    tokens = [
-        repr([values[match.start()]]) if match.start() in values else match[0] for match in matches
-    ]
+    find_places = _places_cached if len(sql) <= _CACHED_SQL_CHARS_MAX else _places
 
     @cache
-    def text(span: _Span | None) -> str:
-        return " ".join(tokens[span.start : span.end]) if span else ""
+    def filled(text: _Text) -> Hashable:
+        return text.pattern, tuple(repr(values[start]) for start in text.starts)
 
-    keys: dict[int, Hashable] = {}
+    return {
+        start: (filled(query), filled(expression), offset)
+        for start, query, expression, offset in find_places(sql)
+    }
+
+
+def _places(sql: str) -> list[tuple[int, _Text, _Text, int]]:
+    """Returns a placeholder's start, its subquery, its expression and its offset in that."""
+    matches = list(_TOKEN.finditer(sql))
+    starts = [match.start() if match["placeholder"] else None for match in matches]
+    tokens = ["%s" if match["placeholder"] else match[0] for match in matches]
+
+    @cache
+    def text(span: _Span | None) -> _Text:
+        part = slice(span.start, span.end) if span else slice(0)
+        return _Text(" ".join(tokens[part]), [at for at in starts[part] if at is not None])
+
+    found = []
     for index, (query, span) in enumerate(_spans([token.lower() for token in tokens])):
-        if matches[index].start() in values:
+        if (start := starts[index]) is not None:
             while span.length == 1 and span.outer:
                 span = span.outer
             if span.length != 1:
-                keys[matches[index].start()] = (text(query), text(span), index - span.start)
-    return keys
+                found.append((start, text(query), text(span), index - span.start))
+    return found
+
+
+_places_cached = lru_cache(maxsize=256)(_places)
 
 
 def _spans(tokens: list[str]) -> list[tuple[_Span | None, _Span]]:
