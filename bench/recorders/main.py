@@ -42,7 +42,7 @@ APPLICATIONS = {
     "django-reconnecting": Application("Django", partial(django, 0), connection="new"),
     # V8 takes this long to optimise the code that runs once for each request.
     "express": Application(
-        "Express", partial(server, "node", "express/app.mjs"), warm_up_requests=3000
+        "Express", partial(server, "node", "express/app.mjs"), warm_up_requests=6000
     ),
     "rails": Application("Rails", partial(server, "rails", "rails/app.rb")),
     "laravel": Application("Laravel", partial(server, "laravel", PHP_SERVER)),
