@@ -1,24 +1,30 @@
 //! The part of the proxy: how many answers of a synchronous back end reach 64 connections,
-//! straight, through nginx and through ours.
+//! straight, through nginx, through hyper alone and through ours.
 //!
 //! The back end is Python with a thread for each connection, as those are for whom the proxy is.
-//! All three ways have their turns, again and again, so that whatever else the machine does meets
+//! All ways have their turns, again and again, so that whatever else the machine does meets
 //! them alike.
+
+pub(crate) mod bare;
 
 use std::net::SocketAddr;
 use std::path::Path;
+use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use tempfile::TempDir;
+use testkit::process::free_tcp_port;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
-use crate::peers::{programs, servers};
+use crate::peers::programs;
+use crate::peers::servers::{self, Running};
+use crate::push;
 use crate::report::{Figure, Section};
 use crate::web::Ours;
 
@@ -26,8 +32,6 @@ const CONNECTIONS: usize = 64;
 const TURN: Duration = Duration::from_secs(1);
 /// A page that a site renders.
 const PAGE_BYTES: usize = 2_000;
-/// The least part of what nginx lets through.
-const OF_NGINX: f64 = 0.9;
 
 /// Measures all ways in `turns` turns each.
 pub(crate) async fn forward(
@@ -39,25 +43,47 @@ pub(crate) async fn forward(
     let back_end = servers::python(scratch.path(), PAGE_BYTES)?;
     let nginx = servers::nginx(&programs(), scratch.path(), back_end.address())?;
     let ours = Ours::in_front_of(binary, false, back_end.address())?;
-    let ways = [back_end.address(), nginx.address(), ours.front];
-    let mut answers = [0; 3];
+    let bare = start_bare(scratch.path(), back_end.address())?;
+    let ways = [
+        (back_end.address(), Vec::new()),
+        (nginx.address(), nginx.pids()?),
+        (bare.address(), bare.pids()?),
+        (ours.front, Vec::from_iter(ours.server.pid())),
+    ];
+    let mut totals = [(0, Duration::ZERO); 4];
     for turn in 0..turns {
         progress(&format!("turn {} of {turns}", turn + 1));
-        for (way, answers) in ways.iter().zip(&mut answers) {
-            *answers += ask(*way).await?;
+        for ((address, pids), (responses, cpu)) in ways.iter().zip(&mut totals) {
+            let before = push::cpu(pids)?;
+            *responses += ask(*address).await?;
+            *cpu += push::cpu(pids)?.saturating_sub(before);
         }
     }
-    let [straight, nginx, ours] = answers.map(|count| count as f64 / f64::from(turns));
+    let rates = totals.map(|(responses, _)| responses as f64 / f64::from(turns));
+    let micros = totals.map(|(responses, cpu)| cpu.as_secs_f64() * 1e6 / responses as f64);
+    let [straight, nginx, bare, ours] = rates;
+    let [_, nginx_micros, bare_micros, our_micros] = micros;
     let a_second = |name, count| Figure::new(name, "1/s", count).larger_is_better();
+    let cpu = |name| Figure::new(name, "µs", our_micros);
     Ok(Section {
         title: "A back end behind the proxy",
         file: "proxy",
         figures: vec![
             a_second("answers straight from the back end", straight),
             a_second("through nginx", nginx),
-            a_second("through Tidings", ours).aim(nginx * OF_NGINX),
+            a_second("through hyper alone", bare),
+            a_second("through Tidings", ours).aim(nginx),
+            cpu("CPU per request, beside nginx").floor(nginx_micros),
+            cpu("CPU per request, beside hyper alone").floor(bare_micros),
         ],
     })
+}
+
+fn start_bare(directory: &Path, back_end: SocketAddr) -> anyhow::Result<Running> {
+    let address = free_tcp_port();
+    let mut command = Command::new(std::env::current_exe()?);
+    command.args(["bare-proxy", &address.to_string(), &back_end.to_string()]);
+    Running::start(vec![command], &directory.join("bare.log"), address, address)
 }
 
 /// Has every connection ask again as soon as it is answered, for a turn; gives the answers.

@@ -27,6 +27,8 @@ use crate::spread::Spread;
 const SOCKET_BUFFER_BYTES: usize = 4 << 20;
 /// Handshakes under way at once: enough to keep the server busy, few enough to see no time-outs.
 const DIALS_AT_ONCE: usize = 32;
+/// Connections that open their watches at once. A relay asks its origin once for all of them.
+const SUBSCRIBING_AT_ONCE: usize = 8;
 /// The largest answer to a request of ours.
 const ANSWER_BYTES_MAX: usize = 64 * 1024;
 /// How long a scenario waits for its last delivery before it reports what is missing.
@@ -149,13 +151,18 @@ impl Swarm {
             shards: (0..SHARDS).map(|_| Mutex::new(Spread::new())).collect(),
         });
         let mut readers = JoinSet::new();
-        for (index, connection) in connections.iter().enumerate() {
+        let numbered = Vec::from_iter(connections.iter().enumerate());
+        for group in numbered.chunks(SUBSCRIBING_AT_ONCE) {
             let mut opening = JoinSet::new();
-            for _ in 0..watches {
-                opening.spawn(Watching::open(connection.clone(), scope));
+            for &(index, connection) in group {
+                for _ in 0..watches {
+                    let open = Watching::open(connection.clone(), scope);
+                    opening.spawn(async move { (index % SHARDS, open.await) });
+                }
             }
-            while let Some(watching) = opening.join_next().await {
-                readers.spawn(watching??.read(Arc::clone(&tally), index % SHARDS));
+            while let Some(opened) = opening.join_next().await {
+                let (shard, watching) = opened?;
+                readers.spawn(watching?.read(Arc::clone(&tally), shard));
             }
         }
         Ok(Self {

@@ -339,6 +339,10 @@ fn main() -> anyhow::Result<()> {
             let options = Parser::parse_from(std::env::args().skip(1));
             return runtime()?.block_on(tls::bare_http2::serve(options));
         }
+        Some("bare-proxy") => {
+            let options = Parser::parse_from(std::env::args().skip(1));
+            return runtime()?.block_on(forward::bare::serve(options));
+        }
         Some("blaster") => return blaster::blast(&Parser::parse_from(std::env::args().skip(1))),
         Some("cluster-clients") => {
             let clients = Parser::parse_from(std::env::args().skip(1));

@@ -208,7 +208,7 @@ fn resident_kib(pids: &[u32]) -> anyhow::Result<u64> {
 }
 
 /// CPU time of all threads, in nanoseconds where the kernel counts them so.
-fn cpu(pids: &[u32]) -> anyhow::Result<Duration> {
+pub(crate) fn cpu(pids: &[u32]) -> anyhow::Result<Duration> {
     let mut sum = Duration::ZERO;
     for pid in pids {
         let mut own = 0;

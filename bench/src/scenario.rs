@@ -44,7 +44,7 @@ impl FanOut {
     };
     const HUNDRED_THOUSAND: Self = Self {
         watchers: 100_000,
-        events: 10,
+        events: 20,
         pace: Duration::from_secs(1),
     };
 }
@@ -233,41 +233,79 @@ struct Delivered {
     watch_kib: f64,
 }
 
+/// The watches of one server in a fan-out.
+struct Audience<'a> {
+    server: &'a Bench,
+    swarm: Swarm,
+    writer: Connection,
+    resident_bytes_before: u64,
+}
+
 impl FanOut {
     async fn run(self, bench: Bench) -> anyhow::Result<Delivered> {
-        self.run_through(&bench, &bench).await
+        let [delivered] = self.race([(&bench, &bench)]).await?;
+        Ok(delivered)
     }
 
-    /// Writes to `origin`, and watches and measures `bench`.
-    async fn run_through(self, origin: &Bench, bench: &Bench) -> anyhow::Result<Delivered> {
-        let resident = bench.usage()?.resident_bytes;
-        let Self {
-            watchers,
-            events,
-            pace,
-        } = self;
-        let connections = watchers.div_ceil(WATCHES_A_CONNECTION);
-        let opened = bench.dialer.dial_many(connections).await?;
-        let mut swarm = Swarm::open(opened, WATCHES_A_CONNECTION, "/").await?;
-        let writer = origin.dialer.dial().await?;
-        load::publish(&writer, "/warm-up.md", Bytes::from_static(b"once")).await?;
-        swarm.wait_for(watchers as u64).await?;
-        swarm.take_ages();
-        let before = bench.usage()?.cpu;
-        for number in 0..events {
-            let begun = Instant::now();
-            let body = Bytes::from(format!("event {number}"));
-            load::publish(&writer, "/event.md", body).await?;
-            swarm.wait_for((watchers * (number + 2)) as u64).await?;
-            tokio::time::sleep(pace.saturating_sub(begun.elapsed())).await;
+    /// Each pair is the server that is written to, and the one that is watched and measured. The
+    /// pairs take turns of one event.
+    async fn race<const N: usize>(
+        self,
+        pairs: [(&Bench, &Bench); N],
+    ) -> anyhow::Result<[Delivered; N]> {
+        let mut audiences = Vec::new();
+        for (origin, server) in pairs {
+            audiences.push(self.subscribe(origin, server).await?);
         }
-        let cpu = bench.usage()?.cpu - before;
-        let grown = bench.usage()?.resident_bytes.saturating_sub(resident);
-        Ok(Delivered {
-            watch_kib: grown as f64 / 1024.0 / watchers as f64,
-            ages: swarm.take_ages(),
-            cpu_micros: cpu.as_secs_f64() * MICROS / (watchers * events) as f64,
+        let mut cpu_before = Vec::new();
+        for audience in &mut audiences {
+            self.publish(audience, 0).await?;
+            audience.swarm.take_ages();
+            cpu_before.push(audience.server.usage()?.cpu);
+        }
+        for number in 1..=self.events {
+            for audience in &mut audiences {
+                let begun = Instant::now();
+                self.publish(audience, number).await?;
+                tokio::time::sleep(self.pace.saturating_sub(begun.elapsed())).await;
+            }
+        }
+        let mut results = Vec::new();
+        for (audience, cpu_before) in audiences.iter().zip(cpu_before) {
+            let usage = audience.server.usage()?;
+            let cpu = usage.cpu - cpu_before;
+            let grown = (usage.resident_bytes).saturating_sub(audience.resident_bytes_before);
+            results.push(Delivered {
+                watch_kib: grown as f64 / 1024.0 / self.watchers as f64,
+                ages: audience.swarm.take_ages(),
+                cpu_micros: cpu.as_secs_f64() * MICROS / (self.watchers * self.events) as f64,
+            });
+        }
+        results.try_into().ok().context("a result for each pair")
+    }
+
+    async fn subscribe<'a>(
+        self,
+        origin: &Bench,
+        server: &'a Bench,
+    ) -> anyhow::Result<Audience<'a>> {
+        let resident_bytes_before = server.usage()?.resident_bytes;
+        let count = self.watchers.div_ceil(WATCHES_A_CONNECTION);
+        let connections = server.dialer.dial_many(count).await?;
+        Ok(Audience {
+            server,
+            swarm: Swarm::open(connections, WATCHES_A_CONNECTION, "/").await?,
+            writer: origin.dialer.dial().await?,
+            resident_bytes_before,
         })
+    }
+
+    /// Writes the event `number`, counted from 0, and waits until every watch has it.
+    async fn publish(self, audience: &mut Audience<'_>, number: usize) -> anyhow::Result<()> {
+        let body = Bytes::from(format!("event {number}"));
+        load::publish(&audience.writer, "/event.md", body).await?;
+        let deliveries = self.watchers * (number + 1);
+        audience.swarm.wait_for(deliveries as u64).await
     }
 }
 

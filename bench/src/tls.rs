@@ -12,6 +12,7 @@ use anyhow::ensure;
 use tempfile::TempDir;
 use testkit::process::free_tcp_port;
 
+use crate::blaster::Blaster;
 use crate::peers::servers::Running;
 use crate::peers::{install, programs};
 use crate::push::{self, Pushed, Shape, Subject};
@@ -20,6 +21,9 @@ use crate::tongue::Tongue;
 use crate::web::Ours;
 
 const BUN: &str = "bun@1.5.0";
+
+/// The header, content type and authentication tag of a TLS 1.3 record.
+const TLS_RECORD_OVERHEAD: usize = 22;
 
 /// A transport of Tidings, and its targets given Bun's figures.
 struct Transport {
@@ -41,7 +45,7 @@ const fn transport(name: &'static str, protocol: Tongue, cpu_ratio: Option<f64>)
 }
 
 const TLS: [Transport; 4] = [
-    transport("WebSocket", Tongue::Socket, Some(0.8)),
+    transport("WebSocket", Tongue::Socket, Some(0.5)),
     transport("SSE", Tongue::Sse, Some(0.8)),
     transport("held stream", Tongue::Held, Some(0.8)),
     Transport {
@@ -84,6 +88,12 @@ pub(crate) fn measure(
         let kib = kib.collect::<anyhow::Result<Vec<_>>>()?;
         for (ours, transport) in (1..).zip(transports) {
             figures.extend(transport.figures([pushed[ours], pushed[0]], [kib[ours], kib[0]]));
+            if is_tls && transport.protocol == Tongue::Socket {
+                let sends = kib.len() - 2;
+                let micros = |server: usize| pushed[server].cpu_per_copy.as_secs_f64() * 1e6;
+                let name = "WebSocket, CPU beside the sends alone";
+                figures.push(Figure::new(name, "µs", micros(ours)).floor(micros(sends)));
+            }
             if transport.protocol == Tongue::SseHttp2 {
                 let bare = kib.len() - 1;
                 let micros = [ours, bare].map(|it| pushed[it].cpu_per_copy.as_secs_f64() * 1e6);
@@ -180,9 +190,9 @@ impl Transport {
 
 /// Bun, and one Tidings server per transport.
 struct Servers {
-    /// Bun is the first. With TLS, [`bare_http2`] is the last.
+    /// Bun is the first. With TLS, a [`Blaster`] and [`bare_http2`] are the last.
     subjects: Vec<Subject>,
-    _processes: (Vec<Running>, Vec<Ours>, TempDir),
+    _processes: (Vec<Running>, Vec<Ours>, Option<Blaster>, TempDir),
 }
 
 impl Servers {
@@ -203,14 +213,21 @@ impl Servers {
         };
         subjects.insert(0, subject(&bun, Tongue::Bun)?);
         let mut others = vec![bun];
+        let mut blaster = None;
         if let Some(certificate) = &certificate {
+            let record_bytes = push::frame_bytes(&subjects[1])? + TLS_RECORD_OVERHEAD;
+            subjects.push(
+                blaster
+                    .insert(Blaster::start_batched(record_bytes)?)
+                    .subject(),
+            );
             let bare = start_bare_http2(directory.path(), free_tcp_port(), certificate)?;
             subjects.push(subject(&bare, Tongue::SseHttp2)?);
             others.push(bare);
         }
         Ok(Self {
             subjects,
-            _processes: (others, ours, directory),
+            _processes: (others, ours, blaster, directory),
         })
     }
 }

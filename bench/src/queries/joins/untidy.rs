@@ -33,7 +33,7 @@ use crate::queries::fixture::{Engine, TIMEOUT};
 use crate::report::{Figure, Section};
 
 /// An earlier build can stall for minutes in these scenarios.
-const BASELINE_TIMEOUT: Duration = Duration::from_secs(100);
+const BASELINE_TIMEOUT: Duration = Duration::from_secs(150);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 

@@ -1,6 +1,7 @@
 //! Changed results per second at rising loads, and which process spends the CPU on them.
 
 use std::iter::repeat_n;
+use std::thread::available_parallelism;
 use std::time::Instant;
 
 use anyhow::Context;
@@ -13,12 +14,19 @@ use super::super::trial::{Load, READS, process_cpu_millis};
 use super::workload::{JOIN_MIX, JOIN_QUERIES, declarations, statement};
 use super::{Run, Site, sum_of_metric};
 use crate::report::Figure;
+use crate::spread::Spread;
 
 /// Enough that a result rarely changes twice within one read.
 const USERS: u32 = 2_000;
 
 /// Changed results per second, and for how many seconds.
 const LOADS: [(u32, u64); 4] = [(500, 6), (2_500, 6), (3_750, 6), (5_000, 12)];
+
+const P99_MS_MAX: f64 = 100.0;
+
+/// The search for the highest rate raises it by this factor, and holds each for this many seconds.
+const SEARCH_STEP: f64 = 1.1;
+const SEARCH_SECONDS: u64 = 3;
 
 /// The measured rate includes the wait for the last deliveries, so the writer aims higher.
 const MARGIN: f64 = 1.02;
@@ -35,6 +43,15 @@ struct Usage {
     harness: f64,
 }
 
+/// What one load cost.
+struct Sample {
+    results_per_second: f64,
+    latency: Spread,
+    reads_per_result: f64,
+    /// Per changed result.
+    cpu: Usage,
+}
+
 impl Run<'_> {
     pub(super) async fn throughput(&mut self) -> anyhow::Result<()> {
         let users = self.users(USERS);
@@ -48,16 +65,26 @@ impl Run<'_> {
         site.trial.warm_up(self.load(LOADS[1])).await?;
 
         let mut costs = Vec::new();
+        let mut highest = None;
         for (results, seconds) in LOADS {
             let pid = site.server.pid().context("no server")?;
             eprintln!("  {results} results per second on process {pid}");
             let load = self.load((results, seconds));
-            let (cost, figures) = measure_load(&mut site, load, results / self.divisor()).await?;
-            let prefix = format!("{results} per second");
-            self.figures
-                .extend(figures.into_iter().map(|figure| prefixed(&prefix, figure)));
-            costs.push(cost);
+            let sample = measure_load(&mut site, load).await?;
+            let aim = results / self.divisor();
+            self.report(&format!("{results} per second"), &sample, Some(aim));
+            costs.push(sample.cpu.postgres - sample.cpu.writes);
+            if sample.is_timely() {
+                highest = Some((results, sample));
+            }
         }
+        let highest = highest.context("no load has a p99 below 100 ms")?;
+        let highest = self.search_highest(&mut site, highest).await?;
+        self.report("highest", &highest, None);
+        let cores = available_parallelism()?.get() as f64;
+        let bound = 1e3 * cores / (highest.cpu.postgres + highest.cpu.harness);
+        let name = "highest, if the server took no CPU";
+        self.figures.push(Figure::new(name, "results/s", bound));
         let ratio = costs[LOADS.len() - 1] / costs[0];
         let name = "Postgres CPU per result, highest load over lowest";
         self.figures.push(Figure::new(name, "×", ratio).aim(1.0));
@@ -68,6 +95,52 @@ impl Run<'_> {
         self.figures
             .push(Figure::new("direct, Postgres CPU per result", "µs", direct));
         Ok(())
+    }
+
+    /// Raises the load until it is late twice in a row. Returns the last one that was not.
+    async fn search_highest(
+        &self,
+        site: &mut Site,
+        (mut results, mut highest): (u32, Sample),
+    ) -> anyhow::Result<Sample> {
+        let mut misses = 0;
+        while misses < 2 && !self.is_quick {
+            let next = (f64::from(results) * SEARCH_STEP) as u32;
+            let sample = measure_load(site, self.load((next, SEARCH_SECONDS))).await?;
+            eprintln!(
+                "  {next} results per second: p99 {:?}",
+                sample.latency.p99()
+            );
+            if sample.is_timely() {
+                (results, highest, misses) = (next, sample, 0);
+            } else {
+                misses += 1;
+            }
+        }
+        Ok(highest)
+    }
+
+    fn report(&mut self, prefix: &str, sample: &Sample, aim: Option<u32>) {
+        let cpu = &sample.cpu;
+        let cost =
+            |name: &str, ms: f64| Figure::new(format!("{name} CPU per result"), "µs", 1e3 * ms);
+        let delivered = Figure::new("delivered", "results/s", sample.results_per_second);
+        let figures = [
+            Figure {
+                aim: aim.map(f64::from),
+                ..delivered.larger_is_better()
+            },
+            millis("p50", sample.latency.p50()),
+            millis("p99", sample.latency.p99()).aim(P99_MS_MAX),
+            Figure::new("reads per result", "reads", sample.reads_per_result),
+            cost("Postgres", cpu.postgres - cpu.writes),
+            cost("WAL sender", cpu.wal_sender),
+            cost("server", cpu.server),
+            cost("writes", cpu.writes),
+            cost("harness", cpu.harness),
+        ];
+        let figures = figures.map(|figure| prefixed(prefix, figure));
+        self.figures.extend(figures);
     }
 
     fn load(&self, (results, seconds): (u32, u64)) -> Load {
@@ -90,8 +163,7 @@ fn changed_queries() -> impl Iterator<Item = &'static str> {
     writes.flat_map(|write| write.effects.iter().map(|effect| effect.0))
 }
 
-/// Returns the microseconds of Postgres per changed result without the writes, and all figures.
-async fn measure_load(site: &mut Site, load: Load, aim: u32) -> anyhow::Result<(f64, Vec<Figure>)> {
+async fn measure_load(site: &mut Site, load: Load) -> anyhow::Result<Sample> {
     let reads_before = sum_of_metric(&site.server, READS)?;
     let before = Usage::of(site).await?;
     let started = Instant::now();
@@ -101,28 +173,26 @@ async fn measure_load(site: &mut Site, load: Load, aim: u32) -> anyhow::Result<(
     let after = Usage::of(site).await?;
     let reads = sum_of_metric(&site.server, READS)? - reads_before;
 
-    let latency = site.trial.take_latencies(|_| true);
     let results = totals.changed_results as f64;
-    let cost = |name: &str, part: fn(&Usage) -> f64| {
-        let micros = 1e3 * (part(&after) - part(&before)) / results;
-        Figure::new(format!("{name} CPU per result"), "µs", micros)
-    };
-    let postgres = cost("Postgres", |usage| usage.postgres - usage.writes);
-    let postgres_micros = postgres.value;
-    let figures = vec![
-        Figure::new("delivered", "results/s", results / elapsed)
-            .larger_is_better()
-            .aim(aim.into()),
-        millis("p50", latency.p50()),
-        millis("p99", latency.p99()).aim(100.0),
-        Figure::new("reads per result", "reads", reads / results),
-        postgres,
-        cost("WAL sender", |usage| usage.wal_sender),
-        cost("server", |usage| usage.server),
-        cost("writes", |usage| usage.writes),
-        cost("harness", |usage| usage.harness),
-    ];
-    Ok((postgres_micros, figures))
+    let per_result = |part: fn(&Usage) -> f64| (part(&after) - part(&before)) / results;
+    Ok(Sample {
+        results_per_second: results / elapsed,
+        latency: site.trial.take_latencies(|_| true),
+        reads_per_result: reads / results,
+        cpu: Usage {
+            postgres: per_result(|usage| usage.postgres),
+            writes: per_result(|usage| usage.writes),
+            wal_sender: per_result(|usage| usage.wal_sender),
+            server: per_result(|usage| usage.server),
+            harness: per_result(|usage| usage.harness),
+        },
+    })
+}
+
+impl Sample {
+    fn is_timely(&self) -> bool {
+        self.latency.p99().as_secs_f64() * 1e3 < P99_MS_MAX
+    }
 }
 
 impl Usage {
