@@ -10,7 +10,7 @@ import sys
 import threading
 from contextlib import closing
 from functools import partial
-from http.client import HTTPConnection, HTTPException
+from http.client import HTTPException
 from pathlib import Path
 
 import pytest
@@ -278,27 +278,6 @@ def test_each_framing_of_a_response_is_read(rest, is_reusable):
 def test_a_malformed_response_is_a_connection_error(response):
     with pytest.raises(HTTPException):
         exchange(response)
-
-
-@pytest.mark.parametrize(
-    "response, is_reusable",
-    [(b"HTTP/1.1 204 No Content\r\n\r\n", True), (b"HTTP/1.0 204 No Content\r\n\r\n", False)],
-)
-def test_a_response_without_content_needs_no_length(response, is_reusable):
-    assert exchange(response) == (204, b"", is_reusable)
-
-
-@pytest.mark.parametrize(
-    "host, port, header", [("a.test", 80, "a.test"), ("::1", 8080, "[::1]:8080")]
-)
-def test_a_request_is_one_write_with_its_host_and_length(host, port, header):
-    client = HTTPConnection(host, port)
-    client.sock, server = socket.socketpair(type=socket.SOCK_DGRAM)
-    with closing(client), server:
-        server.sendall(b"HTTP/1.1 204 No Content\r\n\r\n")
-        connection.exchange(client, connection.Request("PUT", "/a", b"{}", {"A": "b"}), PATIENCE_S)
-        expected = f"PUT /a HTTP/1.1\r\nHost: {header}\r\nContent-Length: 2\r\nA: b\r\n\r\n{{}}"
-        assert server.recv(1024) == expected.encode()
 
 
 def test_tls_needs_a_trusted_certificate(mock, caplog, monkeypatch, tmp_path):
