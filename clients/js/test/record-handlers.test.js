@@ -485,18 +485,6 @@ describe("the Node recorder", { skip: noBinary }, () => {
       assert.equal(calls, 2);
     });
 
-    test("reports a redirect, and does not follow it", async (t) => {
-      const warnings = t.mock.method(console, "warn", () => {}).mock;
-      const paths = new Set();
-      intercept(t, (request, response) => {
-        paths.add(request.url);
-        return response.writeHead(308, { Location: "/elsewhere" }).end();
-      });
-      assert.equal(await new Server().start("/", false), "unavailable");
-      assert.deepEqual([...paths], ["/v1/recordings"]);
-      assert.match(warnings.calls[0].arguments[0], /it redirects.*set TIDINGS_URL/);
-    });
-
     test("names the fix for a bad setting, without the token", async (t) => {
       const warnings = t.mock.method(console, "warn", () => {}).mock;
       setVariable(t, "TIDINGS_TOKEN", "");

@@ -25,13 +25,6 @@ const REFUSED_PROBE_INTERVAL_MS = 3000;
 const PUTS_MAX = 512;
 /** More than the turns of the event loop that a call with a TLS handshake takes. */
 const TIMEOUT_STEPS = 10;
-/**
- * Neither follows a redirect. With the second, Node's `fetch` clones each request and tees its
- * body. Cloudflare refuses the first.
- */
-const REDIRECT: RequestRedirect = Reflect.get(globalThis, "process")?.versions?.undici
-  ? "error"
-  : "manual";
 
 const TOKEN_FIX = "set TIDINGS_TOKEN to a token from `tidings token add --record`";
 const URL_FIX = "check that Tidings runs there, or set TIDINGS_URL";
@@ -217,7 +210,7 @@ async function exchange(
   const bearer = token();
   if (bearer) headers.Authorization = `Bearer ${bearer}`;
   // Next.js passes an internal call on without caching, merging or logging it.
-  const init = { ...call, headers, signal, redirect: REDIRECT, next: { internal: true } };
+  const init = { ...call, headers, signal, redirect: "manual" as const, next: { internal: true } };
   let response: Response;
   let text: string;
   try {
@@ -249,6 +242,5 @@ function parse(text: string): Members {
 
 function errorName(error: unknown): string {
   const { name, cause } = Object(error);
-  if (cause?.message === "unexpected redirect") return "it redirects";
   return cause?.code ?? name ?? "an unknown error";
 }
