@@ -15,9 +15,8 @@ module Tidings
         id = current_id || session_id(controller.request)
         return unless id.is_a?(String) || id.is_a?(Integer)
 
-        # Looking up the key and setting it take much longer than a copy.
-        @hmac ||= OpenSSL::HMAC.new(Rails.application.secret_key_base, "SHA256")
-        @hmac.dup.update("tidings.user:#{id}").hexdigest[0, 16]
+        key = Rails.application.secret_key_base
+        OpenSSL::HMAC.hexdigest("SHA256", key, "tidings.user:#{id}")[0, 16]
       end
 
       # @param cache_control [String]
