@@ -9,6 +9,7 @@ use wire::{Epoch, Seq};
 
 use crate::JournalError;
 use crate::format::{self, HEADER_LEN, RECORD_HEADER_LEN};
+use crate::padding::Padding;
 use crate::segment::{self, Segment};
 
 /// The claim to one record that was appended; [`Journal::wait`](crate::Journal::wait) redeems it.
@@ -94,6 +95,7 @@ pub(crate) struct Taken {
 #[derive(Debug)]
 pub(crate) struct Writer {
     segment: Segment,
+    padding: Padding,
     /// The last record that is durable.
     last: Seq,
     /// Set while bytes of a failed write may lie behind the end.
@@ -124,6 +126,7 @@ impl Writer {
     pub(crate) fn new(segment: Segment, last: Seq) -> Self {
         Self {
             segment,
+            padding: Padding::default(),
             last,
             tail_dirty: false,
             roll_owed: false,
@@ -156,6 +159,8 @@ impl Writer {
         let begun = self
             .make_room(place, bytes.len() as u64)
             .map_err(WriteFailure::Refused)?;
+        self.padding
+            .extend(&self.segment, bytes.len() as u64, place.segment_bytes_max);
         let Segment { file, salt, len } = &mut self.segment;
         format::seal(bytes, *len, *salt);
         if let Err(error) = file.write_at(*len, bytes) {
@@ -182,8 +187,17 @@ impl Writer {
         }
         let first_seq = self.last.next();
         self.roll_owed = true;
+        if self.padding.remove(&self.segment)? {
+            self.segment.file.sync_data()?;
+        }
+        self.padding = Padding::default();
         self.segment = segment::create(place.storage, place.dir, place.epoch, first_seq)?;
         self.roll_owed = false;
         Ok(Some(first_seq))
+    }
+
+    /// Cuts off the padding, without a sync. The next opening cuts off any that stays.
+    pub(crate) fn remove_padding(&self) {
+        let _ = self.padding.remove(&self.segment);
     }
 }

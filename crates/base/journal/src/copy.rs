@@ -7,7 +7,8 @@ use storage::Storage;
 use wire::Epoch;
 
 use crate::format::{self, Header};
-use crate::open::{Read, load, segments};
+use crate::open::{Read, load, load_and_scan, segments};
+use crate::scan::Tail;
 use crate::{Inspected, OpenError, segment};
 
 /// Receives the path and the contents of one segment.
@@ -16,11 +17,16 @@ pub type VisitSegment<'a> = &'a mut dyn FnMut(&Path, &[u8]) -> io::Result<()>;
 /// Passes the segments in `dir` to `visit`, newest first. They are contiguous, and hold every
 /// record that was durable before the call, unless the owner deletes it meanwhile.
 pub fn copy(storage: &dyn Storage, dir: &Path, visit: VisitSegment<'_>) -> Result<(), OpenError> {
-    for first in segments(storage, dir)?.0.into_iter().rev() {
+    let (firsts, _) = segments(storage, dir)?;
+    let newest = firsts.last().copied();
+    for first in firsts.into_iter().rev() {
         let path = segment::path(dir, first);
-        match load(storage, &path) {
+        match load_and_scan(storage, &path) {
             // Segments are deleted oldest first, so the remaining ones are gone too.
             Err(error) if error.kind() == io::ErrorKind::NotFound => break,
+            Ok((bytes, Some(scan))) if scan.tail != Tail::Damaged && Some(first) == newest => {
+                visit(&path, &bytes[..scan.end as usize])
+            }
             loaded => loaded.and_then(|(bytes, _)| visit(&path, &bytes)),
         }
         .map_err(OpenError::at(&path))?;

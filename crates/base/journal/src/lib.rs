@@ -42,6 +42,7 @@ mod format;
 mod journal;
 pub mod log;
 mod open;
+mod padding;
 mod scan;
 mod segment;
 mod window;

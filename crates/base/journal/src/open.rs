@@ -5,7 +5,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use storage::{Refusal, Storage};
+use storage::{File, Refusal, Storage};
 use thiserror::Error;
 use wire::{Epoch, Seq};
 
@@ -36,7 +36,7 @@ pub enum Opened {
     Ready {
         /// The journal, at its end.
         journal: Journal,
-        /// What was cut off its end, if anything.
+        /// What was cut off its end, if anything. That can be padding.
         repaired: Option<TornTail>,
     },
     /// The journal can't go on. The owner drops what it was shown and begins another epoch with
@@ -160,8 +160,8 @@ pub enum Inspected {
         last: Seq,
         /// All segments together, in bytes.
         bytes: u64,
-        /// Bytes at the end that the next opening cuts off. While the journal is in use they are
-        /// a batch that is being written.
+        /// Bytes at the end that the next opening cuts off, unless they are all zeros. While the
+        /// journal is in use they are a batch that is being written.
         torn_bytes: u64,
     },
     /// The next opening begins another epoch.
@@ -199,7 +199,10 @@ fn examine(
             oldest: names[0],
             last: read.scan.last,
             bytes: older_bytes + read.len,
-            torn_bytes: read.len - read.scan.end,
+            torn_bytes: match read.scan.tail {
+                Tail::Zeros => 0,
+                _ => read.len - read.scan.end,
+            },
         }),
         Err(Stop::Unusable(reason)) => Ok(Inspected::Unusable(reason)),
         Err(Stop::Failed(error)) => Err(error),
@@ -242,7 +245,8 @@ fn replay(
     let mut older_bytes = 0;
     for &first_seq in older {
         let read = read_segment(storage, dir, first_seq, at.as_ref(), copies, visit)?;
-        if read.scan.tail != Tail::None {
+        // Had the zeros replaced records, the next segment would not follow this one.
+        if !matches!(read.scan.tail, Tail::None | Tail::Zeros) {
             return Err(damaged(first_seq, read.scan.end));
         }
         older_bytes += read.len;
@@ -287,6 +291,24 @@ impl Read {
         })
     }
 
+    /// Scans a file that its writer may be filling. Records overwrite padding, so one pass can find
+    /// zeros in front of newer records. That is damage only if a second pass ends there too.
+    pub(crate) fn scan_file(
+        header: &Header,
+        file: &dyn File,
+        len: u64,
+        visit: &mut dyn FnMut(Record<'_>),
+    ) -> io::Result<Self> {
+        let pass = |visit: &mut dyn FnMut(Record<'_>)| {
+            Self::scan_contents(header.clone(), &mut Window::new(file, len as usize), visit)
+        };
+        let mut read = pass(visit)?;
+        if read.scan.tail == Tail::Damaged && pass(&mut |_| {})?.scan.end > read.scan.end {
+            read.scan.tail = Tail::Torn;
+        }
+        Ok(read)
+    }
+
     fn position(&self) -> Replay {
         Replay {
             epoch: self.header.epoch.clone(),
@@ -310,7 +332,7 @@ fn read_segment(
     if stat.len > FILE_BYTES_MAX {
         return Err(failed(Refusal::TooLong.into()).into());
     }
-    let mut window = Window::new(&*file, stat.len as usize);
+    let mut window = Window::new(&*file, HEADER_LEN);
     let header = window.read(0..HEADER_LEN).map_err(failed)?;
     let header = Header::decode(header).map_err(|error| match error {
         HeaderError::Damaged => damaged(first_seq, 0),
@@ -332,7 +354,30 @@ fn read_segment(
             segment: name(first_seq),
         }));
     }
-    Ok(Read::scan_contents(header, &mut window, visit).map_err(failed)?)
+    Ok(Read::scan_file(&header, &*file, stat.len, visit).map_err(failed)?)
+}
+
+/// Like [`Read::scan_file`], but returns the segment's bytes. There is no scan if its header is
+/// invalid.
+pub(crate) fn load_and_scan(
+    storage: &dyn Storage,
+    path: &Path,
+) -> io::Result<(Vec<u8>, Option<Scan>)> {
+    let pass = || {
+        let (bytes, _) = load(storage, path)?;
+        let header = Header::decode(&bytes).ok();
+        let scan = header.map(|header| Read::scan(header, &bytes, &mut |_| {}).scan);
+        io::Result::Ok((bytes, scan))
+    };
+    let first_end = match pass()? {
+        (_, Some(scan)) if scan.tail == Tail::Damaged => scan.end,
+        intact => return Ok(intact),
+    };
+    let (bytes, mut scan) = pass()?;
+    if let Some(scan) = scan.as_mut().filter(|scan| scan.end > first_end) {
+        scan.tail = Tail::Torn;
+    }
+    Ok((bytes, scan))
 }
 
 pub(crate) fn load(storage: &dyn Storage, path: &Path) -> io::Result<(Vec<u8>, Identity)> {
@@ -354,7 +399,7 @@ pub(crate) fn make_durable(
 ) -> Result<(Segment, Option<TornTail>), OpenError> {
     let path = segment::path(dir, read.header.first_seq);
     let Scan { end, last, .. } = read.scan;
-    let repaired = (read.scan.tail == Tail::Torn).then(|| TornTail {
+    let repaired = (end < read.len).then(|| TornTail {
         last,
         bytes: read.len - end,
     });

@@ -17,6 +17,8 @@ use crate::format::{HEADER_LEN, RECORD_HEADER_LEN, RecordHeader};
 use crate::open::Record;
 use crate::window::Contents;
 
+const ZEROS_PER_READ: usize = 4 << 10;
+
 /// What the records of a segment came to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Scan {
@@ -36,6 +38,8 @@ pub(crate) enum Tail {
     Damaged,
     /// Nothing.
     None,
+    /// Only zeros: padding, or a write of which nothing arrived.
+    Zeros,
     /// Bytes that nothing proves to have ever been whole.
     Torn,
 }
@@ -66,6 +70,8 @@ pub(crate) fn scan<C: Contents>(
     let batch = segment.read(last_batch..at)?.to_vec();
     let tail = if at == segment.len() {
         Tail::None
+    } else if is_zeros(segment, at)? {
+        Tail::Zeros
     } else if ordered && !later_batch_follows(segment, at, salt)? {
         Tail::Torn
     } else {
@@ -96,6 +102,16 @@ fn record_after<C: Contents>(
     let seq = header.seq;
     let record = header.payload(bytes).map(|payload| Record { seq, payload });
     Ok(record.map(|record| (record, header)))
+}
+
+fn is_zeros<C: Contents>(segment: &mut C, from: usize) -> Result<bool, C::Error> {
+    for at in (from..segment.len()).step_by(ZEROS_PER_READ) {
+        let bytes = segment.read(at..at + ZEROS_PER_READ)?;
+        if bytes.iter().any(|byte| *byte != 0) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 /// Whether any record behind the bad spot belongs to a batch that began behind it.

@@ -1,7 +1,4 @@
 //! The write side of a log.
-//!
-//! The active segment is padded with zeros ahead of its records. A sync that overwrites allocated
-//! blocks writes no file metadata, and takes about half as long as one that grows the file.
 
 use std::sync::Arc;
 
@@ -10,18 +7,10 @@ use wire::{Epoch, Seq};
 use super::Log;
 use super::offsets::Offsets;
 use crate::commit::{Place, WriteFailure, Writer};
-use crate::segment::Segment;
 use crate::{JournalError, format, segment};
 
 /// A buffer that one large group has grown beyond this is freed.
 const BUFFER_BYTES_KEPT: usize = 4 << 20;
-
-/// Writing this much padding delays one commit by about a millisecond.
-const PADDING_BYTES_MAX: u64 = 256 << 10;
-
-/// Padding is written only if it has room for this many groups like the current one, and it is at
-/// most this fraction of the log.
-const PADDING_RATIO: u64 = 8;
 
 /// Buffers records, and commits them with one write and one sync.
 #[derive(Debug)]
@@ -33,8 +22,6 @@ pub struct Appender {
     buffer: Vec<u8>,
     /// The number and payload length of each buffered record.
     records: Vec<(Seq, usize)>,
-    /// Where the active segment's padding ends, or 0.
-    padded_len: u64,
     /// The first failed sync.
     poison: Option<JournalError>,
 }
@@ -48,7 +35,6 @@ impl Appender {
             segment_bytes_max,
             buffer: Vec::new(),
             records: Vec::new(),
-            padded_len: 0,
             poison: None,
         }
     }
@@ -74,39 +60,11 @@ impl Appender {
 
     /// Seals the active segment and starts another.
     pub fn roll(&mut self) -> Result<(), JournalError> {
-        self.remove_padding();
         self.writer.request_roll();
         self.commit()
     }
 
-    /// Pads the segment if the buffered records outgrow it. The commit's sync covers the padding.
-    fn pad(&mut self) {
-        let (Segment { file, len, .. }, group) = (self.writer.segment(), self.buffer.len() as u64);
-        let (end, max) = (len + group, self.segment_bytes_max);
-        let padding = PADDING_BYTES_MAX
-            .min(self.log.bytes() / PADDING_RATIO)
-            .min(max.saturating_sub(end));
-        if end > max {
-            self.remove_padding();
-        } else if end > self.padded_len && (1..=padding / PADDING_RATIO).contains(&group) {
-            self.padded_len = end + padding;
-            if file.write_at(end, &vec![0; padding as usize]).is_err() {
-                // The records may still fit.
-                self.remove_padding();
-            }
-        }
-    }
-
-    /// Padding that stays after a failure or a crash is harmless, so this is not synced.
-    fn remove_padding(&mut self) {
-        let Segment { file, len, .. } = self.writer.segment();
-        if std::mem::take(&mut self.padded_len) > *len && self.poison.is_none() {
-            let _ = file.set_len(*len);
-        }
-    }
-
     fn write(&mut self) -> Result<(), JournalError> {
-        self.pad();
         let log = &*self.log;
         let place = Place {
             storage: &*log.storage,
@@ -119,7 +77,6 @@ impl Appender {
         let written = self.writer.write(&place, &mut self.buffer, last);
         // A segment may have been started even though the write failed.
         if self.writer.segment().salt != salt {
-            self.padded_len = 0;
             self.seal(before.next(), salt);
         }
         match written {
@@ -160,6 +117,8 @@ impl Appender {
 
 impl Drop for Appender {
     fn drop(&mut self) {
-        self.remove_padding();
+        if self.poison.is_none() {
+            self.writer.remove_padding();
+        }
     }
 }

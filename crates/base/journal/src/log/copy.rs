@@ -9,7 +9,7 @@ use wire::Seq;
 use super::LogError;
 use super::read::decode_header;
 use super::rewrite::encode_segment;
-use crate::open::{Read, load, segments};
+use crate::open::{Read, load_and_scan, segments};
 use crate::scan::{Scan, Tail};
 use crate::{VisitSegment, segment};
 
@@ -93,23 +93,16 @@ fn is_not_found(error: &LogError) -> bool {
     matches!(error, LogError::Io { cause, .. } if cause.kind() == io::ErrorKind::NotFound)
 }
 
-/// Reads one segment. Records overwrite its padding, so a read can find zeros in front of newer
-/// records. Only damage that two reads find at the same offset is real.
 fn read_intact(storage: &dyn Storage, dir: &Path, first: Seq) -> Result<(Vec<u8>, Scan), LogError> {
     let path = segment::path(dir, first);
-    let read = || {
-        let (bytes, _) = load(storage, &path).map_err(LogError::at(&path))?;
-        let scan = Read::scan(decode_header(dir, first, &bytes)?, &bytes, &mut |_| {}).scan;
-        Ok::<_, LogError>((bytes, scan))
-    };
-    let (bytes, scan) = read()?;
-    if scan.tail != Tail::Damaged {
-        return Ok((bytes, scan));
-    }
-    match read()? {
-        (_, again) if again.tail == Tail::Damaged && again.end == scan.end => {
-            Err(LogError::damaged(dir, first, scan.end))
-        }
-        reread => Ok(reread),
+    let (bytes, scan) = load_and_scan(storage, &path).map_err(LogError::at(&path))?;
+    decode_header(dir, first, &bytes)?;
+    match scan {
+        Some(scan) if scan.tail != Tail::Damaged => Ok((bytes, scan)),
+        _ => Err(LogError::damaged(
+            dir,
+            first,
+            scan.map_or(0, |scan| scan.end),
+        )),
     }
 }

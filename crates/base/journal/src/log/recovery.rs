@@ -68,11 +68,7 @@ pub fn open(
         return Err(LogError::damaged(dir, FIRST, 0));
     };
     let mut active = Offsets::new();
-    let Newest {
-        read,
-        is_copy,
-        is_padding,
-    } = read_newest(&*storage, dir, newest, synced, &mut |record| {
+    let Newest { read, is_copy } = read_newest(&*storage, dir, newest, synced, &mut |record| {
         active.push(record.seq, record.payload.len())
     })?;
     let (segment, repaired) = make_durable(&*storage, dir, &read)?;
@@ -97,7 +93,7 @@ pub fn open(
         is_new,
         appender: Appender::new(log.clone(), writer, read.header.epoch, segment_bytes_max),
         log,
-        repaired: repaired.filter(|_| !is_padding),
+        repaired: repaired.filter(|_| read.scan.tail != Tail::Zeros),
     })
 }
 
@@ -127,8 +123,6 @@ pub fn verify(
 struct Newest {
     read: Read,
     is_copy: bool,
-    /// Only zeros follow the last record.
-    is_padding: bool,
 }
 
 fn read_newest(
@@ -150,13 +144,7 @@ fn read_newest(
         let is_at_end = read.scan.tail != Tail::Damaged;
         return Err(LogError::damaged(dir, newest, read.scan.end).at_end(is_at_end));
     }
-    // That is the padding, or at most one unsynced write.
-    let tail = window.read(read.scan.end as usize..window.len());
-    Ok(Newest {
-        is_padding: tail.map_err(failed)?.iter().all(|byte| *byte == 0),
-        read,
-        is_copy,
-    })
+    Ok(Newest { read, is_copy })
 }
 
 /// Ends a closed log at `offset` in the segment that begins at `first`. The affected segments are

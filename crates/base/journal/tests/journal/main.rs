@@ -6,6 +6,7 @@ mod commit;
 mod copy;
 mod crash;
 mod log;
+mod padding;
 mod replay;
 mod streaming;
 mod support;
