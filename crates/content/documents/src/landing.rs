@@ -13,8 +13,8 @@
 //!    answered. Until then the record answers for the link.
 //!
 //! A small version is *logged*: its record holds the whole file, and the syncs of 2 and 6 are left
-//! to [`crate::write_back`]. Its publish waits for the journal's sync alone. If it is the first
-//! version, the file is written in place: no link leads into its directory yet.
+//! to [`crate::write_back`]. Its publish waits for the journal's sync alone. The file is
+//! written in place, since no link leads to it yet.
 //!
 //! A failure before 3 leaves nothing; one after 3 takes the commit back and leaves nothing. A kill
 //! before 3 leaves a file that nothing proves, which the next opening sets aside; after 3 the
@@ -223,7 +223,7 @@ impl Parts {
             Description::of(landing.path, landing.metadata.clone().into(), landing.body);
         let mut undo = Undo::new(self);
         let link = self.temps.link(&place.link_text(landing.number))?;
-        let file = if is_logged && landing.before.is_none() {
+        let file = if is_logged {
             let create = |to: &Path| self.storage.create_new(to, Mode::Public);
             let file = self.place_version(create, &place, &landing, is_logged, &mut undo)?;
             file.write_at(0, &composed.bytes)?;
