@@ -246,8 +246,10 @@ impl Matcher {
         let is_grouped = touched.len() > 1;
         let mut changed = Vec::new();
         let mut stale = Vec::new();
+        let mut being_read = Vec::new();
         for id in touched {
             let instance = get(&mut self.instances, id);
+            being_read.extend((instance.state == State::Reading).then_some(id));
             let effect = instance.settle(&self.limits, &mut self.index);
             if let (Effect::Changed(_), Some(window)) = (effect, &mut instance.window) {
                 let output = &instance.output;
@@ -275,8 +277,8 @@ impl Matcher {
         }
         self.record_commit(&stale, now);
         self.commit_log.push(before, &commit, now);
-        self.recent
-            .push(before, commit, now, self.limits.database.transaction_bytes);
+        let bytes_max = self.limits.database.transaction_bytes;
+        self.recent.push(before, commit, being_read, now, bytes_max);
     }
 
     /// The query of each result that a subscriber or a request uses.

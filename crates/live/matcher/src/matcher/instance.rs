@@ -233,8 +233,9 @@ impl Instance {
         }
     }
 
-    /// Takes its contents back from a round, and registers them in the index.
-    pub(super) fn load(&mut self, read: Read, limits: &Limits, index: &mut Index) {
+    /// Takes its contents back from a round, and registers them in the index. Returns true if a
+    /// commit that was not routed to it during the read can affect them.
+    pub(super) fn load(&mut self, read: Read, limits: &Limits, index: &mut Index) -> bool {
         let id = self.output.id;
         let limits = self.query.limits(limits);
         let window = self.query.plan.window.as_ref();
@@ -246,7 +247,8 @@ impl Instance {
         if self.recorded.is_some() {
             contents.rows = Rows::default();
         }
-        for term in &self.terms {
+        let old_terms = std::mem::take(&mut self.terms);
+        for term in &old_terms {
             index.terms.remove(*term, id);
         }
         if let Ok(plan) = &self.query.plan.window {
@@ -272,9 +274,11 @@ impl Instance {
         self.terms = hashes
             .filter(|term| index.terms.insert(*term, id))
             .collect();
-        contents.read_set.register(id, index);
+        let has_new_keys = contents.read_set.register(id, index);
+        let is_clean = contents.read_set.is_clean();
         let is_needed = self.window.is_none() || !contents.read_set.plan.reaches.is_empty();
         self.contents = is_needed.then_some(contents);
+        has_new_keys || !is_clean || self.window.is_some() || self.terms != old_terms
     }
 
     /// Applies one change of the current commit, which has the position `seq`.

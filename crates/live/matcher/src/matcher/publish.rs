@@ -14,7 +14,7 @@ use crate::observer::{Event, Role};
 use crate::results::output::Loaded;
 use crate::results::record::Record;
 use crate::routing::{Id, Listing};
-use crate::scheduling::{Logged, Purpose, Read, Round, Speed, Tracing};
+use crate::scheduling::{Logged, Purpose, Read, Round, Speed, Tracing, first_to_replay};
 
 /// Under constant writes, a result pauses for as long as its read took, and at least this long.
 const REREAD_PAUSE_MIN: Duration = Duration::from_millis(10);
@@ -242,10 +242,14 @@ impl Matcher {
         let is_open = read.contents.is_open;
         let polled_at = read.polled_at.filter(|_| !read.query.is_recorded());
         let instance = get(&mut self.instances, id);
-        instance.load(read, &self.limits, &mut self.index);
+        let needs_all_commits = instance.load(read, &self.limits, &mut self.index);
+        let first = match needs_all_commits {
+            true => 0,
+            false => first_to_replay(id, commits, visibility),
+        };
         let window = instance.window.as_ref().filter(|_| !commits.is_empty());
         let as_read = window.map(|window| window.visible().to_vec());
-        let mut version = self.replay(id, visibility, commits);
+        let mut version = self.replay(id, visibility, &commits[first..]);
         if let Some(seq) = polled_at.filter(|seq| *seq < version.seq) {
             version = Version {
                 seq,

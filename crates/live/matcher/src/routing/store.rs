@@ -164,12 +164,14 @@ impl Store {
     }
 
     /// Brings the postings of the instance `id` up to date, and reports the terms that it removes.
+    /// Returns true if it has added one.
     pub(super) fn register(
         &mut self,
         id: Id,
         postings: &mut Postings,
         mut on_removed: impl FnMut(u64),
-    ) {
+    ) -> bool {
+        let mut has_added = false;
         for term in std::mem::take(&mut self.unpublished) {
             let first = Entry {
                 term,
@@ -182,11 +184,12 @@ impl Store {
                 .next()
                 .is_some_and(|(entry, _)| entry.term == term)
             {
-                postings.insert(term, id);
+                has_added |= postings.insert(term, id);
             } else {
                 postings.remove(term, id);
                 on_removed(term);
             }
         }
+        has_added
     }
 }

@@ -9,5 +9,5 @@ pub(crate) use self::budget::Budget;
 pub use self::queue::Caller;
 pub(crate) use self::queue::{Queue, Speed};
 pub(crate) use self::read::{Contents, Purpose, Read, Target, Tracing};
-pub(crate) use self::round::Recent;
 pub use self::round::{Logged, Round};
+pub(crate) use self::round::{Recent, first_to_replay};

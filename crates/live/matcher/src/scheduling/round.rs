@@ -12,6 +12,9 @@
 //!
 //! The board is then published at 12, and queued again for issue 9.
 //!
+//! The index still routes commits to the board meanwhile. Those before the first that reaches it
+//! are not applied, or each of a round's reads would examine every commit of every tenant.
+//!
 //! To save a round trip, the database can run a *guess* along with the snapshot: here the statement
 //! for issue 7 alone. Its rows are used only if the read then begins with exactly that statement.
 
@@ -97,7 +100,8 @@ impl Round {
         for read in &mut self.reads {
             read.is_batched = is_batched;
             let read_set = &mut read.contents.read_set;
-            for Logged { before, commit, .. } in commits {
+            let first = first_to_replay(read.id, commits, visibility);
+            for Logged { before, commit, .. } in &commits[first..] {
                 if visibility.includes(commit.seq, commit.xid) {
                     read_set.replay(commit);
                 } else if visibility.may_include(*before, commit) && read_set.concerns(commit) {
@@ -214,6 +218,19 @@ pub struct Logged {
     pub(crate) before: u64,
     pub(crate) commit: Arc<Commit>,
     pub(crate) received: Instant,
+    /// The instances that were being read when the commit was routed to them.
+    routed_to: Box<[Id]>,
+}
+
+/// The index of the first commit that can affect the read set with which the read of `id` began.
+///
+/// Routing knows nothing of the rows that a snapshot has from within a commit.
+pub(crate) fn first_to_replay(id: Id, commits: &[Logged], visibility: &Visibility) -> usize {
+    let is_partly_included = |Logged { before, commit, .. }: &Logged| {
+        !visibility.includes(commit.seq, commit.xid) && visibility.may_include(*before, commit)
+    };
+    let can_affect = |logged: &Logged| logged.routed_to.contains(&id) || is_partly_included(logged);
+    commits.iter().position(can_affect).unwrap_or(commits.len())
 }
 
 /// The commits since the oldest running round began.
@@ -239,6 +256,7 @@ impl Recent {
         &mut self,
         before: u64,
         mut commit: Commit,
+        routed_to: Vec<Id>,
         received: Instant,
         bytes_max: usize,
     ) {
@@ -257,6 +275,7 @@ impl Recent {
             before,
             commit: commit.into(),
             received,
+            routed_to: routed_to.into(),
         });
     }
 
