@@ -158,7 +158,7 @@ pub struct Client {
     /// Unique on this node, also across restarts.
     pub id: Box<str>,
     /// The current caller.
-    pub principal: Principal,
+    pub principal: Arc<Principal>,
     state: Vec<Arc<dyn Any + Send + Sync>>,
 }
 
@@ -167,7 +167,7 @@ impl Client {
     pub fn new(id: &str, principal: Principal) -> Self {
         Self {
             id: id.into(),
-            principal,
+            principal: Arc::new(principal),
             state: Vec::new(),
         }
     }

@@ -12,7 +12,7 @@ use crate::subscribe::ChannelSource;
 pub(crate) struct Connection {
     pub(crate) source: ChannelSource,
     pub(crate) socket: Socket,
-    principal: Mutex<Principal>,
+    principal: Mutex<Arc<Principal>>,
 }
 
 impl Connection {
@@ -35,13 +35,13 @@ impl Connection {
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
         if !Arc::ptr_eq(&own.claims, &principal.claims) || own.token != principal.token {
-            *own = principal.clone();
+            *own = Arc::new(principal.clone());
             drop(own);
             self.socket.identify(principal.claims.clone(), self.now());
         }
     }
 
-    pub(crate) fn principal(&self) -> Principal {
+    pub(crate) fn principal(&self) -> Arc<Principal> {
         self.principal
             .lock()
             .unwrap_or_else(PoisonError::into_inner)

@@ -173,7 +173,7 @@ impl Membership {
             connection.socket.settle(&question, Verdict::Undecided);
         }
         let environment = &connection.source.environment;
-        let outcome = environment.ask(question.clone(), connection.principal());
+        let outcome = environment.ask(question.clone(), Principal::clone(&connection.principal()));
         Some(Box::pin(async move {
             let outcome = outcome.await;
             let settled = connection.socket.settle(&question, outcome.verdict);

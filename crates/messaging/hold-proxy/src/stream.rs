@@ -213,8 +213,10 @@ async fn subscribe_to_documents(
     }
     let scopes: Vec<String> = scopes.iter().map(Scope::to_string).collect();
     let scopes: Vec<&str> = scopes.iter().map(String::as_str).collect();
-    let mut client = state.context.client(Principal::anonymous());
-    client.principal.caller = Caller::vouched();
+    let mut client = state.context.client(Principal {
+        caller: Caller::vouched(),
+        ..Principal::anonymous()
+    });
     let (sources, access) = (state.fanout.sources(), state.context.access());
     let decision = sources.authorize(&scopes, SubscribeOptions::default(), &mut client, &access)?;
     Ok(Stream::new(decision.await?, Arc::new(Records::Sse), since))

@@ -9,6 +9,7 @@ use source::{Credential, ForwardedCookies, Since, Subscription};
 use tidings_http::admission::Admitted;
 use tidings_http::held::Place;
 use tokio_util::task::task_tracker::TaskTrackerToken;
+use wire::limits::SYNC_FRAME_LEN_MAX;
 use wire::websocket::Decoder;
 
 use crate::format::Format;
@@ -64,8 +65,33 @@ pub struct ForeignSession {
 /// A session with WebSocket framing, which WebTransport streams use too.
 #[derive(Debug)]
 pub(crate) struct WebSocket {
-    pub(crate) decoder: Decoder,
     pub(crate) session: Box<dyn sync::Protocol>,
+    is_compressed: bool,
+    /// Only while a message has arrived in part.
+    decoder: Option<Box<Decoder>>,
+}
+
+impl WebSocket {
+    pub(crate) fn new(session: Box<dyn sync::Protocol>, is_compressed: bool) -> Box<Self> {
+        Box::new(Self {
+            session,
+            is_compressed,
+            decoder: None,
+        })
+    }
+
+    /// The decoder of the next input. It must be [put back](Self::put_decoder).
+    pub(crate) fn take_decoder(&mut self) -> Decoder {
+        match self.decoder.take() {
+            Some(decoder) => *decoder,
+            None if self.is_compressed => Decoder::new(SYNC_FRAME_LEN_MAX).with_deflate(),
+            None => Decoder::new(SYNC_FRAME_LEN_MAX),
+        }
+    }
+
+    pub(crate) fn put_decoder(&mut self, decoder: Decoder) {
+        self.decoder = (!decoder.is_idle()).then(|| Box::new(decoder));
+    }
 }
 
 #[derive(Debug)]

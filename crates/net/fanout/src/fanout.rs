@@ -21,8 +21,6 @@ use tidings_http::held::{self, Held};
 use tidings_http::http2::LongLived;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{mpsc, oneshot, watch};
-use wire::limits::SYNC_FRAME_LEN_MAX;
-use wire::websocket::Decoder;
 
 use crate::arrival::{Arrival, ForeignSession, Permits, Protocol, Stream, WebSocket};
 use crate::backpressure::Backpressure;
@@ -46,9 +44,34 @@ const ARRIVALS_MAX: usize = 4_096;
 pub struct Fanout {
     shared: Arc<Shared>,
     sessions: Arc<sync::Config>,
+    formats: SyncFormats,
     workers: Vec<mpsc::Sender<Arrival>>,
     next_worker: AtomicUsize,
     backpressure: Backpressure,
+}
+
+/// The formats of sync sessions, which all connections share.
+#[derive(Debug)]
+struct SyncFormats {
+    websocket: Arc<SyncFrames>,
+    compressed_websocket: Arc<SyncFrames>,
+    webtransport: Arc<SyncFrames>,
+}
+
+impl SyncFormats {
+    fn new(context: &Context) -> Self {
+        let format = |transport, compressor| {
+            Arc::new(SyncFrames {
+                transport,
+                compressor,
+            })
+        };
+        Self {
+            websocket: format("websocket", None),
+            compressed_websocket: format("websocket", Some(context.compressor.clone())),
+            webtransport: format("webtransport", None),
+        }
+    }
 }
 
 /// Limits a WebSocket to one kind of scope, whatever its token allows.
@@ -89,6 +112,7 @@ impl Fanout {
         let cores = available_parallelism().map_or(1, usize::from);
         Arc::new(Self {
             workers: (0..cores).map(spawn).collect(),
+            formats: SyncFormats::new(&shared.context),
             shared,
             sessions,
             next_worker: AtomicUsize::new(0),
@@ -149,7 +173,11 @@ impl Fanout {
     ) -> Answer {
         let is_compressed = headers.contains_key(SEC_WEBSOCKET_EXTENSIONS);
         let config = restriction.map_or(&self.sessions, |restriction| &restriction.0);
-        let protocol = self.session(config, "websocket", is_compressed, principal, build);
+        let format = match is_compressed {
+            true => &self.formats.compressed_websocket,
+            false => &self.formats.websocket,
+        };
+        let protocol = self.session(config, format, principal, build);
         self.upgrade(headers, protocol, admitted)
     }
 
@@ -160,10 +188,7 @@ impl Fanout {
         headers: HeaderMap,
         admitted: Admitted,
     ) -> Answer {
-        let socket = Box::new(WebSocket {
-            decoder: Decoder::new(SYNC_FRAME_LEN_MAX),
-            session: session.protocol,
-        });
+        let socket = WebSocket::new(session.protocol, false);
         let protocol = Protocol::WebSocket(socket, session.format, None);
         self.upgrade(headers, protocol, admitted)
     }
@@ -190,6 +215,7 @@ impl Fanout {
         admitted: Admitted,
     ) {
         let (owner, dropped) = oneshot::channel();
+        let format = &self.formats.webtransport;
         self.assign(Arrival {
             io: Io::Duplex {
                 stream: Box::new(stream),
@@ -197,7 +223,7 @@ impl Fanout {
             },
             input: Bytes::new(),
             output: Vec::new(),
-            protocol: self.session(&self.sessions, "webtransport", false, principal, build),
+            protocol: self.session(&self.sessions, format, principal, build),
             permits: self.permits(admitted),
         });
         let _ = dropped.await;
@@ -242,23 +268,15 @@ impl Fanout {
     fn session(
         &self,
         config: &Arc<sync::Config>,
-        transport: &'static str,
-        is_compressed: bool,
+        format: &Arc<SyncFrames>,
         principal: Principal,
         build: Option<&str>,
     ) -> Protocol {
         let credential = principal.credential();
         let client = self.shared.context.client(principal);
-        let mut decoder = Decoder::new(SYNC_FRAME_LEN_MAX);
-        if is_compressed {
-            decoder = decoder.with_deflate();
-        }
         let session = Box::new(Session::new(config.clone(), client, build, Instant::now()));
-        let format = Arc::new(SyncFrames {
-            transport,
-            compressor: is_compressed.then(|| self.shared.context.compressor.clone()),
-        });
-        Protocol::WebSocket(Box::new(WebSocket { decoder, session }), format, credential)
+        let socket = WebSocket::new(session, format.compressor.is_some());
+        Protocol::WebSocket(socket, format.clone(), credential)
     }
 
     fn permits(&self, mut admitted: Admitted) -> Permits {

@@ -19,10 +19,11 @@ use crate::subscriber::Subscriber;
 
 /// Decodes and handles bytes from the client.
 pub(crate) fn receive(socket: &mut WebSocket, mut input: &[u8], io: &mut Subscriber<'_>) {
+    let mut decoder = socket.take_decoder();
     let (now, session) = (Instant::now(), &mut socket.session);
     let mut is_alive = false;
     while !io.connection.is_closing() {
-        match socket.decoder.next(&mut input) {
+        match decoder.next(&mut input) {
             Ok(None) => break,
             Ok(Some(Message::Text(text))) => is_alive |= session.handle_frame(&text, now, io),
             Ok(Some(Message::Close(code))) => close(code.unwrap_or(CloseCode::NORMAL), "", io),
@@ -43,6 +44,7 @@ pub(crate) fn receive(socket: &mut WebSocket, mut input: &[u8], io: &mut Subscri
             }
         }
     }
+    socket.put_decoder(decoder);
     if is_alive {
         io.leases().for_each(Subscription::renew_lease);
     }

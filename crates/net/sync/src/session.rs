@@ -345,7 +345,7 @@ impl Session {
 
     fn change_principal(&mut self, mut principal: Principal, io: &mut dyn Transport) {
         // These belong to the connection, not to its token.
-        principal.cookies = self.client.principal.cookies.take();
+        principal.cookies = self.client.principal.cookies.clone();
         principal.address = self.client.principal.address;
         // A decision about the previous token must not apply to this one.
         for request in std::mem::take(&mut self.subscribing) {
@@ -361,7 +361,7 @@ impl Session {
         for (watch, code) in io.change_principal(&principal) {
             self.handle_ended(watch, code, io);
         }
-        self.client.principal = principal;
+        self.client.principal = Arc::new(principal);
         self.is_token_rejected = false;
     }
 

@@ -175,6 +175,11 @@ impl Decoder {
         }
     }
 
+    /// True between messages, where a new decoder can take its place.
+    pub const fn is_idle(&self) -> bool {
+        self.head_len == 0 && self.frame.is_none() && !self.is_open
+    }
+
     /// Bytes kept for the message under way.
     pub const fn kept(&self) -> usize {
         self.message.capacity() + self.control.capacity()

@@ -73,7 +73,7 @@ impl Source for EventLog {
             }),
             key,
             policies,
-            principal: client.principal.clone(),
+            principal: Principal::clone(&client.principal),
         });
         // A cursor from another node must not look as if it were ahead.
         Ok(Box::pin(async move {
