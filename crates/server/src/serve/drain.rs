@@ -7,10 +7,12 @@
 //! durable already, and the next opening compares journal and tree.
 
 use std::io;
+use std::sync::Arc;
 
 use anyhow::Context;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::faces::Faces;
 use crate::admin::Status;
@@ -68,15 +70,18 @@ pub(super) async fn serve_until(
     status: &Status,
 ) -> anyhow::Result<()> {
     let stop = CancellationToken::new();
-    let serving = faces.run(stop.clone());
-    tokio::pin!(serving);
+    // In the main thread, each new connection would have to wake that thread and then a worker.
+    let faces = Arc::new(faces);
+    let running = faces.clone();
+    let leave = stop.clone();
+    let mut serving = AbortOnDropHandle::new(tokio::spawn(async move { running.run(leave).await }));
     tokio::select! {
         () = signals.leave() => {}
-        face = &mut serving => anyhow::bail!("the {face} listener stopped unexpectedly"),
+        face = &mut serving => anyhow::bail!("the {} listener stopped unexpectedly", face?),
     }
     status.drain();
     stop.cancel();
-    serving.await;
+    serving.await?;
     if let Some(rows) = rows {
         rows.close().await;
     }

@@ -85,7 +85,7 @@ impl Faces {
         let mark = self.mark.run(leave.clone());
         let web = self.run_web(&leave);
         tokio::pin!(mark, web);
-        let (first, rest): (_, Pin<&mut dyn Future<Output = ()>>) = tokio::select! {
+        let (first, rest): (_, Pin<&mut (dyn Future<Output = ()> + Send)>) = tokio::select! {
             () = &mut mark => ("Mark", web.as_mut()),
             () = &mut web => ("HTTP", mark.as_mut()),
         };
