@@ -14,6 +14,7 @@
 
 mod compile;
 mod platform;
+mod training;
 
 use std::env::consts::{ARCH, OS};
 use std::fs;
@@ -50,7 +51,11 @@ const JS_SOURCES: [&str; 6] = [
 ];
 
 /// Writes the five files to `out`. Without a `binary`, builds the server in release mode.
-pub(crate) fn build(binary: Option<&Path>, out: Option<&Path>) -> anyhow::Result<()> {
+pub(crate) fn build(
+    binary: Option<&Path>,
+    is_profile_guided: bool,
+    out: Option<&Path>,
+) -> anyhow::Result<()> {
     if let Some(binary) = binary {
         ensure!(
             binary.is_file(),
@@ -71,7 +76,8 @@ pub(crate) fn build(binary: Option<&Path>, out: Option<&Path>) -> anyhow::Result
     let python_client = pack_python_client(&out)?;
     let binary = match binary {
         Some(binary) => std::path::absolute(binary)?,
-        None => compile::server()?,
+        None if is_profile_guided => compile::server(Some(&training::profile()?))?,
+        None => compile::server(None)?,
     };
     let platform = Platform::of(&binary)?;
     pack_archive(&binary, &staging, &out)?;

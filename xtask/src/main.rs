@@ -67,6 +67,10 @@ enum Command {
         /// Package this server binary instead of a new release build.
         #[arg(long, value_name = "PATH")]
         binary: Option<PathBuf>,
+        /// Optimise the server with the profile of a training run. Needs Linux, Postgres and
+        /// rustup's `llvm-tools`.
+        #[arg(long, conflicts_with = "binary")]
+        profile_guided: bool,
         /// Where to write the files [default: target/dist].
         #[arg(long, value_name = "DIR")]
         out: Option<PathBuf>,
@@ -133,7 +137,11 @@ fn main() -> ExitCode {
             jobs,
         } => cluster::soak(minutes, seed, jobs),
         Command::Compare { revision, filter } => compare::run(&revision, filter.as_deref()),
-        Command::Dist { binary, out } => dist::build(binary.as_deref(), out.as_deref()),
+        Command::Dist {
+            binary,
+            profile_guided,
+            out,
+        } => dist::build(binary.as_deref(), profile_guided, out.as_deref()),
         Command::Lint { rust: true, .. } => lints::run(lints::rust()),
         Command::Lint { clients: true, .. } => lints::clients().and_then(lints::run),
         Command::Lint { .. } => {

@@ -20,12 +20,20 @@ pub(crate) fn bench(rest: &[String]) -> anyhow::Result<()> {
         "endpoints",
         "endpoints-cost",
         "mysql",
+        "recorders",
         "refetches",
     ];
     let needs_django = |part: &String| django_parts.contains(&part.as_str());
     if rest.iter().any(needs_django) {
         clients::Venv::Pinned.install()?;
     }
+    let mut command = bench_command()?;
+    command.args(rest);
+    run(command)
+}
+
+/// Builds the server and the harness, and returns the command of the harness.
+pub(crate) fn bench_command() -> anyhow::Result<Command> {
     cargo(&[
         "build",
         "--release",
@@ -36,8 +44,8 @@ pub(crate) fn bench(rest: &[String]) -> anyhow::Result<()> {
     ])?;
     // Run as it was built: alone it would be built anew, with fewer features of what both use.
     let mut command = Command::new(target().join("release/tidings-bench"));
-    command.args(rest).current_dir(root());
-    run(command)
+    command.current_dir(root());
+    Ok(command)
 }
 
 /// Runs the soak for `minutes` and leaves its report in `target/soak.md`.
