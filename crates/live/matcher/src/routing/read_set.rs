@@ -305,8 +305,8 @@ impl ReadSet {
             && reach.paths.iter().any(is_wide)
     }
 
-    /// Registers its current keys and join values for the instance `id`. Returns true if one of them
-    /// is new.
+    /// Registers its current keys and join values for the instance `id`. Returns true if one of
+    /// them is new.
     pub(crate) fn register(&mut self, id: Id, index: &mut Index) -> bool {
         self.store.register(id, &mut index.read_sets, |term| {
             if let Some(filter) = &mut self.filter {
