@@ -21,17 +21,27 @@ pub fn copy(storage: &dyn Storage, dir: &Path, visit: VisitSegment<'_>) -> Resul
     let newest = firsts.last().copied();
     for first in firsts.into_iter().rev() {
         let path = segment::path(dir, first);
-        match load_and_scan(storage, &path) {
+        let loaded = match Some(first) == newest {
+            true => load_without_tail(storage, &path),
+            false => load(storage, &path).map(|(bytes, _)| bytes),
+        };
+        match loaded {
             // Segments are deleted oldest first, so the remaining ones are gone too.
             Err(error) if error.kind() == io::ErrorKind::NotFound => break,
-            Ok((bytes, Some(scan))) if scan.tail != Tail::Damaged && Some(first) == newest => {
-                visit(&path, &bytes[..scan.end as usize])
-            }
-            loaded => loaded.and_then(|(bytes, _)| visit(&path, &bytes)),
+            loaded => loaded.and_then(|bytes| visit(&path, &bytes)),
         }
         .map_err(OpenError::at(&path))?;
     }
     Ok(())
+}
+
+/// Omits padding and a batch that is being written. A damaged segment is returned whole.
+fn load_without_tail(storage: &dyn Storage, path: &Path) -> io::Result<Vec<u8>> {
+    let (mut bytes, scan) = load_and_scan(storage, path)?;
+    if let Some(scan) = scan.filter(|scan| scan.tail != Tail::Damaged) {
+        bytes.truncate(scan.end as usize);
+    }
+    Ok(bytes)
 }
 
 /// Rewrites a copied journal so that it continues in `epoch`, with the same records.
