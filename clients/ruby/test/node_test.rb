@@ -41,6 +41,11 @@ class NodeTest < Minitest::Test
     assert_equal ["{}", "{}", "", "{}"], Array.new(4) { call }
   end
 
+  def test_an_interim_response_is_skipped
+    serve(["HTTP/1.1 103 Early Hints\r\nLink: </a>\r\n\r\n#{EMPTY_OBJECT}"])
+    assert_equal "{}", call
+  end
+
   def test_a_connection_that_the_server_ends_is_replaced
     closing = "#{CREATED}Connection: Close\r\nContent-Length: 2\r\n\r\n{}"
     serve([closing, "unexpected"], ["#{CREATED}\r\n{}"], [EMPTY_OBJECT], [EMPTY_OBJECT])

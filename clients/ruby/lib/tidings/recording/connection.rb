@@ -10,6 +10,7 @@ module Tidings
       # No response of Tidings to a recorder is nearly this large.
       BODY_BYTES_MAX = 64 * 1024
       STATUS = %r{\AHTTP/1\.[01] +([2-5]\d\d)\b}
+      INTERIM = %r{\AHTTP/1\.1 +1\d\d\b}
       CLOSING = %r{\AHTTP/1\.0|^connection:.*close}i
       CHUNKED = /^transfer-encoding:.*chunked/i
       LENGTH = /^content-length:[ \t]*(\d+)/i
@@ -41,7 +42,7 @@ module Tidings
       def exchange(request, timeout_s)
         @io.read_timeout = @io.write_timeout = timeout_s
         @io.write(request)
-        headers = @io.readuntil("\r\n\r\n")
+        headers = read_headers
         status = headers[STATUS, 1]&.to_i or raise MalformedResponse
         body = status == 204 ? "" : read_body(headers)
         @used_at_s = now_s
@@ -52,6 +53,14 @@ module Tidings
       end
 
       private
+
+      # A proxy can send an interim response first, such as 103 Early Hints.
+      def read_headers
+        loop do
+          headers = @io.readuntil("\r\n\r\n")
+          return headers unless INTERIM.match?(headers)
+        end
+      end
 
       # Tidings sends a length, but a proxy need not.
       def read_body(headers)
