@@ -3,7 +3,7 @@
 # This file is at the root so that `gem "tidings", git: URL` finds it.
 Gem::Specification.new do |spec|
   spec.name = "tidings"
-  spec.version = "0.5.0"
+  spec.version = "0.6.0"
   spec.summary = "Makes the pages of a Rails application live."
   spec.authors = ["The Tidings authors"]
   spec.licenses = ["Apache-2.0", "MIT"]

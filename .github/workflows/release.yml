@@ -1,4 +1,4 @@
-# For a tag such as v0.5.0, pushes the container image and drafts a release with the files of
+# For a tag such as v0.6.0, pushes the container image and drafts a release with the files of
 # `cargo xtask dist`. Started by hand, it builds and checks both, and publishes nothing.
 name: Release
 
