@@ -1,4 +1,4 @@
-/** `tidings demo`: its two tabs in Chromium, and the database of an earlier release. */
+/** `tidings demo`: its tabs in Chromium, and the database of an earlier release. */
 
 import assert from "node:assert/strict";
 import { execFile, spawn } from "node:child_process";
@@ -180,6 +180,61 @@ test("a click or an outside write changes both panes of live queries", { skip },
   await ann.getByRole("button", { name: "Add", exact: true }).click();
   await bothShow("li", "Start againAnn");
   await page.locator("#outage").waitFor({ state: "hidden" });
+  assert.deepEqual(errors, []);
+});
+
+test("a streamed answer survives a reload, and either device stops it", { skip }, async (t) => {
+  const { project, page, errors } = await openDemo(t, "/demo/answer");
+  const start = "This is where the team stands today.";
+  await project.sql("delete from tasks where id <> '1'; update tasks set title = '<i>Tea</i>'");
+  await page.click("#ask");
+  await shows(page, "#laptop .answer", "This is");
+  await page.reload();
+  await shows(page, "#laptop .state", "finished");
+  await page.click("#open");
+  await shows(page, "#phone .state", "finished");
+  const whole = `${start} Ann is working on “<i>Tea</i>”. `;
+  assert.deepEqual(await page.locator(".answer").allTextContents(), [whole, whole]);
+
+  // This answer would take several minutes.
+  await project.sql(`
+    with recursive numbers (n) as (select 2 union all select n + 1 from numbers where n < 50)
+    insert into tasks (id, title, rank) select n, '${"a ".repeat(99)}', n from numbers`);
+  await page.click("#ask");
+  await shows(page, "#laptop .state", "streaming");
+  await page.click("#open");
+  await shows(page, "#phone .answer", start);
+  await page.click("#phone .stop");
+  await shows(page, "#laptop .state", "stopped");
+  await shows(page, "#phone .state", "stopped");
+  const [laptop, phone] = await page.locator(".answer").allTextContents();
+  assert.equal(laptop, phone);
+  assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 390);
+  assert.deepEqual(errors, []);
+});
+
+test("a webhook delivers each change, and first views need no refetch", { skip }, async (t) => {
+  const { project, page, errors } = await openDemo(t, "/demo/answer");
+  const deliveries = `${project.url}/v1/watch?scope=channel:deliveries&last=1`;
+  await page.evaluate(
+    (url) => new Promise((resolve) => new EventSource(url).addEventListener("event", resolve)),
+    deliveries,
+  );
+  await page.getByRole("link", { name: "Webhook", exact: true }).click();
+  const ann = page.frameLocator(".ann iframe");
+  await shows(page, "#requests li", /snapshot.*Write the release notes/s);
+  await shows(ann, "html[data-tidings=live]", "My open tasks");
+
+  await project.sql("update tasks set title = '<i>Tea</i>' where id = '1'");
+  await shows(page, "#requests li:first-child", /patch.*"<i>Tea<\/i>".*webhook-id: msg_/s);
+  await shows(ann, "li:first-child", "<i>Tea</i>");
+  const report = await fetch(`${project.url}/v1/console/route?name=/demo/tasks/ann`);
+  const causes = (await report.json()).causes.map(({ cause }) => cause);
+  assert.ok(causes.length > 0 && !causes.includes("first-use"), causes.join());
+
+  await ann.getByRole("button", { name: /Tea/ }).click();
+  await shows(page, "#requests li:first-child", '"assignee":"Bob"');
+  assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 390);
   assert.deepEqual(errors, []);
 });
 

@@ -1,5 +1,7 @@
 //! `tidings demo`: the task board example's settings and database, and what the page `/demo` adds.
 
+use std::net::{SocketAddr, TcpListener};
+
 use clap::Args;
 use commands::application::FRAMEWORKS;
 use commands::terminal::shell_word;
@@ -9,6 +11,7 @@ use web::{Demo, DemoCommands, DemoFramework};
 use crate::config::{DatabaseUrl, Flag, Settings};
 use crate::engine;
 
+const CONFIG_NAME: &str = "examples/board/tidings.toml";
 const CONFIG: &str = concat!(
     include_str!("../../../../examples/board/tidings.toml"),
     include_str!("demo.toml"),
@@ -46,8 +49,10 @@ const MANUAL: &[(&str, &str)] = pages![
     "docs/guide/node.md",
     "docs/guide/php.md",
     "docs/guide/rails.md",
+    "docs/guide/streaming-answers.md",
     "docs/guide/tanstack-query.md",
     "docs/guide/watching-documents.md",
+    "docs/guide/webhooks.md",
     "docs/operations/databases.md",
 ];
 
@@ -76,7 +81,13 @@ pub(super) fn prepare(args: &DemoArgs) -> anyhow::Result<Settings> {
         Flag::new("--mark", "serve.mark", args.mark.as_deref()),
         Flag::new("--admin", "serve.admin", args.admin.as_deref()),
     ];
-    let mut settings = Settings::of_text("examples/board/tidings.toml", CONFIG, &flags)?;
+    let mut settings = Settings::of_text(CONFIG_NAME, CONFIG, &flags)?;
+    if let Some(address) = settings.http.filter(|_| !settings.tls) {
+        let address = with_port(address)?;
+        let config = CONFIG.to_owned() + &webhook_table(address);
+        settings = Settings::of_text(CONFIG_NAME, &config, &flags)?;
+        settings.http = Some(address);
+    }
     settings.dev = Some(true);
     if !settings.configured.contains("serve.log") {
         settings.log = "warn".to_owned();
@@ -89,6 +100,26 @@ pub(super) fn prepare(args: &DemoArgs) -> anyhow::Result<Settings> {
     settings.create_private_dir()?;
     engine::block_on(async { migrate(&*engine::create(&settings)?).await })?;
     Ok(settings)
+}
+
+/// Replaces port 0 with a free one, since the webhook's URL must name it before the server starts.
+fn with_port(address: SocketAddr) -> std::io::Result<SocketAddr> {
+    match address.port() {
+        0 => TcpListener::bind(address)?.local_addr(),
+        _ => Ok(address),
+    }
+}
+
+/// A webhook to the demo's own receiver. That only displays requests, so the secret can be public.
+fn webhook_table(address: SocketAddr) -> String {
+    format!(
+        r#"
+        [webhooks.assignments]
+        scope = "query:assignments"
+        url = "http://{address}/demo/webhook"
+        secret = "whsec_dGhlIHB1YmxpYyBzZWNyZXQgb2YgdGhlIGRlbW8uLi4="
+        "#
+    )
 }
 
 /// Adds what the database lacks, and keeps its rows. Before version 0.3, it had only the board.

@@ -2,11 +2,15 @@
 //!
 //! `/demo` shows a small server-rendered application, `tasks`, in one frame for each user.
 //! `recorder` makes it live, as a framework's middleware would. `/demo/queries` shows the same
-//! data with `live()`, and `guides` renders the manual's pages that both link to.
+//! data with `live()`. Two more tabs show a streamed answer (`answers`) and a `webhook`, and
+//! `guides` renders the manual's pages that they link to.
 
+mod answers;
+mod api;
 mod guides;
 mod recorder;
 mod tasks;
+mod webhook;
 
 use askama::Template;
 use hyper::header::{CONTENT_SECURITY_POLICY, HeaderValue};
@@ -24,6 +28,7 @@ const POLICY: HeaderValue = HeaderValue::from_static(
 );
 
 const FILES: &[(&str, &str)] = embed!["../../assets/demo/":
+    "answer.js",
     "app.js",
     "code.js",
     "commands.js",
@@ -35,21 +40,60 @@ const FILES: &[(&str, &str)] = embed!["../../assets/demo/":
     "queries.js",
     "reads.js",
     "refetches.js",
+    "webhook.js",
+];
+
+/// The path and the title of each tab.
+const TABS: [(&str, &str); 4] = [
+    ("/demo", "Live pages"),
+    ("/demo/queries", "Live queries"),
+    ("/demo/answer", "Streamed answer"),
+    ("/demo/webhook", "Webhook"),
 ];
 
 pub(crate) const ROUTES: &[Route] = &[
     Route {
         template: "/demo",
         id: "demoPage",
-        handler: |call| Box::pin(async move { Ok(page(&call, &PagesTab { demo: demo(&call)? })) }),
+        handler: |call| Box::pin(async move { Ok(page(&call, &PagesTab { tab: tab(&call)? })) }),
         ..Route::BLANK
     },
     Route {
         template: "/demo/queries",
         id: "demoQueries",
-        handler: |call| {
-            Box::pin(async move { Ok(page(&call, &QueriesTab { demo: demo(&call)? })) })
-        },
+        handler: |call| Box::pin(async move { Ok(page(&call, &QueriesTab { tab: tab(&call)? })) }),
+        ..Route::BLANK
+    },
+    Route {
+        template: "/demo/answer",
+        id: "demoAnswer",
+        handler: |call| Box::pin(async move { Ok(page(&call, &AnswerTab { tab: tab(&call)? })) }),
+        ..Route::BLANK
+    },
+    Route {
+        method: Method::POST,
+        template: "/demo/answers/{number}",
+        id: "demoAsk",
+        handler: |call| Box::pin(async move { answers::ask(&call, demo(&call)?).await }),
+        ..Route::BLANK
+    },
+    Route {
+        template: "/demo/answers/{number}",
+        id: "demoReadAnswer",
+        handler: |call| Box::pin(async move { answers::read(&call) }),
+        ..Route::BLANK
+    },
+    Route {
+        template: "/demo/webhook",
+        id: "demoWebhook",
+        handler: |call| Box::pin(async move { Ok(page(&call, &WebhookTab { tab: tab(&call)? })) }),
+        ..Route::BLANK
+    },
+    Route {
+        method: Method::POST,
+        template: "/demo/webhook",
+        id: "demoReceiveWebhook",
+        handler: |call| Box::pin(webhook::receive(call)),
         ..Route::BLANK
     },
     Route {
@@ -95,16 +139,47 @@ pub(crate) const ROUTES: &[Route] = &[
     },
 ];
 
+/// What the layout of every tab needs.
+struct Tab<'a> {
+    path: &'a str,
+    demo: &'a Demo,
+}
+
+impl Tab<'_> {
+    fn is_at(&self, path: &str) -> bool {
+        self.path == path
+    }
+}
+
 #[derive(Template)]
 #[template(path = "demo/pages.html")]
 struct PagesTab<'a> {
-    demo: &'a Demo,
+    tab: Tab<'a>,
 }
 
 #[derive(Template)]
 #[template(path = "demo/queries.html")]
 struct QueriesTab<'a> {
-    demo: &'a Demo,
+    tab: Tab<'a>,
+}
+
+#[derive(Template)]
+#[template(path = "demo/answer.html")]
+struct AnswerTab<'a> {
+    tab: Tab<'a>,
+}
+
+#[derive(Template)]
+#[template(path = "demo/webhook.html")]
+struct WebhookTab<'a> {
+    tab: Tab<'a>,
+}
+
+fn tab(call: &Call) -> Result<Tab<'_>, Fault> {
+    Ok(Tab {
+        path: call.head.uri.path(),
+        demo: demo(call)?,
+    })
 }
 
 fn demo(call: &Call) -> Result<&Demo, Fault> {

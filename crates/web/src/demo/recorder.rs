@@ -1,19 +1,17 @@
 //! The demo's middleware: a recorder as `docs/protocol/recordings.md` describes it.
-//!
-//! It calls the same routes as any other recorder, only without a socket.
 
 use std::path::PathBuf;
 use std::time::Instant;
 
-use http_body_util::BodyExt;
+use hyper::Request;
 use hyper::header::HeaderValue;
-use hyper::{Method, Request};
 use rusqlite::{OpenFlags, Row, params_from_iter};
 use serde_json::{Value, json};
 use source::{Code, Fault};
 use tidings_http::answer::Answer;
-use tidings_http::{blocking, router};
+use tidings_http::blocking;
 
+use super::api::Api;
 use crate::app::Call;
 use crate::library;
 
@@ -68,7 +66,8 @@ pub(super) async fn record(
     let header = |name| call.headers().get(name)?.to_str().ok();
     let is_refetch = header("tidings-refetch").is_some();
     let start = json!({"name": name, "refetch": is_refetch, "replaces": header("tidings-record")});
-    let started = send(call, Method::POST, "/v1/recordings", &start).await?;
+    let api = Api::new(call);
+    let started = api.send(Request::post("/v1/recordings"), &start).await?;
     let id = started["id"].as_str().ok_or(Code::Internal)?.to_owned();
     let id_header = HeaderValue::try_from(&id).map_err(|_| Code::Internal)?;
     let path = format!("/v1/recordings/{id}");
@@ -85,26 +84,11 @@ pub(super) async fn record(
         "duration_ms": began.elapsed().as_secs_f64() * 1000.0,
         "statements": statements,
     });
-    send(call, Method::PUT, &path, &recording).await?;
+    api.send(Request::put(path), &recording).await?;
     let mut answer = library::html(html);
     if let Answer::Reply(response) = &mut answer {
         let headers = response.headers_mut();
         headers.insert("tidings-recording", id_header);
     }
     Ok(answer)
-}
-
-/// Returns the JSON of the response, or null if it has none.
-async fn send(call: &Call, method: Method, path: &str, body: &Value) -> Result<Value, Fault> {
-    let request = Request::builder().method(method).uri(path);
-    let request = request.body(body.to_string().into());
-    let request = request.map_err(|_| Code::Internal)?;
-    let principal = call.principal.clone();
-    let answer = router::subrequest(call.app.clone(), call.peer, principal, request).await?;
-    let Answer::Reply(response) = answer else {
-        return Err(Code::Internal.into());
-    };
-    let body = response.into_body().collect().await;
-    let body = body.map_err(|_| Code::Internal)?.to_bytes();
-    Ok(serde_json::from_slice(&body).unwrap_or_default())
 }

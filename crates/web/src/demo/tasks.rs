@@ -126,6 +126,21 @@ pub(super) async fn show(call: &Call, demo: &Demo) -> Result<Answer, Fault> {
     recorder::record(call, demo.database.clone(), &name, handler).await
 }
 
+/// The text of the assistant's answer.
+pub(super) fn summarise(db: &mut Connection) -> rusqlite::Result<String> {
+    let tasks = db.select(LIST, &[], Task::read)?;
+    let describe = |task: &Task| {
+        let verb = if task.is_done {
+            "has finished"
+        } else {
+            "is working on"
+        };
+        format!("{} {verb} “{}”.", task.assignee_name, task.title)
+    };
+    let sentences = Vec::from_iter(tasks.iter().map(describe)).join(" ");
+    Ok(format!("This is where the team stands today. {sentences}"))
+}
+
 /// Writes what a form asks for, and redirects to the page. It tells Tidings nothing.
 pub(super) async fn submit(call: &mut Call, database: PathBuf) -> Result<Answer, Fault> {
     let user = user(call)?;
