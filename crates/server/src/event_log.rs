@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use commands::stderr;
-use events::{Config, EventLog, OpenError, Progress, Recovery};
+use events::{Config, EventLog, OpenError, Progress, Recovery, Scope};
 use jiff::Timestamp;
 use source::Code;
 
@@ -17,6 +17,9 @@ const RETENTION_INTERVAL: Duration = Duration::from_secs(1);
 /// The cause of a failure is logged at each attempt.
 const RETENTION_RETRY_DELAY: Duration = Duration::from_secs(10);
 
+/// How often a rule that matches nothing is checked again, and its warning repeated.
+const UNMATCHED_RULE_INTERVAL: Duration = Duration::from_hours(1);
+
 /// Opens the log off the runtime, unless HTTP is off or the server is a relay. Cancelling it
 /// leaves the opening running.
 pub(crate) async fn open_for_server(
@@ -27,7 +30,7 @@ pub(crate) async fn open_for_server(
         return Ok(None);
     }
     let (data, config) = (settings.data.clone(), settings.events.config()?);
-    let has_retention = !config.retention.is_empty();
+    let rule_scopes = Vec::from_iter(config.retention.iter().map(|rule| rule.scope.clone()));
     let opened = match bus {
         Some(bus) => {
             let mut report = stderr::reporter("Reading events from NATS");
@@ -37,7 +40,8 @@ pub(crate) async fn open_for_server(
         None => tokio::task::spawn_blocking(move || open(&data, &config, Recovery::Normal)).await?,
     };
     let log = opened.with_context(|| format!("open {}", settings.data.display()))?;
-    if has_retention {
+    if !rule_scopes.is_empty() {
+        tokio::spawn(report_unmatched_rules(log.clone(), rule_scopes));
         tokio::spawn(apply_retention(log.clone()));
     }
     Ok(Some(log))
@@ -61,6 +65,37 @@ async fn apply_retention(log: EventLog) {
             Ok(Err(_)) | Err(_) => return,
         }
     }
+}
+
+/// Runs until each of the rules' `scopes` has matched an aggregate.
+async fn report_unmatched_rules(log: EventLog, mut scopes: Vec<Scope>) {
+    loop {
+        let log = log.clone();
+        let checked = tokio::task::spawn_blocking(move || warn_of_unmatched(&log, scopes));
+        scopes = checked.await.unwrap_or_default();
+        if scopes.is_empty() {
+            return;
+        }
+        tokio::time::sleep(UNMATCHED_RULE_INTERVAL).await;
+    }
+}
+
+/// Returns the `scopes` that match no aggregate. In an empty log, that is no sign of a mistake.
+fn warn_of_unmatched(log: &EventLog, mut scopes: Vec<Scope>) -> Vec<Scope> {
+    // A failed read is logged where it occurs.
+    let is_unmatched = |scope: &Scope| log.has_matched(scope).is_ok_and(|matched| !matched);
+    if is_unmatched(&Scope::default()) {
+        return scopes;
+    }
+    scopes.retain(is_unmatched);
+    for scope in &scopes {
+        tracing::warn!(
+            %scope,
+            "a rule of `events.retention` matches no aggregate; \
+             compare its scope with `tidings events list`"
+        );
+    }
+    scopes
 }
 
 pub(crate) fn exists(settings: &Settings) -> bool {

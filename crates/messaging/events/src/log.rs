@@ -1,6 +1,7 @@
 //! The handle on a whole log: it routes each call to a shard, and owns the threads.
 
 use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, mpsc};
 use std::thread::{self, JoinHandle};
 
@@ -248,6 +249,16 @@ impl EventLog {
         self.sweep(now, false)
     }
 
+    /// True if `scope` names an aggregate, also one that was deleted or has expired.
+    pub fn has_matched(&self, scope: &Scope) -> Result<bool, Fault> {
+        for shard in &self.0.shards {
+            if shard.has_matched(scope)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// Frees everything that was trimmed or deleted or has expired, also in a cluster's streams.
     /// Returns the bytes saved.
     pub fn compact(&self) -> Result<u64, Fault> {
@@ -336,6 +347,10 @@ impl EventLog {
             for sweep in lock(sweeps).iter_mut() {
                 let cutoff_ms = sweep.cutoff_ms(now.as_millisecond(), is_exact);
                 let swept = sweeper.run(sweep, cutoff_ms);
+                if swept.is_err() {
+                    let failures = &shard.counters.retention_failures;
+                    failures.fetch_add(1, Ordering::Relaxed);
+                }
                 result = result.and(swept);
             }
         }

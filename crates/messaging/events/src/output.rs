@@ -83,6 +83,10 @@ pub struct ShardStats {
     pub gaps: u64,
     /// Subscribers that were cut off for being slow, since start-up.
     pub cut_off: u64,
+    /// Trims and deletes that retention has made, since start-up.
+    pub retention_removals: u64,
+    /// Passes of retention that failed, since start-up.
+    pub retention_failures: u64,
     /// Why the shard is unavailable or needs a restart.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,

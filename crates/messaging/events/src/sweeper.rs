@@ -1,10 +1,12 @@
 //! Runs the [`Sweep`]s of one shard: reads its journal, and submits their commands.
 
+use std::sync::atomic::Ordering;
 use std::sync::mpsc;
 
 use source::{Code, Fault};
 
 use crate::model::{Command, Scope, Sweep};
+use crate::output::Committed;
 use crate::store::{Reply, Shard};
 
 /// Changes that a sweep passes before it submits their commands. They fit in the write queue.
@@ -12,6 +14,8 @@ const STEP_CHANGES: usize = 4_096;
 
 /// How often removals are decided again because their aggregates changed meanwhile.
 const ATTEMPTS_MAX: usize = 4;
+
+type Outcome = Result<Committed, Fault>;
 
 pub(crate) struct Sweeper<'a> {
     pub(crate) shard: &'a Shard,
@@ -49,19 +53,23 @@ impl Sweeper<'_> {
     fn commit(&self, sweep: &mut Sweep) -> Result<(), Fault> {
         let mut result = Ok(());
         for _ in 0..ATTEMPTS_MAX {
-            result = self.execute_all(sweep.removals(self.shard.state())?);
+            let results = self.execute_all(sweep.removals(self.shard.state())?)?;
+            let count = results.iter().filter(|result| result.is_ok()).count();
+            let removals = &self.shard.counters.retention_removals;
+            removals.fetch_add(count as u64, Ordering::Relaxed);
+            result = worst(results);
             if !result.as_ref().is_err_and(is_conflict) {
                 break;
             }
         }
         result?;
-        self.execute_all(sweep.expiries()?)?;
+        worst(self.execute_all(sweep.expiries()?)?)?;
         sweep.settle();
         Ok(())
     }
 
-    /// Waits for all `commands`. Returns a conflict only if there is no other failure.
-    fn execute_all(&self, commands: Vec<Command>) -> Result<(), Fault> {
+    /// Waits for the results of all `commands`.
+    fn execute_all(&self, commands: Vec<Command>) -> Result<Vec<Outcome>, Fault> {
         let (sender, results) = mpsc::channel();
         let count = commands.len();
         for command in commands {
@@ -70,9 +78,14 @@ impl Sweeper<'_> {
         }
         drop(sender);
         let results = (0..count).map(|_| results.recv().map_err(|_| Code::Internal)?);
-        let faults = results.filter_map(Result::err);
-        faults.min_by_key(is_conflict).map_or(Ok(()), Err)
+        Ok(results.collect())
     }
+}
+
+/// Returns a conflict only if there is no other failure.
+fn worst(results: Vec<Outcome>) -> Result<(), Fault> {
+    let faults = results.into_iter().filter_map(Result::err);
+    faults.min_by_key(is_conflict).map_or(Ok(()), Err)
 }
 
 /// True if a client or another node has changed the aggregate first.

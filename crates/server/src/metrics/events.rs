@@ -38,6 +38,12 @@ impl Collector for EventMetrics {
         to.gauge("failed_shards", help, sum(|it| it.problem.is_some().into()))?;
         to.counter("changes", "Committed changes.", sum(|it| it.changes))?;
         to.counter("syncs", "Group commits.", sum(|it| it.syncs))?;
+        let help = "Trims and deletes that retention has made.";
+        let removals = sum(|shard| shard.retention_removals);
+        to.counter("retention_removals", help, removals)?;
+        let help = "Passes of retention that failed, and will be repeated.";
+        let failures = sum(|shard| shard.retention_failures);
+        to.counter("retention_failures", help, failures)?;
         to.counter(
             "cut_off",
             "Watches ended as `too-slow`.",

@@ -11,7 +11,7 @@ use client::http::events::{
 };
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use testkit::process::ServerProcess;
+use testkit::process::{ServerProcess, wait_for};
 use tokio::task::JoinSet;
 
 use crate::web_callers::{SECRET, in_an_hour, subscribe, web_token};
@@ -385,4 +385,29 @@ async fn a_new_epoch_after_a_rollback_rejects_the_cursors_that_were_lost() {
     assert_eq!(error.code(), Some("cursor-invalid"));
     let page = log.read("a/b/c", &ReadOptions::default()).await.unwrap();
     assert_eq!(page.batches[0].events[0].bytes(), Some(vec![0, 255]));
+}
+
+#[test]
+fn retention_counts_its_removals_and_warns_of_a_rule_that_matches_nothing() {
+    const UNMATCHED: &str = "matches no aggregate";
+    let rule = |scope| format!("[[events.retention]]\nscope = '{scope}'\nmax_versions = 1\n");
+    let config = ["acme/carts", "acme/cart"].map(rule).concat();
+    let (mut server, _log, _dir) = start(&config, &["--dev"]);
+    server.expect_warnings(&[UNMATCHED]);
+    for _version in 1..=2 {
+        let event = r#"{"type":"filled"}"#;
+        let appended = server.web("POST", "/v1/events/acme/carts/1", "", event);
+        assert!(appended.unwrap().0 < 300);
+    }
+    wait_for("the trim", || {
+        let (_status, metrics) = server.admin_get("/metrics").unwrap();
+        metrics.contains("tidings_events_retention_removals_total 1\n")
+    });
+    server.kill();
+    server.restart();
+    wait_for("the warning", || server.log().contains(UNMATCHED));
+    let log = server.log();
+    for warning in log.lines().filter(|line| line.contains(UNMATCHED)) {
+        assert!(warning.contains("events:acme/cart/*"), "{warning}");
+    }
 }

@@ -83,7 +83,7 @@ impl Scope {
     }
 
     /// `level` is 0 for an org, 1 for a type and 2 for an id.
-    pub(super) fn has_name(&self, level: usize, name: &str) -> bool {
+    pub(crate) fn has_name(&self, level: usize, name: &str) -> bool {
         let names = &self.names[level];
         names.is_empty() || names.binary_search_by(|own| (**own).cmp(name)).is_ok()
     }

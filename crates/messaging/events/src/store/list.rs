@@ -5,7 +5,7 @@ use wire::events::{ListPage, Listed};
 use wire::{Cursor, Seq};
 
 use super::shard::Shard;
-use crate::model::{Aggregate, Lookup, segments};
+use crate::model::{Aggregate, Lookup, Scope, segments};
 
 /// The character after `/`. A name followed by it sorts after everything below that name.
 const AFTER_SLASH: char = '0';
@@ -61,6 +61,35 @@ impl Shard {
             }
         }
         Ok((items, self.cursor(Seq::new(snapshot.totals.last))))
+    }
+
+    /// True if `scope` names an aggregate, also one that was deleted or has expired.
+    pub(crate) fn has_matched(&self, scope: &Scope) -> Result<bool, Fault> {
+        let head = self.head().get();
+        let horizons = self.index.horizons();
+        if horizons.for_reader(scope, |_op| true, head).count() > 0 {
+            return Ok(true);
+        }
+        drop(horizons);
+        let snapshot = self.index.snapshot();
+        let mut start = String::new();
+        while let Some((key, _aggregate)) = snapshot.aggregates(&start).next().transpose()? {
+            let names = segments(&key);
+            let Some(level) = (0..3).find(|level| !scope.has_name(*level, names[*level])) else {
+                return Ok(true);
+            };
+            start = match level {
+                0 | 1 => format!("{}{AFTER_SLASH}", names[..=level].join("/")),
+                _ => {
+                    let parent = names[..2].join("/");
+                    match scope.names[2].iter().find(|id| ***id > *names[2]) {
+                        Some(id) => format!("{parent}/{id}"),
+                        None => format!("{parent}{AFTER_SLASH}"),
+                    }
+                }
+            };
+        }
+        Ok(false)
     }
 }
 

@@ -58,6 +58,8 @@ pub(crate) struct Counters {
     pub(crate) subscribers: AtomicU64,
     pub(crate) gaps: AtomicU64,
     pub(crate) cut_off: AtomicU64,
+    pub(crate) retention_removals: AtomicU64,
+    pub(crate) retention_failures: AtomicU64,
 }
 
 impl Shard {
@@ -105,6 +107,8 @@ impl Shard {
             syncs: count(&counters.syncs),
             gaps: count(&counters.gaps),
             cut_off: count(&counters.cut_off),
+            retention_removals: count(&counters.retention_removals),
+            retention_failures: count(&counters.retention_failures),
             problem: self.poison.get().or_else(|| self.index.damage()).cloned(),
         }
     }

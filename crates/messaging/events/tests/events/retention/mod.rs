@@ -261,6 +261,25 @@ fn noise(len: usize) -> String {
 }
 
 #[test]
+fn a_scope_has_matched_if_it_names_an_aggregate_that_exists_or_has_expired() {
+    let dir = tempfile::tempdir().unwrap();
+    let log = open(dir.path(), &with_retention());
+    let has_matched = |scope: &str| log.has_matched(&scope.parse().unwrap()).unwrap();
+    assert!(!has_matched("*"));
+    for name in ["a/aged/1", "b/x/1", "b/x/5", "b/x-y/3", "b-c/z/7"] {
+        append(&log, name, "1").unwrap();
+    }
+    expire_all(&log);
+    log.compact().unwrap();
+    for scope in ["*", "a/aged", "b-c", "*/x-y", "b/x/2,5", "*/*/3", "*/*/7"] {
+        assert!(has_matched(scope), "{scope}");
+    }
+    for scope in ["c", "a/age", "b/z", "*/y", "b/x/2,3,7", "b,b-c/*/4"] {
+        assert!(!has_matched(scope), "{scope}");
+    }
+}
+
+#[test]
 fn a_log_that_has_filled_its_disk_can_be_emptied() {
     let disk = CrashingDisk::new();
     disk.set_capacity(Some(256 << 10));
