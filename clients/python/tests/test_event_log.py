@@ -1,11 +1,13 @@
 """Appending, reading, listing, trimming and deleting."""
 
+import json
 import pickle
 from dataclasses import replace
 from datetime import date, datetime
 from decimal import Decimal
 from functools import partial
 
+import httpx
 import pytest
 import tidings
 from tidings import Append, Client, Conflict, Delete, Event
@@ -205,3 +207,23 @@ def test_a_payload_that_is_not_json_is_rejected(log):
             log.append("exact/rates/2", [Event("priced", number)])
     with pytest.raises(TypeError, match="set"):
         log.append("exact/rates/2", [Event("priced", {1})])
+
+
+@pytest.mark.parametrize(
+    "payload",
+    ["9" * 5_000, "[" * 50_000 + "]" * 50_000, '{"rate":1e99999999999999999999}'],
+    ids=["digits", "depth", "exponent"],
+)
+def test_a_payload_that_python_cannot_parse_is_read_as_its_text(server, payload, request, caplog):
+    name = f"unparsable/{request.node.callspec.id}/1"
+    good = {"data": ['"meta":}', {"meta": 1}]}
+    body = f"""[{{"type":"data","data":{payload},"meta":{json.dumps(good)}}},
+        {{"type":"b","data":{json.dumps(good)},"meta":{payload}}}]"""
+    headers = {"Authorization": f"Bearer {server.token}"}
+    httpx.post(f"{server.url}/v1/events/{name}", content=body, headers=headers).raise_for_status()
+    expected = [Event("data", payload, good), Event("b", good, payload)]
+    with Client(server.url, server.token, parse_event_float=Decimal) as client:
+        assert client.events.read_page(name).batches[0].events == expected
+        with client.events.project(name) as steps:
+            assert next(steps).entries[0].events == expected
+    assert "cannot parse an event's payload" in caplog.text

@@ -5,6 +5,7 @@ import re
 from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from datetime import date
+from functools import partial
 
 from .errors import AggregateRecreated, UnexpectedResponse, VersionConflict
 from .messages import (
@@ -20,6 +21,7 @@ from .messages import (
     LogPage,
     encode_events,
 )
+from .payloads import parse_page
 from .projection import AsyncProjection, Projection, Step
 from .runtime import blocking, delegate, iterate
 from .streams import OnInterrupt, ShardStreams
@@ -40,7 +42,7 @@ class AsyncEventLog:
 
     def __init__(self, transport: Transport, parse_float: ParseFloat | None = None) -> None:
         self._transport = transport
-        self._parse_float = parse_float
+        self._loads = partial(parse_page, parse_float=parse_float)
         self._has_warned_of_server = False
 
     async def append(
@@ -168,7 +170,7 @@ class AsyncEventLog:
             return AggregatePage._from_json(json)
 
         return await self._transport.request(
-            "GET", _aggregate_path(name), decode, params, parse_float=self._parse_float
+            "GET", _aggregate_path(name), decode, params, loads=self._loads
         )
 
     async def read_log(
@@ -204,7 +206,7 @@ class AsyncEventLog:
             return page
 
         return await self._transport.request(
-            "GET", "/v1/event-log", decode, params, parse_float=self._parse_float
+            "GET", "/v1/event-log", decode, params, loads=self._loads
         )
 
     async def list(

@@ -31,6 +31,7 @@ from .runtime import Runtime
 
 Json = dict[str, Any]
 ParseFloat = Callable[[str], Any]
+Loads = Callable[[bytes], Any]
 _T = TypeVar("_T")
 _Connection = httpx.Client | httpx.AsyncClient
 
@@ -90,7 +91,7 @@ class Transport:
         body: object = None,
         idempotency_key: str | None = None,
         is_read: bool = False,
-        parse_float: ParseFloat | None = None,
+        loads: Loads = json.loads,
     ) -> _T:
         """Returns the decoded JSON response. Parameters that are `None` are omitted."""
         if idempotency_key and not idempotency_key.isascii():
@@ -108,7 +109,7 @@ class Transport:
                     method, url + path, params=query or None, content=content, headers=headers
                 )
                 response = await self._send(http, request, resources)
-                return _parse(await self._read_body(response), decode, parse_float)
+                return _parse(await self._read_body(response), decode, loads)
 
         is_repeatable = is_read or method in ("GET", "PUT") or idempotency_key is not None
         return await self._with_failover(send, is_repeatable)
@@ -257,9 +258,9 @@ def _query(params: Mapping[str, Any]) -> Json:
     }
 
 
-def _parse(text: bytes, decode: Callable[[Json], _T], parse_float: ParseFloat | None = None) -> _T:
+def _parse(text: bytes, decode: Callable[[Json], _T], loads: Loads = json.loads) -> _T:
     try:
-        return decode(json.loads(text, parse_float=parse_float))
+        return decode(loads(text))
     except (ValueError, LookupError, TypeError, AttributeError) as error:
         raise UnexpectedResponse(f"expected a Tidings response, found {text[:100]!r}") from error
 
