@@ -15,7 +15,13 @@ create table failures (
 -- The read models. Each is named after its projection.
 create table revenue_v1 (tenant text primary key, euros bigint not null);
 
-create table customers (tenant text, id text, name text not null, email text not null, primary key (tenant, id));
+create table customers (
+  tenant text,
+  id text,
+  name text not null,
+  email text not null,
+  primary key (tenant, id)
+);
 
 insert into checkpoints (projection) values ('revenue_v1'), ('customers');
 
