@@ -7,6 +7,7 @@ export type { ConnectOptions } from "./connection/client.js";
 export type { Clock } from "./connection/clock.js";
 export type { Phase } from "./connection/connection.js";
 export type { Cursor } from "./connection/cursor.js";
+export type { ChannelEvents, Entities } from "./connection/declarations.js";
 export { TidingsError } from "./connection/errors.js";
 export type { ClientErrorCode } from "./connection/errors.js";
 export type {

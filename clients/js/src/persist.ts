@@ -7,6 +7,7 @@ import type { Observable } from "./store/observable.js";
 import { OfflineLink } from "./store/persist/link.js";
 import type { OfflineOptions } from "./store/persist/options.js";
 import { type MutationQueue, Outbox } from "./store/persist/outbox.js";
+import { StoredRecords } from "./store/persist/stored-records.js";
 import { Store } from "./store/store.js";
 
 export { type KeyValueStore, keyValueStorage } from "./store/persist/key-value.js";
@@ -32,7 +33,13 @@ class OfflineStore extends Store {
   constructor(link: OfflineLink) {
     super(link, loaders, (host) => (link.outbox = new Outbox(host, link)));
     this.#outbox = link.outbox;
-    (internals.get(this) as Internals).onQuery = (query) => link.shapes.add(query);
+    const inner = internals.get(this) as Internals;
+    const records = new StoredRecords(inner, link);
+    // As the first listener, it replaces a closed list before a component sees its records vanish.
+    this.subscribe(() => records.handleUpdate());
+    inner.onQuery = (query) => link.shapes.add(query);
+    inner.onRecord = (type, key) => records.want(type, key);
+    inner.host.errorOfPending = (scope) => link.errorOfPending(scope);
   }
 
   /** The current user's pending and failed writes, from all tabs. */

@@ -14,6 +14,7 @@ import {
   useState,
   useSyncExternalStore,
 } from "react";
+import type { EntityName, EventsOf, RecordOf } from "./connection/declarations.js";
 import { badRequest } from "./connection/errors.js";
 import type { Params } from "./connection/scope.js";
 import type { MutationQueue } from "./persist.js";
@@ -140,17 +141,20 @@ export function usePages(query: unknown, params: object, options?: PagesOptions)
   );
 }
 
-/** A record that an open query or channel holds. */
-export function useRecord<R = Row>(type: string, key: Key): R | undefined {
-  return useObservable((store) => store.record<R>(type, key));
+/** A record that an open query or channel holds. An offline store also finds a stored one. */
+export function useRecord<R = Row, T extends string = string>(
+  type: EntityName<T>,
+  key: Key,
+): RecordOf<T, R> | undefined {
+  return useObservable((store) => store.record<R, T>(type, key));
 }
 
 /** The records, members and events of a declared channel. */
-export function useChannel<P = Params>(
-  channel: string | ChannelRef<P>,
+export function useChannel<P = Params, C extends string = string>(
+  channel: C | ChannelRef<P, C>,
   params?: NoInfer<P>,
   options?: JoinOptions,
-): ChannelResult {
+): ChannelResult<EventsOf<C>> {
   const latest = useLatest(options);
   return useObservable((store) =>
     withChannels(store).channel(channel, params, {

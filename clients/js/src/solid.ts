@@ -14,6 +14,7 @@ import {
   untrack,
   useContext,
 } from "solid-js";
+import type { EntityName, EventsOf, RecordOf } from "./connection/declarations.js";
 import type { Params } from "./connection/scope.js";
 import type { MutationQueue } from "./persist.js";
 import {
@@ -150,17 +151,20 @@ export function usePages(
   );
 }
 
-/** A record that an open query or channel holds. */
-export function useRecord<R = Row>(type: string, key: MaybeAccessor<Key>): Accessor<R | undefined> {
-  return useObservable((store) => store.record<R>(type, read(key)));
+/** A record that an open query or channel holds. An offline store also finds a stored one. */
+export function useRecord<R = Row, T extends string = string>(
+  type: EntityName<T>,
+  key: MaybeAccessor<Key>,
+): Accessor<RecordOf<T, R> | undefined> {
+  return useObservable((store) => store.record<R, T>(type, read(key)));
 }
 
 /** The records, members and events of a declared channel. */
-export function useChannel<P = Params>(
-  channel: string | ChannelRef<P>,
+export function useChannel<P = Params, C extends string = string>(
+  channel: C | ChannelRef<P, C>,
   params?: MaybeAccessor<NoInfer<P>>,
   options?: MaybeAccessor<JoinOptions>,
-): Accessor<ChannelResult> {
+): Accessor<ChannelResult<EventsOf<C>>> {
   return useObservable((store) =>
     withChannels(store).channel(channel, read(params), read(options)),
   );

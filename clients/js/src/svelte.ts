@@ -5,6 +5,7 @@
 
 import { getContext, onMount, setContext, untrack } from "svelte";
 import { derived, type Readable, toStore, writable } from "svelte/store";
+import type { EntityName, EventsOf, RecordOf } from "./connection/declarations.js";
 import { badRequest } from "./connection/errors.js";
 import type { Params } from "./connection/scope.js";
 import type { MutationQueue } from "./persist.js";
@@ -105,17 +106,20 @@ export function usePages(
   );
 }
 
-/** A record that an open query or channel holds. */
-export function useRecord<R = Row>(type: string, key: MaybeGetter<Key>): Readable<R | undefined> {
-  return useObservable((store) => store.record<R>(type, read(key)));
+/** A record that an open query or channel holds. An offline store also finds a stored one. */
+export function useRecord<R = Row, T extends string = string>(
+  type: EntityName<T>,
+  key: MaybeGetter<Key>,
+): Readable<RecordOf<T, R> | undefined> {
+  return useObservable((store) => store.record<R, T>(type, read(key)));
 }
 
 /** The records, members and events of a declared channel. */
-export function useChannel<P = Params>(
-  channel: string | ChannelRef<P>,
+export function useChannel<P = Params, C extends string = string>(
+  channel: C | ChannelRef<P, C>,
   params?: MaybeGetter<NoInfer<P>>,
   options?: MaybeGetter<JoinOptions>,
-): Readable<ChannelResult> {
+): Readable<ChannelResult<EventsOf<C>>> {
   return useObservable((store) =>
     withChannels(store).channel(channel, read(params), read(options)),
   );

@@ -16,6 +16,7 @@ import {
   unref,
   watch,
 } from "vue";
+import type { EntityName, EventsOf, RecordOf } from "./connection/declarations.js";
 import { badRequest } from "./connection/errors.js";
 import type { Params } from "./connection/scope.js";
 import type { MutationQueue } from "./persist.js";
@@ -110,20 +111,20 @@ export function usePages(
   );
 }
 
-/** A record that an open query or channel holds. */
-export function useRecord<R = Row>(
-  type: string,
+/** A record that an open query or channel holds. An offline store also finds a stored one. */
+export function useRecord<R = Row, T extends string = string>(
+  type: EntityName<T>,
   key: MaybeRefOrGetter<Key>,
-): ComputedRef<R | undefined> {
-  return useObservable((store) => store.record<R>(type, toValue(key)));
+): ComputedRef<RecordOf<T, R> | undefined> {
+  return useObservable((store) => store.record<R, T>(type, toValue(key)));
 }
 
 /** The records, members and events of a declared channel. */
-export function useChannel<P = Params>(
-  channel: string | ChannelRef<P>,
+export function useChannel<P = Params, C extends string = string>(
+  channel: C | ChannelRef<P, C>,
   params?: Argument<NoInfer<P>>,
   options?: Argument<JoinOptions>,
-): Refs<ChannelResult> {
+): Refs<ChannelResult<EventsOf<C>>> {
   return useRefs((store) => withChannels(store).channel(channel, read<P>(params), read(options)));
 }
 

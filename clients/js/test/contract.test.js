@@ -70,6 +70,7 @@ const TABLE = {
   "Store.channel(publish)": write(subjects.publish(store)),
   "Store.mutate": write(subjects.mutate(store)),
   "createStore Store.id Store.connection Store.subscribe Store.observe Store.close": LOCAL,
+  "Store.settled": "It sends nothing, and waits for the calls in the rows of Store.mutate.",
 
   "Store.query(offline)": {
     ...offlineQuery,

@@ -359,3 +359,38 @@ test("server-rendered rows are stale with the cause while the connection fails",
   page.last.accept();
   assert.deepEqual([list.get().status, list.get().error], ["ready", undefined]);
 });
+
+/** Calls `settled`, and returns a function that tells whether it has resolved. */
+function watchSettled(store) {
+  let isSettled = false;
+  store.settled().then(() => {
+    isSettled = true;
+  });
+  return () => settle().then(() => isSettled);
+}
+
+test("`settled` waits for each response, and until real rows replace the edits", async () => {
+  const page = new Page();
+  const list = await page.open("one", [A]);
+  assert.equal(await watchSettled(page.store)(), true);
+  page.store.mutate("refused").catch(() => {});
+  page.store.mutate("rename", {}, edit({ title: "predicted" }));
+  const isSettled = watchSettled(page.store);
+  await page.respond(...REJECTED);
+  assert.equal(await isSettled(), false);
+  await page.respond({ cursor: "h.r:2", records: {} });
+  assert.equal(await isSettled(), false);
+  page.patch("one", 2, { set: [entry({ id: 1, title: "actual" })] });
+  assert.deepEqual([await isSettled(), list.get().rows[0].title], [true, "actual"]);
+});
+
+test("`settled` resolves when the store is closed before its rows include a write", async () => {
+  const page = new Page();
+  await page.open("one", [A]);
+  page.store.mutate("rename", {}, edit({ title: "predicted" }));
+  await page.respond({ cursor: "h.r:2", records: {} });
+  const isSettled = watchSettled(page.store);
+  assert.equal(await isSettled(), false);
+  page.store.close();
+  assert.equal(await isSettled(), true);
+});

@@ -13,6 +13,7 @@ import { Channel, type ChannelHost, type ChannelNotice, type ChannelOptions } fr
 import { closedError, type TidingsError } from "./errors.js";
 import { Watch, type WatchOptions } from "./watch.js";
 import type { Phase } from "./connection.js";
+import type { EventsOf } from "./declarations.js";
 import type { Notice } from "./notice.js";
 import type { Params } from "./scope.js";
 import type { TokenSource } from "./token.js";
@@ -103,14 +104,14 @@ export class Client {
   }
 
   /** Follows a declared channel; with a callback it starts at once. */
-  channel<T = unknown>(
-    name: string,
+  channel<T = unknown, C extends string = string>(
+    name: C,
     params: Params = {},
     options?: ChannelOptions<T>,
     listener?: (notice: ChannelNotice<T>) => void,
-  ): Channel<T> {
+  ): Channel<T, EventsOf<C>> {
     this.#checkOpen();
-    return this.#keep(new Channel<T>(this.#host, name, params, options, listener));
+    return this.#keep(new Channel(this.#host, name, params, options, listener));
   }
 
   /** Gives up the connection there is and dials at once; brings back one that has failed. */

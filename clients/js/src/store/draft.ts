@@ -1,6 +1,7 @@
 /** Optimistic edits: recording them from a `local` function and layering them over synced rows. */
 
 import type { Cursor } from "../connection/cursor.js";
+import type { EditedRecordOf, EntityName, RecordOf } from "../connection/declarations.js";
 import { isFields } from "../connection/frames.js";
 import { ofChannel, ofQuery, type Params } from "../connection/scope.js";
 import type { LiveQuery } from "./live/query.js";
@@ -46,20 +47,27 @@ export type Changes<R> = Partial<R> | ((row: R) => Partial<R>);
 
 /** What a `local` function can read and change. Updating a missing row does nothing. */
 export interface Transaction {
-  get<R = Row>(type: string, key: Key): R | undefined;
+  get<R = Row, T extends string = string>(
+    type: EntityName<T>,
+    key: Key,
+  ): RecordOf<T, R> | undefined;
   /** Changes a record in every list that has it, also inside joins and nested rows. */
-  update<R = Row>(type: string, key: Key, changes: Changes<NoInfer<R>>): void;
+  update<R = Row, T extends string = string>(
+    type: EntityName<T>,
+    key: Key,
+    changes: Changes<NoInfer<EditedRecordOf<T, R>>>,
+  ): void;
   /** Removes a record from every list. */
-  delete(type: string, key: Key): void;
+  delete<T extends string>(type: EntityName<T>, key: Key): void;
   /** Selects the open results of a query whose parameters include `params`. */
   list<R = Row, P = object>(
     query: string | QueryRef<P, R> | LiveQuery<R>,
     params?: Partial<NoInfer<P>>,
   ): ListEditor<R>;
   /** Selects the records of one type in the open channels whose parameters include `params`. */
-  channel<R = Row>(
+  channel<R = Row, T extends string = string>(
     channel: string | ChannelRef<unknown>,
-    type: string,
+    type: EntityName<T>,
     params?: Params,
   ): ListEditor<R>;
 }

@@ -10,7 +10,7 @@ import {
   type Transaction,
 } from "./draft.js";
 import { nameOf } from "./refs.js";
-import type { Key } from "./rows.js";
+import type { Key, Row } from "./rows.js";
 
 declare const process: { env: { NODE_ENV?: string } };
 
@@ -50,8 +50,8 @@ function checked(tx: Transaction, edits: readonly Edit[]): Transaction {
   });
   return {
     get: tx.get,
-    update: <R>(type: string, key: Key, changes: Changes<R>) =>
-      check("update", type, key, () => tx.update<R>(type, key, changes)),
+    update: (type, key, changes) =>
+      check("update", type, key, () => tx.update(type, key, changes as Changes<Row>)),
     delete: (type, key) => check("removal", type, key, () => tx.delete(type, key)),
     list: (query, params) => editor(scopeOfList(query, params), tx.list(query, params)),
     channel: (channel, type, params) =>

@@ -55,6 +55,9 @@ export class Mutations {
     return this.queued + this.#running;
   }
 
+  /** Resolves when `pending` includes the writes of earlier visits. */
+  async restored(): Promise<void> {}
+
   /** `mutation` is the name of a declared one, or the page's own function. */
   async run<P>(
     mutation: string | ((params: P) => unknown),

@@ -83,10 +83,12 @@ export class Query implements Resource<QueryState>, GroupMember {
   }
 
   state(): QueryState {
+    const isPending = this.#status === "pending";
+    const pendingError = isPending ? this.#host.errorOfPending?.(this.list.scope) : undefined;
     return {
       status: this.#decodeError ? "failed" : this.#status,
       rows: this.#host.records.rows(this.list),
-      error: this.#decodeError ?? this.#error,
+      error: this.#decodeError ?? this.#error ?? pendingError,
       lagging: !!this.list.lagging,
     };
   }

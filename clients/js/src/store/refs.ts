@@ -27,9 +27,9 @@ export interface MutationRef<P = object> {
   readonly types?: { mutation: P };
 }
 
-/** A channel with parameters `P`. */
-export interface ChannelRef<P = Params> {
-  readonly name: string;
+/** A channel with parameters `P` and the name `C`. */
+export interface ChannelRef<P = Params, C extends string = string> {
+  readonly name: C;
   readonly types?: { channel: P };
 }
 

@@ -3,6 +3,7 @@
 import type { Published, PublishOptions } from "../connection/channels/publishes.js";
 import type { Phase } from "../connection/connection.js";
 import { type Cursor, checkedCursor } from "../connection/cursor.js";
+import type { EntityName, EventName, EventsOf, RecordOf } from "../connection/declarations.js";
 import { callListener, type TidingsError } from "../connection/errors.js";
 import { fieldsOf } from "../connection/frames.js";
 import { checked, jsonOf } from "../connection/limits.js";
@@ -64,8 +65,12 @@ export interface JoinOptions {
   onEvent?: ((event: EventNotice) => void) | undefined;
 }
 
-export interface ChannelResult extends ChannelState {
-  publish(event: string, data?: unknown, options?: PublishOptions): Promise<Published>;
+export interface ChannelResult<Events = string> extends ChannelState {
+  publish<E extends string>(
+    event: EventName<E, Events>,
+    data?: unknown,
+    options?: PublishOptions,
+  ): Promise<Published>;
 }
 
 export interface ConnectionState {
@@ -180,18 +185,30 @@ export class Store {
     return observable;
   }
 
-  /** A record that an open query or channel holds. This loads nothing. */
-  record<R = Row>(type: string, key: Key): Observable<R | undefined> {
-    return this.observe(type + idOf(key), undefined, () => this.#host.records.get(type, key) as R);
+  /** A record that an open query or channel holds. An offline store also finds a stored one. */
+  record<R = Row, T extends string = string>(
+    type: EntityName<T>,
+    key: Key,
+  ): Observable<RecordOf<T, R> | undefined>;
+  record(type: string, key: Key): Observable<Row | undefined> {
+    const read = () => this.#host.records.get(type, key);
+    return this.observe(type + idOf(key), undefined, read, () =>
+      this.#internals.onRecord?.(type, key),
+    );
   }
 
   /** The records, members and events of a declared channel. */
-  channel<P = Params>(
-    channel: string | ChannelRef<P>,
+  channel<P = Params, C extends string = string>(
+    channel: C | ChannelRef<P, C>,
     params?: NoInfer<P>,
+    options?: JoinOptions,
+  ): Observable<ChannelResult<EventsOf<C>>>;
+  channel(
+    channel: string | ChannelRef,
+    params?: Params,
     options: JoinOptions = {},
   ): Observable<ChannelResult> {
-    const scope = ofChannel(nameOf(channel), params as Params);
+    const scope = ofChannel(nameOf(channel), params);
     const meta = jsonOf("meta", options.meta);
     const last = checked("last", options.last ?? 0);
     const cursor = checkedCursor(options.since);
@@ -267,6 +284,27 @@ export class Store {
   ): Promise<MutationResult> {
     const target = typeof mutation === "function" ? mutation : nameOf(mutation);
     return this.#mutations.run(target, params as P, options);
+  }
+
+  /**
+   * Resolves when every write has committed or failed, and no optimistic edit is shown any more.
+   * It also resolves if the user changes or the store is closed.
+   */
+  async settled(): Promise<void> {
+    const { link, records } = this.#host;
+    const { signal } = link.owner.current;
+    await this.#mutations.restored();
+    return new Promise((resolve) => {
+      const check = () => {
+        if (!signal.aborted && this.#mutations.pending + records.writes.size > 0) return;
+        unsubscribe();
+        signal.removeEventListener("abort", check);
+        resolve();
+      };
+      const unsubscribe = this.subscribe(check);
+      signal.addEventListener("abort", check);
+      check();
+    });
   }
 
   /** Calls `listener` once after each update of the store. Returns a function that unsubscribes. */

@@ -17,6 +17,7 @@ import type { GapNotice, Notice, WatchState } from "../notice.js";
 import type { Random } from "../backoff.js";
 import { Opening } from "../opening.js";
 import type { Owner } from "../owner.js";
+import type { EventName } from "../declarations.js";
 import type { PublishOptions } from "./publishes.js";
 import { Roster } from "./roster.js";
 import { ofChannel, type Params } from "../scope.js";
@@ -76,7 +77,7 @@ export interface ChannelHost extends WatchHost {
 }
 
 /** See the module. */
-export class Channel<T = unknown> implements AsyncIterable<ChannelNotice<T>> {
+export class Channel<T = unknown, Events = string> implements AsyncIterable<ChannelNotice<T>> {
   readonly scope: string;
   readonly #host: ChannelHost;
   readonly #delivery: Delivery<ChannelNotice<T>>;
@@ -183,6 +184,11 @@ export class Channel<T = unknown> implements AsyncIterable<ChannelNotice<T>> {
    * server has taken it. Rejects with `connection-lost` where nobody can say whether it did: an
    * event is never sent twice by itself, but can be repeated if it has an `idempotencyKey`.
    */
+  publish<E extends string>(
+    event: EventName<E, Events>,
+    data?: unknown,
+    options?: PublishOptions,
+  ): Promise<{ cursor?: Cursor }>;
   publish(event: string, data?: unknown, options?: PublishOptions): Promise<{ cursor?: Cursor }> {
     return this.#host.publish(this.scope, event, data, options);
   }

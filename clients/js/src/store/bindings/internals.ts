@@ -3,6 +3,7 @@
 import type { QueryGroup } from "../group.js";
 import type { Observable } from "../observable.js";
 import type { Host, Resource } from "../resource.js";
+import type { Key } from "../rows.js";
 
 export interface Internals {
   readonly host: Host;
@@ -14,6 +15,8 @@ export interface Internals {
   acquire(id: string, create: () => Resource<unknown>): () => void;
   /** Receives the first argument of `query` and `queryPages`. */
   onQuery?(query: unknown): void;
+  /** A record has gained a subscriber. Returns the function to call when that leaves. */
+  onRecord?(type: string, key: Key): () => void;
   /** The open resource with this ID. */
   find(id: string): Resource<unknown> | undefined;
 }

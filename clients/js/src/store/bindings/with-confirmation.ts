@@ -7,6 +7,12 @@ import { followWrite } from "../confirmation.js";
 import { Mutations } from "../mutations.js";
 import type { Host } from "../resource.js";
 
+export class ConfirmingMutations extends Mutations {
+  constructor(host: Host) {
+    super(host, followWrite);
+  }
+}
+
 export function withConfirmation(host: Host): Mutations {
-  return new Mutations(host, followWrite);
+  return new ConfirmingMutations(host);
 }

@@ -30,8 +30,13 @@ import type { Outbox } from "./outbox.js";
 import { fromPlain } from "./plain-error.js";
 import { Relay } from "./relay.js";
 import { Shapes } from "./shapes.js";
-import type { Storage, StoredWrite } from "./storage.js";
+import type { Result, Storage, StoredWrite } from "./storage.js";
 import { Tenants } from "./tenants.js";
+
+/** One object, so that a query's state keeps its identity while the client retries. */
+const NOT_STORED = new TidingsError("not-stored", "no connection, and no stored rows", {
+  retry: true,
+});
 
 export class OfflineLink extends Link {
   /** Set by the store. */
@@ -81,7 +86,7 @@ export class OfflineLink extends Link {
     this.options = verified;
     this.identity = identity;
     this.#tenants = tenants;
-    this.shapes = new Shapes(options.build);
+    this.shapes = new Shapes(options.build, options.queries);
     this.name = `tidings:${options.name ?? options.url ?? ""}`;
     const guard = new Guard(this.clock, (cause) => {
       callListener(
@@ -121,6 +126,16 @@ export class OfflineLink extends Link {
   /** Resolves when the user is known and their writes are restored. */
   open(): Promise<Relay> {
     return this.#opening ?? this.#start(this.storage);
+  }
+
+  /** Why a pending query has no rows, if it cannot get any until the connection is back. */
+  errorOfPending(scope: string): TidingsError | undefined {
+    return this.lastError && this.#relay?.lacksRows(scope) ? NOT_STORED : undefined;
+  }
+
+  /** The current user's results that this tab has in memory, by scope. */
+  results(): [string, Result][] {
+    return this.#relay?.results() ?? [];
   }
 
   override join(follower: Follower): void {

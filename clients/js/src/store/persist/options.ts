@@ -1,6 +1,7 @@
 /** The options of an offline store. */
 
 import type { LinkOptions } from "../../connection/link.js";
+import type { QueryRef } from "../refs.js";
 import type { OfflineStorage } from "./storage.js";
 
 export interface OfflineOptions extends LinkOptions {
@@ -11,6 +12,11 @@ export interface OfflineOptions extends LinkOptions {
    * tenant, or else the token itself. Set it if you use cookies, or opaque tokens that are renewed.
    */
   userOf?: ((token: string | undefined) => string) | undefined;
+  /**
+   * The `queries` of `tidings types`. Stored rows are shown only if they have these columns, and
+   * `useRecord` can then find a record in a stored result that the page has not opened.
+   */
+  queries?: Readonly<Record<string, QueryRef<unknown, unknown>>> | undefined;
   /** Replaces IndexedDB, for example with `keyValueStorage(AsyncStorage)`. */
   storage?: OfflineStorage | undefined;
 }

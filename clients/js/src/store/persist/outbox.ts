@@ -11,8 +11,8 @@ import { queueFull, TidingsError, userChanged } from "../../connection/errors.js
 import { parseJson } from "../../connection/frames.js";
 import { randomId } from "../../connection/random-id.js";
 import type { ServerClock } from "../../connection/server-clock.js";
-import { followWrite } from "../confirmation.js";
-import { type MutationResult, Mutations } from "../mutations.js";
+import { ConfirmingMutations } from "../bindings/with-confirmation.js";
+import type { MutationResult } from "../mutations.js";
 import type { Write } from "../records.js";
 import type { Host } from "../resource.js";
 import { type Rows, reuse } from "../rows.js";
@@ -76,7 +76,7 @@ interface Entry {
 
 type SavedEntry = Entry & { stored: StoredWrite; view: QueuedWrite };
 
-export class Outbox extends Mutations {
+export class Outbox extends ConfirmingMutations {
   /** Replaced after each change. */
   state: MutationQueue = {
     pending: [],
@@ -113,7 +113,7 @@ export class Outbox extends Mutations {
   #saved: Promise<unknown> | undefined;
 
   constructor(host: Host, link: OutboxLink) {
-    super(host, followWrite);
+    super(host);
     this.#host = host;
     this.#link = link;
     this.committed = new CommittedWrites(host.records, link);
@@ -159,9 +159,13 @@ export class Outbox extends Mutations {
   /** The store calls this whenever the user may have changed. Only an actual change matters. */
   override rollBack(): void {}
 
+  override async restored(): Promise<void> {
+    await Promise.allSettled([this.#link.open(), this.#saved]);
+  }
+
   /** Counts the pending writes of all users. */
   async count(): Promise<number> {
-    await Promise.allSettled([this.#link.open(), this.#saved]);
+    await this.restored();
     const stored = (await this.#link.storage.readWrites()) ?? [];
     const others = stored.filter(
       ({ user, failed, committed }) => user !== this.#relay?.user && !failed && !committed,

@@ -159,6 +159,11 @@ export class Relay {
     return [...this.#replicas].flatMap(([scope, { result }]) => (result ? [[scope, result]] : []));
   }
 
+  /** See {@link Replica.lacksRows}. */
+  lacksRows(scope: string): boolean {
+    return !!this.#replicas.get(scope)?.lacksRows;
+  }
+
   /** The connection has failed. */
   handleOutage(): void {
     for (const replica of this.#replicas.values()) replica.handleOutage();

@@ -59,6 +59,7 @@ export class Replica implements Follower {
   /** It is no part of the result, which is stored. */
   #isLagging = false;
   #lastFrame: RowsFrame | undefined;
+  #hasReadStorage = false;
   #isClosed = false;
   #saveDelayMs = SAVE_MS;
   #cancelSave: (() => void) | undefined;
@@ -76,6 +77,11 @@ export class Replica implements Follower {
     return this.#result;
   }
 
+  /** True if only the server can give the consumers rows. */
+  get lacksRows(): boolean {
+    return this.#hasReadStorage && (!this.#result || this.#fit !== "fits");
+  }
+
   /**
    * Starts from the rows of another tab, or else from storage. If it opens for another tab, which
    * `isServed` and has no rows, that tab may have rejected the stored ones.
@@ -88,6 +94,7 @@ export class Replica implements Follower {
       seed ?? (this.#saved && { ...this.#saved, receivedAt: this.#saved.receivedAt ?? 0 });
     this.#judge(isServed && !seed);
     this.#needsSnapshot = this.#fit !== "fits";
+    this.#hasReadStorage = true;
     this.#each((consumer) => this.#sendRows(consumer));
     if (!this.#isClosed) this.#relay.subscribe(this);
   }

@@ -24,8 +24,9 @@ export class Shapes {
   /** By scope, without the parameters. */
   readonly #columns = new Map<string, Columns>();
 
-  constructor(build: string | undefined) {
+  constructor(build: string | undefined, queries: object = {}) {
     this.build = build || undefined;
+    for (const query of Object.values(queries)) this.add(query);
   }
 
   /** Notes the columns of `query`, if it is a reference that has them. */
@@ -38,6 +39,12 @@ export class Shapes {
     const columns = this.#columns.get(prefixOf(scope, "?"));
     if (!columns) return build === this.build ? "fits" : "unknown";
     return [...cached.values()].every((row) => hasColumns(row, columns)) ? "fits" : "misfit";
+  }
+
+  /** Like `judge`, but for a query that the page has not named: without evidence, nothing fits. */
+  judgeStrictly(scope: string, result: Result): Fit {
+    const hasEvidence = this.build || this.#columns.has(prefixOf(scope, "?"));
+    return hasEvidence ? this.judge(scope, result) : "unknown";
   }
 
   /** False if a stored edit, which `build` has made, would give `list` a row of another shape. */

@@ -1,0 +1,44 @@
+/** The tests that docs/guide/testing-components.md shows. */
+
+import { act, fireEvent, screen } from "@testing-library/react";
+import { expect, test } from "vitest";
+import { Tasks } from "../src/Tasks";
+import { renderWith, signIn } from "./sign-in";
+
+const newTask = (title) => ({ id: crypto.randomUUID(), title });
+
+test("a finished task stays finished", async () => {
+  const ann = signIn({ sub: "ann", tenant: crypto.randomUUID() });
+  await ann.mutate("add_task", newTask("Buy tea"));
+  renderWith(ann, <Tasks />);
+
+  fireEvent.click(await screen.findByLabelText("Buy tea"));
+  await act(() => ann.settled());
+  expect(screen.getByLabelText("Buy tea").checked).toBe(true);
+});
+
+test("a refused task is shown at first, and then removed", async () => {
+  const ann = signIn({ sub: "ann", tenant: crypto.randomUUID() });
+  const title = "x".repeat(81);
+  renderWith(ann, <Tasks />);
+
+  fireEvent.change(await screen.findByLabelText("New task"), { target: { value: title } });
+  fireEvent.click(screen.getByText("Add"));
+  expect(screen.queryByText(title)).not.toBeNull();
+  await act(() => ann.settled());
+  expect(screen.queryByText(title)).toBeNull();
+  expect(screen.getByRole("alert").textContent).toBe("The task was not saved.");
+});
+
+test("a colleague's task appears, and another tenant's does not", async () => {
+  const tenant = crypto.randomUUID();
+  const colleague = signIn({ sub: "bob", tenant });
+  const stranger = signIn({ sub: "eve", tenant: crypto.randomUUID() });
+  renderWith(signIn({ sub: "ann", tenant }), <Tasks />);
+  await screen.findByLabelText("New task");
+
+  await stranger.mutate("add_task", newTask("Private"));
+  await colleague.mutate("add_task", newTask("Shared"));
+  await screen.findByText("Shared");
+  expect(screen.queryByText("Private")).toBeNull();
+});
