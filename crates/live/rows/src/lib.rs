@@ -62,7 +62,7 @@ pub use recordings::request::{
     NewRecording, RECORDING_BYTES_MAX, RecordingRequest, StartedRecording,
 };
 pub use reload::ReloadError;
-pub use schema::{Needs, Problem, Schema};
+pub use schema::{Needs, Problem, RecordColumn, RecordTypes, Schema};
 pub use service::{QueryResult, Rows};
 pub use shape::{LiveRows, Select, ShapeTable};
 pub use sql::Values;

@@ -10,7 +10,7 @@ use serde_json::{Map, Value, json};
 use sql::Inputs;
 
 use crate::mutations::Mutation;
-use crate::schema::Schema;
+use crate::schema::{RecordTypes, Schema};
 
 /// The interface that clients are written against.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -19,6 +19,9 @@ pub struct Manifest {
     pub queries: Vec<QueryInfo>,
     /// The mutations.
     pub mutations: Vec<MutationInfo>,
+    /// The record types.
+    #[serde(skip)]
+    pub records: RecordTypes,
 }
 
 /// A declared query.
@@ -116,6 +119,7 @@ impl Schema {
         Manifest {
             queries: queries.map(|it| QueryInfo::of(it)).collect(),
             mutations: mutations.collect(),
+            records: self.record_types(),
         }
     }
 }

@@ -4,6 +4,7 @@ mod load;
 mod names;
 mod needs;
 mod pins;
+mod records;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -15,6 +16,7 @@ use matcher::{KeySecret, Query};
 pub(crate) use self::load::definition_digest;
 pub use self::needs::Needs;
 pub(crate) use self::pins::Pins;
+pub use self::records::{RecordColumn, RecordTypes};
 use crate::config::Config;
 use crate::live::tables;
 use crate::mutations::{Mutation, Publication};

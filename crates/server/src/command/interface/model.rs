@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use channels::ParamKind;
-use rows::{ColumnInfo, Manifest, ParamInfo};
+use rows::{ColumnInfo, Manifest, MutationSpec, ParamInfo, RecordTypes};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use wire::ChannelScope;
 
 use crate::config::Settings;
 
@@ -21,6 +22,9 @@ pub(super) struct Interface {
     /// Each policy by its configuration key.
     #[serde(default)]
     pub(super) policies: BTreeMap<String, String>,
+    /// Only for `tidings types`.
+    #[serde(skip)]
+    pub(super) records: RecordTypes,
 }
 
 /// A query, a mutation or a channel.
@@ -46,6 +50,10 @@ pub(super) struct Item {
     /// Any of `history`, `presence` and `publish`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) features: Vec<String>,
+    /// By a mutation's parameter, the channel's parameter that `publish` fills with it. Only for
+    /// `tidings types`, since the server accepts any value that makes a valid topic.
+    #[serde(skip)]
+    pub(super) topic_params: BTreeMap<String, ParamInfo>,
     /// An HTTP action.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     action: bool,
@@ -62,17 +70,24 @@ impl Item {
 
 impl Interface {
     pub(super) fn new(manifest: Option<Manifest>, settings: &Settings) -> anyhow::Result<Self> {
-        let Manifest { queries, mutations } = manifest.unwrap_or_default();
+        let manifest = manifest.unwrap_or_default();
         let config = settings.rows()?;
         let declared = settings.channels.declarations()?;
         let mut channels: Vec<_> = declared.iter().map(|it| channel(it, &config)).collect();
         channels.sort_by(|a, b| a.name.cmp(&b.name));
+        let mut mutations: Vec<Item> = serde_json::from_value(json!(manifest.mutations))?;
+        for mutation in &mut mutations {
+            if let Some(spec) = config.mutations.get(&mutation.name) {
+                mutation.topic_params = topic_params(spec, &channels);
+            }
+        }
         Ok(Self {
             version: VERSION,
-            queries: serde_json::from_value(json!(queries))?,
-            mutations: serde_json::from_value(json!(mutations))?,
+            queries: serde_json::from_value(json!(manifest.queries))?,
+            mutations,
             channels,
             policies: policies(settings, &config),
+            records: manifest.records,
         })
     }
 
@@ -117,6 +132,24 @@ fn policies(settings: &Settings, config: &rows::Config) -> BTreeMap<String, Stri
     all.into_iter()
         .filter_map(|(key, text)| Some((key, one_line(text?))))
         .collect()
+}
+
+fn topic_params(mutation: &MutationSpec, channels: &[Item]) -> BTreeMap<String, ParamInfo> {
+    let mut filled = BTreeMap::new();
+    for entry in &mutation.publish {
+        let Ok(topic) = entry.channel.parse::<ChannelScope>() else {
+            continue;
+        };
+        let channel = channels.iter().find(|channel| channel.name == topic.name());
+        for param in channel.iter().flat_map(|channel| &channel.params) {
+            let value = topic.param(&param.name).unwrap_or_default();
+            let placeholder = value.strip_prefix('{');
+            if let Some(name) = placeholder.and_then(|rest| rest.strip_suffix('}')) {
+                filled.insert(name.to_owned(), param.clone());
+            }
+        }
+    }
+    filled
 }
 
 fn channel(declared: &channels::Declaration, config: &rows::Config) -> Item {
