@@ -60,7 +60,7 @@ LISTENERS = {
     ("proxy", "listen"): "8081",
     ("holds", "publish_listen"): "5561",
 }
-SAMPLE_APP_PORTS = ["3000", "8000"]
+SAMPLE_APP_PORTS = ["3000", "8000", "8001"]
 # Any other language is an error, so that a shell block cannot go untested by being mislabelled.
 NOT_EXECUTED = {
     "text",

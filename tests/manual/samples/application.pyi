@@ -26,3 +26,4 @@ request: Any
 app: Any
 Issue: Any
 Message: Any
+Room: Any
