@@ -20,7 +20,7 @@
 //!                    32     stamp: length, modified, inode, changed
 //! …              for each document again, absent in files of release 0.1.0:
 //!                  2+n    tags of its front matter and text
-//! …       1      revision of the titles and tags, 2; absent before inline tags were read
+//! …       1      revision of the titles and tags, 3; absent before inline tags were read
 //! …              for each path of a removed document, or merged directory:
 //!                  1      format, 1
 //!                  2+n    path
@@ -42,12 +42,10 @@ use wire::{ContentHash, DocPath, Epoch, Seq};
 use crate::file_store::{Config, Parts};
 use crate::index::{Description, Document, MetadataPool, Removed, Standing, VersionEntry};
 use crate::layout::{CHECKPOINT, OWN_DIR};
-use crate::{PublisherMetadata, version_file};
+use crate::{DESCRIPTION_REVISION, PublisherMetadata, version_file};
 
 const MAGIC: &[u8; 8] = b"TIDEINDX";
 const FORMAT: u32 = 1;
-/// The rules by which titles and tags were read. Those of another revision are read again.
-const DESCRIPTION_REVISION: u8 = 2;
 /// The first byte of each entry of [`Removed`].
 const REMOVED_FORMAT: u8 = 1;
 const CHECKSUM_LEN: usize = 4;
@@ -78,8 +76,8 @@ pub(crate) struct Checkpoint {
     pub(crate) documents: Vec<Arc<Document>>,
     /// The numbers of removed documents.
     pub(crate) removed: Removed,
-    /// True if it was written by a release that read titles and tags by other rules.
-    pub(crate) is_description_stale: bool,
+    /// The [`DESCRIPTION_REVISION`] of the release that wrote it, if that had one.
+    pub(crate) description_revision: Option<u8>,
 }
 
 /// When the next checkpoint is due.
@@ -211,9 +209,10 @@ fn write(
     write_chunk(&mut out, true)
 }
 
-/// Adds `removed` to the bytes of a checkpoint, unless they are corrupt or of an earlier revision.
+/// Adds `removed` to the bytes of a checkpoint, unless they are corrupt or have no revision.
 pub(crate) fn add_removed(bytes: &mut Vec<u8>, removed: &Removed) {
-    if !removed.is_empty() && decode(bytes).is_some_and(|read| !read.is_description_stale) {
+    if !removed.is_empty() && decode(bytes).is_some_and(|read| read.description_revision.is_some())
+    {
         bytes.truncate(bytes.len() - CHECKSUM_LEN);
         let mut out = Writer(std::mem::take(bytes));
         out.removed(removed);
@@ -250,7 +249,7 @@ fn decode(bytes: &[u8]) -> Option<Checkpoint> {
             }
         }
     }
-    let is_description_stale = input.u8() != Some(DESCRIPTION_REVISION);
+    let description_revision = input.u8();
     let mut removed = Removed::default();
     while input.u8() == Some(REMOVED_FORMAT) {
         removed.raise(input.text()?, input.u64()?);
@@ -260,7 +259,7 @@ fn decode(bytes: &[u8]) -> Option<Checkpoint> {
         seq,
         documents,
         removed,
-        is_description_stale,
+        description_revision,
     })
 }
 

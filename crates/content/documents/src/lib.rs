@@ -90,6 +90,7 @@ pub use service::{
 };
 pub use store::{Outage, Store, WriteOp};
 pub use summary::Summary;
+pub use title::DESCRIPTION_REVISION;
 pub use watch::DocumentSource;
 
 /// What happened to a document.

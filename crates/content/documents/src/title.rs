@@ -1,5 +1,7 @@
 //! A document's title: its `title` metadata, else the title in its front matter, else its first
-//! level-1 heading, else its file name.
+//! level-1 heading, else the heading that it starts with, else its file name.
+//!
+//! Titles are stored. A change of these rules needs a new [`DESCRIPTION_REVISION`].
 
 use std::borrow::Cow;
 
@@ -9,6 +11,10 @@ use wire::limits::PUBLISHER_LEN_MAX;
 use crate::PublisherMetadata;
 use crate::front_matter::FrontMatter;
 
+/// The revision of the rules by which titles and tags are read. Stored ones of another revision
+/// are read again. Revision 2 added inline tags, and 3 leading headings below level 1.
+pub const DESCRIPTION_REVISION: u8 = 3;
+
 /// The longest title that is kept, in bytes: a heading costs no more memory than a title could.
 const TITLE_LEN_MAX: usize = PUBLISHER_LEN_MAX;
 
@@ -17,6 +23,17 @@ const INDENTATION_MAX: usize = 3;
 
 /// The shortest run of characters that makes a code fence.
 const FENCE_LEN_MIN: usize = 3;
+
+/// The deepest level of a heading.
+const LEVEL_MAX: usize = 6;
+
+/// The starts and ends of comments and anchors, which a reader does not see.
+const INVISIBLE: [(&str, &str); 4] = [
+    ("<!--", "-->"),
+    ("<a ", "></a>"),
+    ("<a ", "/>"),
+    ("<span ", "></span>"),
+];
 
 /// The title of the document at `path`. `text` is the body after its front matter.
 pub(crate) fn title_of(
@@ -31,51 +48,137 @@ pub(crate) fn title_of(
         .filter(|title| !title.is_empty())
         .or(front_matter.title.as_deref())
         .map(Cow::Borrowed)
-        .or_else(|| first_heading(text));
+        .or_else(|| title_heading(text).map(Cow::Owned));
     let title = title.as_deref().unwrap_or_else(|| path.name());
     title[..title.floor_char_boundary(TITLE_LEN_MAX)].to_owned()
 }
 
-/// The text of the first heading outside code fences that starts with `# ` or is underlined with
-/// `=`.
-fn first_heading(text: &[u8]) -> Option<Cow<'_, str>> {
-    let mut fence: Option<Fence> = None;
-    // The lines that an underline would make a heading, joined with spaces.
-    let mut paragraph = Vec::new();
-    for line in lines(text) {
-        let Some(line) = unindented(line) else {
-            if line.trim_ascii().is_empty() {
-                paragraph.clear();
-            }
-            continue;
-        };
-        if let Some(open) = fence {
-            fence = (!open.is_closed_by(line)).then_some(open);
-        } else if let Some(open) = Fence::opened_by(line) {
-            fence = Some(open);
-            paragraph.clear();
-        } else if let Some(heading) = heading(line) {
-            return Some(heading);
-        } else if line.iter().all(|byte| b"-*_ \t".contains(byte)) || is_subheading(line) {
-            paragraph.clear();
-        } else if is_underline(line) && is_plain_paragraph(&paragraph) {
-            let heading = String::from_utf8_lossy(paragraph.trim_ascii());
-            return Some(heading.into_owned().into());
-        } else if paragraph.len() <= TITLE_LEN_MAX {
-            paragraph.extend(line.trim_ascii().iter().take(2 * TITLE_LEN_MAX));
-            paragraph.push(b' ');
+/// The text of the first level-1 heading outside code and comments, or else of a heading that
+/// nothing visible precedes.
+pub(crate) fn title_heading(text: &[u8]) -> Option<String> {
+    let text = String::from_utf8_lossy(text);
+    let text = match text.contains("%%") {
+        true => views::without_comments(&text).into(),
+        false => text,
+    };
+    let mut scanner = Scanner::default();
+    let mut leading = None;
+    for line in lines(text.as_bytes()) {
+        let is_underline = || underline_level(line.trim_ascii()).is_some();
+        let is_leading = !scanner.has_content && (scanner.paragraph.is_empty() || is_underline());
+        match scanner.heading_ended_by(line) {
+            Some((_, heading)) if heading.is_empty() => {}
+            Some((1, heading)) => return Some(heading),
+            Some((_, heading)) if is_leading => leading = Some(heading),
+            _ => {}
         }
     }
-    None
+    leading
 }
 
-fn is_subheading(line: &[u8]) -> bool {
-    let after_marks = line.iter().find(|byte| **byte != b'#');
-    line.starts_with(b"#") && matches!(after_marks, None | Some(b' ' | b'\t'))
+/// Finds the headings in the lines of a text.
+#[derive(Default)]
+struct Scanner {
+    fence: Option<Fence>,
+    is_in_comment: bool,
+    /// The lines that an underline would make a heading, joined with spaces.
+    paragraph: Vec<u8>,
+    /// Something visible precedes `paragraph`.
+    has_content: bool,
 }
 
-fn is_underline(line: &[u8]) -> bool {
-    line.trim_ascii_end().iter().all(|byte| *byte == b'=')
+impl Scanner {
+    /// Reads the next line. Returns the level and the text of the heading that it completes.
+    fn heading_ended_by(&mut self, line: &[u8]) -> Option<(usize, String)> {
+        if let Some(open) = self.fence {
+            let is_closed = unindented(line).is_some_and(|line| open.is_closed_by(line));
+            self.fence = (!is_closed).then_some(open);
+            return None;
+        }
+        if self.is_in_comment || unindented(line).is_some_and(|line| line.starts_with(b"<!--")) {
+            let line = String::from_utf8_lossy(line);
+            let after = line.split_once("-->").map(|(_, after)| after);
+            self.is_in_comment = after.is_none();
+            self.end_block(after.is_some_and(|after| !is_invisible(after.as_bytes())));
+            return None;
+        }
+        if line.trim_ascii().is_empty() {
+            self.end_block(false);
+            return None;
+        }
+        let Some(line) = unindented(line) else {
+            self.has_content |= self.paragraph.is_empty();
+            return None;
+        };
+        self.fence = Fence::opened_by(line);
+        let underlined = underline_level(line).filter(|_| is_plain_paragraph(&self.paragraph));
+        let underlined = underlined.map(|level| (level, self.paragraph.as_slice()));
+        let heading = marked_heading(line).or(underlined);
+        let heading = heading.map(|(level, text)| (level, visible_heading(text)));
+        let is_rule = line.iter().all(|byte| b"-*_ \t".contains(byte));
+        if heading.is_some() || self.fence.is_some() || is_rule {
+            self.end_block(true);
+        } else if self.paragraph.len() <= TITLE_LEN_MAX
+            && !(self.paragraph.is_empty() && is_invisible(line))
+        {
+            let kept = line.trim_ascii().iter().take(2 * TITLE_LEN_MAX);
+            self.paragraph.extend(kept.chain(b" "));
+        }
+        heading
+    }
+
+    fn end_block(&mut self, is_visible: bool) {
+        self.has_content |= is_visible || !self.paragraph.is_empty();
+        self.paragraph.clear();
+    }
+}
+
+/// True for a line of comments and anchors, a link reference definition, and a label of MyST.
+fn is_invisible(line: &[u8]) -> bool {
+    let line = String::from_utf8_lossy(line);
+    let line = trim_invisible(&line);
+    let is_definition = |(label, rest): (&str, &str)| {
+        label.starts_with('[') && !label.starts_with("[^") && rest.starts_with(':')
+    };
+    line.is_empty()
+        || line.split_once(']').is_some_and(is_definition)
+        || line.starts_with('(') && line.ends_with(")=")
+}
+
+/// Removes the comments and anchors at both ends of `text`.
+fn trim_invisible(text: &str) -> &str {
+    let mut text = text.trim_ascii();
+    for (start, end) in INVISIBLE {
+        if text.ends_with(end)
+            && let Some((before, _)) = text.rsplit_once(start)
+        {
+            text = before.trim_ascii_end();
+        }
+        if text.starts_with(start)
+            && let Some((_, after)) = text.split_once(end)
+        {
+            text = after.trim_ascii_start();
+        }
+    }
+    text
+}
+
+/// The text of a heading without its comments, its anchors and an attribute list such as `{#id}`.
+fn visible_heading(text: &[u8]) -> String {
+    // More than is kept is cut off first, so that a body without line ends isn't copied.
+    let text = String::from_utf8_lossy(&text[..text.len().min(2 * TITLE_LEN_MAX)]);
+    let text = trim_invisible(&text);
+    if !text.ends_with('}') {
+        return text.to_owned();
+    }
+    let line = format!("# {text}");
+    let line = views::translate_mkdocs(&line);
+    trim_invisible(line.strip_prefix('#').unwrap_or(text)).to_owned()
+}
+
+fn underline_level(line: &[u8]) -> Option<usize> {
+    let consists_of = |mark: u8| line.trim_ascii_end().iter().all(|byte| *byte == mark);
+    (consists_of(b'=').then_some(1)).or_else(|| consists_of(b'-').then_some(2))
 }
 
 /// False for nothing, and for a quotation, list item or HTML block, which an underline continues.
@@ -99,9 +202,11 @@ fn unindented(line: &[u8]) -> Option<&[u8]> {
     (indentation <= INDENTATION_MAX && !rest.starts_with(b"\t")).then_some(rest)
 }
 
-fn heading(line: &[u8]) -> Option<Cow<'_, str>> {
-    let text = line.strip_prefix(b"#")?;
-    if !matches!(text.first(), Some(b' ' | b'\t')) {
+/// The level and the text of a heading that starts with `#`.
+fn marked_heading(line: &[u8]) -> Option<(usize, &[u8])> {
+    let level = line.iter().take_while(|byte| **byte == b'#').count();
+    let text = &line[level..];
+    if !(1..=LEVEL_MAX).contains(&level) || !matches!(text.first(), None | Some(b' ' | b'\t')) {
         return None;
     }
     let text = text.trim_ascii();
@@ -117,9 +222,7 @@ fn heading(line: &[u8]) -> Option<Cow<'_, str>> {
         Some(b' ' | b'\t') => before.trim_ascii_end(),
         Some(_) => text,
     };
-    // More than is kept is cut off first, so that a body without line ends isn't copied.
-    let text = &text[..text.len().min(TITLE_LEN_MAX + char::MAX.len_utf8())];
-    (!text.is_empty()).then(|| String::from_utf8_lossy(text))
+    Some((level, text))
 }
 
 /// An open code fence.
@@ -198,6 +301,50 @@ mod tests {
             ("text\n= =\n```\ncode\n===\n```\n===\n# Tea", "Tea"),
         ] {
             assert_eq!(title(body), expected, "{body:?}");
+        }
+    }
+
+    #[test]
+    fn a_leading_heading_of_any_level_is_the_title_without_a_level_1_heading() {
+        for body in [
+            "## Tea\ntext\n## Later",
+            "\n\n###### Tea ##",
+            "Tea\n---\n## Later",
+            "---\ntags: [hot]\n---\n\n### Tea",
+            "<!-- old -->\n\n<a id=\"old\"></a>\n<a name='older'/>\n\n## Tea",
+            "<!--\n# Licence\n\n    text -->\nTea\n-",
+            "%%\n# Draft\n%%\n## Tea %%or coffee%%",
+            "[//]: # (comment)\n(label)=\n## Tea",
+            "## <span id=\"old\"></span>Tea <!-- omit in toc -->",
+            "## Tea {#old .wide}",
+            "## Intro\n\n# Tea",
+            "## Tea\n```\n# comment\n```\n<!--\n# Old\n-->",
+        ] {
+            for (start, ending) in [("", "\n"), ("\u{feff}", "\r\n"), ("", "\r")] {
+                let body = format!("{start}{}", body.replace('\n', ending));
+                assert_eq!(title(&body), "Tea", "{body:?}");
+            }
+        }
+        assert_eq!(title("## <T> and `Rc<T>` {x}"), "<T> and `Rc<T>` {x}");
+    }
+
+    #[test]
+    fn a_subheading_after_other_content_is_not_the_title() {
+        for body in [
+            "text\n## Section",
+            "text\n\nSection\n---",
+            "    code\n## Section",
+            "```\n```\n## Section",
+            "***\n## Section",
+            "- item\n---",
+            "text\n- - -",
+            "<!-- comment --> text\n\n## Section",
+            "<!-- comment\n--> text\n\n## Section",
+            "<a href=\"x\">text</a>\n\n## Section",
+            "####### seven",
+            "##tag",
+        ] {
+            assert_eq!(title(body), "tea.md", "{body:?}");
         }
     }
 

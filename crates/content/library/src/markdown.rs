@@ -17,7 +17,7 @@ pub(crate) struct Markup {
     pub(crate) html: Sanitized,
     /// The headings of levels 2 and 3.
     pub(crate) outline: Vec<Heading>,
-    /// True if the text has a level-1 heading.
+    /// True if the text has a level-1 heading, or another that is the document's title.
     pub(crate) has_title: bool,
 }
 

@@ -73,11 +73,13 @@ impl RenderCache {
         let render = || {
             self.renders.inc();
             let summary = visible_summary(fetched);
+            let mut markup = markdown::render(path, &summary.text);
+            markup.has_title |= summary.is_title_in_text;
             let rendered = Rendered {
                 file_hash,
                 title: stem(&summary.title).into(),
                 tags: summary.tags.into(),
-                markup: Arc::new(markdown::render(path, &summary.text)),
+                markup: Arc::new(markup),
             };
             let State { done, running } = &mut *lock(&self.state);
             done.insert(key, rendered.clone(), done.ticket(), Instant::now());

@@ -102,6 +102,29 @@ fn inline_tags_that_an_earlier_release_left_out_are_read_and_then_kept() {
 }
 
 #[test]
+fn a_title_that_an_earlier_release_logged_is_read_again() {
+    let objects = memory();
+    node(&objects).put("/a.md", "## Rye");
+    let head = RUNTIME.block_on(async { objects.get(&"head".into()).await?.bytes().await });
+    let head = String::from_utf8(head.unwrap().into()).unwrap();
+    let old = head.replace("Rye", "a.md").replace(r#","revision":3"#, "");
+    assert!(head.contains("Rye") && !old.contains("revision"));
+    RUNTIME
+        .block_on(objects.put(&"head".into(), old.into()))
+        .unwrap();
+    let request = LookupRequest {
+        query: "rye",
+        ..LookupRequest::default()
+    };
+    let lookup = Lookup::parse(request).unwrap();
+    let store = node(&objects);
+    wait_for("the title", || {
+        let found = store.lookup(&lookup, &path("/"), &|_| true);
+        found.unwrap().rows.len() == 1
+    });
+}
+
+#[test]
 fn an_unknown_or_damaged_head_is_refused() {
     for (head, message) in [
         (r#"{"format":2}"#, "upgrade Tidings"),

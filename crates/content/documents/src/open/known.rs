@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use wire::{ContentHash, DocPath, Seq};
 
-use crate::Change;
 use crate::checkpoint::Checkpoint;
 use crate::index::{Description, Document, Standing, VersionEntry};
 use crate::record::{LoggedFile, Record, RecordError, WriteKind, WriteRecord};
+use crate::{Change, DESCRIPTION_REVISION};
 
 /// A document as it was last committed.
 #[derive(Clone, Debug, Default)]
@@ -20,7 +20,7 @@ pub(crate) struct Known {
     pub(crate) versions: BTreeMap<u64, KnownVersion>,
     /// The current version's, if the checkpoint has that version.
     pub(crate) description: Option<(u64, Description)>,
-    /// The description ignores front matter, so the body should be read again.
+    /// The description follows other rules, so the body should be read again.
     pub(crate) is_description_stale: bool,
     /// Versions below this one were to be removed; finding one is no surprise.
     pub(crate) kept_from: u64,
@@ -193,7 +193,7 @@ impl Replay {
             records,
             replay: self,
             checkpoint_seq: checkpoint.seq,
-            is_description_stale: checkpoint.is_description_stale,
+            is_description_stale: checkpoint.description_revision != Some(DESCRIPTION_REVISION),
         }
     }
 

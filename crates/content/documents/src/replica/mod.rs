@@ -66,7 +66,7 @@ struct History {
     expiries: VecDeque<(Instant, ContentHash)>,
     /// The number of versions in the index.
     versions: usize,
-    /// The documents whose summaries lack their inline tags.
+    /// The documents whose titles and tags were read by the rules of an earlier release.
     outdated: HashSet<DocPath>,
 }
 

@@ -9,8 +9,8 @@ use wire::{ContentHash, Cursor, DocPath, Epoch, Seq, limits};
 
 use crate::index::{Description, VersionEntry};
 use crate::{
-    DraftError, InvalidETag, MetadataError, Op, Outcome, PublisherMetadata, ServiceError,
-    WriteError, Written,
+    DESCRIPTION_REVISION, DraftError, InvalidETag, MetadataError, Op, Outcome, PublisherMetadata,
+    ServiceError, WriteError, Written,
 };
 
 /// One step of the log: a change, a step of retention, or the result of a write with a key.
@@ -111,7 +111,22 @@ pub(super) struct Summary {
     body_tags: String,
     /// False in the records of releases that did not read inline tags.
     #[serde(default)]
-    pub(super) has_inline_tags: bool,
+    has_inline_tags: bool,
+    /// The [`DESCRIPTION_REVISION`] of the title and tags; 0 up to release 0.5.0.
+    #[serde(default)]
+    revision: u8,
+}
+
+impl Summary {
+    /// Returns true if the title and tags were read by the rules of an earlier release.
+    pub(super) const fn is_outdated(&self) -> bool {
+        !self.has_inline_tags || self.revision < DESCRIPTION_REVISION
+    }
+
+    /// Makes every release that reads this summary read its document again.
+    pub(super) const fn set_outdated(&mut self) {
+        self.has_inline_tags = false;
+    }
 }
 
 impl From<&Description> for Summary {
@@ -121,6 +136,7 @@ impl From<&Description> for Summary {
             title: description.title().to_owned(),
             body_tags: description.body_tags().to_owned(),
             has_inline_tags: true,
+            revision: DESCRIPTION_REVISION,
         }
     }
 }

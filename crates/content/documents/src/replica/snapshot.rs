@@ -172,7 +172,9 @@ impl Catalog {
             ..Snapshot::of(&self.index(), epoch, history.floor, &history.recent)
         };
         for stored in &mut snapshot.documents {
-            stored.summary.has_inline_tags = !history.outdated.contains(&stored.path.0);
+            if history.outdated.contains(&stored.path.0) {
+                stored.summary.set_outdated();
+            }
         }
         snapshot
     }

@@ -1,4 +1,4 @@
-//! Completes the summaries that an earlier release logged without inline tags. Each node reads
+//! Replaces the titles and tags that an earlier release logged by its own rules. Each node reads
 //! those documents itself, and its snapshots keep the result.
 
 use wire::DocPath;
@@ -11,7 +11,7 @@ use crate::index::Description;
 
 impl History {
     pub(super) fn record_summary(&mut self, path: &DocPath, summary: &Summary) {
-        if summary.has_inline_tags || is_attachment(path.name()) {
+        if !summary.is_outdated() || is_attachment(path.name()) {
             self.outdated.remove(path);
         } else {
             self.outdated.insert(path.clone());
@@ -20,12 +20,12 @@ impl History {
 }
 
 impl Catalog {
-    /// Returns true if a summary lacks its inline tags.
+    /// Returns true if a summary is outdated.
     pub fn has_outdated(&self) -> bool {
         !self.history().outdated.is_empty()
     }
 
-    /// Returns the current version of each document whose summary lacks its inline tags.
+    /// Returns the current version of each document whose summary is outdated.
     pub fn outdated(&self) -> Vec<Located> {
         let history = self.history();
         let index = self.index();

@@ -96,6 +96,9 @@ fn titles_and_tags_are_indexed_after_a_restart_and_after_an_upgrade() {
         ..LookupRequest::default()
     };
     let lookup = Lookup::parse(request).unwrap();
+    world.restart(|_| downgrade(b"\x03\0rye\x02"));
+    let found = world.store.lookup(&lookup, &DocPath::root(), &|_| true);
+    assert_eq!(found.unwrap().rows[0].title, "New", "from revision 2");
     // The first release stored no tags, and the next ones only those of the front matter.
     for old_tags in [None, Some(&b""[..]), None, Some(&b"\0\0"[..]), None] {
         world.restart(|_| _ = old_tags.map(downgrade));

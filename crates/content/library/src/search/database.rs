@@ -12,7 +12,7 @@ use std::ops::{ControlFlow, Range};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 
-use documents::{Fetched, Lookup, Match};
+use documents::{DESCRIPTION_REVISION, Fetched, Lookup, Match};
 use jiff::Timestamp;
 use rusqlite::{Connection, OptionalExtension, params};
 use wire::{ContentHash, DocPath, Epoch};
@@ -63,6 +63,13 @@ const FROM_FORMAT_1: &str = "
     insert into passages select id << 32, substr(text, 1, 1000), null, x'00' from texts;
     drop table texts;
     update documents set hash = zeroblob(32);";
+
+/// Has the documents read again whose title may be another by the current rules. A title that the
+/// text starts with is right.
+const FROM_EARLIER_TITLES: &str = "
+    update documents set hash = zeroblob(32) where not exists (
+        select 1 from passages
+        where passages.id = documents.id << 32 and instr(text, title || char(10)) = 1);";
 
 const FTS_TABLES: [&str; 3] = ["names", "terms", "phrases"];
 
@@ -123,6 +130,13 @@ impl Database {
             connection.execute_batch(&upgrade)?;
         } else if version != FORMAT_VERSION {
             return Err(format!("it has format version {version}").into());
+        }
+        // The tables are the same for every revision, so an earlier release can still use them.
+        let revision: u8 = connection.query_row("pragma application_id", [], |row| row.get(0))?;
+        if revision != DESCRIPTION_REVISION {
+            let set_revision = format!("pragma application_id = {DESCRIPTION_REVISION};");
+            let upgrade = format!("begin; {FROM_EARLIER_TITLES} {set_revision} commit");
+            connection.execute_batch(&upgrade)?;
         }
         let stored: String =
             connection.query_row("select epoch from origin", [], |row| row.get(0))?;
