@@ -12,6 +12,7 @@
 //! Without a prefix, a folder inside a data directory is imported where it is: see `in_place`.
 //! With `--watch`, the folder is followed: see `mirror`.
 
+mod anonymous;
 mod in_place;
 mod interrupt;
 mod mirror;
@@ -33,6 +34,7 @@ use wire::{DocPath, Status};
 use super::connect::Connection;
 use super::failure::Failure;
 use super::source::{parse_path, read_file};
+use anonymous::Anonymous;
 use in_place::Place;
 pub(super) use in_place::data_directory_of;
 use place::Outcome;
@@ -61,9 +63,14 @@ pub struct ImportArgs {
     /// cannot be read, and the attachments that only they use.
     #[arg(long)]
     skip_unpublished: bool,
-    /// Keep running, and mirror edits, renames and deletions. Never writes to the folder.
+    /// Keep running, and mirror edits, renames and deletions. Writes to the folder only with
+    /// --write-back.
     #[arg(long)]
     watch: bool,
+    /// With --watch, also write documents that others create or change to the folder. Never deletes
+    /// a file.
+    #[arg(long, requires = "watch")]
+    write_back: bool,
     /// Name by which --watch recognises its own documents in later runs [default: derived from
     /// this machine and the folder's path].
     #[arg(long, value_name = "NAME", requires = "watch")]
@@ -71,6 +78,8 @@ pub struct ImportArgs {
     /// Do not ask before rewriting files that are inside a data directory.
     #[arg(long, short)]
     yes: bool,
+    #[command(flatten)]
+    anonymous: Anonymous,
     #[command(flatten)]
     connection: Connection,
 }

@@ -34,6 +34,8 @@ pub(super) enum Outcome {
     Skipped(String),
     Unchanged,
     Updated,
+    /// The document was written to its file.
+    Written,
 }
 
 impl Outcome {

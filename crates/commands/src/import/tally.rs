@@ -81,13 +81,14 @@ impl Tally {
             Outcome::Skipped(reason) => ("skipped", Some(reason.as_str())),
             Outcome::Unchanged => ("unchanged", None),
             Outcome::Updated => ("updated", None),
+            Outcome::Written => ("written", None),
         };
         match outcome {
             Outcome::Created | Outcome::Updated => self.imported += 1,
             Outcome::Refused(_) => self.refused += 1,
             Outcome::Unchanged => self.unchanged += 1,
             Outcome::Skipped(_) => self.skipped += 1,
-            Outcome::Archived => {}
+            Outcome::Archived | Outcome::Written => {}
         }
         self.too_large += usize::from(reason == Some(TOO_LARGE));
         if let Some(reason) = reason {

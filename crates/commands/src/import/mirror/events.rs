@@ -1,14 +1,19 @@
-//! Turns file system events into wake-ups. Events are not queued, so a burst uses no memory.
+//! Turns changes of the folder and the server into wake-ups. They are not queued, so a burst uses
+//! no memory.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use client::{Client, Notice};
 use notify::{Config, Event, EventKindMask, RecommendedWatcher, RecursiveMode, Watcher};
 use tokio::sync::Notify;
-use tokio::time::timeout;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+use wire::{DocPath, DocumentScope};
 
+use super::REFRESH_INTERVAL;
 use super::folder::{DirectoryId, directory_id};
 use crate::output::printable;
 use crate::stderr::say;
@@ -27,6 +32,8 @@ pub(super) struct Events {
     watched: Option<DirectoryId>,
     has_warned: bool,
     signal: Arc<Signal>,
+    /// The task that watches the server, if there is one.
+    server_watch: JoinSet<()>,
 }
 
 #[derive(Default)]
@@ -34,6 +41,7 @@ struct Signal {
     changed: Notify,
     /// Events were lost or the root changed, so some directories may not be watched.
     is_broken: AtomicBool,
+    has_server_changed: AtomicBool,
 }
 
 impl Events {
@@ -44,7 +52,40 @@ impl Events {
             watched: None,
             has_warned: false,
             signal: Arc::default(),
+            server_watch: JoinSet::new(),
         }
+    }
+
+    /// Also reports the changes below `prefix`. Without a watch, the periodic listing finds them.
+    pub(super) fn watch_server(&mut self, client: Client, prefix: DocPath) {
+        let scope = DocumentScope {
+            path: prefix,
+            subtree: true,
+        };
+        let signal = Arc::clone(&self.signal);
+        let report = move || {
+            signal.has_server_changed.store(true, Ordering::SeqCst);
+            signal.changed.notify_one();
+        };
+        self.server_watch.spawn(async move {
+            loop {
+                if let Ok(mut watch) = client.watch(&scope, None).await {
+                    // The last listing may be older than the watch.
+                    report();
+                    while let Ok(notice) = watch.next().await {
+                        if !matches!(notice, Notice::Position(_)) {
+                            report();
+                        }
+                    }
+                }
+                sleep(REFRESH_INTERVAL).await;
+            }
+        });
+    }
+
+    /// Returns true if the server has reported a change since the last call.
+    pub(super) fn take_server_change(&self) -> bool {
+        self.signal.has_server_changed.swap(false, Ordering::SeqCst)
     }
 
     /// Starts watching again if the watch may be incomplete, or if `force` is set.

@@ -2,16 +2,20 @@
 //!
 //! Each pass scans the whole folder and compares it with the server's listing. File system events
 //! only start a pass, so atomic saves, renames, lost events and changes made while the command was
-//! not running need no cases of their own. Nothing is written to the folder or to any local file:
-//! which documents belong to the mirror is recorded on the server ([`document`]).
+//! not running need no cases of their own. Which documents belong to the mirror is recorded on the
+//! server ([`marker`]). Others can write to them too, and neither side's text is then lost
+//! ([`conflict`]). Only `--write-back` writes to the folder ([`write_back`]).
 //!
 //! While the server is unavailable, passes are retried indefinitely. The command can be killed at
 //! any time; the next run continues from the server's state.
 
+mod conflict;
 mod document;
 mod events;
 mod folder;
+mod marker;
 mod plan;
+mod write_back;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -45,7 +49,11 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 pub(super) async fn run(args: &ImportArgs, prefix: DocPath) -> Result<(), Failure> {
     let root = args.dir.canonicalize()?;
     let client = args.connection.client()?;
-    let syncer = Syncer::new(client.clone(), &root, &prefix, args);
+    let syncer = Syncer::new(client.clone(), &root, &prefix, args)?;
+    let mut events = Events::new(root.clone());
+    if args.write_back {
+        events.watch_server(client.clone(), prefix.clone());
+    }
     let mut mirror = Mirror {
         client: client.clone(),
         syncer: Arc::new(syncer),
@@ -57,7 +65,7 @@ pub(super) async fn run(args: &ImportArgs, prefix: DocPath) -> Result<(), Failur
         has_counted_others: false,
         has_reported_orphans: false,
     };
-    let ended = until_told_to_end(mirror.run()).await;
+    let ended = until_told_to_end(mirror.run(events)).await;
     client.close().await;
     ended
 }
@@ -106,15 +114,14 @@ impl From<Error> for Interruption {
 }
 
 impl Mirror {
-    async fn run(&mut self) -> Result<(), Failure> {
-        let mut events = Events::new(self.folder.root.clone());
+    async fn run(&mut self, mut events: Events) -> Result<(), Failure> {
         let (mut is_first, mut is_failing) = (true, false);
         loop {
             let is_due = |at: Instant| at.elapsed() >= REFRESH_INTERVAL;
             let is_refresh = self.listed_at.is_some_and(is_due);
             // Watching starts before the scan, so no change falls between the two.
             events.ensure_watching(is_refresh);
-            if is_refresh {
+            if events.take_server_change() || is_refresh {
                 self.listed_at = None;
             }
             match self.pass(is_first).await {

@@ -30,11 +30,15 @@ pub(super) struct Job {
     pub(super) file: PathBuf,
     /// The file is missing or empty, and the document is live.
     pub(super) is_removal: bool,
+    /// This run has archived the document, so restoring it needs no warning.
+    pub(super) was_removed: bool,
     /// Only notes that `--skip-unpublished` skips use the file.
     pub(super) is_draft_attachment: bool,
     pub(super) remote: Option<Remote>,
     /// The content that file and document last had in common during this run.
     pub(super) base: Option<ContentHash>,
+    /// The versions up to this one are known to lack the mirror's marker.
+    pub(super) foreign_up_to: u64,
     /// The hash of the file when it was scanned.
     pub(super) local: Option<ContentHash>,
 }
@@ -44,6 +48,9 @@ pub(super) struct Job {
 pub(super) struct Synced {
     /// `None` if the document is not the mirror's concern.
     pub(super) outcome: Option<Outcome>,
+    /// This and `foreign_up_to` are passed on to the next [`Job`].
+    pub(super) base: Option<ContentHash>,
+    pub(super) foreign_up_to: u64,
     /// The hash of the file as the job read it, which may differ from the scan.
     pub(super) local: Option<ContentHash>,
     pub(super) remote: Option<Remote>,
@@ -64,6 +71,7 @@ struct Handled {
     /// The file and document after the job; `None` to repeat the job even if they are unchanged.
     contents: Option<Contents>,
     base: Option<ContentHash>,
+    foreign_up_to: u64,
     outcome: Option<Outcome>,
 }
 
@@ -136,18 +144,19 @@ impl State {
     pub(super) fn record(&mut self, job: &Job, synced: Synced) -> Option<Outcome> {
         let Synced {
             outcome,
+            base,
+            foreign_up_to,
             local,
             remote,
         } = synced;
         self.missing.remove(&job.path);
+        self.remote.remove(&job.path);
         self.remote.extend(remote.map(|it| (job.path.clone(), it)));
         let is_problem = matches!(outcome, Some(Outcome::Refused(_) | Outcome::Skipped(_)));
         let handled = Handled {
             contents: Some(contents(local, remote)),
-            base: match is_problem || job.is_removal {
-                true => job.base,
-                false => remote.map(|remote| remote.hash),
-            },
+            base,
+            foreign_up_to,
             outcome: outcome.clone(),
         };
         let previous = self.handled.insert(job.path.clone(), handled);
@@ -189,9 +198,11 @@ impl State {
             path: path.clone(),
             file: folder.file_of(path),
             is_removal,
+            was_removed: handled.is_some_and(|last| last.outcome == Some(Outcome::Archived)),
             is_draft_attachment,
             remote,
             base: handled.and_then(|handled| handled.base),
+            foreign_up_to: handled.map_or(0, |handled| handled.foreign_up_to),
             local,
         })
     }
