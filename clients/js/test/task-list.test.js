@@ -44,5 +44,5 @@ test("the task list's components pass their tests", { skip: noBinary }, async (t
     ...assertionResults.flatMap(({ failureMessages }) => failureMessages),
   ]);
   assert.deepEqual(failures.filter(Boolean), []);
-  assert.deepEqual([report.success, report.numPassedTests], [true, 5]);
+  assert.deepEqual([report.success, report.numPassedTests], [true, 6]);
 });

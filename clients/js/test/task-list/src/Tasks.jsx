@@ -34,9 +34,12 @@ function NewTask() {
   });
   function submit(event) {
     event.preventDefault();
-    const title = new FormData(event.target).get("title");
-    add.mutate({ id: crypto.randomUUID(), title });
-    event.target.reset();
+    const input = event.target.elements.title;
+    const title = input.value;
+    input.value = "";
+    add.mutate({ id: crypto.randomUUID(), title }).catch(() => {
+      input.value ||= title;
+    });
   }
   return (
     <form onSubmit={submit}>

@@ -3,7 +3,7 @@
 import { act, fireEvent, screen } from "@testing-library/react";
 import { expect, test } from "vitest";
 import { Tasks } from "../src/Tasks";
-import { renderWith, signIn } from "./sign-in";
+import { renderWith, signIn, tokenFor } from "./sign-in";
 
 const newTask = (title) => ({ id: crypto.randomUUID(), title });
 
@@ -22,11 +22,13 @@ test("a refused task is shown at first, and then removed", async () => {
   const title = "x".repeat(81);
   renderWith(ann, <Tasks />);
 
-  fireEvent.change(await screen.findByLabelText("New task"), { target: { value: title } });
+  const input = await screen.findByLabelText("New task");
+  fireEvent.change(input, { target: { value: title } });
   fireEvent.click(screen.getByText("Add"));
   expect(screen.queryByText(title)).not.toBeNull();
   await act(() => ann.settled());
   expect(screen.queryByText(title)).toBeNull();
+  expect(input.value).toBe(title);
   expect(screen.getByRole("alert").textContent).toBe("The task was not saved.");
 });
 
@@ -41,4 +43,17 @@ test("a colleague's task appears, and another tenant's does not", async () => {
   await colleague.mutate("add_task", newTask("Shared"));
   await screen.findByText("Shared");
   expect(screen.queryByText("Private")).toBeNull();
+});
+
+test("a switch of tenant replaces the tasks", async () => {
+  const [acme, globex] = [crypto.randomUUID(), crypto.randomUUID()];
+  await signIn({ sub: "bob", tenant: globex }).mutate("add_task", newTask("At Globex"));
+  const ann = signIn({ sub: "ann", tenant: acme });
+  await ann.mutate("add_task", newTask("At Acme"));
+  renderWith(ann, <Tasks />);
+  await screen.findByText("At Acme");
+
+  act(() => ann.setToken(tokenFor({ sub: "ann", tenant: globex })));
+  expect(screen.queryByText("At Acme")).toBeNull();
+  await screen.findByText("At Globex");
 });

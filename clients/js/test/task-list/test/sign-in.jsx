@@ -5,10 +5,13 @@ import { createStore, TidingsProvider } from "@tidings/client/react";
 import jwt from "jsonwebtoken";
 import { inject, onTestFinished } from "vitest";
 
+export function tokenFor(claims) {
+  return jwt.sign(claims, inject("tidings").secret, { expiresIn: "1h" });
+}
+
 /** Returns a store for a user with these claims. */
 export function signIn(claims, create = createStore) {
-  const { url, secret } = inject("tidings");
-  const store = create({ url, token: jwt.sign(claims, secret, { expiresIn: "1h" }) });
+  const store = create({ url: inject("tidings").url, token: tokenFor(claims) });
   onTestFinished(() => store.close());
   return store;
 }
