@@ -13,7 +13,8 @@ use crate::cache::Cache;
 use crate::error::{Error, Refusal, RequestError};
 use crate::exchange::{AnswerError, DEADLINE, ExchangeError, exchange};
 use crate::failover::Failover;
-use crate::http::{HttpClient, HttpUrl};
+use crate::http::HttpUrl;
+use crate::http::documents::DocumentApi;
 use crate::pool::{Key, Pool};
 use crate::trust::Trust;
 
@@ -39,7 +40,7 @@ pub struct Client {
 struct Shared {
     keys: Failover<Key>,
     /// Replaces the QUIC connections.
-    http: Option<HttpClient>,
+    http: Option<DocumentApi>,
     token: Option<String>,
     pool: Pool,
     cache: Option<Cache>,
@@ -107,7 +108,7 @@ impl Builder {
         self.over_http(None)
     }
 
-    pub(crate) fn over_http(self, http: impl Into<Option<HttpClient>>) -> Client {
+    pub(crate) fn over_http(self, http: impl Into<Option<DocumentApi>>) -> Client {
         let key = |server| Key {
             server,
             trust: self.trust.clone(),
@@ -188,7 +189,7 @@ impl Client {
         self.ask_for_ok(&request).await
     }
 
-    pub(crate) fn http(&self) -> Option<&HttpClient> {
+    pub(crate) fn http(&self) -> Option<&DocumentApi> {
         self.shared.http.as_ref()
     }
 

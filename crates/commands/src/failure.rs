@@ -4,10 +4,12 @@ use std::fmt::{self, Display};
 use std::io;
 use std::process::ExitCode;
 
+use client::mailbox::is_message;
 use client::{Error, ExchangeError, Refusal, WatchError};
-use wire::Status;
+use wire::{DocPath, Status};
 
 use crate::stderr::say;
+use crate::terminal::shell_word;
 
 /// The exit codes that scripts may rely on. 0 is success.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,6 +24,8 @@ enum Code {
     Unauthorised = 4,
     /// A gap was told, and `--fail-on-gap` was given.
     Gap = 5,
+    /// `mailbox wait` reached its timeout.
+    TimedOut = 6,
 }
 
 /// An end without success.
@@ -68,6 +72,11 @@ impl Failure {
     /// A gap was told to somebody who takes none. The gap itself is on stdout.
     pub(crate) fn gap() -> Self {
         Self::new(Code::Gap, "changes were missed")
+    }
+
+    /// What the command waited for has not happened yet.
+    pub(crate) fn timed_out(text: impl Display) -> Self {
+        Self::new(Code::TimedOut, text)
     }
 
     /// Adds what mends it.
@@ -131,6 +140,13 @@ impl From<serde_json::Error> for Failure {
 
 impl From<Refusal> for Failure {
     fn from(refusal: Refusal) -> Self {
+        if let Some(path) = closed_message(&refusal) {
+            let path = shell_word(path.as_str());
+            let fix = format!(
+                "the message is closed; `tidings mailbox wait {path}` prints it with its replies"
+            );
+            return Self::no(refusal).fix(fix);
+        }
         let (code, fix) = match refusal.status {
             Status::Unauthorized => (
                 Code::Unauthorised,
@@ -149,6 +165,12 @@ impl From<Refusal> for Failure {
         };
         Self::new(code, refusal).fix(fix)
     }
+}
+
+/// The mailbox message that `refusal` reports as archived. Restoring it could run its task again.
+fn closed_message(refusal: &Refusal) -> Option<DocPath> {
+    let path = DocPath::parse(refusal.message.strip_suffix(" is archived")?).ok()?;
+    (refusal.status == Status::Archived && is_message(&path)).then_some(path)
 }
 
 impl From<Error> for Failure {

@@ -276,21 +276,26 @@ impl HttpClient {
             return Ok(response);
         }
         let body = url.body(response, ERROR_LEN_MAX).await.unwrap_or_default();
-        let Ok(ErrorBody { error }) = serde_json::from_slice(&body) else {
-            let rpc = serde_json::from_slice(&body).ok();
-            let rpc = rpc.as_ref().and_then(super::mcp::error_of);
-            return Err(rpc.unwrap_or_else(|| ApiError::Status(status, server.url.to_string())));
-        };
-        Err(ApiError::Rejected {
-            status,
-            code: error.code,
-            message: match error.detail {
-                Some(detail) => format!("{}: {detail}", error.message),
-                None => error.message,
-            },
-            fix: error.fix,
-            members: error.members,
-        })
+        Err(decode_error(status, &body, &server.url))
+    }
+}
+
+/// Reads an error response that came from `server`.
+pub(super) fn decode_error(status: StatusCode, body: &[u8], server: impl Display) -> ApiError {
+    let Ok(ErrorBody { error }) = serde_json::from_slice(body) else {
+        let rpc = serde_json::from_slice(body).ok();
+        let rpc = rpc.as_ref().and_then(super::mcp::error_of);
+        return rpc.unwrap_or_else(|| ApiError::Status(status, server.to_string()));
+    };
+    ApiError::Rejected {
+        status,
+        code: error.code,
+        message: match error.detail {
+            Some(detail) => format!("{}: {detail}", error.message),
+            None => error.message,
+        },
+        fix: error.fix,
+        members: error.members,
     }
 }
 

@@ -3,6 +3,7 @@
 //! Each request is translated from its Mark form and each response back to it, so retries and the
 //! recovery of unacknowledged writes work as they do over QUIC. Listings keep their JSON bodies.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,7 +16,8 @@ use serde::de::DeserializeOwned;
 use wire::limits::{LOOKUP_ROWS_MAX, RESPONSE_LEN_MAX};
 use wire::{ContentHash, Request, Response, Status, Verb, attachment};
 
-use super::api::{ApiError, HttpClient, escaped};
+use super::api::{ApiError, HttpClient, decode_error, escaped};
+use super::embedded;
 use crate::exchange::{AnswerError, ExchangeError};
 use crate::{Client, Entry, Error, History, HistoryEntry, LookupPage, Match, Page};
 
@@ -42,9 +44,17 @@ impl HttpClient {
     /// It differs in two ways: a conditional fetch always returns the document, and fetching a
     /// directory that has no `index.md` returns `not-found` instead of a listing.
     pub fn documents(&self) -> Client {
-        Client::builder(self.url().server()).over_http(self.clone())
+        Client::builder(self.url().server()).over_http(DocumentApi::Remote(self.clone()))
     }
+}
 
+/// Where the HTTP document API is.
+pub(crate) enum DocumentApi {
+    Embedded(Arc<dyn embedded::Server>),
+    Remote(HttpClient),
+}
+
+impl DocumentApi {
     /// Sends `request` once. Cancel-safe, but the server may still apply a write.
     pub(crate) async fn exchange(
         &self,
@@ -74,11 +84,21 @@ impl HttpClient {
         path: &str,
     ) -> Result<hyper::Response<Bytes>, ApiError> {
         let (target, builder) = route(request, path)?;
-        let response = self.send(&target, builder, request.body.clone()).await?;
+        let http = match self {
+            Self::Embedded(server) => {
+                let response = server.call(builder.uri(target), request.body.clone()).await;
+                return match response.status() {
+                    status if status.is_success() => Ok(response),
+                    status => Err(decode_error(status, response.body(), "this server")),
+                };
+            }
+            Self::Remote(http) => http,
+        };
+        let response = http.send(&target, builder, request.body.clone()).await?;
         let (status, headers) = (response.status(), response.headers().clone());
         // JSON is longer than the Markdown of the same page.
         let len_max = request.response_len_max().max(4 * RESPONSE_LEN_MAX);
-        let body = self.url().body(response, len_max).await?;
+        let body = http.url().body(response, len_max).await?;
         let mut response = hyper::Response::new(body);
         (*response.status_mut(), *response.headers_mut()) = (status, headers);
         Ok(response)

@@ -19,6 +19,8 @@
 mod api;
 mod channels;
 pub(crate) mod documents;
+#[doc(hidden)]
+pub mod embedded;
 pub mod events;
 pub mod holds;
 mod lines;

@@ -13,12 +13,14 @@ use tokio::time::Instant;
 use wire::limits::{PUBLISHER_KEYS_MAX, PUBLISHER_LEN_MAX};
 use wire::{DocPath, Metadata, Op, Status, Verb};
 
+use super::changes::Changes;
 use super::clock::ServerClock;
-use super::message::{Message, Stored, WRITE_TRIES_MAX};
-use super::state::{Holder, LEASE_MAX, State};
+use super::message::{Message, WRITE_TRIES_MAX};
+use super::state::{Holder, LEASE_MAX, MessageState, State};
+use super::stored::{Stored, keyed_write_id};
 use super::{Mailbox, MailboxError, NAME_BYTES_MAX, check_lease, check_name, unique_id};
 use crate::live::{backoff, is_transient, sleep_until, subtree};
-use crate::{Client, Error, ListQuery, Notice, Refusal, Watch, WatchError};
+use crate::{Client, Error, ListQuery, Refusal};
 
 /// Usually enough to get past the messages that other workers hold.
 const PAGE_SIZE: u32 = 32;
@@ -45,11 +47,24 @@ pub struct Claim {
     pub worker: String,
     /// The number of claims so far. Above 1, an earlier worker may have done part of the task.
     pub attempt: u32,
+    /// The limit on attempts, if the message has one.
+    pub max_attempts: Option<u32>,
     /// The text, including any replies.
     pub body: Bytes,
 }
 
 impl Claim {
+    fn new(path: &DocPath, version: u64, worker: &str, state: &State, stored: &Stored) -> Self {
+        Self {
+            path: path.clone(),
+            version,
+            worker: worker.to_owned(),
+            attempt: state.attempt(),
+            max_attempts: state.attempts_max,
+            body: stored.document.body.clone(),
+        }
+    }
+
     /// Returns a handle that can change the message until this claim is taken over.
     pub fn message<'a>(&'a self, client: &'a Client) -> Message<'a> {
         let (worker, attempt) = (&*self.worker, self.attempt);
@@ -77,7 +92,7 @@ enum Outcome {
 
 impl Mailbox {
     /// Claims a message that is open or whose lease has expired, preferring the oldest.
-    /// Returns `None` if there is none.
+    /// Returns `None` if there is none. A message that has used its last attempt is passed over.
     ///
     /// If cancelled, a message may be claimed; it returns to the inbox when its lease expires.
     pub async fn claim(
@@ -85,7 +100,11 @@ impl Mailbox {
         worker: &str,
         lease: Duration,
     ) -> Result<Option<Claim>, MailboxError> {
-        Ok(self.scan(&mut Scan::new(worker, lease)?).await?)
+        let mut scan = Scan::new(worker, lease)?;
+        if let Some(claim) = Box::pin(self.find_repeated_claim(&mut scan)).await? {
+            return Ok(Some(claim));
+        }
+        Ok(self.scan(&mut scan).await?)
     }
 
     /// Like [`claim`](Self::claim), but sleeps until a message arrives or a lease expires, and
@@ -104,7 +123,7 @@ impl Mailbox {
             result => return result,
         }
         let mut scan = Scan::new(worker, lease)?;
-        let mut watch = self.client.watch(&subtree(&self.inbox), None).await?;
+        let mut changes = Changes::open(&self.client, subtree(&self.inbox)).await?;
         let mut backoff = backoff();
         loop {
             match self.scan(&mut scan).await {
@@ -118,7 +137,9 @@ impl Mailbox {
                 result => return Ok(result?),
             }
             tokio::select! {
-                changed = wait_for_change(&mut watch) => changed?,
+                changed = changes.next(Some(Op::Archive)) => if !changed? {
+                    return Ok(None);
+                },
                 () = sleep_until(scan.next_expiry) => {}
                 () = sleep_until(deadline) => return Ok(None),
             }
@@ -183,6 +204,7 @@ impl Mailbox {
             }
             if let Some(deferred) = &mut deferred
                 && scan.leased_fetches_left == 0
+                && self.claim_key.is_none()
                 && version != Some(1)
             {
                 deferred.push_back((path, version));
@@ -196,6 +218,11 @@ impl Mailbox {
                     *count += 1;
                     if *count == WRITE_TRIES_MAX {
                         return Err(error);
+                    }
+                    if self.claim_key.is_some() {
+                        // The winner may be another call with the same key.
+                        candidates.push_front((path, None));
+                        continue;
                     }
                     candidates.push_back((path, None));
                     let random = getrandom::u32().unwrap_or(0) as usize;
@@ -212,34 +239,43 @@ impl Mailbox {
             Err(error) if is_gone(&error) => return Ok(Outcome::Unavailable),
             result => result?,
         };
-        let mut state = match State::decode(&stored.document.metadata) {
+        let mut state = match stored.state() {
             Ok(state) => state,
             Err(rejection) => return Ok(self.skip(path, &stored, &rejection)),
         };
-        if state.is_closed {
-            // Its worker has not archived it yet, and may have crashed.
-            self.client
-                .shelve(Verb::Archive, path, Some(stored.version))
-                .await?;
-            return Ok(Outcome::Unavailable);
-        }
         let expiry = state.expiry(stored.modified);
-        if expiry.is_some() && !self.has_expired(expiry, scan).await? {
-            scan.leased_fetches_left = scan.leased_fetches_left.saturating_sub(1);
-            self.unavailable
-                .insert(path.clone(), (stored.version, expiry));
-            return Ok(Outcome::Unavailable);
+        let has_expired = !state.is_closed && self.has_expired(expiry, scan).await?;
+        match state.visible(has_expired) {
+            MessageState::Waiting => state.lease = Some(state.next_lease(scan.worker, scan.lease)),
+            MessageState::Failed if !state.is_marked_failed() => state.end_lease(),
+            MessageState::Closed => {
+                // Its worker has not archived it yet, and may have crashed.
+                self.client
+                    .shelve(Verb::Archive, path, Some(stored.version))
+                    .await?;
+                return Ok(Outcome::Unavailable);
+            }
+            MessageState::Claimed | MessageState::Failed | MessageState::Unknown => {
+                if let Some(claim) = self.repeated_claim(path, &stored, scan).await? {
+                    return Ok(Outcome::Claimed(claim));
+                }
+                scan.leased_fetches_left = scan.leased_fetches_left.saturating_sub(1);
+                let available_at = expiry.filter(|_| !has_expired);
+                self.unavailable
+                    .insert(path.clone(), (stored.version, available_at));
+                return Ok(Outcome::Unavailable);
+            }
         }
-        let lease = state.next_lease(scan.worker, scan.lease);
-        let attempt = state.lease.insert(lease).attempt;
-        match self.client.publish(path, &stored.with_state(&state)).await {
-            Ok(written) => Ok(Outcome::Claimed(Claim {
-                path: path.clone(),
-                version: written.version,
-                worker: scan.worker.to_owned(),
-                attempt,
-                body: stored.document.body,
-            })),
+        let keyed_id = self
+            .keyed_claim_id(&state)
+            .filter(|_| !state.is_marked_failed());
+        let draft = stored.with_state(&state, &keyed_id.unwrap_or_else(unique_id));
+        match self.client.publish(path, &draft).await {
+            Ok(_) if state.is_marked_failed() => Ok(Outcome::Unavailable),
+            Ok(written) => {
+                let claim = Claim::new(path, written.version, scan.worker, &state, &stored);
+                Ok(Outcome::Claimed(claim))
+            }
             Err(error @ Error::Conflict { .. }) => Ok(Outcome::Conflict(error)),
             Err(error) if is_gone(&error) => Ok(Outcome::Unavailable),
             Err(error) if error.status() == Some(Status::BadRequest) => {
@@ -247,6 +283,69 @@ impl Mailbox {
             }
             Err(error) => Err(error),
         }
+    }
+
+    /// Searches the whole inbox for the lease that an earlier call with the same key took. A scan
+    /// could first meet a message that has become available since then.
+    async fn find_repeated_claim(&self, scan: &mut Scan<'_>) -> Result<Option<Claim>, Error> {
+        if self.claim_key.is_none() {
+            return Ok(None);
+        }
+        let query = ListQuery {
+            details: true,
+            ..ListQuery::default()
+        };
+        let entries = match self.client.list_all(&self.inbox, &query).await {
+            Err(error) if error.status() == Some(Status::NotFound) => return Ok(None),
+            result => result?,
+        };
+        for entry in entries.iter().filter(|entry| entry.version > Some(1)) {
+            let Ok(path) = self.inbox.child(&entry.name) else {
+                continue;
+            };
+            let stored = match Stored::fetch(&self.client, &path).await {
+                Err(error) if is_gone(&error) => continue,
+                result => result?,
+            };
+            if let Some(claim) = self.repeated_claim(&path, &stored, scan).await? {
+                return Ok(Some(claim));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the claim of `stored`, if this worker made it with this key and it has not expired.
+    async fn repeated_claim(
+        &self,
+        path: &DocPath,
+        stored: &Stored,
+        scan: &mut Scan<'_>,
+    ) -> Result<Option<Claim>, Error> {
+        let state = stored.state().unwrap_or_default();
+        let is_own = state
+            .lease
+            .as_ref()
+            .is_some_and(|lease| lease.worker == scan.worker);
+        let Some(write_id) = self.keyed_claim_id(&state).filter(|_| is_own) else {
+            return Ok(None);
+        };
+        if state.is_closed
+            || self
+                .has_expired(state.expiry(stored.modified), scan)
+                .await?
+        {
+            return Ok(None);
+        }
+        let version = stored.find_write(&self.client, path, &write_id).await?;
+        Ok(version.map(|version| Claim::new(path, version, scan.worker, &state, stored)))
+    }
+
+    /// The ID of the write that takes the lease in `state`, if claims have a key.
+    fn keyed_claim_id(&self, state: &State) -> Option<String> {
+        let key = self.claim_key.as_ref()?;
+        let lease = state.lease.as_ref()?;
+        let request = format!("{} {}\nclaim", lease.worker, lease.attempt);
+        Some(keyed_write_id(key, request.as_bytes()))
     }
 
     /// Returns true if the server's clock has passed `expiry`, and otherwise records it in `scan`.
@@ -302,7 +401,7 @@ pub(super) fn check_room_for_lease(metadata: &Metadata) -> Result<(), Error> {
     let mut claimed = metadata.clone();
     let state = State {
         lease: Some(lease),
-        is_closed: false,
+        ..State::default()
     };
     state.encode(&unique_id(), &mut claimed);
     // The server adds a default type.
@@ -322,21 +421,6 @@ pub(super) fn check_room_for_lease(metadata: &Metadata) -> Result<(), Error> {
             claimed.len()
         ),
     }))
-}
-
-/// Waits for a change that can make a message available, and takes all queued notices.
-async fn wait_for_change(watch: &mut Watch) -> Result<(), WatchError> {
-    loop {
-        match watch.next().await? {
-            Notice::Change(change) if change.op == Op::Archive => {}
-            Notice::Position(_) => {}
-            Notice::Change(_) | Notice::Gap(_) => break,
-        }
-    }
-    for _ in 0..watch.queued() {
-        watch.next().await?;
-    }
-    Ok(())
 }
 
 fn can_retry(error: &Error) -> bool {

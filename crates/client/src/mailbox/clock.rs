@@ -28,10 +28,17 @@ impl ServerClock {
             response.metadata.get("time").and_then(|it| it.parse().ok())
         };
         Ok(Self {
-            // Release 0.1.0 does not report its time over Mark.
+            // Release 0.1.0 does not report its time over Mark, and an embedded client has the
+            // server's own clock.
             reported: reported.unwrap_or_else(Timestamp::now),
             received: Instant::now(),
         })
+    }
+
+    /// True if the server reported `time` or a later one. Unlike an extrapolation, this is then
+    /// also true for every later reader.
+    pub(super) fn has_reported(self, time: Timestamp) -> bool {
+        self.reported >= time
     }
 
     /// Returns when the server's clock will have reached `time`, or `None` if it never will.

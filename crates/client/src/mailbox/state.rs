@@ -1,10 +1,25 @@
 //! The state of a message and the rules for changing it, without I/O.
 //!
 //! The state is stored in the document's metadata, in the format that `docs/formats.md` describes.
+//! A message that was sent with a limit of two attempts can pass through these states:
+//!
+//! ```text
+//!                                   attempt  limit  lease    state
+//! it is sent                           -       2      -      waiting
+//! ann claims it, and crashes           1       2    10 min   claimed, and waiting after 10 min
+//! bob claims it, and crashes           2       2    10 min   claimed, and failed after 10 min
+//! ann finds it, and ends the lease     2       2      0      failed
+//! it is retried                        2       3      0      waiting
+//! ann claims it                        3       3    10 min   claimed
+//! ```
+//!
+//! A retry raises the limit and keeps the count, so ann's first claim is never valid again. Ending
+//! the lease stores the state `failed`, which workers that know no limit skip.
 
 use std::time::Duration;
 
 use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use wire::Metadata;
 
@@ -12,8 +27,9 @@ const FORMAT: &str = "mailbox";
 const STATE: &str = "mailbox-state";
 const WORKER: &str = "mailbox-worker";
 const ATTEMPT: &str = "mailbox-attempt";
+const ATTEMPTS_MAX: &str = "mailbox-max-attempts";
 const LEASE_MS: &str = "mailbox-lease-ms";
-const WRITE_ID: &str = "mailbox-write";
+pub(super) const WRITE_ID: &str = "mailbox-write";
 
 const FORMAT_VERSION: &str = "1";
 
@@ -26,6 +42,41 @@ const FILE_TIME_LAG_MAX: Duration = Duration::from_millis(100);
 
 /// The longest lease. A task that takes longer renews it.
 pub const LEASE_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
+
+/// How far a message has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum MessageState {
+    /// A worker can claim it.
+    Waiting,
+    /// A worker holds a lease that has not expired.
+    Claimed,
+    /// It was finished or cancelled.
+    Closed,
+    /// The lease of its last permitted attempt has expired.
+    Failed,
+    /// A later release or another program wrote its state, so workers skip it.
+    Unknown,
+}
+
+impl MessageState {
+    /// The name in the output of commands and tools.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Waiting => "waiting",
+            Self::Claimed => "claimed",
+            Self::Closed => "closed",
+            Self::Failed => "failed",
+            Self::Unknown => "unknown",
+        }
+    }
+
+    /// True if a worker has the message, or will get it.
+    pub const fn is_pending(self) -> bool {
+        matches!(self, Self::Waiting | Self::Claimed)
+    }
+}
 
 /// Who asks to change a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,6 +109,9 @@ pub enum Rejection {
     /// The message is finished.
     #[error("the message is closed")]
     Closed,
+    /// A message was sent with the ID of one whose text differs, or cannot be read.
+    #[error("the inbox already has a message with this ID")]
+    IdTaken,
     /// The caller's lease expired and was taken over, or the caller never held it.
     #[error("lease lost: the message is now claimed by {worker}")]
     LeaseLost {
@@ -67,6 +121,9 @@ pub enum Rejection {
     /// There is no lease: the message was never claimed, or was replaced since.
     #[error("the message is not claimed")]
     NotClaimed,
+    /// Only a failed message can be retried.
+    #[error("the message has not failed")]
+    NotFailed,
     /// A later release or another program wrote the state.
     #[error("unsupported value of the metadata key `{key}`")]
     Unsupported {
@@ -81,6 +138,8 @@ pub(super) struct State {
     /// The last claim. It is kept after it expires and after the message is closed.
     pub(super) lease: Option<Lease>,
     pub(super) is_closed: bool,
+    /// The number of the last attempt that may start.
+    pub(super) attempts_max: Option<u32>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -88,7 +147,7 @@ pub(super) struct Lease {
     pub(super) worker: String,
     /// Counts the claims, from 1.
     pub(super) attempt: u32,
-    /// Measured from the time of the current version.
+    /// Measured from the time of the current version. Zero once the lease has been ended.
     pub(super) duration: Duration,
 }
 
@@ -100,13 +159,14 @@ impl State {
             value.ok_or(Rejection::Unsupported { key })
         }
         let is_closed = match (metadata.get(FORMAT), metadata.get(STATE)) {
-            (None, _) | (Some(FORMAT_VERSION), Some("open")) => return Ok(Self::default()),
-            (Some(FORMAT_VERSION), Some("claimed")) => false,
+            (None, _) => return Ok(Self::default()),
+            (Some(FORMAT_VERSION), Some("open" | "claimed" | "failed")) => false,
             (Some(FORMAT_VERSION), Some("closed")) => true,
             (Some(FORMAT_VERSION), _) => return Err(Rejection::Unsupported { key: STATE }),
             (Some(_), _) => return Err(Rejection::Unsupported { key: FORMAT }),
         };
         let lease = match metadata.get(WORKER) {
+            _ if metadata.get(STATE) == Some("open") => None,
             None if is_closed => None,
             _ => Some(Lease {
                 worker: parse(metadata, WORKER)?,
@@ -114,7 +174,14 @@ impl State {
                 duration: Duration::from_millis(parse(metadata, LEASE_MS)?).min(LEASE_MAX),
             }),
         };
-        Ok(Self { lease, is_closed })
+        let attempts_max = metadata
+            .get(ATTEMPTS_MAX)
+            .map(|_| parse(metadata, ATTEMPTS_MAX));
+        Ok(Self {
+            lease,
+            is_closed,
+            attempts_max: attempts_max.transpose()?,
+        })
     }
 
     /// Stores the state. `write_id` must be unique: it makes every write create a version, and
@@ -122,11 +189,15 @@ impl State {
     pub(super) fn encode(&self, write_id: &str, metadata: &mut Metadata) {
         let state = match (self.is_closed, &self.lease) {
             (true, _) => "closed",
+            (false, Some(_)) if self.is_marked_failed() => "failed",
             (false, Some(_)) => "claimed",
             (false, None) => "open",
         };
         metadata.set(FORMAT, FORMAT_VERSION);
         metadata.set(STATE, state).set(WRITE_ID, write_id);
+        if let Some(attempts_max) = self.attempts_max {
+            metadata.set(ATTEMPTS_MAX, attempts_max.to_string());
+        }
         match &self.lease {
             Some(lease) => {
                 metadata.set(WORKER, &lease.worker);
@@ -139,16 +210,61 @@ impl State {
 
     /// Returns when the lease expires, given the server's time of the current version.
     pub(super) fn expiry(&self, modified: Timestamp) -> Option<Timestamp> {
-        let duration = self.lease.as_ref()?.duration + TIME_RESOLUTION + FILE_TIME_LAG_MAX;
+        let duration = self.lease.as_ref()?.duration;
+        if duration.is_zero() {
+            return Some(Timestamp::UNIX_EPOCH);
+        }
+        let duration = duration + TIME_RESOLUTION + FILE_TIME_LAG_MAX;
         Some(modified.checked_add(duration).unwrap_or(Timestamp::MAX))
+    }
+
+    /// Returns the state that users see, given whether the lease has expired.
+    pub(super) fn visible(&self, has_expired: bool) -> MessageState {
+        match &self.lease {
+            _ if self.is_closed => MessageState::Closed,
+            Some(_) if !has_expired => MessageState::Claimed,
+            Some(_) if self.is_last_attempt() => MessageState::Failed,
+            Some(_) | None => MessageState::Waiting,
+        }
+    }
+
+    /// The number of claims so far.
+    pub(super) fn attempt(&self) -> u32 {
+        self.lease.as_ref().map_or(0, |lease| lease.attempt)
+    }
+
+    /// True if no further claim may follow the last one.
+    pub(super) fn is_last_attempt(&self) -> bool {
+        self.lease.is_some() && self.attempts_max.is_some_and(|max| self.attempt() >= max)
+    }
+
+    /// True if the message has failed whatever the time is.
+    pub(super) fn is_marked_failed(&self) -> bool {
+        let has_ended = self
+            .lease
+            .as_ref()
+            .is_some_and(|lease| lease.duration.is_zero());
+        has_ended && self.is_last_attempt()
+    }
+
+    /// Makes the lease count as expired. Its worker remains the holder until the next claim.
+    pub(super) const fn end_lease(&mut self) {
+        if let Some(lease) = &mut self.lease {
+            lease.duration = Duration::ZERO;
+        }
+    }
+
+    /// Permits `attempts` further claims, of which the first can start at once.
+    pub(super) fn retry(&mut self, attempts: u32) {
+        self.attempts_max = Some(self.attempt().saturating_add(attempts));
+        self.end_lease();
     }
 
     /// Returns the lease of the next claim.
     pub(super) fn next_lease(&self, worker: &str, duration: Duration) -> Lease {
-        let attempts = self.lease.as_ref().map_or(0, |lease| lease.attempt);
         Lease {
             worker: worker.to_owned(),
-            attempt: attempts.saturating_add(1),
+            attempt: self.attempt().saturating_add(1),
             duration,
         }
     }
@@ -209,6 +325,38 @@ mod tests {
         let mut encoded = Metadata::new();
         state.encode("01K", &mut encoded);
         assert_eq!(encoded, metadata(STORED));
+    }
+
+    /// A failed message as it is stored since release 0.6.0.
+    const STORED_FAILED: &str = "mailbox=1 mailbox-state=failed mailbox-write=01K \
+        mailbox-max-attempts=2 mailbox-worker=ann mailbox-attempt=2 mailbox-lease-ms=0";
+
+    fn encoded(state: &State) -> Metadata {
+        let mut metadata = Metadata::new();
+        state.encode("01K", &mut metadata);
+        metadata
+    }
+
+    #[test]
+    fn a_message_fails_when_the_lease_of_its_last_attempt_expires() {
+        let mut state = State::decode(&metadata(STORED)).unwrap();
+        assert_eq!(state.visible(true), MessageState::Waiting);
+        state.attempts_max = Some(2);
+        assert_eq!(state.visible(false), MessageState::Claimed);
+        assert_eq!(state.visible(true), MessageState::Failed);
+        state.end_lease();
+        assert_eq!(encoded(&state), metadata(STORED_FAILED));
+        assert_eq!(State::decode(&metadata(STORED_FAILED)), Ok(state));
+    }
+
+    #[test]
+    fn a_retry_keeps_the_count_in_a_state_that_earlier_releases_claim() {
+        let mut state = State::decode(&metadata(STORED_FAILED)).unwrap();
+        state.retry(1);
+        assert_eq!(state.visible(true), MessageState::Waiting);
+        assert_eq!(encoded(&state).get(STATE), Some("claimed"));
+        assert_eq!(state.next_lease("ann", LEASE_MAX).attempt, 3);
+        assert_eq!(state.attempts_max, Some(3));
     }
 
     #[test]

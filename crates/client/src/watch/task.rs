@@ -14,7 +14,8 @@ use crate::client::Client;
 use crate::dial::DialError;
 use crate::error::Refusal;
 use crate::exchange::{Contact, ExchangeError, open, read_error};
-use crate::http::{HttpClient, Lines, documents};
+use crate::http::documents::{self, DocumentApi};
+use crate::http::{HttpClient, Lines};
 
 /// What a server that doesn't know the verb says, beside the status.
 const UNKNOWN_VERB: &str = "bad request";
@@ -130,8 +131,10 @@ impl Task {
         since: Option<Cursor>,
         stream: &mut Option<Transport>,
     ) -> Result<(), Verdict> {
-        if let Some(http) = self.client.http().cloned() {
-            return self.open_lines(&http, since, stream).await;
+        match self.client.clone().http() {
+            Some(DocumentApi::Embedded(_)) => return Err(Verdict::Over(End::Unreachable)),
+            Some(DocumentApi::Remote(http)) => return self.open_lines(http, since, stream).await,
+            None => {}
         }
         let mut request = self.client.request(Verb::Watch, &self.scope.to_string());
         if let Some(since) = since {

@@ -2,6 +2,7 @@
 
 mod live;
 mod mailbox;
+mod results;
 mod swarm;
 
 use std::net::SocketAddr;

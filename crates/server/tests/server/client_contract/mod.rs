@@ -7,6 +7,7 @@
 //! whose packets `lost_answers.rs` loses.
 
 mod calls;
+mod mailboxes;
 mod proxy;
 mod publishing;
 mod situations;

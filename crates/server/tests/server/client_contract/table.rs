@@ -1,5 +1,6 @@
 //! A row for each public method. Methods share a row if they are forms of one call.
 
+use std::num::NonZeroU32;
 use std::time::Duration;
 
 use client::http::events::{self, ListOptions, ReadOptions, Recreate};
@@ -9,6 +10,7 @@ use client::{ListQuery, Which};
 use wire::Metadata;
 
 use super::calls::*;
+use super::mailboxes::*;
 use super::publishing::*;
 use super::situations::{Row, Write};
 
@@ -125,6 +127,14 @@ pub(super) static TABLE: &[(&str, Row)] = rows! { |trial|
         effects: count_messages(trial),
         effects_of_two_workers: 2,
     },
+    "Mailbox::send_with" => write {
+        send: send_task(trial.mailbox(), "task"),
+        effects: count_messages(trial),
+    },
+    "Mailbox::list" => read(TASKS, {
+        let page = trial.mailbox().list(&[], None).await?;
+        page.messages.into_iter().map(|summary| summary.title).collect()
+    }),
     "Mailbox::claim" => write {
         send: claimed(trial.mailbox().claim("worker", DEFAULT_LEASE)),
         effects: versions_after(trial, trial.message_path(), 1),
@@ -152,7 +162,14 @@ pub(super) static TABLE: &[(&str, Row)] = rows! { |trial|
         effects: versions_after(trial, trial.message_path(), 2),
         prepare: claimed_message(trial),
     },
+    "Message::retry" => write {
+        send: trial.claim(&trial.documents()).retry(NonZeroU32::MIN),
+        effects: versions_after(trial, trial.message_path(), 1),
+        prepare: failed_message(trial),
+    },
+    "Message::wait" => read(TASKS, check_each_task(trial).await?),
     "Mailbox::new Message::new" => unaffected(LOCAL),
+    "Mailbox::idempotency_key Message::idempotency_key" => unaffected(LOCAL),
 
     // The HTTP API
     "HttpClient::call" => write {
