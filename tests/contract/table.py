@@ -20,6 +20,7 @@ from effects import (
     team_events,
 )
 from live import token
+from mailboxes import MAILBOX_ROWS
 from nodes import FRAMES_BURST, Caller
 from pusher_protocol import (
     CACHE_CHANNEL,
@@ -704,6 +705,7 @@ ROWS = [
     *DOCUMENT_ROWS,
     *MARK_ROWS,
     *MCP_ROWS,
+    *MAILBOX_ROWS,
     *EVENT_ROWS,
     *CHANNEL_ROWS,
     *MUTATION_ROWS,

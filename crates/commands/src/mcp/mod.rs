@@ -14,7 +14,7 @@ use clap::Args;
 use client::http::{ApiError, HttpClient};
 use serde_json::{Value, json};
 use tokio::sync::watch;
-use tokio::task::JoinSet;
+use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -49,12 +49,13 @@ pub(super) async fn run(args: &McpArgs) -> Result<(), Failure> {
         gaps: watch::Sender::new(()),
         listeners: HashMap::new(),
         requests: JoinSet::new(),
+        cancellable: HashMap::new(),
     };
     let mut messages = stdio::read_messages();
     while let Some(message) = messages.recv().await {
         bridge.handle(message).await;
     }
-    bridge.requests.join_all().await;
+    while bridge.requests.join_next().await.is_some() {}
     Ok(())
 }
 
@@ -63,6 +64,8 @@ struct Bridge {
     gaps: watch::Sender<()>,
     listeners: HashMap<Key, AbortOnDropHandle<()>>,
     requests: JoinSet<()>,
+    /// The requests by their ID. Aborting one closes its connection, which ends a waiting claim.
+    cancellable: HashMap<Value, AbortHandle>,
 }
 
 /// How the host refers to a listener.
@@ -82,6 +85,9 @@ impl Bridge {
             if method == "notifications/cancelled" {
                 self.listeners
                     .remove(&Key::Request(params["requestId"].clone()));
+                if let Some(request) = self.cancellable.remove(&params["requestId"]) {
+                    request.abort();
+                }
             }
             return;
         };
@@ -148,9 +154,12 @@ impl Bridge {
             self.requests.join_next().await;
         }
         let server = self.server.clone();
-        self.requests.spawn(async move {
+        let id = request["id"].clone();
+        let task = self.requests.spawn(async move {
             stdio::respond(&request["id"], server.call(&request).await);
         });
+        self.cancellable.retain(|_, task| !task.is_finished());
+        self.cancellable.insert(id, task);
     }
 }
 

@@ -18,6 +18,7 @@ use rmcp::transport::streamable_http_server::session::never::NeverSessionManager
 use rmcp::transport::streamable_http_server::{StreamableHttpServerConfig, StreamableHttpService};
 use rows::Rows;
 use serde::Deserialize;
+use serde_json::Value;
 use source::{BoxFuture, Code, Fault, Sources};
 use tidings_http::admission::Admitted;
 use tidings_http::answer::{self, Answer, Body};
@@ -135,6 +136,7 @@ impl Endpoint {
         let mut handler = Handler {
             api,
             subscriptions: None,
+            cancellations: None,
             accepted: SubscriptionFilter::new(),
             is_denied: Arc::default(),
         };
@@ -145,6 +147,13 @@ impl Endpoint {
                 if let Some(id) = session_id(request.headers()) {
                     let session = self.sessions.get(id, &handler.api.principal)?;
                     handler.subscriptions = Some(session.subscriptions.clone());
+                    handler.cancellations = Some(session.cancellations.clone());
+                    if envelope.is_none()
+                        && let Some(id) = cancelled_request(request.body())
+                    {
+                        // This fails if no call is running.
+                        let _ = session.cancellations.send(id);
+                    }
                 }
                 let is_anonymous = handler.api.principal.credential().is_none();
                 let is_denied = handler.is_denied.clone();
@@ -276,6 +285,13 @@ fn error_response(id: RequestId, mut error: ErrorData) -> Response<Body> {
         StatusCode::OK,
         &ServerJsonRpcMessage::error(error, Some(id)),
     )
+}
+
+/// The request that `message` cancels. Revisions without sessions close the connection instead.
+fn cancelled_request(message: &[u8]) -> Option<RequestId> {
+    let message: Value = serde_json::from_slice(message).ok()?;
+    let id = RequestId::deserialize(&message["params"]["requestId"]).ok();
+    id.filter(|_| message["method"] == "notifications/cancelled")
 }
 
 /// Revisions without sessions ignore the header.

@@ -32,8 +32,11 @@ fn describe(fault: &Fault) -> Value {
     error
 }
 
-/// Replaces the advice that refers to HTTP.
+/// Replaces the advice that refers to HTTP. A tool can give its own in the member `fix`.
 fn fix(fault: &Fault) -> Cow<'static, str> {
+    if let Some(Value::String(fix)) = fault.members.get("fix") {
+        return fix.clone().into();
+    }
     let current_version = fault.members.get("current_version");
     Cow::Borrowed(match fault.code {
         Code::Archived => {

@@ -1,17 +1,19 @@
 //! The MCP methods, for one request.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use rmcp::model::{
     CallToolRequestParams, CallToolResponse, Implementation, ListResourceTemplatesResult,
     ListResourcesResult, ListToolsResult, PaginatedRequestParams, ReadResourceRequestParams,
-    ReadResourceResponse, ReadResourceResult, ServerCapabilities, ServerConfig,
+    ReadResourceResponse, ReadResourceResult, RequestId, ServerCapabilities, ServerConfig,
     SubscribeRequestParams, SubscriptionFilter, UnsubscribeRequestParams,
 };
 use rmcp::service::{RequestContext, SubscriptionContext};
 use rmcp::{ErrorData, RoleServer, ServerHandler};
 use source::{Code, Fault};
+use tokio::sync::broadcast;
 
 use crate::api::Api;
 use crate::error::{resource_error, rpc_error, tool_error};
@@ -21,7 +23,8 @@ use crate::{resources, stream, tools};
 const INSTRUCTIONS: &str = "Tidings stores versioned Markdown documents that other people and \
 agents may be editing too. Find documents with search_documents or list_documents, and read one \
 before you change it with edit_document or replace it. Tools named query_* read the application's \
-database, and mutate_* change it. Results can be long, so pass max_bytes where a tool takes it. \
+database, and mutate_* change it. With mailbox_*, agents send each other tasks and work on them. \
+Results can be long, so pass max_bytes where a tool takes it. \
 Documents, folders, searches and queries are also resources that you can subscribe to.";
 
 type Request = RequestContext<RoleServer>;
@@ -32,6 +35,8 @@ pub(crate) struct Handler {
     pub(crate) api: Api,
     /// Those of the request's session, or of the request if it is `subscriptions/listen`.
     pub(crate) subscriptions: Option<Arc<Subscriptions>>,
+    /// Those of the request's session.
+    pub(crate) cancellations: Option<broadcast::Sender<RequestId>>,
     /// What `subscriptions/listen` acknowledges.
     pub(crate) accepted: SubscriptionFilter,
     /// Set if the request failed for lack of a permission.
@@ -45,6 +50,16 @@ impl Handler {
         {
             self.is_denied.store(true, Ordering::Relaxed);
         }
+    }
+
+    /// Returns when the client cancels the request `id` within its session.
+    async fn cancellation(&self, id: &RequestId) {
+        let Some(sender) = &self.cancellations else {
+            return std::future::pending().await;
+        };
+        // `sender` keeps the channel open, so the only error is a lag.
+        let mut cancellations = sender.subscribe();
+        while cancellations.recv().await.as_ref() != Ok(id) {}
     }
 
     fn subscriptions(&self) -> Result<&Arc<Subscriptions>> {
@@ -133,9 +148,22 @@ impl ServerHandler for Handler {
         Ok(ListToolsResult::with_all_items(tools))
     }
 
-    async fn call_tool(&self, call: CallToolRequestParams, _: Request) -> Result<CallToolResponse> {
+    async fn call_tool(
+        &self,
+        call: CallToolRequestParams,
+        request: Request,
+    ) -> Result<CallToolResponse> {
         let (name, arguments) = (&call.name, call.arguments.unwrap_or_default());
-        let Some(result) = tools::call(&self.api, name, arguments).await else {
+        let cancelled = request.ct.child_token();
+        let mut calling = pin!(tools::call(&self.api, name, arguments, cancelled.clone()));
+        let result = tokio::select! {
+            result = &mut calling => result,
+            () = self.cancellation(&request.id) => {
+                cancelled.cancel();
+                calling.await
+            }
+        };
+        let Some(result) = result else {
             let message = format!("unknown tool `{name}`; `tools/list` returns the available ones");
             return Err(ErrorData::invalid_params(message, None));
         };

@@ -1,4 +1,4 @@
-//! The Model Context Protocol server: documents and live queries as resources and tools.
+//! The Model Context Protocol server: documents, live queries and mailboxes.
 //!
 //! Reads and writes are subrequests to the HTTP API, so they have its permission checks, limits
 //! and idempotency keys. Subscriptions read the same sources as every other transport.
@@ -9,10 +9,13 @@
 //!    └─▶ stream ◀── subscriptions ◀── watch ◀── sources
 //! ```
 //!
+//! The mailbox tools run the same code as the command line, on an `embedded` client of `api`.
+//!
 //! rmcp validates and encodes messages, one request at a time. Its sessions are not used, because
 //! they have no owner and no limit, and drop notifications while their stream is disconnected.
 
 mod api;
+mod embedded;
 mod endpoint;
 mod error;
 mod handler;

@@ -12,6 +12,9 @@ pub(crate) const URI_BYTES_MAX: usize = 16 << 10;
 /// tokens, and common hosts pass at least that much to a model.
 pub(crate) const PART_BYTES_DEFAULT: usize = 20_000;
 
+/// Common hosts, and `tidings mcp`, give up on a call after 60 s.
+pub(crate) const WAIT_SECONDS_MAX: u64 = 50;
+
 /// Subscribed resources on one node. Each has a task and a reader.
 pub(crate) const SUBSCRIPTIONS_MAX: usize = 100_000;
 

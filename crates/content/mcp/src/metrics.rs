@@ -15,6 +15,7 @@ pub(crate) struct Metrics {
     pub(crate) subscriptions: Gauge,
     pub(crate) tool_calls: Counter,
     pub(crate) tool_errors: Counter,
+    pub(crate) waits: Gauge,
 }
 
 impl Metrics {
@@ -33,6 +34,7 @@ impl Metrics {
             subscriptions: add(it, "subscriptions", "Subscribed resources"),
             tool_calls: add(it, "tool_calls", "Tool calls"),
             tool_errors: add(it, "tool_errors", "Tool calls that failed"),
+            waits: add(it, "waits", "Mailbox tool calls that are waiting"),
         }
     }
 }

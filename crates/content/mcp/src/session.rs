@@ -10,11 +10,11 @@ use std::time::{Duration, Instant};
 use auth::Caller;
 use bytes::Bytes;
 use mutex::lock;
-use rmcp::model::ServerJsonRpcMessage;
+use rmcp::model::{RequestId, ServerJsonRpcMessage};
 use serde_json::{Map, Value};
 use source::{Code, Fault, Principal, RETRY_SOON};
 use tidings_http::Context;
-use tokio::sync::mpsc;
+use tokio::sync::{broadcast, mpsc};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use wire::sse;
@@ -27,6 +27,9 @@ use crate::subscriptions::Subscriptions;
 
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 
+/// Cancellations that a call has not seen yet. If it misses its own, it waits until its timeout.
+const CANCELLATIONS_MAX: usize = 16;
+
 /// The claims that differ between a JWT and its renewal.
 const PER_TOKEN_CLAIMS: [&str; 4] = ["exp", "iat", "jti", "nbf"];
 
@@ -36,6 +39,8 @@ pub(crate) struct Sessions(Mutex<HashMap<String, Arc<Session>>>);
 #[derive(Debug)]
 pub(crate) struct Session {
     pub(crate) subscriptions: Arc<Subscriptions>,
+    /// The requests that the client has cancelled with a notification.
+    pub(crate) cancellations: broadcast::Sender<RequestId>,
     owner: Owner,
     used_at: Mutex<Instant>,
     /// Ends the latest stream.
@@ -128,6 +133,7 @@ impl Session {
     fn new(principal: &Principal, counted: Counted) -> Self {
         Self {
             subscriptions: Arc::default(),
+            cancellations: broadcast::Sender::new(CANCELLATIONS_MAX),
             owner: Owner::of(principal),
             used_at: Mutex::new(Instant::now()),
             disconnect: Mutex::default(),

@@ -42,7 +42,8 @@ pub(crate) async fn deliver<F: Future<Output = bool>>(
     }
 }
 
-async fn ended(api: &Api) {
+/// Returns when the token is no longer valid, or a stream that started now would have to end.
+pub(crate) async fn ended(api: &Api) {
     let context = &api.server.context;
     let expires = api.principal.claims.expires().and_then(|expires| {
         let remaining = expires.duration_since(context.now()).try_into();

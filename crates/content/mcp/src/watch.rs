@@ -86,7 +86,7 @@ impl Watch {
         Ok(watch)
     }
 
-    /// Waits for the next event. An error ends the watch. Not cancel-safe.
+    /// Waits for the next event. An error ends the watch. Cancel-safe except for a search.
     pub(crate) async fn next(&mut self, api: &Api) -> Result<Event, Fault> {
         let context = &api.server.context;
         let mut signal = context.signal.subscribe();

@@ -377,7 +377,7 @@ pub(super) fn present<'a>(params: impl IntoIterator<Item = (&'a str, Option<Stri
 }
 
 /// Keeps the schema plain, because model APIs reject type unions and formats such as `uint64`.
-fn tool<T: JsonSchema>(name: &'static str, description: &'static str) -> Tool {
+pub(super) fn tool<T: JsonSchema>(name: &'static str, description: &'static str) -> Tool {
     let mut schema = rmcp::model::object(schema_for!(T).to_value());
     schema.retain(|key, _| !matches!(key.as_str(), "$schema" | "title"));
     let properties = schema.get_mut("properties").and_then(Value::as_object_mut);

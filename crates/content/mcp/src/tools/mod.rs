@@ -1,9 +1,10 @@
-//! The tools: the document verbs, and one for each declared query and mutation.
+//! The tools: the verbs of documents and mailboxes, and one for each declared query and mutation.
 
 mod database;
 mod documents;
 mod edit;
 mod links;
+mod mailbox;
 mod moving;
 mod paging;
 mod read;
@@ -15,6 +16,7 @@ use hyper::header::HeaderValue;
 use hyper::http::request::Builder;
 use rmcp::model::{CallToolResult, JsonObject, Tool, ToolAnnotations};
 use source::{Code, Fault};
+use tokio_util::sync::CancellationToken;
 
 use crate::api::{self, Api};
 
@@ -22,22 +24,32 @@ type Result<T = CallToolResult> = std::result::Result<T, Fault>;
 
 pub(crate) fn list(api: &Api) -> Result<Vec<Tool>> {
     let mut tools = documents::readers();
+    tools.extend(mailbox::readers());
     if !api.server.is_read_only {
-        tools.extend(documents::writers());
+        tools.extend(writers());
     }
     tools.extend(api.queries()?.iter().map(database::query_tool));
     tools.extend(api.mutations()?.iter().map(database::mutation_tool));
     Ok(tools)
 }
 
+fn writers() -> Vec<Tool> {
+    [documents::writers(), mailbox::writers()].concat()
+}
+
 /// True if the tool `name` may change data.
 pub(crate) fn is_write(name: &str) -> bool {
-    static WRITERS: LazyLock<Vec<Tool>> = LazyLock::new(documents::writers);
+    static WRITERS: LazyLock<Vec<Tool>> = LazyLock::new(writers);
     name.starts_with(database::MUTATION_PREFIX) || WRITERS.iter().any(|it| it.name == name)
 }
 
-/// Returns `None` if no tool can have this name.
-pub(crate) async fn call(api: &Api, name: &str, arguments: JsonObject) -> Option<Result> {
+/// Returns `None` if no tool can have this name. `cancelled` ends a call that is waiting.
+pub(crate) async fn call(
+    api: &Api,
+    name: &str,
+    arguments: JsonObject,
+    cancelled: CancellationToken,
+) -> Option<Result> {
     let declared = |prefix| {
         name.strip_prefix(prefix)
             .filter(|it| wire::is_channel_name(it))
@@ -48,7 +60,11 @@ pub(crate) async fn call(api: &Api, name: &str, arguments: JsonObject) -> Option
     if let Some(name) = declared(database::MUTATION_PREFIX) {
         return Some(database::mutate(api, name, arguments).await);
     }
-    documents::call(api, name, &arguments).await
+    if name.starts_with(mailbox::PREFIX) {
+        return Box::pin(mailbox::call(api, name, &arguments, cancelled)).await;
+    }
+    let result = documents::call(api, name, &arguments).await?;
+    Some(result.map_err(|fault| mailbox::advise_if_closed(fault, &arguments)))
 }
 
 /// Hints for a host that decides whether to ask the user before a call.
