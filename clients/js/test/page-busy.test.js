@@ -83,6 +83,24 @@ describe("a busy page", { skip, concurrency: 3 }, () => {
     assert.equal(loads(), 3);
   });
 
+  test("that listener also sets up a new element that has the selector itself", async (t) => {
+    const render = (version) =>
+      `<ul>${rows(version).replaceAll("<li", "<li class=copy")}</ul><script src=/app.js></script>`;
+    const { page, signal } = await open(t, render);
+    const printed = page.waitForEvent("console", (message) => /reloaded the/.test(message.text()));
+    await signal();
+    const text = (await printed).text();
+    const listener = text.slice(text.indexOf("document.add"));
+    await page.evaluate(listener.replace(/\/\*.*\*\//, "setUp.push(element.localName)"));
+    const setUp = await page.evaluate(() => {
+      globalThis.setUp = [];
+      const detail = { added: [document.querySelector("li")], changed: [] };
+      document.dispatchEvent(new CustomEvent("tidings:updated", { detail }));
+      return globalThis.setUp;
+    });
+    assert.deepEqual(setUp, ["li", "i"]);
+  });
+
   test("that listener names the file of a library that only uses native queries", async (t) => {
     // jQuery before 3.7 makes this test, and otherwise walks through all elements.
     const setup = `const isNative = /native code/.test(document.querySelectorAll);

@@ -25,13 +25,15 @@ export function recipeFor(changes: Change[], trace: Trace): string | undefined {
   );
   const lines = [...sources].map(([selector, query]) => {
     const scripts = scriptsIn(trace.stacks?.get(query) ?? "") || "your scripts";
-    const matches = `root.querySelectorAll(${JSON.stringify(selector)})`;
+    const quoted = JSON.stringify(selector);
+    const candidates = `[root, ...root.querySelectorAll(${quoted})]`;
+    const matches = `${candidates}.filter((element) => element.matches(${quoted}))`;
     return `    ${matches}.forEach((element) => { /* as in ${scripts} */ });`;
   });
   return [
     "With this listener, Tidings leaves the setup of new elements to you. Complete or delete each inner line:",
     'document.addEventListener("tidings:updated", ({ detail }) => {',
-    "  for (const root of detail.added) { // such as a new row, which can need setup itself",
+    "  for (const root of detail.added) { // such as a new row",
     ...lines,
     "  }",
     "  for (const element of detail.changed) { /* renew what scripts have derived from it */ }",
