@@ -52,6 +52,8 @@ export class LiveRouter implements Observer {
   #search = location.search;
 
   constructor() {
+    // `connectPage` looks for it, also from another bundle.
+    Object(globalThis)[Symbol.for("tidings.next")] = true;
     observeRouter(this);
     watchInput();
     watchUnfollowed(

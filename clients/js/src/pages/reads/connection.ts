@@ -299,7 +299,10 @@ export class Connection {
     const hasFailed = !hasWorked || failures.length > 0;
     if (!hasFailed) retireOmitted(reads, due, refresh.keys, !this.fallback);
     due.clear();
-    const isFollowing = this.fallback && [...reads].some((read) => read.target);
+    // `<Live />` follows the server components, so beside it a route needs no read of its own.
+    const isFollowing =
+      Object(globalThis)[Symbol.for("tidings.next")] ||
+      (this.fallback && [...reads].some((read) => read.target));
     if (
       this.hasRefresh &&
       hasWorked &&
