@@ -40,6 +40,7 @@ const database = temporaryDatabase(`
     insert into "Tag" values (1);
     insert into "_NoteToTag" select id, 1 from notes;
     create table counts (id integer primary key);
+    create table members (team_id integer references teams deferrable initially deferred);
     create role blind;
     revoke execute on function pg_postmaster_start_time from public`);
 
@@ -81,6 +82,25 @@ function testSessions(open) {
     assert.deepEqual(
       [1, 2, 3, 4].map((number) => byText[`select ${number}`]),
       ["tenant true", "public true", "tenant true", "public false"],
+    );
+  });
+
+  test("a write has committed only if its COMMIT has succeeded", async () => {
+    const { transaction } = open();
+    const commit = (work) =>
+      recorded(async (recording) => {
+        await transaction(work).catch(() => {});
+        return recording.hasCommittedWrite;
+      });
+    const insert = (run, team) => run("insert into members values ($1)", [team]);
+    const outcomes = [
+      await commit((run) => insert(run, 70000)),
+      await commit((run) => insert(run, 1)),
+      await commit((run) => insert(run, 70000).then(() => run("select 1 / 0").catch(() => {}))),
+    ];
+    assert.deepEqual(
+      outcomes.map(({ result }) => result),
+      [true, false, false],
     );
   });
 
@@ -146,11 +166,14 @@ describe("pg", { skip }, () => {
     const runner = (target) => async (sql, values) => (await target.query(sql, values)).rows;
     const transaction = async (work) => {
       const client = await pool.connect();
-      await client.query("begin");
-      const result = await work(runner(client));
-      await client.query("commit");
-      client.release();
-      return result;
+      try {
+        await client.query("begin");
+        const result = await work(runner(client));
+        await client.query("commit");
+        return result;
+      } finally {
+        client.release();
+      }
     };
     return { run: runner(pool), transaction };
   });

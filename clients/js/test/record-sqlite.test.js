@@ -92,6 +92,22 @@ test("a write has the number of its rows", async () => {
   await assertRowCounts((sql) => client.batch(["pragma user_version", sql]));
 });
 
+test("a write of libSQL has committed only if its commit has succeeded", async () => {
+  const client = instrument(createClient({ url: `file:${path}` }));
+  await client.execute(`create table parts (
+    id integer primary key, parent references parts deferrable initially deferred)`);
+  const commit = (parent) =>
+    recorded(async (recording) => {
+      const transaction = await client.transaction();
+      await transaction.execute(`insert into parts (parent) values (${parent})`);
+      await transaction.commit().catch(() => {});
+      const { hasCommittedWrite } = recording;
+      transaction.close();
+      return hasCommittedWrite;
+    });
+  assert.deepEqual([(await commit(null)).result, (await commit(99)).result], [true, false]);
+});
+
 test("only the rows of the savepoint that was rolled back are not counted", async () => {
   const db = instrument(new Database()).exec("create table a (id); insert into a values (1), (2)");
   const undone = db.transaction(() => {

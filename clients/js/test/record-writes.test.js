@@ -90,6 +90,25 @@ describe("with a driver", () => {
     }
   });
 
+  test("a write whose commit fails does not count", () => {
+    database.exec(`create table parts (
+      id integer primary key, parent references parts deferrable initially deferred)`);
+    for (const [parent, expected] of [
+      [null, "1"],
+      [99, null],
+    ]) {
+      const handler = liveHandler(() => {
+        database.exec("begin");
+        database.prepare("insert into parts (parent) values (?)").run(parent);
+        if (parent) assert.throws(() => database.exec("commit"), /FOREIGN KEY/);
+        else database.exec("commit");
+        return refuse();
+      });
+      assert.equal(wrote(handler(post())), expected);
+    }
+    database.exec("rollback");
+  });
+
   test("the outermost wrapper decides", () => {
     const inner = liveHandler(refuse);
     assert.equal(wrote(liveHandler(inner)(post())), "0");

@@ -48,8 +48,11 @@ export class WriteLog {
     };
   }
 
-  /** Takes each statement such as `BEGIN`, from its first keyword. */
-  note(sql: string): void {
+  /**
+   * Takes each statement such as `BEGIN`, from its first keyword. Returns the writes that it
+   * commits, which stay in doubt until they are passed to `confirmCommit`.
+   */
+  note(sql: string): Affected[] {
     const name = nameIn(sql, SAVEPOINT);
     if (name) {
       this.#levels.push({ name, rollBack: this.mark() });
@@ -65,8 +68,8 @@ export class WriteLog {
       if (/^(?:abort|rollback)/i.test(sql)) this.#rollBack();
       this.#levels = [];
     }
-    if (this.#levels.length > 0) return;
-    for (const write of this.#uncommitted.splice(0)) write.isInDoubt = false;
+    if (this.#levels.length > 0) return [];
+    return this.#uncommitted.splice(0).filter((write) => !write.isRolledBack);
   }
 
   /** Without a known transaction, it follows a failed commit, or `autocommit` is off. */
@@ -80,6 +83,11 @@ export class WriteLog {
     const depth = this.#levels.findLastIndex((level) => level.name === name);
     return depth < 0 ? this.#levels.length : depth;
   }
+}
+
+/** Call once the commit has succeeded. It can fail, as on a deferred constraint. */
+export function confirmCommit(writes: Affected[] = []): void {
+  for (const write of writes) write.isInDoubt = false;
 }
 
 function nameIn(sql: string, pattern: RegExp): string | undefined {

@@ -3,7 +3,7 @@
 import { encodeParam } from "../../adapters/params.js";
 import { runInScope, type Scope, statementScope } from "../context.js";
 import type { Recording } from "../recording.js";
-import type { Affected, WriteLog } from "../rollbacks.js";
+import { type Affected, confirmCommit, type WriteLog } from "../rollbacks.js";
 import { changesIdentity } from "../sessions.js";
 import {
   type Dialect,
@@ -91,21 +91,22 @@ export interface Script {
 export type EndWrite = (counts: Counts) => void;
 type Counts = unknown[] | "failed";
 
-/** Adds the statements of one call to a recording. If it writes, the driver calls the result. */
+/**
+ * Adds the statements of one call to a recording. If it writes or commits, the driver calls the
+ * result.
+ */
 export function record({ recording, part }: Scope, script: Script): EndWrite | undefined {
   if (recording.isWritesOnly) return noteWrites(recording, script);
   const { dialect } = script;
   const all = split(script.sql, dialect);
   const kinds = all.map((sql) => kindOf(sql, dialect));
   if (!kinds.includes("write")) recording.statements.otherCalls += 1;
+  if (kinds.every((kind) => kind === "control")) return noteWrites(recording, script);
   const log = script.session && recording.statements.writeLog(script.session);
-  if (kinds.every((kind) => kind === "control")) {
-    for (const text of all) log?.note(fromKeyword(text, dialect));
-    return undefined;
-  }
   if (dialect === "postgres" && all.length > 1) checkScript(all, recording.statements);
   const connection = script.describe();
   const writes: { index: number; sql: string; affected: Affected }[] = [];
+  let committed: Affected[] = [];
   for (const [index, text] of all.entries()) {
     if (kinds[index] === "read") {
       const params = all.length === 1 ? paramsOf(script) : undefined;
@@ -119,13 +120,15 @@ export function record({ recording, part }: Scope, script: Script): EndWrite | u
       recording.statements.add({ dialect, sql: inMode, affected, part, connection });
       writes.push({ index, sql, affected });
       log?.add(affected);
-    } else {
-      log?.note(fromKeyword(text, dialect));
+    } else if (log) {
+      committed = committed.concat(log.note(fromKeyword(text, dialect)));
     }
   }
-  if (writes.length === 0) return undefined;
+  const endCommit = commitEnd(committed);
+  if (writes.length === 0) return endCommit;
   const end = recording.statements.startWrite();
   return (counts) => {
+    endCommit?.(counts);
     for (const { index, sql, affected } of writes) {
       const count = counts.length === all.length && hasRowCount(sql, dialect) && counts[index];
       if (counts === "failed") affected.rows = 0;
@@ -136,7 +139,7 @@ export function record({ recording, part }: Scope, script: Script): EndWrite | u
   };
 }
 
-/** Like `record`, but keeps only whether the call writes or rolls back. */
+/** Like `record`, but keeps only whether the call writes, commits or rolls back. */
 export function noteWrites(
   recording: Recording,
   { dialect, sql, session }: Pick<Script, "dialect" | "sql" | "session">,
@@ -144,9 +147,11 @@ export function noteWrites(
   const all = split(sql, dialect);
   const log = session && recording.statements.writeLog(session);
   let end: EndWrite | undefined;
+  let committed: Affected[] = [];
   for (const text of all) {
     const kind = kindOf(text, dialect);
-    if (kind === "control") log?.note(fromKeyword(text, dialect));
+    if (kind === "control" && log)
+      committed = committed.concat(log.note(fromKeyword(text, dialect)));
     if (kind !== "write" || SESSION_WRITE.test(fromKeyword(text, dialect))) continue;
     // An import must not keep an object for each of its rows.
     if (recording.writes.length >= WRITES_MAX) {
@@ -160,7 +165,20 @@ export function noteWrites(
     end = (counts) => noteOutcome(write, fromKeyword(text, dialect), counts, log);
   }
   // A script that fails can have committed its first statements.
-  return all.length === 1 ? end : undefined;
+  return (all.length === 1 && end) || commitEnd(committed);
+}
+
+/** Returns the function that takes the outcome of a call that commits these writes, if any. */
+export function commitEnd(writes: Affected[]): EndWrite | undefined {
+  if (writes.length === 0) return undefined;
+  return (counts) => {
+    if (counts !== "failed") confirmCommit(writes);
+  };
+}
+
+/** After any error in a transaction, Postgres reports `ROLLBACK` as the result of `COMMIT`. */
+export function isRollback(result: unknown): boolean {
+  return Object(result).command === "ROLLBACK";
 }
 
 function noteOutcome(write: Affected, sql: string, counts: Counts, log?: WriteLog): void {

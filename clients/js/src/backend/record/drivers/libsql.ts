@@ -4,7 +4,7 @@ import { runInScope, statementScope } from "../context.js";
 import type { WriteLog } from "../rollbacks.js";
 import { shared } from "../runtime.js";
 import { DescriptionCache } from "../sessions.js";
-import { type EndWrite, wrap, wrapIfPresent } from "./hooks.js";
+import { commitEnd, type EndWrite, wrap, wrapIfPresent } from "./hooks.js";
 import { inspectSqlite, type Placeholder, type Rows, recordSqlite } from "./sqlite.js";
 
 type Values = unknown[] | Record<string, unknown>;
@@ -75,9 +75,9 @@ function observeEnd(transaction: Executor, log: WriteLog): void {
   let hasEnded = false;
   for (const [name, sql] of Object.entries(statements)) {
     wrapIfPresent(transaction, name, (end) => () => {
-      if (!hasEnded || name !== "close") log.note(sql);
+      const committed = !hasEnded || name !== "close" ? log.note(sql) : [];
       hasEnded = true;
-      return end.call(transaction);
+      return counted(end.call(transaction), [commitEnd(committed)]);
     });
   }
 }

@@ -60,7 +60,7 @@ export class MysqlSession {
     return session;
   }
 
-  /** Takes each call just before it is queued. It returns a function if that call writes. */
+  /** Takes each call just before it is queued. It returns a function if it writes or commits. */
   observe(call: Call, scope: Scope | undefined): Finish | undefined {
     if (call.sql === INSPECTION) return undefined;
     try {

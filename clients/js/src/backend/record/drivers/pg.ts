@@ -17,6 +17,7 @@ import { instrumentation } from "../statements.js";
 import {
   type EndWrite,
   encodeValue,
+  isRollback,
   keepScope,
   type Method,
   record,
@@ -125,7 +126,11 @@ function sendWrite(args: unknown[], send: Method<void>, endWrite: EndWrite): unk
     return send();
   }
   const report = (error: unknown, results?: unknown) =>
-    endWrite(error ? "failed" : [results].flat().map((result) => Object(result).rowCount));
+    endWrite(
+      error || isRollback(results)
+        ? "failed"
+        : [results].flat().map((result) => Object(result).rowCount),
+    );
   const reporting = (callback: unknown): Method =>
     function (...outcome) {
       report(outcome[0], outcome[1]);

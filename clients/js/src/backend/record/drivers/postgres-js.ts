@@ -7,14 +7,15 @@
  */
 
 import { type Scope, statementScope } from "../context.js";
-import type { WriteLog } from "../rollbacks.js";
+import { confirmCommit, type WriteLog } from "../rollbacks.js";
 import { shared } from "../runtime.js";
 import { DescriptionCache, type Run, Session } from "../sessions.js";
-import { codePattern, fromKeyword, kindOf, split } from "../sql-text.js";
+import { codePattern, kindOf, split } from "../sql-text.js";
 import type { Statement } from "../statements.js";
 import {
   checkScript,
   encodeValue,
+  isRollback,
   keepScope,
   type Method,
   noteWrites,
@@ -114,7 +115,7 @@ function register(target: Target): void {
         rollBack = log?.mark();
         if (name === "begin") {
           // Version 3 has sent BEGIN through the pool, which is in no transaction itself.
-          recording?.statements.writeLog(session).note("commit");
+          confirmCommit(recording?.statements.writeLog(session).note("commit"));
           log?.note("begin");
         }
         wrapIfPresent(inner, "rollback", (original) => () => {
@@ -133,7 +134,7 @@ function register(target: Target): void {
       // A rejection that the application does not handle must still be reported.
       return transaction.then(
         (result: unknown) => {
-          if (name === "begin") log?.note("commit");
+          if (name === "begin") confirmCommit(log?.note("commit"));
           return result;
         },
         (error: unknown) => {
@@ -160,17 +161,13 @@ function observe(query: Query, target: Target): void {
   query.forEachFn &&= keepScope(query.forEachFn, scope);
   const parts = query.parts ?? [query];
   const script = parts.map(roughText).join(";");
-  const isWanted = scope && !query.onlyDescribe && !isOnlyControl(script);
-  const isWritesOnly = isWanted && scope.recording.isWritesOnly;
+  const isWanted = scope && !query.onlyDescribe;
+  const isWritesOnly = isWanted && (scope.recording.isWritesOnly || isOnlyControl(script));
   if (isWritesOnly) observeWrites(query, script, target, scope);
   const connection = isWanted && !isWritesOnly && describe(query, script, target, scope);
   target.session.note(script, query.parts?.flatMap((part) => part.args) ?? query.args);
-  const { session } = target;
-  if (scope && !query.onlyDescribe && !isWanted) {
-    const log = scope.recording.statements.writeLog(session);
-    for (const sql of split(script, "postgres")) log.note(fromKeyword(sql));
-  }
   if (!connection) return;
+  const { session } = target;
   const { identityChanges } = session;
   const { statements } = scope.recording;
   const isWrite = split(script, "postgres").some((sql) => kindOf(sql, "postgres") === "write");
@@ -209,7 +206,7 @@ function observeWrites(query: Query, sql: string, { session }: Target, { recordi
   const end = noteWrites(recording, { dialect: "postgres", sql, session });
   if (!end) return;
   wrapIfPresent(query, "resolve", (resolve) => (result: unknown) => {
-    end([]);
+    end(isRollback(result) ? "failed" : []);
     resolve.call(query, result);
   });
   // Unlike `onSettled`, this does not hide an unhandled rejection.
