@@ -166,6 +166,18 @@ def test_reads_of_providers_and_subrequests_belong_to_the_request(site, path, ta
     assert table in json.dumps(site.proxy.body(recording_id)["statements"])
 
 
+@pytest.mark.parametrize("layer", ["laravel", "own"])
+def test_a_write_after_the_recording_is_logged(backend, tmp_path, layer: str) -> None:
+    log = tmp_path / "laravel.log"
+    log.touch()
+    with running(SERVER, backend, tmp_path) as site:
+        for path in [f"/late/{TEAM}", f"/outlived/{TEAM}?{layer}&sql=select 1"]:
+            site.proxy.body(site.record(path)[1])
+        assert "wrote after" not in log.read_text()
+        site.record(f"/outlived/{TEAM}?{layer}&sql=delete from counters where id = 0")
+        wait_for(lambda: "/outlived/{id} wrote after its recording" in log.read_text())
+
+
 def test_a_refusal_before_any_middleware_is_marked(site):
     response = site.http.get("/boot?refuse", headers=REFETCH)
     assert (response.status_code, response.headers["Tidings-Recorder"]) == (403, "1")

@@ -172,6 +172,16 @@ def test_a_page_that_cannot_be_recorded_is_logged(site, query, warning):
     wait_for(lambda: warning in log.read_text())
 
 
+def test_a_write_after_the_recording_is_logged(site: Site) -> None:
+    log = site.folder / "application.log"
+    warning = "wrote after its recording was sent"
+    for path in [f"/late/{TEAM}", f"/outlived/{TEAM}?sql=select 1"]:
+        site.proxy.body(site.record(path)[1])
+    assert warning not in log.read_text()
+    site.record(f"/outlived/{TEAM}?sql=delete from counters where id = 0")
+    wait_for(lambda: warning in log.read_text())
+
+
 def test_a_write_before_the_start_is_unknown(site):
     assert open_page(site, "early write")[1]["unknown_writes"]
 

@@ -40,7 +40,7 @@ final class TidingsServiceProvider extends ServiceProvider
         $this->app->instance(Store::class, $store);
         $this->app->singleton(Recorder::class, static fn (): Recorder
             => new Recorder($store, Settings::current()));
-        Recording::resolveWith(Visit::current(...));
+        Recording::resolveWith(Visit::latest(...));
 
         $events = $this->app->make('events');
         $sessions = $this->app->instance(Sessions::class, new Sessions($store));

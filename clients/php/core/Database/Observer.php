@@ -177,7 +177,7 @@ final class Observer
 
     private function addWrite(Recording $recording, Sql $sql, PDOStatement|int|bool $outcome): void
     {
-        $recording->hasWritten = true;
+        $recording->noteWrite();
         $description = $this->session->lastDescription();
         // Without these, its strings cannot be told from its code.
         if ($description === null || $this->session->dialect === null) {

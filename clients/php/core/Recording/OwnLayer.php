@@ -47,7 +47,7 @@ final class OwnLayer
             if ($sql->isRead()) {
                 $this->addRead($recording, $sql, $params, $dialect === null && !$isNumbered);
             } elseif (!$sql->isControl()) {
-                $recording->hasWritten = true;
+                $recording->noteWrite();
                 $count = count($parts) === 1 ? $sql->changedRows($rows) : null;
                 if ($recording->isRefetch && $rows === null && $sql->verb === 'update') {
                     $this->store->warnOnce(

@@ -39,6 +39,8 @@ abstract class Recording
 
     protected ?string $id = null;
     protected bool $hasPermit = false;
+    /** The name of its route, once its statements have been encoded for the PUT. */
+    protected ?string $sentAs = null;
 
     private static ?Closure $resolver = null;
 
@@ -85,6 +87,19 @@ abstract class Recording
         return $this->id ?? Recorder::PLACEHOLDER;
     }
 
+    /** Takes a write that is not routine. A destructor or a worker can run one after the PUT. */
+    public function noteWrite(): void
+    {
+        $this->hasWritten = true;
+        if ($this->sentAs !== null) {
+            $this->store->warnOnce(
+                "$this->sentAs wrote after its recording was sent, so `allow_writes` cannot keep "
+                . 'refetches from repeating that write; make it before the response ends, or skip '
+                . 'it in a refetch',
+            );
+        }
+    }
+
     protected function guarded(Closure $work): void
     {
         try {
@@ -125,14 +140,17 @@ abstract class Recording
         if ($this->statements->hasUnknownWrites) {
             $this->gaps->noteLost('the table of a write is unknown');
         }
-        return $this->statements->encode(array_filter([
+        $name = $route ?? 'a request';
+        $body = $this->statements->encode(array_filter([
             'name' => $route,
             'duration_ms' => max(1, (int) round((microtime(true) - $startedAt) * 1000)),
             'refetch' => $this->isRefetch,
             'session_writes' => array_map(strval(...), array_keys($this->sessionWrites)),
             'session_additions' => array_map(strval(...), $this->sessionAdditions),
-            ...$this->gaps->report($this->store, $route ?? 'a request'),
+            ...$this->gaps->report($this->store, $name),
         ]));
+        $this->sentAs = $name;
+        return $body;
     }
 
     /** @param list<string> $texts */

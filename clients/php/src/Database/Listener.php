@@ -138,12 +138,24 @@ final class Listener
             if ($sql->endsTransaction()) {
                 self::endTransaction($connection, in_array($sql->verb, ['commit', 'end'], true));
             }
+            if (!$sql->isRead() && !$sql->isControl()) {
+                self::noteWrite($connection, $sql);
+            }
             if ($visit?->start() && !$sql->isControl()) {
                 $sql->isRead()
                     ? $this->recordRead($visit, $event, $sql)
                     : $this->recordWrite($visit, $event, $sql);
                 $visit->statements->confirmAttempt($sql);
             }
+        }
+    }
+
+    /** This also reaches a recording that has been sent. */
+    private static function noteWrite(Connection $connection, Sql $sql): void
+    {
+        $visit = Visit::active();
+        if ($visit !== null && !Writes::isRoutine($sql->text, $connection->getTablePrefix())) {
+            $visit->noteWrite();
         }
     }
 
@@ -221,9 +233,6 @@ final class Listener
     private function recordWrite(Visit $visit, QueryExecuted $event, Sql $sql): void
     {
         $connection = $event->connection;
-        if (!Writes::isRoutine($sql->text, $connection->getTablePrefix())) {
-            $visit->hasWritten = true;
-        }
         $description = $this->sessions->describeAfterStatement($connection);
         if ($description !== null) {
             $rows = $sql->changedRows(CountingStatement::takeRows($event->sql));

@@ -49,6 +49,13 @@ final class Visit extends Recording
 
     public static function current(): ?self
     {
+        $visit = self::latest();
+        return $visit?->sentAs === null ? $visit : null;
+    }
+
+    /** Unlike `current`, this still returns a visit whose recording has been sent. */
+    public static function latest(): ?self
+    {
         $app = Container::getInstance();
         return $app->bound(self::class) ? $app->make(self::class) : null;
     }
@@ -168,6 +175,10 @@ final class Visit extends Recording
         if ($visit?->awaitsWrites) {
             app()->forgetInstance(self::class);
             $visit->guarded($visit->send(...));
+            // From now on, it only logs the request's writes.
+            if ($visit->sentAs !== null) {
+                app()->instance(self::class, $visit);
+            }
         }
     }
 

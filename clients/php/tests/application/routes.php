@@ -20,6 +20,7 @@ use Illuminate\Support\Facades\Concurrency;
 use Illuminate\Support\Facades\DB;
 use Illuminate\Support\Facades\Route;
 use Symfony\Component\HttpFoundation\StreamedResponse;
+use Tidings\Http\Shutdown;
 use Tidings\Laravel\Tidings;
 
 $model = new class extends Model {
@@ -88,6 +89,12 @@ Route::get('literal/{id}', static function (int $id) use ($readTeam): array {
         DB::statement("update counters set label = 'hunter2' /* hunter2 */ where id <= $last");
     }
     DB::delete('delete from counters where id = 0');
+    return $readTeam($id);
+});
+
+Route::get('outlived/{id}', static function (Request $request, int $id) use ($readTeam): array {
+    $run = $request->has('own') ? Tidings::record(...) : DB::statement(...);
+    register_shutdown_function(Shutdown::last(...), static fn () => $run($request->query('sql')));
     return $readTeam($id);
 });
 
