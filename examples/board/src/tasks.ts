@@ -11,8 +11,19 @@ export interface Task {
   votes: number;
 }
 
-export const tasks: QueryRef<object, Task> = { name: "tasks" };
-export const totals: QueryRef<object, { status: string; tasks: number }> = { name: "totals" };
+const TEXT = { type: "string" };
+const NUMBER = { type: "number" };
+
+// `tidings types` generates references like these. With `columns`, the store withholds stored rows
+// that an earlier version of a query has returned.
+export const tasks: QueryRef<object, Task> = {
+  name: "tasks",
+  columns: { id: TEXT, title: TEXT, status: TEXT, rank: NUMBER, votes: NUMBER },
+};
+export const totals: QueryRef<object, { status: string; tasks: number }> = {
+  name: "totals",
+  columns: { status: TEXT, tasks: NUMBER },
+};
 
 export const COLUMNS = [
   { status: "todo", name: "To do" },
