@@ -1,3 +1,6 @@
 /** Stands for what `tidings types` generates for the samples' application. */
 
-export declare const queries: { tasks: { readonly name: "tasks" } };
+export declare const queries: {
+  board: { readonly name: "board" };
+  tasks: { readonly name: "tasks" };
+};

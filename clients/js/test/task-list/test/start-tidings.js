@@ -21,6 +21,7 @@ export default async function startTidings({ provide }) {
     TIDINGS_SERVE_ADMIN: "127.0.0.1:0",
   };
   execFileSync("tidings", ["sql", "--create", "--file", "schema.sql"], { env });
+  execFileSync("tidings", ["check"], { env });
   const server = spawn("tidings", ["serve"], { env });
   const exited = once(server, "close");
   let log = "";
