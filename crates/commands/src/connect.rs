@@ -85,6 +85,15 @@ impl Connection {
         })
     }
 
+    /// The same servers, as a caller without a token sees them.
+    pub(crate) fn without_token(&self) -> Self {
+        Self {
+            url: self.url.clone(),
+            token: None,
+            ..*self
+        }
+    }
+
     /// True if the URL is one of HTTP.
     pub(super) fn is_web(&self) -> bool {
         matches!(self.urls(MARK_URL), Ok(Urls::Http(_)))

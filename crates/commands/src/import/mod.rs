@@ -12,7 +12,6 @@
 //! Without a prefix, a folder inside a data directory is imported where it is: see `in_place`.
 //! With `--watch`, the folder is followed: see `mirror`.
 
-mod anonymous;
 mod in_place;
 mod interrupt;
 mod mirror;
@@ -34,7 +33,6 @@ use wire::{DocPath, Status};
 use super::connect::Connection;
 use super::failure::Failure;
 use super::source::{parse_path, read_file};
-use anonymous::Anonymous;
 use in_place::Place;
 pub(super) use in_place::data_directory_of;
 use place::Outcome;
@@ -78,8 +76,6 @@ pub struct ImportArgs {
     /// Do not ask before rewriting files that are inside a data directory.
     #[arg(long, short)]
     yes: bool,
-    #[command(flatten)]
-    anonymous: Anonymous,
     #[command(flatten)]
     connection: Connection,
 }

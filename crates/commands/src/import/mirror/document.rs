@@ -61,7 +61,7 @@ impl Syncer {
         });
         Ok(Self {
             client,
-            anonymous: args.anonymous.0.client()?,
+            anonymous: args.connection.without_token().client()?,
             id: ContentHash::of(format!("{source}\n{prefix}").as_bytes()).into(),
             root: root.to_owned(),
             policy: Policy {
