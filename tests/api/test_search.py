@@ -6,6 +6,7 @@ import random
 import re
 import shutil
 import sqlite3
+import subprocess
 import unicodedata
 from pathlib import Path
 
@@ -330,6 +331,20 @@ def test_protected_documents_change_no_result_on_a_server_or_its_relay(tmp_path)
                 wait_for(
                     lambda node=node, to=links: node.request("GET", to, token).json()["backlinks"]
                 )
+
+
+def test_the_command_tells_a_tenant_to_name_its_directory(tmp_path):
+    node = Node(tmp_path)
+    add_token = ["token", "add", "--data", "data"]
+    node.run(*add_token, "--read", "/**")
+    token = node.run(*add_token, "--read", "/acme/", "--publish", "/acme/")
+    with node.running("serve"):
+        node.write("/acme/tea.md", "Brew", token)
+        search = ["search", "brew", "--url", node.url, "--token", token]
+        with pytest.raises(subprocess.CalledProcessError) as refused:
+            node.run(*search)
+        assert "name that with --in" in refused.value.stderr
+        wait_for(lambda: "/acme/tea.md" in node.run(*search, "--in", "/acme"))
 
 
 def test_the_index_follows_writes_and_is_rebuilt_only_if_it_is_unusable(tmp_path):

@@ -96,6 +96,11 @@ impl Failure {
         self.fix(told)
     }
 
+    /// True if a token is missing, or lacks a permission.
+    pub(crate) fn is_unauthorised(&self) -> bool {
+        self.code == Code::Unauthorised
+    }
+
     /// The message and its fix, as one string.
     pub(crate) fn with_fix(&self) -> String {
         let fix = self.fix.iter().map(|fix| format!("; {fix}"));

@@ -63,7 +63,8 @@ pub(super) async fn run(args: &SearchArgs) -> Result<(), Failure> {
     let mut attempts = 0;
     let response = loop {
         let body = server.call(&target, Request::get("/"), "", RESPONSE_LEN_MAX);
-        let response: Response = serde_json::from_slice(&body.await?)?;
+        let body = body.await.map_err(|error| args.explain(error.into()))?;
+        let response: Response = serde_json::from_slice(&body)?;
         attempts += 1;
         if !response.indexing || attempts == ATTEMPTS_MAX {
             break response;
@@ -88,6 +89,13 @@ pub(super) async fn run(args: &SearchArgs) -> Result<(), Failure> {
 }
 
 impl SearchArgs {
+    fn explain(&self, failure: Failure) -> Failure {
+        if failure.is_unauthorised() && self.folder == DocPath::root() {
+            return failure.also("if the token reads only one directory, name that with --in");
+        }
+        failure
+    }
+
     fn target(&self) -> String {
         let words = escaped(&self.words.join(" "));
         let folder = escaped(self.folder.as_str());
