@@ -1,4 +1,4 @@
-//! Reads the documents whose inline tags an earlier release left out of the log.
+//! Reads the documents whose titles and tags an earlier release logged by its own rules.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,7 +25,7 @@ pub(crate) async fn run(shared: Arc<Shared>) -> bool {
     let result = reads.await;
     shared.upgraded.notify_one();
     if let Err(error) = &result {
-        tracing::warn!(%error, "cannot read the inline tags of a document; retrying");
+        tracing::warn!(%error, "cannot read the title and tags of a document; retrying");
         tokio::time::sleep(RETRY_DELAY).await;
     }
     result.is_ok() && count > CONCURRENCY
