@@ -65,6 +65,8 @@ fn every_source_continues_through_each_fault() {
         node.expect_warnings(&[
             "messages of the stream are missing",
             "keeps failing at one position",
+            // A node can restart before the first write that a rule of retention covers.
+            "matches no aggregate",
         ]);
     }
     let mut faults = Vec::from(single::Fault::ALL);
