@@ -1,4 +1,4 @@
-"""Gives the guides to the orders service what `examples/orders/README.md` asks of their reader."""
+"""Gives the guides to the orders service what its README asks of their reader."""
 
 import uuid
 from pathlib import Path
@@ -25,7 +25,7 @@ def orders_environment(cluster) -> dict[str, str]:
 def prepare_orders_guide(request: pytest.FixtureRequest) -> None:
     if request.node.originalname != "test_page":
         return
-    if "cd examples/orders/service\n" not in request.node.callspec.params["page"].read_text():
+    if "cd examples/orders-service\n" not in request.node.callspec.params["page"].read_text():
         return
     env = request.getfixturevalue("session").env
     env |= request.getfixturevalue("orders_environment")

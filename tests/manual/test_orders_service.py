@@ -1,4 +1,4 @@
-"""The races and faults of `examples/orders/service` that its guides cannot show."""
+"""The races and faults of `examples/orders-service` that its guides cannot show."""
 
 import os
 import re
@@ -17,8 +17,7 @@ from terminal import Terminal
 from tidings import AggregateDeleted, Append, Client, Event, NotFound, NotPermitted, VersionConflict
 from waiting import wait_for
 
-EXAMPLE = Path(__file__).resolve().parents[2] / "examples/orders"
-SERVICE = EXAMPLE / "service"
+SERVICE = Path(__file__).resolve().parents[2] / "examples/orders-service"
 sys.path.append(str(SERVICE))
 
 import customers  # noqa: E402
@@ -41,7 +40,7 @@ class Service:
         self.env["TIDINGS_URL"] = f"http://127.0.0.1:{free_port()}"
         config = (SERVICE / "tidings.toml").read_text() + "shards = 4\n"
         (home / "tidings.toml").write_text(config)
-        options = re.findall(r"\| `(--read .*)` \|", (EXAMPLE / "README.md").read_text())
+        options = re.findall(r"\| `(--read .*)` \|", (SERVICE / "README.md").read_text())
         reader, acme, self.operator_token = (self.add_token(flags) for flags in options)
         self.env["TIDINGS_TOKEN"] = reader
         self.reader = self.connect_log(reader)
