@@ -58,6 +58,8 @@ NOT_WRITES = {
     "route compactEventLog": "frees the space of events that are already unreadable",
     "route createLiveQuery": "runs a read-only statement, and signs a handle for it",
     "route declareQuery": "declares a query in memory, only in development mode",
+    "route demoAsk": "belongs to the sample application of `tidings demo`",
+    "route demoReceiveWebhook": "belongs to the sample application of `tidings demo`",
     "route demoTaskForm": "belongs to the sample application of `tidings demo`",
     "route startRecording": "notes a position in memory; a page refetches if that is lost",
     "route finishRecording": "caches what a request has read; a page refetches if that is lost",
