@@ -98,6 +98,22 @@ fn warn_of_unmatched(log: &EventLog, mut scopes: Vec<Scope>) -> Vec<Scope> {
     scopes
 }
 
+/// Fails if a single server would not start, because its log has data and other shards than
+/// `[events]`. A log that cannot be read is left to the start and to `tidings doctor`. Blocks.
+pub(crate) fn check_layout(settings: &Settings) -> anyhow::Result<()> {
+    let config = settings.events.config()?;
+    let is_embedded =
+        settings.http.is_some() && settings.upstream().is_none() && !settings.bus.is_enabled();
+    if !is_embedded || !EventLog::has_other_layout(&settings.data, &config).unwrap_or(false) {
+        return Ok(());
+    }
+    let scratch = tempfile::tempdir()?;
+    match EventLog::inspect(&settings.data, &config, scratch.path()) {
+        Err(error @ OpenError::Layout(_)) => Err(error.into()),
+        Ok(_) | Err(_) => Ok(()),
+    }
+}
+
 pub(crate) fn exists(settings: &Settings) -> bool {
     settings.data.join(EventLog::DIR).is_dir()
 }

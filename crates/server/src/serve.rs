@@ -358,6 +358,7 @@ fn check(settings: &Settings, access: &Access) -> anyhow::Result<()> {
 
 fn check_files(settings: &Settings, access: &Access) -> anyhow::Result<()> {
     check_settings(settings)?;
+    event_log::check_layout(settings)?;
     named_certificate(settings)?;
     if let Access::Tokens(files) = access {
         let keyring = Keyring {

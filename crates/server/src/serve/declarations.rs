@@ -20,13 +20,16 @@ use super::dev::Watcher;
 use super::web::Reloadable;
 use crate::admin::{ReloadRequest, Status};
 use crate::config::{ConfigError, Settings};
-use crate::engine;
 use crate::reload::ReloadReport;
 use crate::sources::Sources;
+use crate::{engine, event_log};
 
 /// Each wake-up takes a slot of the ring that all channels share, so readers get time in between.
 const WAKES_PER_PAUSE: usize = 64;
 const WAKE_PAUSE: Duration = Duration::from_millis(1);
+
+/// No restart applies these to a log that has data.
+const EVENT_LAYOUT_KEYS: [&str; 2] = ["events.routing", "events.shards"];
 
 /// Reads the settings again, with the flags of the start.
 pub(super) type Load<'a> = &'a dyn Fn() -> Result<Settings, ConfigError>;
@@ -127,6 +130,13 @@ impl<'a> Reloader<'a> {
             self.apply(&next, &changes).await?;
             let new = warnings().filter(|warning| !known.contains(warning));
             report.declaration_warnings = new.collect();
+        }
+        if let Err(error) = tokio::task::block_in_place(|| event_log::check_layout(&loaded)) {
+            report
+                .needs_restart
+                .retain(|key| !EVENT_LAYOUT_KEYS.contains(&key.as_str()));
+            let warning = format!("the server would not start with this file: {error}");
+            report.declaration_warnings.push(warning);
         }
         if let Some(web) = &self.web {
             web.apply(next_webhooks, next_apps).await;

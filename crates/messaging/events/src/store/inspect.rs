@@ -10,7 +10,7 @@ use wire::{Cursor, Seq};
 use super::index::{Checkpoint, Index, SharedCaches};
 use super::manifest::{Epochs, read_layout};
 use super::open::OpenError;
-use crate::model::Record;
+use crate::model::{Layout, Record};
 use crate::{Config, EventLog};
 
 impl EventLog {
@@ -37,15 +37,26 @@ impl EventLog {
             let checkpoint = read_checkpoint(&index, &mirror).unwrap_or_default();
             heads.extend(verify_shard(&disk, &shard, &checkpoint)?.map(|head| (number, head)));
         }
-        let is_configured = config.shards.is_none_or(|shards| shards == layout.shards)
-            && config
-                .routing
-                .is_none_or(|routing| routing == layout.routing);
-        if !is_configured && !heads.is_empty() {
+        if !is_configured(layout, config) && !heads.is_empty() {
             return Err(OpenError::Layout(layout.to_string()));
         }
         Ok(heads)
     }
+
+    /// True if the log in `root` was created with other shards or another routing than `config`
+    /// has. That only matters if it has data, which [`inspect`](Self::inspect) finds out. Blocks.
+    pub fn has_other_layout(root: &Path, config: &Config) -> Result<bool, OpenError> {
+        let disk = Disk::open(root).map_err(LogError::at(root))?;
+        let file = read_layout(&disk, Path::new(Self::DIR))?;
+        Ok(file.is_some_and(|file| !is_configured(file.layout, config)))
+    }
+}
+
+fn is_configured(layout: Layout, config: &Config) -> bool {
+    config.shards.is_none_or(|shards| shards == layout.shards)
+        && config
+            .routing
+            .is_none_or(|routing| routing == layout.routing)
 }
 
 fn verify_shard(

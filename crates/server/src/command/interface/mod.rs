@@ -115,6 +115,7 @@ async fn load(flags: &DatabaseFlags, diagnose: bool) -> anyhow::Result<(Interfac
     let mut webhook_count = 0;
     if diagnose {
         settings.check_webhooks(checked.as_ref().map(|checked| &checked.schema))?;
+        crate::event_log::check_layout(&settings)?;
         webhook_count = settings.webhooks()?.len();
         settings.pusher_apps()?;
     }
