@@ -55,6 +55,8 @@ def test_arguments_are_converted_or_rejected_with_the_cause(log):
         log.append(name, [{"type": "a"}])
     with pytest.raises(ValueError, match="must be ASCII"):
         log.append(name, [EVENT], idempotency_key="é")
+    with pytest.raises(TypeError, match="must be a string"):
+        log.append(name, [EVENT], idempotency_key=7)
     log.append(name, [Event("a", time=datetime.fromisoformat(time))], expect=0)
     [batch] = log.read(name)
     assert datetime.fromisoformat(batch.events[0].time) == datetime.fromisoformat(time)

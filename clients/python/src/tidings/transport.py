@@ -94,6 +94,8 @@ class Transport:
         loads: Loads = json.loads,
     ) -> _T:
         """Returns the decoded JSON response. Parameters that are `None` are omitted."""
+        if not isinstance(idempotency_key, str | None):
+            raise TypeError(f"an idempotency key must be a string, found {idempotency_key!r}")
         if idempotency_key and not idempotency_key.isascii():
             raise ValueError(f"an idempotency key must be ASCII, found {idempotency_key!r}")
         headers = {} if idempotency_key is None else {"Idempotency-Key": idempotency_key}

@@ -45,7 +45,7 @@ pub(crate) struct FailingRequest {
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SkipError {
     /// No webhook has the name.
-    #[error("there is no such webhook; that of [pusher.NAME] is called `pusher.NAME`")]
+    #[error("there is no such webhook; use the NAME of [webhooks.NAME], or `pusher.NAME`")]
     Unknown,
     /// This node does not have its lease.
     #[error("this node does not send it; repeat this on the node whose log reports the failure")]

@@ -257,7 +257,13 @@ impl Settings {
             },
             "events" => {
                 let config = self.events.config().map_err(|error| error.to_string())?;
-                config.check_watch(scope).map_err(|fault| fault.text())
+                config.check_watch(scope).map_err(|fault| match fault.code {
+                    Code::ShardRequired | Code::MultipleShards => format!(
+                        "{}; declare a webhook for each shard, and add `;shard=N` to its scope",
+                        fault.text()
+                    ),
+                    _ => fault.text(),
+                })
             }
             "query" => {
                 let name = scope.split([':', '?']).nth(1).unwrap_or_default();

@@ -77,7 +77,8 @@ pub(crate) fn segment(text: &str) -> Result<Cow<'_, str>, String> {
     }
     if text.contains('*') {
         return Err(format!(
-            "`{text}` cannot be an org, type or id; only a scope can have `*`, as a whole segment"
+            "`{text}` cannot be an org, type or id; in a scope, a single `*` can stand for a whole \
+             segment, and `acme` alone selects all of that org"
         ));
     }
     let is_option = |rest: &&str| {
