@@ -10,7 +10,7 @@ that a customer's events name last always belongs to that customer.
 import hmac
 import os
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 
 from psycopg import Connection
 from tidings import AggregateDeleted, Append, Delete, Event, EventLog, NotFound, VersionConflict
@@ -35,7 +35,7 @@ def register(log: EventLog, tenant: str, customer_id: str, name: str, email: str
         Append(reservation, [Event("reserved", {"customer": customer_id})], expect=0),
     ]
     with reporting_taken(reservation):
-        log.append_atomically(writes, idempotency_key="register")
+        log.append_atomically(writes, idempotency_key=f"register-{customer_id}")
 
 
 def change_email(log: EventLog, tenant: str, customer_id: str, email: str) -> None:
@@ -64,8 +64,14 @@ def erase(db: Connection, log: EventLog, tenant: str, customer_id: str) -> None:
 
 def repeat_erasures(db: Connection, log: EventLog) -> None:
     for tenant, customer_id in db.execute("select tenant, id from erasures").fetchall():
-        with suppress(NotFound):  # The customer registered after the backup.
+        customer = f"{tenant}/customers/{customer_id}"
+        try:
             erase(db, log, tenant, customer_id)
+        except (NotFound, LookupError):
+            # The customer registered after the backup. Only a deleted aggregate stops a delayed
+            # registration, and only an existing one can be deleted.
+            log.append(customer, [Event("erased")])
+            log.delete(customer)
 
 
 def load(log: EventLog, customer: str) -> tuple[int, str]:

@@ -271,13 +271,15 @@ def test_an_erasure_passes_a_failure_and_leaves_nothing_on_disk(service):
     service.catch_up(CUSTOMERS)
     assert "Lovelace" in str(service.rows("table failures"))
     customers.erase(service.db, log, "acme", "1")
-    service.db.execute("insert into erasures values ('globex', 'after-the-backup')")
+    service.db.execute("insert into erasures values ('acme', 'after-the-backup')")
     customers.repeat_erasures(service.db, service.operator)
     service.catch_up(CUSTOMERS)
     assert service.rows("table customers") == service.rows("table failures") == []
     assert reservations(service) == set()
     with pytest.raises(AggregateDeleted):
         log.append("acme/customers/1", [Event("registered")])
+    with pytest.raises(AggregateDeleted):
+        customers.register(log, "acme", "after-the-backup", "Bob", "bob@example.com")
 
     def is_on_disk() -> bool:
         files = Path(service.env["PWD"], "tidings-data").rglob("*")
