@@ -1,9 +1,13 @@
 //! The listener: accepts connections, and leaves in order when it is told to.
 //!
-//! Leaving goes in four steps, each bounded: new streams are refused, and each that is held is
-//! told to leave at its own moment of a window that grows with their number; when the last was
-//! told, no new connections; requests under way are finished; then what is left is closed. A
-//! second order to leave changes nothing.
+//! A drain has four steps, each with a deadline. A second signal to drain changes nothing.
+//!
+//! 1. New streams are refused. Each open one is closed at its own moment of a window that grows
+//!    with their number, and finite streams get time to finish.
+//! 2. The proxy accepts no more connections. The API stays open while proxied requests are running,
+//!    because their views can publish.
+//! 3. No listener accepts connections, and running requests finish.
+//! 4. The remaining connections are closed.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
@@ -233,7 +237,8 @@ impl WebServer {
     /// Not cancel-safe: dropping the future closes nothing in order. A drain takes at most the
     /// closing window, the stall limit and twice the drain timeout together.
     pub async fn run(&self, leave: CancellationToken) {
-        let accepting = self.accept();
+        let close_front = CancellationToken::new();
+        let accepting = self.accept(&close_front);
         tokio::pin!(accepting);
         tokio::select! {
             () = &mut accepting => {}
@@ -243,15 +248,21 @@ impl WebServer {
                     () = &mut accepting => {}
                     _ = async { tokio::join!(self.close_held(), self.finish_finite()) } => {}
                 }
-                self.finish().await;
+                close_front.cancel();
+                let deadline = Instant::now() + self.context.limits.drain_timeout;
+                tokio::select! {
+                    () = &mut accepting => {}
+                    () = self.finish_proxied(deadline) => {}
+                }
+                self.finish(deadline).await;
             }
         }
     }
 
-    async fn accept(&self) {
+    async fn accept(&self, close_front: &CancellationToken) {
         tokio::join!(
             self.accept_on(Some(&self.api)),
-            self.accept_on(self.front.as_ref()),
+            close_front.run_until_cancelled(self.accept_on(self.front.as_ref())),
             self.accept_on(self.publish.as_ref())
         );
     }
@@ -349,12 +360,24 @@ impl WebServer {
         let _ = timeout(context.limits.drain_timeout, context.finite.wait()).await;
     }
 
+    /// Waits for backends to respond, and leaves a tenth of the time for the last step.
+    async fn finish_proxied(&self, deadline: Instant) {
+        let Context {
+            proxied, limits, ..
+        } = &*self.context;
+        proxied.close();
+        if !proxied.is_empty() {
+            info!(requests = proxied.len(), "waiting for proxied requests");
+            let _ = timeout_at(deadline - limits.drain_timeout / 10, proxied.wait()).await;
+        }
+    }
+
     /// Lets requests finish, then closes all connections.
-    async fn finish(&self) {
+    async fn finish(&self, deadline: Instant) {
         let context = &self.context;
         context.enter(Phase::Stopping);
         context.connections.close();
-        let ended = timeout(context.limits.drain_timeout, context.connections.wait()).await;
+        let ended = timeout_at(deadline, context.connections.wait()).await;
         if ended.is_err() {
             debug!(
                 connections = context.connections.len(),

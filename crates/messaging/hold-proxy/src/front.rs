@@ -10,9 +10,11 @@ use std::sync::Arc;
 
 use holds::{Dialect, Hold, Instruction, Mode};
 use hyper::body::Incoming;
-use hyper::header::{ACCEPT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, HeaderMap, HeaderValue};
+use hyper::header::{
+    ACCEPT_ENCODING, CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, HeaderMap, HeaderValue,
+};
 use hyper::http::response::Parts;
-use hyper::{Method, Request, Response};
+use hyper::{Method, Request, Response, Version};
 use hyper_util::rt::TokioIo;
 use proxy::{Forwarded, Interim, Tunnel};
 use source::{Code, Fault};
@@ -40,6 +42,7 @@ pub async fn serve(
     let (front, wants_sse) = (&state.front, wants_sse(request.method(), request.headers()));
     let has_it = |urls: &&SignedUrls| urls.has(request.uri().path());
     let signed = front.signed_urls.as_ref().filter(has_it);
+    let is_http1 = request.version() < Version::HTTP_2;
     let cors = state.context.origins.fields(request.headers());
     let answered = match signed {
         Some(urls) => {
@@ -56,7 +59,13 @@ pub async fn serve(
         .map_or_else(|fault| fault.code.status(), Answer::status);
     state.context.metrics.answered("front", status.as_u16());
     let answer = answered.unwrap_or_else(|fault| error_response(&state.context, &fault, wants_sse));
-    answer.finish(&link, common).await
+    let mut response = answer.finish(&link, common).await;
+    // A drain waits for proxied requests, so a connection must not keep bringing new ones.
+    if is_http1 && state.context.proxied.is_closed() && !response.status().is_informational() {
+        let close = HeaderValue::from_static("close");
+        response.headers_mut().insert(CONNECTION, close);
+    }
+    response
 }
 
 async fn pass_on(
@@ -82,7 +91,9 @@ async fn pass_on(
         });
         request.extensions_mut().insert(tell);
     }
+    let awaiting_backend = state.context.proxied.token();
     let mut forwarded = front.proxy.forward(request, &asked.client).await;
+    drop(awaiting_backend);
     let mut hinted = None;
     loop {
         let response = forwarded.map_err(|failure| told(&failure))?;

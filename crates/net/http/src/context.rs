@@ -101,6 +101,8 @@ pub struct Context {
     pub metrics: Metrics,
     /// The origins that CORS allows.
     pub origins: Origins,
+    /// Proxied requests that await their backend's response. A drain keeps the API open for them.
+    pub proxied: TaskTracker,
     /// Publishes each new [`Signal`].
     pub signal: watch::Sender<Signal>,
     /// When the server started.
@@ -152,6 +154,7 @@ impl Context {
             connection_slots: Arc::new(Semaphore::new(limits.connections)),
             deployment,
             finite: TaskTracker::new(),
+            proxied: TaskTracker::new(),
             held: TaskTracker::new(),
             metrics: Metrics::register(registry),
             origins,
