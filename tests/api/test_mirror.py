@@ -27,6 +27,8 @@ class Mirror:
         self.token = token
         self.folder = node.folder / name
         self.log = node.folder / f"{name}.log"
+        # The texts of the files that are open in an editor, which never reloads them.
+        self.buffers: dict[str, str] = {}
 
     @contextlib.contextmanager
     def running(self, url: str = "") -> Iterator[None]:
@@ -61,7 +63,14 @@ class Mirror:
         responses = {name: read(self.node, f"/{self.name}/{name}", self.token) for name in names}
         return {name: response.text for name, response in responses.items() if response.is_success}
 
+    def open(self, name: str) -> None:
+        self.buffers.setdefault(name, (self.folder / name).read_text())
+
     def edit(self, name: str, text: str) -> None:
+        """Adds a line to the file, or to its buffer, which is then saved and closed."""
+        if name in self.buffers:
+            (self.folder / name).write_text(f"{self.buffers.pop(name)}\n{text}")
+            return
         with (self.folder / name).open("a") as file:
             file.write(f"\n{text}")
 
@@ -106,7 +115,9 @@ def test_no_interleaving_of_edits_loses_a_text(node: Node, flags: str, seed: int
 
     def act(word: str) -> None:
         name = rng.choice(sorted(typed))
-        match rng.choice(3 * ["edit"] + 2 * ["append", "rewrite"] + ["archive", "move"]):
+        match rng.choice(3 * ["edit"] + 2 * ["append", "rewrite", "open"] + ["archive", "move"]):
+            case "open":
+                mirror.open(name)
             case "edit":
                 mirror.edit(name, word)
                 typed[name] += f"\n{word}"
@@ -213,6 +224,78 @@ def test_writing_back_needs_no_copy_while_the_writers_take_turns(node: Node) -> 
     before = version("tea.md")
     with mirror.running():
         assert version("tea.md") == before
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_a_stale_save_keeps_what_was_written_back_as_a_copy(node: Node, restarts: bool) -> None:
+    mirror = Mirror(node, f"stale{restarts}", "--write-back")
+    names = ["first.md", "second.md", "reloaded.md"]
+    write_files(mirror.folder, dict.fromkeys([*names, "adopted.md"], b"Start"))
+    for text in ["Draft", "Start"]:
+        node.write(f"/{mirror.name}/adopted.md", text)
+
+    def write_back(word: str) -> None:
+        assert all(mirror.append(name, word) for name in names)
+        wait_for(lambda: all(word in mirror.files()[name] for name in names))
+
+    with contextlib.ExitStack() as stack:
+        stack.enter_context(mirror.running())
+        mirror.open("first.md")
+        write_back("one")
+        mirror.open("second.md")
+        write_back("two")
+        wait_for(lambda: mirror.log.read_text().count("written\t") == 2 * len(names))
+        if restarts:
+            stack.close()
+        for name in names:
+            mirror.edit(name, "person")
+        (mirror.folder / "adopted.md").write_text("Replaced")
+        if restarts:
+            stack.enter_context(mirror.running())
+        wait_for(lambda: mirror.log.read_text().count("updated\t") == len(names) + 1)
+        # Only the first save after a write-back can be stale.
+        (mirror.folder / "reloaded.md").write_text("Shortened")
+        wait_for(lambda: mirror.documents()["reloaded.md"] == "Shortened")
+    documents = mirror.documents()
+    copies = {name.split(".")[0]: text for name, text in documents.items() if "conflict" in name}
+    assert copies == dict.fromkeys(["first", "second"], "Start\none\ntwo")
+    assert documents["second.md"] == "Start\none\nperson"
+
+
+def test_the_start_explains_each_refusal_and_advises_a_safe_fetch(node: Node) -> None:
+    mirror = Mirror(node, "ahead")
+    write_files(mirror.folder, {"tea.md": b"Tea"})
+    with mirror.running():
+        assert mirror.append("tea.md", "agent")
+    with mirror.running():
+        mirror.expect("`tidings fetch PATH > FILE.new && mv FILE.new FILE`")
+        mirror.expect("conflict copy (refused)\ntidings: 0 imported, 0 unchanged, 1 refused")
+    (mirror.folder / "tea.md").unlink()
+    with mirror.running():
+        mirror.expect("nothing is archived (refused)\ntidings: 0 imported, 0 unchanged, 1 refused")
+
+
+@pytest.mark.parametrize("transport", ["mark", "url"])
+def test_a_mirror_exits_if_its_token_can_publish_nothing(tmp_path: Path, transport: str) -> None:
+    node = Node(tmp_path)
+    partial, reader, stranger = (
+        node.run("token", "add", "--data", "data", *patterns.split())
+        for patterns in ["--read /n/ --publish /n/team/", "--read /n/", "--publish /other/"]
+    )
+    mirror = Mirror(node, "n", token=partial)
+    write_files(mirror.folder, {"team/plan.md": b"Plan"})
+    with node.running("serve"):
+        url = getattr(node, transport)
+        with mirror.running(url):
+            mirror.expect("1 imported")
+        for token in [reader, stranger]:
+            line = [os.environ["TIDINGS_BIN"], "import", "--watch", "n", "/n", "--insecure"]
+            line += ["--url", url, "--token", token]
+            ended = subprocess.run(line, cwd=tmp_path, capture_output=True, text=True, timeout=30)
+            assert ended.returncode == 4
+            assert "tidings: not-permitted: the token cannot publish below /n\n" in ended.stderr
+        assert read(node, "/n/team/plan.md", reader).text == "Plan"
+        assert read(node, "/n/note.md", reader).status_code == 404
 
 
 @pytest.mark.parametrize("transport", ["mark", "url"])

@@ -93,7 +93,11 @@ impl Tally {
         self.too_large += usize::from(reason == Some(TOO_LARGE));
         if let Some(reason) = reason {
             let (name, reason) = (printable(name), printable(reason));
-            self.bar.suspend(|| say!("tidings: {name}: {reason}"));
+            // A mirror's totals count these among many other lines.
+            let is_labelled = self.is_verbose && matches!(outcome, Outcome::Refused(_));
+            let label = if is_labelled { " (refused)" } else { "" };
+            self.bar
+                .suspend(|| say!("tidings: {name}: {reason}{label}"));
         }
         let is_change = reason.is_none() && *outcome != Outcome::Unchanged;
         let record = Record {

@@ -17,7 +17,8 @@ use super::conflict::{Action, Ancestry, Policy, copy_path};
 use super::folder::mount_depth;
 use super::marker::{Marker, ShortHash};
 use super::plan::{Job, Remote, Synced};
-use super::write_back;
+use super::stale::undoes_change;
+use super::{FETCH_COMMAND, write_back};
 use crate::failure::Failure;
 use crate::import::ImportArgs;
 use crate::import::place::{Outcome, check_note, refusal_of};
@@ -31,6 +32,9 @@ const ATTEMPTS_MAX: usize = 3;
 
 /// How many versions are compared with a file, in case it was fetched from one. Each is a request.
 const VERSIONS_COMPARED_MAX: u64 = 32;
+
+/// No document reaches this version, so a write that expects it changes nothing.
+const UNREACHABLE_VERSION: u64 = u32::MAX as u64;
 
 /// Runs the jobs of one mirror.
 pub(super) struct Syncer {
@@ -71,6 +75,19 @@ impl Syncer {
             skips_unpublished: args.skip_unpublished,
             large_transfer: Mutex::new(()),
         })
+    }
+
+    /// Returns false if the token cannot publish `path`. The server checks that before the version.
+    pub(super) async fn may_publish(&self, path: &DocPath) -> Result<bool, Error> {
+        let draft = Draft {
+            body: "Permission check".into(),
+            expected: Some(UNREACHABLE_VERSION),
+            metadata: Metadata::new(),
+        };
+        match self.client.publish(path, &draft).await {
+            Err(error) if is_refusal(&error) => Ok(error.status() != Some(Status::NotPermitted)),
+            result => result.map(|_| true),
+        }
     }
 
     /// Runs `job`. An error that concerns only this document is an outcome.
@@ -149,10 +166,17 @@ impl Syncer {
     ) -> Result<Outcome, Error> {
         let hash = ContentHash::of(&draft.body);
         let is_known = [Some(hash), job.base].contains(&Some(remote.hash)) && !remote.is_archived;
-        let action = match is_known || self.own_marker(&existing).is_some() {
+        let mut action = match is_known || self.own_marker(&existing).is_some() {
             true => Action::Publish,
             false => (self.ancestry(job, &existing, hash).await?).decide(hash.into(), self.policy),
         };
+        if self.policy.write_back
+            && action == Action::Publish
+            && remote.hash != hash
+            && self.is_stale(&job.path, &existing, &draft.body).await?
+        {
+            action = Action::CopyAndPublish;
+        }
         let mut outcome = match remote.hash == hash {
             true => Outcome::Unchanged,
             false => Outcome::Updated,
@@ -236,6 +260,41 @@ impl Syncer {
             }
         }
         Ok(ancestry)
+    }
+
+    /// Returns true if `saved` undoes a change that was written back since the file's last save.
+    async fn is_stale(
+        &self,
+        path: &DocPath,
+        current: &Document,
+        saved: &[u8],
+    ) -> Result<bool, Error> {
+        let mut newer = current.clone();
+        let mut has_other_writer = false;
+        let mut is_undone = false;
+        for version in (1..current.version.unwrap_or_default()).rev() {
+            let is_newer_own = self.own_marker(&newer).is_some();
+            has_other_writer |= !is_newer_own;
+            let older = match self.client.fetch(path, Which::Version(version)).await {
+                // Retention has removed it, so any line can be the other writer's.
+                Err(error) if error.status() == Some(Status::NotFound) => {
+                    let is_lacking = is_undone || undoes_change(b"", &current.body, saved);
+                    return Ok(has_other_writer && is_lacking);
+                }
+                result => result?,
+            };
+            // A write-back repeats the text of the version before it, and a save does not.
+            if is_newer_own && newer.content_hash != older.content_hash {
+                break;
+            }
+            is_undone |= undoes_change(&older.body, &current.body, saved);
+            // The versions before the mirror's first one were never in the file.
+            if is_undone && self.own_marker(&older).is_some() {
+                return Ok(true);
+            }
+            newer = older;
+        }
+        Ok(false)
     }
 
     /// Publishes `document` as a conflict copy. Returns an outcome if it must not be copied.
@@ -344,10 +403,12 @@ impl Syncer {
         if self.policy.write_back && job.file.symlink_metadata().is_err() {
             return self.write_back(job, existing, None, synced).await.map(Some);
         }
-        let reason = "not archived, because it was changed on the server. Keep it with `tidings \
-                      fetch PATH > FILE`, or remove it with `tidings archive PATH`";
+        let reason = format!(
+            "not archived, because it was changed on the server. Keep it with `{FETCH_COMMAND}`, \
+             or remove it with `tidings archive PATH`"
+        );
         let was_mirrored = marker.is_some() || job.base.is_some();
-        Ok(was_mirrored.then(|| Outcome::Skipped(reason.to_owned())))
+        Ok(was_mirrored.then_some(Outcome::Skipped(reason)))
     }
 
     /// Reads the current version, even if it is archived, and records it in `synced`.
@@ -409,8 +470,8 @@ fn foreign(remote: Remote) -> String {
 
 fn ahead_of_file(job: &Job, remote: Remote) -> String {
     format!(
-        "version {} was written on the server, and {} lacks it. Update the file with `tidings \
-         fetch PATH > FILE`, or pass --write-back. If you edit the file first, the server's text \
+        "version {} was written on the server, and {} lacks it. Update the file with \
+         `{FETCH_COMMAND}`, or pass --write-back. If you edit the file first, the server's text \
          is kept as a conflict copy",
         remote.version,
         job.file.display()

@@ -4,7 +4,7 @@
 //! only start a pass, so atomic saves, renames, lost events and changes made while the command was
 //! not running need no cases of their own. Which documents belong to the mirror is recorded on the
 //! server ([`marker`]). Others can write to them too, and neither side's text is then lost
-//! ([`conflict`]). Only `--write-back` writes to the folder ([`write_back`]).
+//! ([`conflict`], [`stale`]). Only `--write-back` writes to the folder ([`write_back`]).
 //!
 //! While the server is unavailable, passes are retried indefinitely. The command can be killed at
 //! any time; the next run continues from the server's state.
@@ -15,6 +15,7 @@ mod events;
 mod folder;
 mod marker;
 mod plan;
+mod stale;
 mod write_back;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -45,6 +46,9 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(30);
 /// The time between passes while the server, the folder or its events are unavailable.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
+/// How to copy a document to its file. `> FILE` would empty the file if the fetch failed.
+const FETCH_COMMAND: &str = "tidings fetch PATH > FILE.new && mv FILE.new FILE";
+
 /// Mirrors the folder until a signal or a permanent error ends the command.
 pub(super) async fn run(args: &ImportArgs, prefix: DocPath) -> Result<(), Failure> {
     let root = args.dir.canonicalize()?;
@@ -62,6 +66,7 @@ pub(super) async fn run(args: &ImportArgs, prefix: DocPath) -> Result<(), Failur
         tally: Tally::new(args),
         listed_at: None,
         reported: BTreeSet::new(),
+        has_permission: false,
         has_counted_others: false,
         has_reported_orphans: false,
     };
@@ -80,6 +85,8 @@ struct Mirror {
     listed_at: Option<Instant>,
     /// The problems of the previous scan, which are not reported again.
     reported: BTreeSet<(String, String)>,
+    /// The token was found to be able to publish below the prefix.
+    has_permission: bool,
     /// The files of other types are counted once, even if the first pass is repeated.
     has_counted_others: bool,
     /// The warning is printed once, because others may keep writing below the prefix.
@@ -169,6 +176,7 @@ impl Mirror {
         let mut folder = scan.map_err(Failure::no)?;
         self.state.match_spellings(&mut folder);
         self.folder = Arc::new(folder);
+        self.check_permission().await?;
         self.report_scan()?;
         let mut jobs = self.state.plan(&self.folder, Instant::now()).into_iter();
         let mut running = JoinSet::new();
@@ -192,16 +200,37 @@ impl Mirror {
         }
     }
 
+    /// Fails if the token can publish neither a new note nor any of the folder's files. Waits for
+    /// the first file, because a token may cover only a subdirectory.
+    async fn check_permission(&mut self) -> Result<(), Interruption> {
+        if self.has_permission || self.folder.notes.is_empty() {
+            return Ok(());
+        }
+        let prefix = &self.folder.prefix;
+        let new_note = prefix.child("note.md").ok();
+        for path in new_note.iter().chain(self.folder.notes.keys()) {
+            if self.syncer.may_publish(path).await? {
+                self.has_permission = true;
+                return Ok(());
+            }
+        }
+        let cause = format!("not-permitted: the token cannot publish below {prefix}");
+        let fix = "pass a token whose --publish covers it; `tidings token list` shows the patterns";
+        Err(Failure::unauthorised(cause).fix(fix).into())
+    }
+
     fn report_orphans(&mut self) {
         if self.has_reported_orphans || self.state.has_pending_removals() {
             return;
         }
         let paths = self.state.orphans(&self.folder);
         self.has_reported_orphans = !paths.is_empty();
-        let advice = "This mirror archives only what it wrote. Archive a document with `tidings \
-                      archive PATH`, or adopt it by restoring its file with `tidings fetch PATH \
-                      > FILE`. A mirror keeps its documents across a move only with --source NAME.";
-        orphans::warn(&self.folder.prefix, &paths, advice);
+        let advice = format!(
+            "This mirror archives only what it wrote. Archive a document with `tidings archive \
+             PATH`, or adopt it by restoring its file with `{FETCH_COMMAND}`. A mirror keeps its \
+             documents across a move only with --source NAME."
+        );
+        orphans::warn(&self.folder.prefix, &paths, &advice);
     }
 
     fn report_scan(&mut self) -> Result<(), Failure> {
