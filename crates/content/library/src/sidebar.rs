@@ -1,6 +1,7 @@
 //! The sidebar: the folder tree, or the results of a search.
 
 use askama::Template;
+use auth::Operation;
 use documents::{ListEntry, ListPage, ReadError, ServiceError, Which};
 use wire::DocPath;
 
@@ -54,13 +55,15 @@ pub(crate) fn render(visit: &Visit<'_>) -> Result<String, ServiceError> {
 
 fn tree(visit: &Visit<'_>, folder: &DocPath, open: &[DocPath]) -> Result<String, ServiceError> {
     let page = match visit.list(folder, None) {
+        Err(ServiceError::Denied(_)) if visit.is_allowed(Operation::Read) => None,
         Err(ServiceError::Denied(_) | ServiceError::Read(ReadError::NotFound)) => {
             return Ok(String::new());
         }
-        page => page?,
+        page => Some(page?),
     };
-    let mut entries = Vec::from_iter(sorted(&page).map(|it| (&*it.name, it.document.is_none())));
-    entries.extend(entry_beyond(visit, folder, &page));
+    let listed = page.iter().flat_map(|page| sorted(page));
+    let mut entries = Vec::from_iter(listed.map(|entry| (&*entry.name, entry.document.is_none())));
+    entries.extend(unlisted_entry(visit, folder, page.as_deref()));
     let mut rows = Vec::new();
     for (name, is_folder) in entries {
         let Ok(path) = folder.child(name) else {
@@ -77,19 +80,27 @@ fn tree(visit: &Visit<'_>, folder: &DocPath, open: &[DocPath]) -> Result<String,
             folder: is_folder.then_some(path),
         });
     }
-    let more = next_page(visit, folder, &page);
+    let more = page.and_then(|page| next_page(visit, folder, &page));
     Ok(html(&Tree { rows, more }))
 }
 
-/// Returns the entry that leads to the open document, if the folder's first page ends before it.
-fn entry_beyond<'a>(
+/// Returns the entry that leads to the open document or folder, if the first `page` of `folder`
+/// ends before it, or if the caller cannot list `folder`.
+fn unlisted_entry<'a>(
     visit: &Visit<'a>,
     folder: &DocPath,
-    page: &ListPage,
+    page: Option<&ListPage>,
 ) -> Option<(&'a str, bool)> {
-    let path = Some(visit.path()).filter(|path| !page.complete && path.is_below(folder))?;
+    let path = Some(visit.path()).filter(|path| path.is_below(folder))?;
     let mut rest = path.segments().skip(folder.segments().count());
-    let (name, last) = (rest.next()?, page.entries.last()?);
+    let name = rest.next()?;
+    let Some(page) = page else {
+        return Some((
+            name,
+            rest.next().is_some() || visit.list(path, None).is_ok(),
+        ));
+    };
+    let last = page.entries.last().filter(|_| !page.complete)?;
     let is_beyond = name > last.name.as_str() && visit.fetch(Which::Current).is_ok();
     is_beyond.then(|| (name, rest.next().is_some()))
 }

@@ -69,6 +69,12 @@ impl<'a> Visit<'a> {
         service.authorize(caller, operation, self.path()).is_ok()
     }
 
+    /// True if the page is a mailbox message, whose task would run again if it were restored.
+    pub(crate) fn is_message(&self) -> bool {
+        let segments = Vec::from_iter(self.path().segments());
+        matches!(segments[..], ["agents", _, "inbox", _])
+    }
+
     /// Returns the folder that the tree and the search cover: the outermost one around the page
     /// that the caller can read. Where everything is protected, a token may open only a part.
     pub(crate) fn root(&self) -> DocPath {

@@ -21,6 +21,7 @@ struct Editor<'a> {
     conflict: Option<String>,
     can_write: bool,
     is_archived: bool,
+    is_message: bool,
 }
 
 pub(super) fn render(visit: &Visit<'_>, base: Option<u64>) -> Result<Content, ServiceError> {
@@ -51,6 +52,7 @@ pub(super) fn render(visit: &Visit<'_>, base: Option<u64>) -> Result<Content, Se
             conflict: base.map(|base| diff::render(&base.unwrap_or_default(), body)),
             can_write: visit.is_allowed(Operation::Publish),
             is_archived,
+            is_message: visit.is_message(),
         }),
         is_wide: true,
         has_tabs: current.is_some(),

@@ -20,6 +20,7 @@ const SUGGESTIONS: usize = 5;
 pub(super) enum Notice {
     Archived {
         href: String,
+        is_message: bool,
     },
     /// For a browser that could not send its token when it asked for the file itself.
     Attachment {
@@ -84,7 +85,11 @@ pub(super) fn of_error(visit: &Visit<'_>, error: &ServiceError) -> (u16, Content
             (status, Notice::Denied { has_token }.titled("Protected"))
         }
         ServiceError::Read(ReadError::Archived(_)) => {
-            (410, Notice::Archived { href }.titled("Archived"))
+            let is_message = visit.is_message();
+            (
+                410,
+                Notice::Archived { href, is_message }.titled("Archived"),
+            )
         }
         ServiceError::Read(ReadError::NotFound) => {
             (404, not_found(visit, href).titled("Not found"))

@@ -1,6 +1,7 @@
 //! The tools: the verbs of documents and mailboxes, and one for each declared query and mutation.
 
 mod database;
+mod denial;
 mod documents;
 mod edit;
 mod links;
@@ -60,11 +61,13 @@ pub(crate) async fn call(
     if let Some(name) = declared(database::MUTATION_PREFIX) {
         return Some(database::mutate(api, name, arguments).await);
     }
-    if name.starts_with(mailbox::PREFIX) {
-        return Box::pin(mailbox::call(api, name, &arguments, cancelled)).await;
-    }
-    let result = documents::call(api, name, &arguments).await?;
-    Some(result.map_err(|fault| mailbox::advise_if_closed(fault, &arguments)))
+    let result = if name.starts_with(mailbox::PREFIX) {
+        Box::pin(mailbox::call(api, name, &arguments, cancelled)).await?
+    } else {
+        let result = documents::call(api, name, &arguments).await?;
+        result.map_err(|fault| mailbox::advise_if_closed(fault, &arguments))
+    };
+    Some(result.map_err(|fault| denial::advise(api, name, fault)))
 }
 
 /// Hints for a host that decides whether to ask the user before a call.
