@@ -43,7 +43,7 @@ export function configure(options: LiveOptions): void {
   for (const origin of origins) activity.origins.add(new URL(origin, location.href).origin);
   activity.isRead = isRead ?? activity.isRead;
   observeQueries();
-  watchUnfollowed("To follow it, send it in a query.");
+  watchUnfollowed("If it only reads, send it in a query.");
 }
 
 export class LiveKey {
