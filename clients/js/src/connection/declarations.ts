@@ -36,12 +36,18 @@ export type RecordOf<T extends string, R> = [keyof Entities] extends [never]
       : R
     : R;
 
-/** The same with every column, since an edit applies to whichever columns a list has. */
-export type EditedRecordOf<T extends string, R> = [keyof Entities] extends [never]
-  ? R
+/** New column values, or a function that computes them from the current row. */
+export type Changes<R> = Partial<R> | ((row: R) => Partial<R>);
+
+/**
+ * Changes to any column of the entity `T`, since an edit applies to whichever columns a list has.
+ * The condition is outermost, or the compiler would widen an enum's value that a function returns.
+ */
+export type ChangesOf<T extends string, R> = [keyof Entities] extends [never]
+  ? Changes<R>
   : T extends keyof Entities
-    ? Required<Entities[T]>
-    : R;
+    ? Changes<Required<Entities[T]>>
+    : Changes<R>;
 
 /** The events of the channel `C`. */
 export type EventsOf<C extends string> = [keyof ChannelEvents] extends [never]

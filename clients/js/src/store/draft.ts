@@ -1,7 +1,7 @@
 /** Optimistic edits: recording them from a `local` function and layering them over synced rows. */
 
 import type { Cursor } from "../connection/cursor.js";
-import type { EditedRecordOf, EntityName, RecordOf } from "../connection/declarations.js";
+import type { Changes, ChangesOf, EntityName, RecordOf } from "../connection/declarations.js";
 import { isFields } from "../connection/frames.js";
 import { ofChannel, ofQuery, type Params } from "../connection/scope.js";
 import type { LiveQuery } from "./live/query.js";
@@ -42,9 +42,6 @@ export interface List {
   };
 }
 
-/** New column values, or a function that computes them from the current row. */
-export type Changes<R> = Partial<R> | ((row: R) => Partial<R>);
-
 /** What a `local` function can read and change. Updating a missing row does nothing. */
 export interface Transaction {
   get<R = Row, T extends string = string>(
@@ -55,7 +52,7 @@ export interface Transaction {
   update<R = Row, T extends string = string>(
     type: EntityName<T>,
     key: Key,
-    changes: Changes<NoInfer<EditedRecordOf<T, R>>>,
+    changes: NoInfer<ChangesOf<T, R>>,
   ): void;
   /** Removes a record from every list. */
   delete<T extends string>(type: EntityName<T>, key: Key): void;

@@ -1,14 +1,8 @@
 /** Warns of optimistic edits that match nothing. A production build omits this code. */
 
+import type { Changes } from "../connection/declarations.js";
 import { ofChannel } from "../connection/scope.js";
-import {
-  type Changes,
-  type Edit,
-  type ListEditor,
-  type Local,
-  scopeOfList,
-  type Transaction,
-} from "./draft.js";
+import { type Edit, type ListEditor, type Local, scopeOfList, type Transaction } from "./draft.js";
 import { nameOf } from "./refs.js";
 import type { Key, Row } from "./rows.js";
 

@@ -20,6 +20,14 @@ export function edit(tx: react.Transaction, type: string, id: number): void {
   if (task) tx.channel("room", "task").insert(id, { ...task });
 }
 
+export function editEnum(tx: react.Transaction, id: number): void {
+  tx.update("ticket", id, (row) => ({ status: row.visits ? "passed" : "open" }));
+  tx.update("ticket", id, (row) => ({ ...row, status: "passed" }));
+  tx.update("ticket", id, () => ({ status: "passed" }));
+  tx.update("ticket", id, { status: "passed" });
+  tx.update<{ status: "open" | "passed" }>("ticket", id, (row) => ({ ...row, status: "open" }));
+}
+
 export function editAny<R>(tx: react.Transaction, type: string, changes: Partial<R>): unknown {
   tx.update<R>(type, 1, changes);
   return tx.get<R>(type, 1) satisfies R | undefined;

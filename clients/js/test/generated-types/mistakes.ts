@@ -8,6 +8,13 @@ import * as vue from "@tidings/client/vue";
 import { get } from "svelte/store";
 import { channels, mutations } from "./tidings.gen.js";
 
+// SQLite has no enums. This is what `tidings types` prints for one on Postgres or MySQL.
+declare module "@tidings/client" {
+  interface Entities {
+    ticket: { id: number; status: "open" | "passed"; visits: number };
+  }
+}
+
 export function edit(tx: react.Transaction): void {
   tx.update("task", 1, ({ votes }) => ({ votes: votes + 1 }));
   tx.update("projects", 1, ({ stars }) => ({ stars: stars + 1 }));
@@ -25,6 +32,8 @@ export function edit(tx: react.Transaction): void {
   tx.update("task", 1, () => ({ dnoe: 5 }));
   // @ts-expect-error: not a boolean
   tx.update("task", 1, { done: "yes" });
+  // @ts-expect-error: not a value of the enum
+  tx.update("ticket", 1, (row) => ({ ...row, status: "pased" }));
 }
 
 export function useRecords(store: react.Store): void {
