@@ -46,7 +46,10 @@ export function tokenGetter(source: TokenSource | undefined, clock: Clock): Toke
   return () =>
     withDeadline(clock, TOKEN_TIMEOUT_MS, "the token function", (signal) => {
       const result = overdue ? Promise.race([call(), overdue]) : call();
-      signal.onabort = () => (overdue = result);
+      // Node treats a rejected promise that a listener returns as an uncaught exception.
+      signal.onabort = () => {
+        overdue = result;
+      };
       return result.finally(() => (overdue = undefined));
     });
 }
