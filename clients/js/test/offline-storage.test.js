@@ -179,6 +179,18 @@ describe("with a server", { skip }, () => {
     await network.mend();
   });
 
+  test("`settled` waits for a write that is retried", async (t) => {
+    const { user, start } = await setUp(t, "ray");
+    const store = start(user.token);
+    await assert.rejects(store.mutate("vote", { id: "ray", by: -1 }));
+    await vote(store, "ray");
+    const { failed, retry } = store.queue().get();
+    retry(failed[0].id);
+    await store.settled();
+    assert.deepEqual(store.queue().get().failed, []);
+    assert.equal((await user.rows("notes"))[0].votes, 0);
+  });
+
   test("rows are stored once a full store has room", async (t) => {
     const { user, network, items, start } = await setUp(t, "dee");
     items.setItem = () => Promise.reject(new Error("disk full"));

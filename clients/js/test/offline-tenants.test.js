@@ -14,6 +14,32 @@ describe("in Chromium", { skip }, () => {
   before(() => site.start());
   after(() => site.stop());
 
+  test("a switch without a token hides the previous tenant, also after a reload", async (t) => {
+    const [user, device] = await Promise.all([site.user("a"), site.device(t)]);
+    const acme = { token: tokenOf(user.name, { org: "acme" }) };
+    const vote = ["vote", { id: user.id("a"), by: 1 }];
+    const tab = await device.open(acme);
+    const reloadWithoutToken = async () => {
+      await tab.reload();
+      await tab.evaluate(() => start({ token: () => Promise.reject(new TypeError("offline")) }));
+    };
+    const state = () => [view(), notes.get().error?.code, outcomes.at(-1)];
+    await expect(tab, () => storedRows(), ["a"]);
+    await device.disconnect();
+    await mutate(tab, vote);
+    await tab.evaluate(() => store.setToken(() => Promise.reject(new TypeError("offline"))));
+    await expect(tab, state, ["pending", "not-stored", "pending"]);
+    await expect(tab, async () => (await stored("meta")).includes(true), true);
+
+    await reloadWithoutToken();
+    assert.equal(await mutate(tab, vote), 1);
+    await expect(tab, state, ["pending", "not-stored", "token-renewal-failed"]);
+    await tab.evaluate((token) => store.setToken(token), acme.token);
+    await shows(tab, "stale a1");
+    await reloadWithoutToken();
+    await shows(tab, "stale a1");
+  });
+
   for (const transport of ["socket", "sse"]) {
     test(`${transport}: a follower's write stays with its tenant across reloads`, async (t) => {
       const [user, device] = await Promise.all([site.user("a"), site.device(t)]);

@@ -1,7 +1,7 @@
 /** Determines the user of a token source, and keeps other users' tokens from being used for it. */
 
 import type { Clock } from "../../connection/clock.js";
-import { renewalFailed, userChanged } from "../../connection/errors.js";
+import { renewalFailed, type TidingsError, userChanged } from "../../connection/errors.js";
 import type { Link } from "../../connection/link.js";
 import { type TokenGetter, type TokenSource, tokenGetter } from "../../connection/token.js";
 import { digest, formerNameOf, nameOf } from "./names.js";
@@ -50,6 +50,11 @@ export class Identity {
     this.#onChange = onChange;
   }
 
+  /** True once a token has named the user. Until then, they are unknown or assumed. */
+  get isKnown(): boolean {
+    return this.#formerUser !== undefined;
+  }
+
   /** The tenant claim has become known, so the latest token may turn out to be another user's. */
   recheck(): void {
     this.#latest?.then((token) => this.#check(token)).catch(() => {});
@@ -71,18 +76,29 @@ export class Identity {
     if (!this.#hasToken) await Promise.resolve().then(() => this.#check());
   }
 
-  /** Returns the user. If the source fails or is slow, as when offline, `fallback` names one. */
-  async resolve(link: Link, signal: AbortSignal, fallback?: Storage): Promise<string> {
-    const report = (cause: unknown) => link.report(renewalFailed(cause));
-    for (;;) {
-      const timeout = new Promise<void>((resolve) => link.clock.schedule(TOKEN_WAIT_MS, resolve));
-      await Promise.race([(this.#latest ?? this.renew()).catch(report), timeout]);
-      const last = this.#user ?? (await fallback?.readUser());
+  /**
+   * Returns the user. If the source fails or is slow, as when offline, the last user of `fallback`
+   * is assumed, unless the token has been replaced since. Rejects if that leaves no user.
+   */
+  async resolve(link: Link, fallback?: Storage): Promise<string> {
+    let error: TidingsError | undefined;
+    const ask = () =>
+      (this.#latest ?? this.renew()).catch((cause) => {
+        error = renewalFailed(cause);
+        link.report(error);
+      });
+    const first = ask();
+    const timeout = new Promise<void>((resolve) => link.clock.schedule(TOKEN_WAIT_MS, resolve));
+    await Promise.race([first, timeout]);
+    if (this.#user === undefined && !(await fallback?.read("userUnknown"))) {
+      const last = await fallback?.read("user");
       this.#user ??= last;
-      if (this.#user === undefined) await timeout;
-      signal.throwIfAborted();
-      if (this.#user !== undefined) return this.#user;
     }
+    if (this.#user === undefined) await first;
+    // A single failure does not refuse the writes that are waiting.
+    if (this.#user === undefined) await ask();
+    if (this.#user === undefined) throw error;
+    return this.#user;
   }
 
   /** Moves the writes that were stored without a tenant. One that names no claims is this user's. */

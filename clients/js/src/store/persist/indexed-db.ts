@@ -15,6 +15,7 @@ import {
   isIntact,
   isNextVersion,
   isObsolete,
+  type Meta,
   precedes,
   type QueryKey,
   RETENTION_MS,
@@ -51,8 +52,17 @@ export class IndexedDbStorage implements Storage {
     this.#guard = guard;
   }
 
-  readUser(): Promise<string | undefined> {
-    return this.#run(ROWS, (tx) => resultOf(tx.objectStore("meta").get("user")));
+  read<K extends keyof Meta>(key: K): Promise<Meta[K] | undefined> {
+    return this.#run(ROWS, (tx) => resultOf(tx.objectStore("meta").get(key)));
+  }
+
+  setUserUnknown(isUnknown: boolean): Promise<unknown> {
+    return this.#run(ROWS, async (tx) => {
+      if (isUnknown) tx.objectStore("meta").put(true, "userUnknown");
+      else tx.objectStore("meta").delete("userUnknown");
+      // An automatic commit would wait for this page, which may be closing.
+      tx.commit();
+    });
   }
 
   setUser(user: string, isSignOut?: boolean): Promise<void> {
@@ -70,16 +80,13 @@ export class IndexedDbStorage implements Storage {
     });
   }
 
-  readTenants(): Promise<StoredTenants | undefined> {
-    return this.#run(ROWS, (tx) => resultOf(tx.objectStore("meta").get("tenants")));
-  }
-
   saveTenants(tenants: StoredTenants): Promise<StoredTenants | undefined> {
     return this.#run(STORES, async (tx) => {
-      const meta = tx.objectStore("meta");
-      const stored: StoredTenants | undefined = await resultOf(meta.get("tenants"));
+      const stored: StoredTenants | undefined = await resultOf(
+        tx.objectStore("meta").get("tenants"),
+      );
       if (stored?.claim === tenants.claim) return stored;
-      meta.put(tenants, "tenants");
+      tx.objectStore("meta").put(tenants, "tenants");
       return tenants;
     });
   }
@@ -168,8 +175,9 @@ export class IndexedDbStorage implements Storage {
   }
 
   async #open(): Promise<IDBDatabase> {
-    // Without a secure context, the user's name is not a digest and may be a token.
-    if (!isSecureContext) throw new Error("HTTPS is required");
+    // Only a secure context has it. Otherwise the user's name is not a digest and may be a token.
+    if (!crypto.subtle) throw new Error("HTTPS is required");
+    if (!globalThis.indexedDB) throw new Error("IndexedDB is missing; pass `storage`");
     const lose = () => {
       this.isLost = true;
       this.close();

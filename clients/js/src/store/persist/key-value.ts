@@ -16,6 +16,7 @@ import {
   isIntact,
   isNextVersion,
   isObsolete,
+  type Meta,
   type OfflineStorage,
   precedes,
   type QueryKey,
@@ -74,8 +75,14 @@ class KeyValueStorage implements Storage {
     savedCursors.set(items, this.#cursors);
   }
 
-  readUser(): Promise<string | undefined> {
-    return this.#run(() => this.#get<string>("user"));
+  read<K extends keyof Meta>(key: K): Promise<Meta[K] | undefined> {
+    return this.#run(() => this.#get<Meta[K]>(key));
+  }
+
+  setUserUnknown(isUnknown: boolean): Promise<unknown> {
+    return this.#run(() =>
+      isUnknown ? this.#set("userUnknown", true) : this.#remove("userUnknown"),
+    );
   }
 
   setUser(user: string, isSignOut?: boolean): Promise<void> {
@@ -95,10 +102,6 @@ class KeyValueStorage implements Storage {
         if (!isKept) await this.#deleteResult(id);
       }
     });
-  }
-
-  readTenants(): Promise<StoredTenants | undefined> {
-    return this.#run(() => this.#get<StoredTenants>("tenants"));
   }
 
   saveTenants(tenants: StoredTenants): Promise<StoredTenants | undefined> {
@@ -133,7 +136,7 @@ class KeyValueStorage implements Storage {
     isActive?: boolean,
   ): Promise<boolean | undefined> {
     // Otherwise every version of the rows would wait in memory.
-    if (result && this.#guard.overdue > 0) return undefined;
+    if (result && this.#guard.overdue) return undefined;
     const id = key.join("/");
     return this.#run(async () => {
       const user = await this.#get("user");
@@ -155,7 +158,7 @@ class KeyValueStorage implements Storage {
     return this.#run(async () => {
       const ids = await this.#list("write/");
       const writes = await Promise.all(ids.map((id) => this.#getWrite(id)));
-      return writes.filter((write) => write !== undefined);
+      return writes.filter((write) => !!write);
     });
   }
 

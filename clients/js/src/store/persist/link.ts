@@ -2,6 +2,11 @@
  * The link of an offline store. It passes the store's subscriptions and events to the current
  * user's {@link Relay}, and replaces that relay when the user changes.
  *
+ *     Ann selects Globex offline    `setToken` gets a function, which throws
+ *     the user is unknown           there is no relay: nothing is shown, and writes are refused
+ *     she reloads the page          the storage says so too, so Acme's user is not assumed
+ *     the function returns          if the token is Acme's after all, its rows are still stored
+ *
  * Its own connection serves only `connect(store)`, and opens only if that is used.
  */
 
@@ -27,11 +32,14 @@ import { IndexedDbStorage } from "./indexed-db.js";
 import { copyJson, type Status } from "./messages.js";
 import type { OfflineOptions } from "./options.js";
 import type { Outbox } from "./outbox.js";
-import { fromPlain } from "./plain-error.js";
+import { fromPlain, toPlain } from "./plain-error.js";
 import { Relay } from "./relay.js";
 import { Shapes } from "./shapes.js";
 import type { Result, Storage, StoredWrite } from "./storage.js";
 import { Tenants } from "./tenants.js";
+
+/** The pause between calls of a token function that has not named the user yet. */
+const TOKEN_RETRY_MS = 3_000;
 
 /** One object, so that a query's state keeps its identity while the client retries. */
 const NOT_STORED = new TidingsError("not-stored", "no connection, and no stored rows", {
@@ -123,14 +131,15 @@ export class OfflineLink extends Link {
     return this.#relay?.link?.heardAt ?? Infinity;
   }
 
-  /** Resolves when the user is known and their writes are restored. */
+  /** Resolves when the user is known and their writes are restored. Rejects without a token. */
   open(): Promise<Relay> {
     return this.#opening ?? this.#start(this.storage);
   }
 
   /** Why a pending query has no rows, if it cannot get any until the connection is back. */
   errorOfPending(scope: string): TidingsError | undefined {
-    return this.lastError && this.#relay?.lacksRows(scope) ? NOT_STORED : undefined;
+    const lacksRows = this.#relay?.lacksRows(scope) ?? this.#error;
+    return lacksRows && this.lastError ? NOT_STORED : undefined;
   }
 
   /** The current user's results that this tab has in memory, by scope. */
@@ -183,17 +192,18 @@ export class OfflineLink extends Link {
   override setToken(source: TokenSource | undefined): void {
     const old = this.identity.source;
     const { userOf } = this.options;
-    const tenantClaim = this.#tenants.claim;
+    const { claim } = this.#tenants;
     const isRenewal =
       typeof source === "string" &&
       typeof old === "string" &&
       !userOf &&
-      principalOf(source, tenantClaim) === principalOf(old, tenantClaim);
+      principalOf(old, claim) === principalOf(source, claim);
     this.#isSigningOut = source === undefined && !userOf?.(undefined);
+    this.#isFollowing = false;
     this.#replaceToken(source, isRenewal);
     if (!isRenewal) return;
     // The remembered claim may not have been read yet.
-    if (!tenantClaim) void this.#checkRenewal(old, source);
+    if (!claim) void this.#checkRenewal(old, source);
     this.#relay?.renew();
     this.#relay?.resume();
   }
@@ -209,11 +219,16 @@ export class OfflineLink extends Link {
     this.#isSigningOut = false;
     this.#relay = undefined;
     this.outbox.suspend(isSignOut);
-    if (isSignOut) {
-      // This does not wait for anything, because the page may be about to navigate.
-      void this.storage.setUser("", true);
-      this.#channel?.postMessage(null);
+    // This does not wait for anything, because the page may be about to navigate.
+    if (!this.#isFollowing) {
+      void (isSignOut ? this.storage.setUser("", true) : this.storage.setUserUnknown(true));
+      this.#channel?.postMessage(isSignOut ? null : false);
     }
+    this.#restart();
+  }
+
+  #restart(): void {
+    this.#error = undefined;
     this.#start();
     this.observer?.onUserChange();
     this.handleStatus({ phase: "idle" });
@@ -231,12 +246,19 @@ export class OfflineLink extends Link {
     this.#channel?.close();
   }
 
-  /** Another tab has given the storage to `user`, or has signed out if that is null. */
-  async #follow(user: string | null): Promise<void> {
+  /** Another tab has given the storage to `user`. Null is a sign-out, and false a new token. */
+  async #follow(user: string | null | false): Promise<void> {
     if (user === this.#relay?.user) return;
     if (user === null) this.outbox.forgetOthers(userChanged(), "");
     this.#isFollowing = true;
-    await this.identity.renew().catch(() => {});
+    const { identity } = this;
+    await identity
+      .renew()
+      .catch(async () => {
+        // Without a token, this tab cannot tell that its user is still the right one.
+        if ((await this.open()).user !== user) this.#handleOtherUser(identity);
+      })
+      .catch(() => {});
     this.#isFollowing = false;
   }
 
@@ -290,9 +312,18 @@ export class OfflineLink extends Link {
   }
 
   #start(fallback?: Storage): Promise<Relay> {
-    this.#opening = this.#connect(this.owner.current.signal, fallback);
-    // Callers that wait for it get the rejection.
-    this.#opening.catch(() => {});
+    const { signal } = this.owner.current;
+    const retry = () =>
+      this.clock.schedule(TOKEN_RETRY_MS, () => {
+        if (signal.aborted) return;
+        this.identity.renew().then(() => signal.aborted || this.#restart(), retry);
+      });
+    this.#opening = this.#connect(signal, fallback);
+    this.#opening.catch((error) => {
+      if (signal.aborted) return;
+      retry();
+      this.handleStatus({ phase: "waiting", error: toPlain(error) });
+    });
     return this.#opening;
   }
 
@@ -300,13 +331,14 @@ export class OfflineLink extends Link {
     signal.throwIfAborted();
     // A followed change is not announced: if every token names a new user, that would never end.
     const channel = this.#isFollowing ? undefined : this.#channel;
-    const user = await this.identity.resolve(this, signal, fallback);
+    const user = await this.identity.resolve(this, fallback);
     await this.identity.adoptWrites(this.storage);
     signal.throwIfAborted();
     // The relay listens before the outbox is read, so that no change to it is missed.
     const relay = new Relay(this, user, signal);
     await Promise.all([this.storage.setUser(user), this.outbox.open(relay)]);
     signal.throwIfAborted();
+    if (this.identity.isKnown) void this.storage.setUserUnknown(false);
     channel?.postMessage(user);
     this.#relay = relay;
     for (const follower of this.#followers) if (follower.takeRows) relay.join(follower);

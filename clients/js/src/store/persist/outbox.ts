@@ -56,7 +56,7 @@ export interface MutationQueue {
 interface OutboxLink extends Device, TenantCheck {
   readonly serverClock: ServerClock;
   readonly identity: Pick<Identity, "usersByClaim">;
-  /** Resolves when the user is known, and rejects if they have changed by then. */
+  /** Resolves when the user is known, and rejects if they have changed or there is no token. */
   open(): Promise<Relay>;
 }
 
@@ -83,13 +83,14 @@ export class Outbox extends ConfirmingMutations {
     failed: [],
     retry: (id = "") => {
       if (this.#entries.get(id)?.stored?.failed) {
-        void this.change(id, {
+        const saving = this.change(id, {
           failed: false,
           error: undefined,
           order: this.#nextOrder(),
           queuedAt: this.#link.clock.wall(),
           serverQueuedAt: this.#link.serverClock.now(),
         });
+        this.#saved = Promise.allSettled([saving, this.#saved]);
       }
       this.#relay?.resume();
     },
@@ -109,7 +110,7 @@ export class Outbox extends ConfirmingMutations {
   #relay: Relay | undefined;
   #sender: Sender | undefined;
   #lastOrder = 0;
-  /** Resolves when this tab's writes so far are in the queue. */
+  /** Resolves when this tab's writes and retries so far are in the queue. */
   #saved: Promise<unknown> | undefined;
 
   constructor(host: Host, link: OutboxLink) {
@@ -166,8 +167,9 @@ export class Outbox extends ConfirmingMutations {
   /** Counts the pending writes of all users. */
   async count(): Promise<number> {
     await this.restored();
-    const stored = (await this.#link.storage.readWrites()) ?? [];
-    const others = stored.filter(
+    const writes = (await this.#link.storage.readWrites()) ?? [];
+    for (const { stored } of this.#entries.values()) if (stored?.isLocal) writes.push(stored);
+    const others = writes.filter(
       ({ user, failed, committed }) => user !== this.#relay?.user && !failed && !committed,
     );
     return others.length + this.pending;
@@ -260,7 +262,7 @@ export class Outbox extends ConfirmingMutations {
         saving.then(
           (write) => {
             if (write.user === this.#relay?.user) this.#relay.broadcast({ t: "write", write });
-            else this.#accept(write);
+            else if (this.#accept(write)) this.#update();
           },
           (error) => this.#finish(id, error),
         ),
@@ -387,8 +389,10 @@ export class Outbox extends ConfirmingMutations {
     const entries = [...this.#entries.values()];
     const unsaved = entries.filter((entry) => !entry.stored);
     const queue = entries
-      .filter((entry): entry is SavedEntry => !!entry.stored)
-      .filter(({ user, isGone }) => user === this.#relay?.user && !isGone)
+      .filter(
+        (entry): entry is SavedEntry =>
+          !!entry.stored && entry.user === this.#relay?.user && !entry.isGone,
+      )
       .sort(({ stored: a }, { stored: b }) => a.order - b.order || (a.id < b.id ? -1 : 1));
     for (const { write } of [...queue, ...unsaved]) {
       if (write && writes.delete(write)) writes.add(write);

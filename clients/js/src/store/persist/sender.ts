@@ -191,20 +191,20 @@ function isExpired(write: StoredWrite, now: number, serverNow?: number): boolean
 
 /** Rejects if there is no response, or the token is rejected. */
 async function requireTenantClaim(link: Requester, signal: AbortSignal): Promise<string> {
-  const read = (attemptSignal: AbortSignal) => readTenantClaim(link, { signal: attemptSignal });
-  const claim = await askWhoami(link, signal, read);
+  const claim = await askWhoami(link, signal, (attemptSignal) =>
+    readTenantClaim(link, { signal: attemptSignal }),
+  );
   if (!claim) throw new TidingsError("unauthorized", "the token is invalid or expired");
   return claim;
 }
 
 /** Undefined if the response has no time. Rejects if there is no response. */
 async function readServerTime(link: Link, signal: AbortSignal): Promise<number | undefined> {
-  const read = async (attemptSignal: AbortSignal) => {
+  const timeMs = await askWhoami(link, signal, async (attemptSignal) => {
     const response = await link.request("whoami", { signal: attemptSignal });
     await response.arrayBuffer();
     return timeOf(response);
-  };
-  const timeMs = await askWhoami(link, signal, read);
+  });
   link.serverClock.set(timeMs);
   return timeMs;
 }

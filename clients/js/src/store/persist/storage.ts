@@ -83,6 +83,15 @@ export interface StoredTenants {
   readonly user?: string;
 }
 
+/** The single values in a storage. */
+export interface Meta {
+  /** The user whose rows are stored. */
+  user: string;
+  /** Set from a change of token until a token names a user, who may or may not be `user`. */
+  userUnknown: true;
+  tenants: StoredTenants;
+}
+
 export type QueryKey = [user: string, scope: string];
 
 /**
@@ -92,14 +101,13 @@ export type QueryKey = [user: string, scope: string];
 export interface Storage {
   /** True once the data was deleted from outside. A missing write may then never have been sent. */
   readonly isLost?: boolean;
-  /** The user whose rows are stored. */
-  readUser(): Promise<string | undefined>;
+  read<K extends keyof Meta>(key: K): Promise<Meta[K] | undefined>;
+  setUserUnknown(isUnknown: boolean): Promise<unknown>;
   /**
    * Deletes the rows of other users, and expired data. Their writes stay until they return, and
    * only a sign-out deletes them: `user` may come from a token that the server will reject.
    */
   setUser(user: string, isSignOut?: boolean): Promise<void>;
-  readTenants(): Promise<StoredTenants | undefined>;
   /** Returns what is stored afterwards. Another tab's value with the same claim stays. */
   saveTenants(tenants: StoredTenants): Promise<StoredTenants | undefined>;
   /** The scopes of the stored results. */

@@ -44,7 +44,7 @@ export class Tenants {
   }
 
   load(storage: Storage): void {
-    this.ready = storage.readTenants().then((stored) => {
+    this.ready = storage.read("tenants").then((stored) => {
       this.claim ??= stored?.claim;
       this.#stored = stored;
     });
