@@ -36,6 +36,9 @@ test("the task list's components pass their tests", { skip: noBinary }, async (t
     (await promisify(execFile)(program, args, { cwd: PROJECT, env })).stdout;
   await run("tidings", "sql", "--create", "--file", "schema.sql");
   await writeFile(join(PROJECT, "src/tidings.gen.ts"), await run("tidings", "types"));
+  const tsc = join(import.meta.dirname, "../node_modules/.bin/tsc");
+  const strict = ["--ignoreConfig", "--strict", "--noEmit", "--skipLibCheck", "--jsx", "react-jsx"];
+  await run(tsc, ...strict, "src/offline.tsx").catch(({ stdout }) => assert.fail(stdout));
 
   const flags = ["--config=test/loaded-machine.config.js", "--reporter=json"];
   const report = JSON.parse(await run("vitest", "run", ...flags).catch(({ stdout }) => stdout));
@@ -44,5 +47,5 @@ test("the task list's components pass their tests", { skip: noBinary }, async (t
     ...assertionResults.flatMap(({ failureMessages }) => failureMessages),
   ]);
   assert.deepEqual(failures.filter(Boolean), []);
-  assert.deepEqual([report.success, report.numPassedTests], [true, 6]);
+  assert.deepEqual([report.success, report.numPassedTests], [true, 8]);
 });

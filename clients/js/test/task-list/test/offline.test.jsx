@@ -18,21 +18,25 @@ const OFFLINE = {
   onError() {},
 };
 
-/** Returns a function that loads the page again on the same device. */
-function createDevice() {
-  const claims = { sub: "ann", tenant: crypto.randomUUID() };
-  const items = new Map();
+function createInMemory(options, items = new Map()) {
   const storage = keyValueStorage({
     getItem: (key) => items.get(key),
     setItem: (key, value) => items.set(key, value),
     removeItem: (key) => items.delete(key),
     getAllKeys: () => [...items.keys()],
   });
+  return createOfflineStore({ ...options, queries, storage });
+}
+
+/** Returns a function that loads the page again on the same device. */
+function createDevice() {
+  const claims = { sub: "ann", tenant: crypto.randomUUID() };
+  const items = new Map();
   let store;
   const load = (component, network) => {
     cleanup();
     store?.close();
-    store = signIn(claims, (own) => createOfflineStore({ ...own, queries, storage, ...network }));
+    store = signIn(claims, (own) => createInMemory({ ...own, ...network }, items));
     renderWith(store, component);
     return store;
   };
@@ -57,6 +61,23 @@ test("after one visit, a search and a task's page work offline", async () => {
   expect(screen.queryByText("Buy tea")).toBeNull();
   load(<TaskHeading id={id} />, OFFLINE);
   expect((await screen.findByRole("heading")).textContent).toBe("Buy tea");
+});
+
+test("the queue can be tested with an offline store in memory", async () => {
+  const ann = signIn({ sub: "ann", tenant: crypto.randomUUID() }, createInMemory);
+  renderWith(ann, <Unsaved />);
+  ann.mutate("finish_task", { id: "deleted" }).catch(() => {});
+  await act(() => ann.settled());
+  expect(screen.getByRole("alert").textContent).toMatch(/was not saved/);
+});
+
+test("without IndexedDB, the store names the fix and works in memory", async () => {
+  const errors = [];
+  const onError = (error) => errors.push(error.message);
+  const claims = { sub: "ann", tenant: crypto.randomUUID() };
+  const store = signIn(claims, (options) => createOfflineStore({ ...options, onError }));
+  await store.mutate("add_task", { id: crypto.randomUUID(), title: "Buy tea" });
+  expect(errors).toEqual([expect.stringMatching(/IndexedDB is missing.*`storage`/)]);
 });
 
 test("a queued write that is refused is listed until it is discarded", async () => {

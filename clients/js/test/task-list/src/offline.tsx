@@ -4,19 +4,19 @@ import { useMutationQueue, useQuery, useRecord } from "@tidings/client/react";
 import { reasonOf } from "./reason";
 import { queries } from "./tidings.gen";
 
-export function Search({ text }) {
+export function Search({ text }: { text: string }) {
   const { rows, error } = useQuery(queries.tasks);
   if (error?.code === "not-stored") return <p>Connect once to download your tasks.</p>;
   const found = rows.filter((task) => task.title.includes(text));
   return found.map((task) => <p key={task.id}>{task.title}</p>);
 }
 
-export function TaskHeading({ id }) {
+export function TaskHeading({ id }: { id: string }) {
   const task = useRecord("task", id);
   return task && <h1>{task.title}</h1>;
 }
 
-const LABELS = { add_task: "A new task", finish_task: "A finished task" };
+const LABELS: Record<string, string> = { add_task: "A new task", finish_task: "A finished task" };
 
 export function Unsaved() {
   const { pending, failed, retry, discard } = useMutationQueue();
