@@ -168,24 +168,24 @@ def test_no_interleaving_of_edits_loses_a_text(node: Node, flags: str, seed: int
 
 
 def test_a_conflict_is_explained_and_both_texts_are_found(node: Node) -> None:
-    mirror = Mirror(node, "told")
+    mirror = Mirror(node, "warned")
     write_files(mirror.folder, {"tea.md": b"Tea", "pot.md": b"Pot", "cup.md": b"Cup"})
     with mirror.running():
         pass
     assert mirror.append("tea.md", "oolong") and mirror.append("cup.md", "saucer")
-    move(node, "/told/pot.md", "/told/kettle.md")
+    move(node, "/warned/pot.md", "/warned/kettle.md")
     with mirror.running():
-        mirror.expect("/told/tea.md: version 2 was written on the server")
-        mirror.expect("/told/pot.md: restored from the archive")
+        mirror.expect("/warned/tea.md: version 2 was written on the server")
+        mirror.expect("/warned/pot.md: restored from the archive")
         (mirror.folder / "cup.md").write_text("Cup\nsaucer")
         mirror.edit("tea.md", "sencha")
-        mirror.expect("updated\t/told/tea.md")
-        mirror.expect("/told/kettle.md: not archived")
+        mirror.expect("updated\t/warned/tea.md")
+        mirror.expect("/warned/kettle.md: not archived")
     [copy] = (name for name in mirror.documents() if ".conflict-" in name)
-    mirror.expect(f"kept as /told/{copy}. Merge it into {mirror.folder.resolve()}/tea.md")
+    mirror.expect(f"kept as /warned/{copy}. Merge it into {mirror.folder.resolve()}/tea.md")
     assert mirror.documents() == {**mirror.files(), copy: "Tea\noolong", "kettle.md": "Pot"}
     for word, name in [("oolong", copy), ("sencha", "tea.md")]:
-        assert node.run("search", word, "--url", node.url).startswith(f"/told/{name}\t")
+        assert node.run("search", word, "--url", node.url).startswith(f"/warned/{name}\t")
 
 
 def test_a_restarted_mirror_finds_its_marker_behind_many_versions(node: Node) -> None:
@@ -278,7 +278,7 @@ def test_the_start_explains_each_refusal_and_advises_a_safe_fetch(node: Node) ->
 @pytest.mark.parametrize("transport", ["mark", "url"])
 def test_a_mirror_exits_if_its_token_can_publish_nothing(tmp_path: Path, transport: str) -> None:
     node = Node(tmp_path)
-    partial, reader, stranger = (
+    partial, reader, other_tenant = (
         node.run("token", "add", "--data", "data", *patterns.split())
         for patterns in ["--read /n/ --publish /n/team/", "--read /n/", "--publish /other/"]
     )
@@ -288,7 +288,7 @@ def test_a_mirror_exits_if_its_token_can_publish_nothing(tmp_path: Path, transpo
         url = getattr(node, transport)
         with mirror.running(url):
             mirror.expect("1 imported")
-        for token in [reader, stranger]:
+        for token in [reader, other_tenant]:
             line = [os.environ["TIDINGS_BIN"], "import", "--watch", "n", "/n", "--insecure"]
             line += ["--url", url, "--token", token]
             ended = subprocess.run(line, cwd=tmp_path, capture_output=True, text=True, timeout=30)

@@ -109,7 +109,7 @@ test("a token reaches only the inboxes that it could reach as documents", option
   };
   const [acme, globex] = ["/agents/acme.*/**", "/agents/globex.*/**"];
   const owner = await connect("--read", acme, "--publish", acme);
-  const stranger = await connect("--read", globex, "--publish", globex);
+  const otherTenant = await connect("--read", globex, "--publish", globex);
   const reader = await connect("--read", acme, "--label", "reader");
   const sender = await connect("--publish", acme);
   const agent = "acme.bot";
@@ -134,7 +134,7 @@ test("a token reaches only the inboxes that it could reach as documents", option
   await assertDenied(reader, { claim }, "not-permitted");
   assert.equal((await owner.call("mailbox_claim", claim)).version, 2);
   const all = { ...reads, ...writes, claim, retry: { path } };
-  await assertDenied(stranger, all, "not-permitted");
+  await assertDenied(otherTenant, all, "not-permitted");
   await assertDenied(await Host.connect(t, server.url), all, "unauthorized");
   await assertDenied(reader, writes, "not-permitted");
   await assertDenied(sender, { ...reads, claim }, "not-permitted");

@@ -50,7 +50,7 @@ impl Stored {
         )
     }
 
-    /// Reads the state. An archived message is closed, whoever archived it.
+    /// Reads the state. An archived message is closed, even if no worker has closed it.
     pub(super) fn state(&self) -> Result<State, Rejection> {
         let mut state = State::decode(&self.document.metadata)?;
         state.is_closed |= self.is_archived;

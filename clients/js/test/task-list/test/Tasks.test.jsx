@@ -35,11 +35,11 @@ test("a refused task is shown at first, and then removed", async () => {
 test("a colleague's task appears, and another tenant's does not", async () => {
   const tenant = crypto.randomUUID();
   const colleague = signIn({ sub: "bob", tenant });
-  const stranger = signIn({ sub: "eve", tenant: crypto.randomUUID() });
+  const otherTenant = signIn({ sub: "eve", tenant: crypto.randomUUID() });
   renderWith(signIn({ sub: "ann", tenant }), <Tasks />);
   await screen.findByLabelText("New task");
 
-  await stranger.mutate("add_task", newTask("Private"));
+  await otherTenant.mutate("add_task", newTask("Private"));
   await colleague.mutate("add_task", newTask("Shared"));
   await screen.findByText("Shared");
   expect(screen.queryByText("Private")).toBeNull();
