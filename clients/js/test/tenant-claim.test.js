@@ -229,10 +229,29 @@ test("what was stored without a tenant stays with the tenant that had the device
   await site.hasSaved("acme:a");
 });
 
-test("a store with a remembered claim is restored for its tenant alone", async (t) => {
-  const fixture = new URL("fixtures/offline-key-value-tenants.json", import.meta.url);
+async function readItems(fixture) {
+  const text = await readFile(new URL(`fixtures/${fixture}`, import.meta.url), "utf8");
+  return Object.entries(JSON.parse(text));
+}
+
+test("a store that was saved with an unknown user shows no rows without a token", async (t) => {
   const site = new Site(t, true);
-  site.items = new Map(Object.entries(JSON.parse(await readFile(fixture, "utf8"))));
+  const unreachable = () => Promise.reject(new TypeError("offline"));
+  site.items = new Map(await readItems("offline-key-value-tenants.json"));
+  site.accepts = false;
+  await site.start(unreachable);
+  await site.shows("acme", "a");
+  const marker = await readItems("offline-key-value-user-unknown.json");
+  site.items = new Map([...site.items, ...marker]);
+  await site.start(unreachable);
+  assert.deepEqual(site.tasks.get().rows, []);
+  await site.start(ACME);
+  await site.shows("acme", "a");
+});
+
+test("a store with a remembered claim is restored for its tenant alone", async (t) => {
+  const site = new Site(t, true);
+  site.items = new Map(await readItems("offline-key-value-tenants.json"));
   site.accepts = false;
   await site.start(ACME);
   await site.shows("acme", "a");

@@ -1,4 +1,4 @@
-//! Logged versions in format 1 are restored. See `testdata/logged-versions-1/README.md`.
+//! Stored data opens whole. Each fixture in `testdata` has a README that says how it was made.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -6,10 +6,12 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
+use documents::{Lookup, LookupRequest};
 use serde_json::Value;
+use wire::DocPath;
 
 use crate::support::model::{assert_sound, view};
-use crate::support::{World, body};
+use crate::support::{World, body, publish};
 
 #[test]
 fn a_journal_in_format_1_restores_its_logged_versions() {
@@ -39,4 +41,28 @@ fn a_journal_in_format_1_restores_its_logged_versions() {
     let tea = body(&world.store, "/notes/tea.md");
     assert_eq!(tea, "# Tea\nSteep two minutes.\n");
     assert_eq!(body(&world.store, "/two words.md"), "# Café\r\n");
+}
+
+#[test]
+fn a_checkpoint_of_revision_3_has_its_titles_tags_and_removed_paths() {
+    let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/checkpoint-revision-3");
+    let world = World::with(|root| {
+        for name in [".tidings/index", "notes/versions/tea.md/v1"] {
+            let copy = root.join(name);
+            fs::create_dir_all(copy.parent().unwrap()).unwrap();
+            fs::copy(fixture.join(name), copy).unwrap();
+        }
+        std::os::unix::fs::symlink("versions/tea.md/v1", root.join("notes/tea.md")).unwrap();
+    });
+
+    let request = LookupRequest {
+        query: "green",
+        ..LookupRequest::default()
+    };
+    let lookup = Lookup::parse(request).unwrap();
+    let found = world.store.lookup(&lookup, &DocPath::root(), &|_| true);
+    assert_eq!(found.unwrap().rows[0].title, "Tea");
+
+    let recreated = publish(&world.store, "/tasks/a.md", "new").unwrap();
+    assert_eq!(recreated.version, 3);
 }
