@@ -38,4 +38,6 @@ app.get("/", async (request, response) => {
   response.render("tickets", { user, count, tickets });
 });
 
-app.listen(Number(process.env.PORT), "127.0.0.1");
+const server = app.listen(Number(process.env.PORT), "127.0.0.1");
+// The benchmark's connection is idle while the other process warms up.
+server.keepAliveTimeout = 0;
