@@ -19,6 +19,11 @@ const SCRIPT = WITHOUT_MARKS + reexport("../../../clients/js/src/pages/script/ma
 const LOADER = reexport("../../../clients/js/src/pages/script/loader.ts");
 const INTERNALS = WITHOUT_MARKS + reexport("./internals.mjs");
 
+/** A release's helper takes a page for one at rest while a Web Lock or an `unsure` is pending. */
+const TAB = {
+  "clients/js/test/front-ends/tab.js": reexport("../../../clients/js/test/front-ends/tab.js"),
+};
+
 /** The folders of `src` and `dist` that the releases' tests import, and where they are today. */
 export const MOVED_FOLDERS = {
   livewire: "pages/livewire",
@@ -80,8 +85,7 @@ export const RELEASES = {
       "clients/js/src/page/reader/state.js": INTERNALS,
       "clients/js/dist/page/reload-pace.js": compiled("refetch/status/reload-pace.js"),
       "clients/js/dist/refetch/failures.js": compiled("refetch/verdict.js"),
-      // The release's helper takes a page that waits for a Web Lock for one that is at rest.
-      "clients/js/test/front-ends/tab.js": reexport("../../../clients/js/test/front-ends/tab.js"),
+      ...TAB,
     },
   },
   "1955d2f": {
@@ -95,7 +99,7 @@ export const RELEASES = {
       "pointer",
       "scenarios",
     ],
-    modules: {},
+    modules: TAB,
   },
 };
 

@@ -56,9 +56,11 @@ function observePage(globals) {
 /** Runs in the page too. A page has at most one socket at a time. */
 function observeSocket() {
   // `unanswered` has "hello" until the server has sent that, and each scope until its `ack`.
+  const BARRIER = "recording:barrier";
   Object.assign(globalThis, { unanswered: new Set(), hasSubscribed: false, signalCount: 0 });
   function receive({ t, id, scope, changes = [] }) {
     if (t === "hello") unanswered.delete("hello");
+    if (t === "ack" && scope === BARRIER) unanswered.delete(BARRIER);
     if (t === "ack" && id === "subscribe") {
       unanswered.delete(scope);
       globalThis.hasSubscribed = true;
@@ -71,6 +73,11 @@ function observeSocket() {
       unanswered.add("hello");
       this.addEventListener("message", ({ data }) => receive(JSON.parse(data)));
       this.addEventListener("close", () => unanswered.clear());
+      // It changes nothing, and its `ack` follows the frames that are already on their way.
+      globalThis.sendBarrier = () => {
+        this.send(JSON.stringify({ t: "unsubscribe", id: "unsubscribe", scope: BARRIER }));
+        unanswered.add(BARRIER);
+      };
     }
 
     send(text) {
@@ -129,6 +136,9 @@ export class Tab {
   /** Waits until a new document has subscribed, and rests. It also rests while its modules load. */
   async becomesLive() {
     await until(() => this.page.evaluate(() => hasSubscribed && isAtRest()), "the page is live");
+    // An `unsure` can follow the `ack`. Its refetch would find the test's next write.
+    await this.page.evaluate(() => sendBarrier());
+    await this.rest();
   }
 
   /** Fails if `work` replaces an element, shows a placeholder (a `<p>`), or loses typed text or the focus. */
