@@ -6,21 +6,34 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from types import SimpleNamespace
 
 import httpx
+import pytest
 from processes import Tidings
 from waiting import PATIENCE_S, wait_for
 
 
-def test_a_view_can_publish_during_a_drain(tmp_path):
+@pytest.mark.parametrize("is_streaming", [False, True])
+def test_a_view_can_publish_during_a_drain(tmp_path, is_streaming):
     has_begun = threading.Event()
 
     class View(BaseHTTPRequestHandler):
         def do_POST(self):
-            has_begun.set()
+            self.send_response(200)
+            self.send_header("Content-Length", "3")
+            if is_streaming:
+                self.end_headers()
+            else:
+                has_begun.set()
             wait_for(lambda: "waiting for proxied requests" in (tmp_path / "log").read_text())
             published = httpx.post(f"{front.api}/v1/holds/news", json={"data": "saved"})
-            self.send_response(published.status_code)
-            self.send_header("Content-Length", "0")
-            self.end_headers()
+            if not is_streaming:
+                self.end_headers()
+            self.wfile.write(b"%d" % published.status_code)
+
+    def save():
+        with httpx.stream("POST", f"{front.url}/save", timeout=PATIENCE_S) as response:
+            has_begun.set()
+            response.read()
+            return response
 
     with ThreadingHTTPServer(("127.0.0.1", 0), View) as backend, ThreadPoolExecutor() as threads:
         threads.submit(backend.handle_request)
@@ -29,11 +42,12 @@ def test_a_view_can_publish_during_a_drain(tmp_path):
         front = Tidings(tmp_path, SimpleNamespace(url=url), LIMITS_WEB_DRAIN_TIMEOUT_MS="600000")
         front.start()
         try:
-            saving = threads.submit(httpx.post, f"{front.url}/save", timeout=PATIENCE_S)
+            saving = threads.submit(save)
             assert has_begun.wait(PATIENCE_S)
             front.process.terminate()
             response = saving.result()
-            assert (response.status_code, response.headers["connection"]) == (200, "close")
+            assert (response.text, response.headers["content-length"]) == ("200", "3")
+            assert is_streaming or response.headers["connection"] == "close"
             assert front.process.wait(PATIENCE_S) == 0
         finally:
             front.kill()

@@ -33,7 +33,7 @@ use tidings_http::{Context, Deployment, router};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
-use tracing::{debug, info, warn};
+use tracing::{info, warn};
 
 use crate::app::App;
 use crate::assemble::assemble;
@@ -360,7 +360,7 @@ impl WebServer {
         let _ = timeout(context.limits.drain_timeout, context.finite.wait()).await;
     }
 
-    /// Waits for backends to respond, and leaves a tenth of the time for the last step.
+    /// Waits for proxied responses to end, and leaves a tenth of the time for the last step.
     async fn finish_proxied(&self, deadline: Instant) {
         let Context {
             proxied, limits, ..
@@ -379,9 +379,9 @@ impl WebServer {
         context.connections.close();
         let ended = timeout_at(deadline, context.connections.wait()).await;
         if ended.is_err() {
-            debug!(
+            info!(
                 connections = context.connections.len(),
-                "drain timed out; closing remaining connections"
+                "aborting the requests that have outlasted `limits.web.drain_timeout_ms`"
             );
         }
         info!("HTTP listeners closed");

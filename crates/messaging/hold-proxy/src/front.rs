@@ -9,6 +9,7 @@
 use std::sync::Arc;
 
 use holds::{Dialect, Hold, Instruction, Mode};
+use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper::header::{
     ACCEPT_ENCODING, CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, HeaderMap, HeaderValue,
@@ -24,6 +25,7 @@ use tidings_http::held::{Held, Link, response_head};
 use tidings_http::router::{error_response, wants_sse};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::task_tracker::TaskTrackerToken;
 use tracing::{debug, warn};
 
 use crate::config::{Front, SignedUrls};
@@ -39,6 +41,7 @@ pub async fn serve(
     link: Arc<Link>,
     mut request: Request<Incoming>,
 ) -> Response<Body> {
+    let running = state.context.proxied.token();
     let (front, wants_sse) = (&state.front, wants_sse(request.method(), request.headers()));
     let has_it = |urls: &&SignedUrls| urls.has(request.uri().path());
     let signed = front.signed_urls.as_ref().filter(has_it);
@@ -65,7 +68,17 @@ pub async fn serve(
         let close = HeaderValue::from_static("close");
         response.headers_mut().insert(CONNECTION, close);
     }
-    response
+    // A view that streams its response can publish until the end of the body.
+    response.map(|body| attach_token(body, running))
+}
+
+/// Keeps `token` until the body is dropped. Unlike `map_frame`, `map_err` preserves its length.
+fn attach_token(body: Body, token: TaskTrackerToken) -> Body {
+    let body = body.map_err(move |error| {
+        let _captured = &token;
+        error
+    });
+    body.boxed_unsync()
 }
 
 async fn pass_on(
@@ -91,9 +104,7 @@ async fn pass_on(
         });
         request.extensions_mut().insert(tell);
     }
-    let awaiting_backend = state.context.proxied.token();
     let mut forwarded = front.proxy.forward(request, &asked.client).await;
-    drop(awaiting_backend);
     let mut hinted = None;
     loop {
         let response = forwarded.map_err(|failure| told(&failure))?;

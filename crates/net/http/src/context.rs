@@ -101,7 +101,7 @@ pub struct Context {
     pub metrics: Metrics,
     /// The origins that CORS allows.
     pub origins: Origins,
-    /// Proxied requests that await their backend's response. A drain keeps the API open for them.
+    /// Proxied requests whose response has not ended. A drain keeps the API open for them.
     pub proxied: TaskTracker,
     /// Publishes each new [`Signal`].
     pub signal: watch::Sender<Signal>,
