@@ -36,7 +36,7 @@ def test_the_shards_can_change_only_while_the_log_is_empty(tmp_path):
 
         events = [{"type": "placed"}]
         node.request("POST", "/v1/events/acme/orders/1", json=events).raise_for_status()
-        for command in (["serve", "--check"], ["check"]):
+        for command in (["serve", "--check"], ["check"], ["serve", "--take-over"]):
             assert "created with shards = 3" in refusal(node, *command)
         response = node.client.put(f"{node.admin}/reload")
         assert response.json()["needs_restart"] == []

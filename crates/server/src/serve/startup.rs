@@ -105,6 +105,8 @@ pub(super) async fn prepare(
     let admin = startup.waiting.take().map(|waiting| waiting.admin);
     create_data_dir(settings)?;
     if take_over {
+        // The running server must not be stopped for one that cannot start.
+        tokio::task::block_in_place(|| check_files(settings, access))?;
         make_free(settings).await?;
     }
     tokio::task::block_in_place(|| rollback::detect(settings))?;
