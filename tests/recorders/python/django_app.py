@@ -34,7 +34,7 @@ from texts import (
     UNDONE_WRITES,
     own_statements,
 )
-from tidings.django import record, script_tag
+from tidings.django import script_tag
 
 URL = os.environ["DATABASE_URL"]
 if URL.startswith("mysql:"):
@@ -205,6 +205,9 @@ def late(request: HttpRequest, team_id: int) -> HttpResponse:
 
 
 def own(request: HttpRequest, encoded: str) -> HttpResponse:
+    # This application also runs with the recorder of 0.3.0, which has no `record`.
+    from tidings.django import record
+
     for sql in own_statements(encoded):
         record(sql)
     return JsonResponse({})
