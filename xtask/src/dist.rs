@@ -76,8 +76,8 @@ pub(crate) fn build(
     let python_client = pack_python_client(&out)?;
     let binary = match binary {
         Some(binary) => std::path::absolute(binary)?,
-        None if is_profile_guided => compile::server(Some(&training::profile()?))?,
-        None => compile::server(None)?,
+        None if is_profile_guided => training::profile_guided_server()?,
+        None => compile::server()?,
     };
     let platform = Platform::of(&binary)?;
     pack_archive(&binary, &staging, &out)?;

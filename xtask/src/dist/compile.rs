@@ -1,13 +1,12 @@
 //! Compiles the server so that it runs on older systems than the one that builds it.
 
 use std::env::consts::{ARCH, OS};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::Context;
 
 use super::platform::MACOS_MAJOR_MIN;
-use super::training::NO_VALUE_PROFILES;
 use crate::download;
 use crate::steps::{cargo_command, root, run, target};
 
@@ -18,13 +17,12 @@ const GLIBC_MIN: &str = "2.17";
 const ZIG_PACKAGES: [&str; 2] = ["cargo-zigbuild==0.24.1", "ziglang==0.15.2"];
 
 /// The Cargo profile, and so the name of its directory in `target`.
-pub(super) const PROFILE: &str = "release-lto";
+const PROFILE: &str = "release-lto";
 
-/// Builds the optimised server, and returns the path of the binary. On Linux, a
-/// [`profile`](super::training) can guide the compiler.
-pub(super) fn server(profile: Option<&Path>) -> anyhow::Result<PathBuf> {
+/// Builds the optimised server, and returns the path of the binary.
+pub(super) fn server() -> anyhow::Result<PathBuf> {
     if OS == "linux" {
-        return server_with_zig(profile);
+        return server_with_zig(&[]);
     }
     let mut build = cargo_command(&["build", "--profile", PROFILE, "--locked"]);
     build.env("MACOSX_DEPLOYMENT_TARGET", format!("{MACOS_MAJOR_MIN}.0"));
@@ -33,7 +31,7 @@ pub(super) fn server(profile: Option<&Path>) -> anyhow::Result<PathBuf> {
 }
 
 /// Zig, as the C compiler and linker, provides the headers and symbols of any glibc version.
-fn server_with_zig(profile: Option<&Path>) -> anyhow::Result<PathBuf> {
+pub(super) fn server_with_zig(rustc_flags: &[&str]) -> anyhow::Result<PathBuf> {
     let bin = install_zig().context("install Zig from PyPI, which needs Python's venv module")?;
     let triple = linux_triple();
     let mut build = Command::new(bin.join("cargo-zigbuild"));
@@ -43,17 +41,12 @@ fn server_with_zig(profile: Option<&Path>) -> anyhow::Result<PathBuf> {
         .env("CARGO_TARGET_DIR", target())
         .env("CARGO_ZIGBUILD_PYTHON_PATH", bin.join("python"))
         .current_dir(root());
-    if let Some(profile) = profile {
-        let use_profile = format!("-Cprofile-use={}", profile.display());
-        set_rustc_flags(&mut build, &[&use_profile, NO_VALUE_PROFILES]);
+    if !rustc_flags.is_empty() {
+        // Unlike in `RUSTFLAGS`, a flag may contain a space.
+        build.env("CARGO_ENCODED_RUSTFLAGS", rustc_flags.join("\x1f"));
     }
     run(build)?;
     Ok(target().join(triple).join(PROFILE).join("tidings"))
-}
-
-/// Unlike in `RUSTFLAGS`, a flag may contain a space.
-pub(super) fn set_rustc_flags(build: &mut Command, flags: &[&str]) {
-    build.env("CARGO_ENCODED_RUSTFLAGS", flags.join("\x1f"));
 }
 
 pub(super) fn linux_triple() -> String {

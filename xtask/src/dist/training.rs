@@ -1,17 +1,20 @@
-//! Records which code the server runs most, for a profile-guided build.
+//! Builds a server that is optimised for the code which a training run has used most.
 //!
 //! An instrumented server runs two parts of the benchmark harness. Neither has a figure of speed on
 //! the benchmark page, so the build is not fitted to what is measured.
+//!
+//! A profile names functions by their symbols, and the compiler silently ignores those that do not
+//! match. `cargo zigbuild` gives other symbols than `cargo build`, so both builds use it.
 
 use std::env::consts::OS;
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, ensure};
 
-use super::compile::{PROFILE, linux_triple, set_rustc_flags};
-use crate::steps::{bench_command, cargo_command, run, target};
+use super::compile::{linux_triple, server_with_zig};
+use crate::steps::{bench_command, run, target};
 
 /// The soak uses every source over HTTP, with recordings and held streams. The other part has QUIC.
 const WORKLOADS: [&str; 2] = ["soak", "suspended"];
@@ -23,32 +26,40 @@ const COUNTERS_IN_FILE: &str = "-Cllvm-args=-runtime-counter-relocation";
 
 /// Profiles of values are written only at exit, and a file that lacks them cannot be merged. Both
 /// builds must agree on this option.
-pub(super) const NO_VALUE_PROFILES: &str = "-Cllvm-args=-disable-vp";
+const NO_VALUE_PROFILES: &str = "-Cllvm-args=-disable-vp";
 
-/// Builds and runs an instrumented server, and returns the path of its profile.
-pub(super) fn profile() -> anyhow::Result<PathBuf> {
+/// Zig cannot link the profiler's runtime. The instrumented server runs only on this machine.
+const SYSTEM_LINKER: &str = "-Clinker=cc";
+
+/// Returns the path of the optimised binary.
+pub(super) fn profile_guided_server() -> anyhow::Result<PathBuf> {
     ensure!(OS == "linux", "--profile-guided needs Linux");
     // The tools come first, so that a missing one fails before the long builds.
-    let mut merge = Command::new(llvm_profdata()?);
+    let llvm_profdata = llvm_profdata()?;
     tools::catalog::find("postgres").map_err(anyhow::Error::msg)?;
+
+    let instrumented = server_with_zig(&[
+        "-Cprofile-generate",
+        COUNTERS_IN_FILE,
+        NO_VALUE_PROFILES,
+        SYSTEM_LINKER,
+    ])?;
+    let profile = record_profile(&instrumented, &llvm_profdata)?;
+    let use_profile = format!("-Cprofile-use={}", profile.display());
+    server_with_zig(&[&use_profile, NO_VALUE_PROFILES])
+}
+
+/// Runs the workloads, and returns the path of their profile.
+fn record_profile(instrumented: &Path, llvm_profdata: &Path) -> anyhow::Result<PathBuf> {
     let directory = target().join("training");
     if directory.exists() {
         fs::remove_dir_all(&directory)?;
     }
-
-    // A profile names functions by their symbols, which depend on Cargo's profile and target.
-    let triple = linux_triple();
-    let mut build = cargo_command(&["build", "--profile", PROFILE, "--locked"]);
-    build.args(["--target", &triple]);
-    let flags = ["-Cprofile-generate", COUNTERS_IN_FILE, NO_VALUE_PROFILES];
-    set_rustc_flags(&mut build, &flags);
-    run(build)?;
-
     let counters = directory.join("counters");
     let mut train = bench_command()?;
     train
         .arg("--binary")
-        .arg(target().join(triple).join(PROFILE).join("tidings"))
+        .arg(instrumented)
         .arg("--out")
         .arg(directory.join("results"))
         .args(WORKLOADS)
@@ -57,6 +68,7 @@ pub(super) fn profile() -> anyhow::Result<PathBuf> {
     run(train)?;
 
     let profile = directory.join("tidings.profdata");
+    let mut merge = Command::new(llvm_profdata);
     merge
         .args(["merge", "--output"])
         .arg(&profile)
