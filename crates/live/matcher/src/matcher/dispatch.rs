@@ -163,7 +163,13 @@ impl Matcher {
     }
 
     /// Queues a result that is thought to be current, to verify that. `random` chooses it.
+    ///
+    /// Does nothing while the last one is still queued. It would become an ordinary read, which
+    /// corrects a difference without reporting it.
     pub fn check_one(&mut self, random: usize, now: Instant) {
+        if self.checked.is_some_and(|id| self.is_queued(id)) {
+            return;
+        }
         let is_eligible = |instance: &&Instance| {
             let query = &instance.query;
             let recorded = instance.recorded.as_ref();
