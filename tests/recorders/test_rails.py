@@ -341,6 +341,7 @@ def test_the_rules_that_need_no_application():
 def test_the_calls_to_one_server():
     tools.need("rails")
     subprocess.run(["ruby", APP.with_name("node_test.rb")], check=True)
+    subprocess.run(["ruby", APP.with_name("connection_test.rb")], check=True)
 
 
 def test_an_api_records_only_on_request(sqlite_backend, tmp_path):

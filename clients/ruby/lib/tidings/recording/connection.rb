@@ -14,6 +14,7 @@ module Tidings
       CLOSING = %r{\AHTTP/1\.0|^connection:.*close}i
       CHUNKED = /^transfer-encoding:.*chunked/i
       LENGTH = /^content-length:[ \t]*(\d+)/i
+      CHUNK_SIZE = /\A(\h+)[ \t]*(;[^\r]*)?\r\n\z/
 
       # The response is not HTTP, or is too large.
       class MalformedResponse < StandardError; end
@@ -71,12 +72,16 @@ module Tidings
       end
 
       def read_chunks(body = "".b)
-        until (size = @io.readline.hex).zero?
+        until (size = read_chunk_size).zero?
           read(size, body)
-          @io.readline
+          raise MalformedResponse unless @io.readline.empty?
         end
         nil until @io.readline.empty?
         body
+      end
+
+      def read_chunk_size
+        @io.readuntil("\n")[CHUNK_SIZE, 1]&.hex or raise MalformedResponse
       end
 
       def read(size, body = "".b)
