@@ -35,7 +35,9 @@ def options(flavor, data):
     program = tools.need(flavor)
     user = ["--user=root"] if os.geteuid() == 0 else []
     base = f"--basedir={program.parents[1]}"
-    return ["--no-defaults", base, f"--datadir={data}", *user, *OPTIONS[flavor]]
+    # A server that starts deletes the temporary tables in its `tmpdir`, also those of another.
+    folders = [f"--datadir={data}", f"--tmpdir={os.path.dirname(data)}"]
+    return ["--no-defaults", base, *folders, *user, *OPTIONS[flavor]]
 
 
 @functools.cache
