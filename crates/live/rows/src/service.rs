@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use auth::Claims;
@@ -152,6 +153,7 @@ impl Rows {
 
     /// Saves, and leaves the database as it should be while no server runs.
     pub async fn close(&self) {
+        self.0.is_closed.store(true, Ordering::Release);
         self.save().await;
         self.0.outbox.clear_finished(&*self.0.database).await;
         self.0.database.close().await;
@@ -284,6 +286,7 @@ impl Rows {
             }
             shared.status.send_modify(|status| {
                 match &error {
+                    _ if shared.is_closed.load(Ordering::Acquire) => {}
                     _ if status.stream.is_none() || status.error.as_ref() == Some(&error) => {}
                     Error::SchemaChanged => info!("the schema changed; planning queries again"),
                     Error::Setup(_) => error!(%error, "the database change stream stopped"),

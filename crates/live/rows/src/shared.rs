@@ -91,6 +91,8 @@ pub(crate) struct Shared {
     pub(crate) head: Arc<AtomicU64>,
     /// True while every table is polled. Other nodes cannot compare the head with theirs then.
     pub(crate) is_polling: AtomicBool,
+    /// True once the server is stopping. That can end the stream, which is then no failure.
+    pub(crate) is_closed: AtomicBool,
     /// Subscriptions by user and tenant, and running actions by idempotency key.
     pub(crate) quota: Quota,
     pub(crate) outbox: Outbox,
@@ -138,6 +140,7 @@ impl Shared {
             status: watch::Sender::default(),
             head: matcher.head(),
             is_polling: AtomicBool::new(false),
+            is_closed: AtomicBool::new(false),
             quota: Quota::default(),
             outbox: Outbox::default(),
             full: FullDatabase::default(),
