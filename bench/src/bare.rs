@@ -20,6 +20,7 @@ use gate::Certificate;
 use jiff::Timestamp;
 use quinn::crypto::rustls::QuicServerConfig;
 use quinn::{Connection, Endpoint, RecvStream, SendStream, TransportConfig, VarInt};
+use rustls::crypto::aws_lc_rs;
 use testkit::usage::Usage;
 use tokio::sync::broadcast;
 use wire::{
@@ -123,7 +124,8 @@ pub(crate) async fn serve(directory: &Path) -> anyhow::Result<()> {
 }
 
 fn config(certificate: &Certificate) -> anyhow::Result<quinn::ServerConfig> {
-    let mut tls = rustls::ServerConfig::builder_with_protocol_versions(&[&rustls::version::TLS13])
+    let mut tls = rustls::ServerConfig::builder_with_provider(aws_lc_rs::default_provider().into())
+        .with_protocol_versions(&[&rustls::version::TLS13])?
         .with_no_client_auth()
         .with_cert_resolver(Arc::new(certificate.clone()));
     tls.alpn_protocols = vec![b"mark".to_vec()];

@@ -15,6 +15,7 @@ use bytes::Bytes;
 use quinn::crypto::rustls::QuicClientConfig;
 use quinn::{Connection, Endpoint, EndpointConfig, RecvStream, TokioRuntime, VarInt};
 use rustls::RootCertStore;
+use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use tokio::sync::watch;
@@ -105,7 +106,8 @@ fn client_config(data: &Path, window_bytes: Option<u32>) -> anyhow::Result<quinn
         .context("the server's development certificate")?;
     let mut roots = RootCertStore::empty();
     roots.add(certificate)?;
-    let mut tls = rustls::ClientConfig::builder_with_protocol_versions(&[&rustls::version::TLS13])
+    let mut tls = rustls::ClientConfig::builder_with_provider(aws_lc_rs::default_provider().into())
+        .with_protocol_versions(&[&rustls::version::TLS13])?
         .with_root_certificates(roots)
         .with_no_client_auth();
     tls.alpn_protocols = vec![b"mark".to_vec()];

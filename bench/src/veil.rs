@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::Context;
+use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
@@ -27,7 +28,8 @@ impl Veil {
         let certificate = CertificateDer::from_pem_file(path).context("the certificate")?;
         let mut roots = RootCertStore::empty();
         roots.add(certificate)?;
-        let mut config = ClientConfig::builder()
+        let mut config = ClientConfig::builder_with_provider(aws_lc_rs::default_provider().into())
+            .with_safe_default_protocol_versions()?
             .with_root_certificates(roots)
             .with_no_client_auth();
         if is_http2 {

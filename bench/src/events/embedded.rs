@@ -141,8 +141,7 @@ async fn load(
             loop {
                 let sent = Instant::now();
                 let take = |number| (number < count && sent - began < duration).then(|| number + 1);
-                let Ok(number) = next.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take)
-                else {
+                let Ok(number) = next.try_update(Ordering::Relaxed, Ordering::Relaxed, take) else {
                     return anyhow::Ok(latencies);
                 };
                 let command = command(scatter(number, aggregates))?;

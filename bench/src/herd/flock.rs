@@ -158,7 +158,7 @@ async fn keep_writing(flock: Arc<Flock>) {
     if flock.flocking.no_writes {
         return;
     }
-    for number in 0_u64.. {
+    for number in 0..=u64::MAX {
         // What is not answered may have been written or not, as the checker knows.
         let _unanswered = write(&flock, &format!("meanwhile-{number}")).await;
         sleep(WRITE_EVERY).await;

@@ -67,10 +67,13 @@ pub(crate) fn start(text: &str, format: LogFormat) -> anyhow::Result<()> {
         true => filter,
         false => filter.add_directive("rmcp=off".parse()?),
     };
-    // The event log's index logs "Recovering" at every start, also after a clean stop.
+    // The event log's index logs "Recovering" at every start, also after a clean stop. With more
+    // than 16 cores, its `tree` warns that filters may not fit the cache, although ours are pinned.
     let mut filter = match text.contains("lsm_tree") {
         true => filter,
-        false => filter.add_directive("lsm_tree=warn".parse()?),
+        false => filter
+            .add_directive("lsm_tree=warn".parse()?)
+            .add_directive("lsm_tree::tree=error".parse()?),
     };
     for module in STATEMENT_MODULES {
         let (library, _) = module.split_once("::").unwrap_or((module, ""));

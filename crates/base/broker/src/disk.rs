@@ -322,8 +322,8 @@ impl Writer {
         for (number, entry) in (first.get()..).map(Seq::new).zip(group) {
             // Serde would encode the payload a byte at a time.
             let header = (time.as_microsecond(), &entry.id, entry.payload.len());
-            let bytes = postcard::to_extend(&header, vec![FORMAT]);
-            let mut bytes = bytes.expect("a vector has room for any header");
+            let mut bytes = vec![FORMAT];
+            postcard::to_extend(&header, &mut bytes).expect("a vector has room for any header");
             bytes.extend_from_slice(&entry.payload);
             last = Some(self.journal.append(number, &bytes)?);
         }

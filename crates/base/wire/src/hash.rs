@@ -35,8 +35,8 @@ impl ContentHash {
     pub fn parse_hex(hex: &str) -> Result<Self, HashError> {
         let hex: &[u8; 64] = hex.as_bytes().try_into().map_err(|_| HashError)?;
         let mut bytes = [0; 32];
-        for (byte, pair) in bytes.iter_mut().zip(hex.chunks_exact(2)) {
-            *byte = digit(pair[0])? << 4 | digit(pair[1])?;
+        for (byte, &[high, low]) in bytes.iter_mut().zip(hex.as_chunks().0) {
+            *byte = digit(high)? << 4 | digit(low)?;
         }
         Ok(Self(bytes))
     }
@@ -59,9 +59,10 @@ impl fmt::Display for ContentHash {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         const HEX: &[u8; 16] = b"0123456789abcdef";
         let mut text = *b"sha256-0000000000000000000000000000000000000000000000000000000000000000";
-        for (pair, byte) in text[7..].chunks_exact_mut(2).zip(&self.0) {
-            pair[0] = HEX[usize::from(byte >> 4)];
-            pair[1] = HEX[usize::from(byte & 15)];
+        let (pairs, _) = text[7..].as_chunks_mut();
+        for ([high, low], byte) in pairs.iter_mut().zip(&self.0) {
+            *high = HEX[usize::from(byte >> 4)];
+            *low = HEX[usize::from(byte & 15)];
         }
         f.write_str(std::str::from_utf8(&text).map_err(|_| fmt::Error)?)
     }

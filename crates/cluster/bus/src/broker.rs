@@ -228,8 +228,9 @@ impl Shared {
                 group.push(next);
             }
             let entries = group.iter().map(|it| (it.id.as_deref(), &*it.payload));
-            let record = postcard::to_extend(&entries.collect::<Group<'_>>(), vec![FORMAT]);
-            let record = record.expect("a vector has room for any group");
+            let mut record = vec![FORMAT];
+            postcard::to_extend(&entries.collect::<Group<'_>>(), &mut record)
+                .expect("a vector has room for any group");
             let stored = self.log.append(record.into(), None).await;
             let stored = stored.map_err(|error| match error {
                 AppendError::Bus(error) => error.into(),

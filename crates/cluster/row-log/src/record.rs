@@ -49,7 +49,9 @@ impl<T: Transaction> Record<T> {
 
     /// Encodes it as `docs/formats.md` describes.
     pub fn encode(&self) -> Vec<u8> {
-        postcard::to_extend(self, vec![T::FORMAT]).expect("a record is plain data")
+        let mut bytes = vec![T::FORMAT];
+        postcard::to_extend(self, &mut bytes).expect("a record is plain data");
+        bytes
     }
 
     /// Fails if the record is damaged or has another format.
@@ -57,7 +59,7 @@ impl<T: Transaction> Record<T> {
         let problem = match data {
             [format, body @ ..] if *format == T::FORMAT => match postcard::from_bytes(body) {
                 Ok(record) => return Ok(record),
-                Err(error) => format!("is damaged: {error}"),
+                Err(error) => format!("is damaged: {error:?}"),
             },
             [format, ..] => format!(
                 "has the unknown format {format}; upgrade this node, and give all nodes the same \

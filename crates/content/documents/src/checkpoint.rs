@@ -403,7 +403,8 @@ impl<'a> Reader<'a> {
         let content_hash = self.hash()?;
         let file_hash = self.hash()?;
         let has_previous = self.u8()? == 1;
-        let previous_hash = Some(self.hash()?).filter(|_| has_previous);
+        // The field is stored even if there is no previous version.
+        let previous_hash = has_previous.then_some(self.hash()?);
         let stamp = Stamp {
             len: self.u64()?,
             modified: self.nanos()?,

@@ -199,7 +199,7 @@ impl Client {
         let open = self.open.load(Ordering::Relaxed);
         let grown = self
             .allowed
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |allowed| {
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, |allowed| {
                 let is_busy = open.saturating_mul(2) >= allowed;
                 (is_busy && allowed < max).then(|| allowed.saturating_mul(2).min(max))
             });

@@ -146,7 +146,7 @@ impl Postgres {
             }
             failed = monitor.run(delivery) => failed,
         };
-        slot.delivered = Some(stream.position()).filter(|_| !slot.decoder.has_lost_change);
+        slot.delivered = (!slot.decoder.has_lost_change).then_some(stream.position());
         failed
     }
 }

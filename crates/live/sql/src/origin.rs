@@ -138,9 +138,9 @@ impl Finder<'_> {
                 }
             }
             "json_object" | "jsonb_object" | "json_build_object" | "jsonb_build_object" => {
-                for pair in call.args.chunks_exact(2) {
-                    if let Op::String(member) = &pair[0].op {
-                        self.expr(&pair[1], place.at(member.as_str()));
+                for [key, value] in call.args.as_chunks().0 {
+                    if let Op::String(member) = &key.op {
+                        self.expr(value, place.at(member.as_str()));
                     }
                 }
             }

@@ -31,7 +31,7 @@ impl From<rusqlite::Error> for Failure {
             rusqlite::Error::SqlInputError { msg, .. } => msg.clone(),
             other => other.to_string(),
         };
-        let extended_code = error.sqlite_error().map(|error| error.extended_code);
+        let extended_code = error.sqlite_error().map(|error| error.extended_code.get());
         Self(match error.sqlite_error_code() {
             _ if extended_code.is_some_and(|code| is_out_of_space(code, os_error.kind())) => {
                 Error::StorageFull(format!("SQLite: {message}"))

@@ -2,7 +2,7 @@
 
 use database::{Description, Error, Row, Statement, Type, Value};
 use rusqlite::config::DbConfig;
-use rusqlite::types::{ToSqlOutput, ValueRef};
+use rusqlite::types::ValueRef;
 use rusqlite::{Connection, Params, Rows, params_from_iter};
 
 use crate::error::{Failure, Result};
@@ -146,12 +146,12 @@ pub(crate) fn decode(value: ValueRef<'_>) -> Value {
     }
 }
 
-pub(crate) fn encode(value: &Value) -> ToSqlOutput<'_> {
-    ToSqlOutput::Borrowed(match value {
+pub(crate) fn encode(value: &Value) -> ValueRef<'_> {
+    match value {
         Value::Null | Value::Unchanged => ValueRef::Null,
         Value::Int(int) => ValueRef::Integer(*int),
         Value::Float(float) => ValueRef::Real(*float),
         Value::Text(text) => ValueRef::Text(text.as_bytes()),
         Value::Blob(blob) => ValueRef::Blob(blob),
-    })
+    }
 }

@@ -66,7 +66,7 @@ impl WalLimit {
         let claim = |attempted| (bytes / 2 >= attempted).then_some(bytes);
         let attempted = &self.attempted_bytes;
         if !index.is_checkpointed()
-            && (attempted.fetch_update(Ordering::Relaxed, Ordering::Relaxed, claim)).is_ok()
+            && (attempted.try_update(Ordering::Relaxed, Ordering::Relaxed, claim)).is_ok()
         {
             // A task, so that the pool is restored even if the caller leaves.
             let _ = tokio::spawn(Arc::clone(readers).run_alone(checkpoint)).await;

@@ -92,7 +92,7 @@ impl RequestOptions {
         match &self.proxy {
             Proxy::None => None,
             Proxy::Environment => Matcher::from_env().intercept(url),
-            Proxy::Url(proxy) => Matcher::builder().all(proxy).build().intercept(url),
+            Proxy::Url(proxy) => Matcher::builder().all(proxy).build_lossy().intercept(url),
         }
     }
 

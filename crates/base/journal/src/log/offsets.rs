@@ -57,11 +57,12 @@ impl Offsets {
         let file = storage.open(&path.with_extension("idx")).ok()?;
         let bytes = file.read_all(FILE_BYTES_MAX).ok()?;
         let (body, stored) = bytes.split_last_chunk()?;
-        let entry = |entry: &[u8]| {
+        let entry = |entry: &[u8; ENTRY_LEN]| {
             let (seq, at) = (entry.first_chunk()?, entry.last_chunk()?);
             Some((Seq::new(u64::from_le_bytes(*seq)), u32::from_le_bytes(*at)))
         };
-        let entries = body.chunks_exact(ENTRY_LEN).filter_map(entry).collect();
+        let (encoded, _) = body.as_chunks::<ENTRY_LEN>();
+        let entries = encoded.iter().filter_map(entry).collect();
         (*stored == checksum(body, salt, len)).then_some(Self { entries, len })
     }
 

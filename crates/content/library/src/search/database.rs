@@ -238,7 +238,7 @@ impl Database {
             .chain([record.text.len()]);
         for (passage, end) in passages.iter().zip(ends) {
             let text = &record.text[passage.start..end];
-            let marks = postcard::to_stdvec(&passage.marks)?;
+            let marks = postcard::to_vec(&passage.marks)?;
             insert.execute((passage_id(id, passage.start), text, &passage.section, marks))?;
         }
         let sql = "insert into positions values (?, ?, ?)";

@@ -56,7 +56,7 @@ pub(super) struct Positions {
 impl Positions {
     fn push(&mut self, word: &Word) {
         let occurrence = (word.range.start - self.last_start, word.range.len());
-        let written = postcard::to_io(&occurrence, &mut self.encoded);
+        let written = postcard::to_extend(&occurrence, &mut self.encoded);
         written.expect("a vector takes any bytes");
         self.last_start = word.range.start;
     }

@@ -249,7 +249,7 @@ async fn a_right_that_runs_out_ends_the_watch_within_a_heartbeat_under_a_flood()
     }
     advance(HEARTBEAT).await;
     let flood = async {
-        for number in 0.. {
+        for number in 0..=u64::MAX {
             world.publish("/b/flood.md", &format!("{number}")).await;
         }
     };

@@ -115,8 +115,11 @@ impl Listener {
     /// Sends a watch request that the client cannot express, and returns its blocks.
     pub(crate) async fn watch_raw(&self, request: Request) -> Blocks {
         let verifier = Trust::Anyone.verifier(address(self.addr), |_, _| {});
-        let tls = rustls::ClientConfig::builder().dangerous();
-        let mut tls = tls
+        let provider = rustls::crypto::aws_lc_rs::default_provider();
+        let mut tls = rustls::ClientConfig::builder_with_provider(provider.into())
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .dangerous()
             .with_custom_certificate_verifier(verifier)
             .with_no_client_auth();
         tls.alpn_protocols = vec![b"mark".to_vec()];

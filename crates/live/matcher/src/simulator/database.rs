@@ -8,7 +8,7 @@ use std::rc::Rc;
 
 use database::{Change, Commit, Row, Statement, Table, TableId, Value, Visibility};
 use fastrand::Rng;
-use rusqlite::types::{ToSqlOutput, ValueRef};
+use rusqlite::types::ValueRef;
 use rusqlite::{Connection, params_from_iter};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
@@ -496,9 +496,7 @@ impl Sqlite {
             let mut statement = self.connection.prepare_cached(sql).unwrap();
             // U+FFFD stands for text that is not UTF-8, which a lookup cannot find again.
             let params = values.iter().map(|value| match value {
-                Value::Text(text) if &**text == "\u{fffd}" => {
-                    ToSqlOutput::Borrowed(ValueRef::Text(b"\xff"))
-                }
+                Value::Text(text) if &**text == "\u{fffd}" => ValueRef::Text(b"\xff"),
                 value => to_sql(value),
             });
             assert_eq!(statement.execute(params_from_iter(params)).unwrap(), 1);
@@ -516,13 +514,13 @@ pub(super) fn from_json(json: &Json) -> Value {
     }
 }
 
-pub(crate) fn to_sql(value: &Value) -> ToSqlOutput<'_> {
-    ToSqlOutput::Borrowed(match value {
+pub(crate) fn to_sql(value: &Value) -> ValueRef<'_> {
+    match value {
         Value::Int(int) => ValueRef::Integer(*int),
         Value::Float(float) => ValueRef::Real(*float),
         Value::Text(text) => ValueRef::Text(text.as_bytes()),
         _ => ValueRef::Null,
-    })
+    }
 }
 
 pub(crate) fn from_sql(value: ValueRef<'_>) -> Value {

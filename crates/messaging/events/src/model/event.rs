@@ -1,6 +1,10 @@
 //! Events, and the encoding of a batch of them.
 
+use std::convert::Infallible;
+
 use serde::{Deserialize, Serialize, Serializer};
+
+type DecodeError = postcard::DeserializerError<postcard::UnexpectedEnd, Infallible>;
 
 /// The tags and lengths of a typical encoded event.
 const FRAMING_BYTES: usize = 8;
@@ -49,7 +53,7 @@ impl Events {
     }
 
     /// Decodes the events in `bytes`.
-    pub(crate) fn decode(mut bytes: &[u8]) -> postcard::Result<Vec<Event<'_>>> {
+    pub(crate) fn decode(mut bytes: &[u8]) -> Result<Vec<Event<'_>>, DecodeError> {
         let mut events = Vec::new();
         while !bytes.is_empty() {
             let (event, rest) = postcard::take_from_bytes(bytes)?;
@@ -62,7 +66,8 @@ impl Events {
 
 /// Appends `value` in the postcard encoding.
 pub(crate) fn encode(value: &impl Serialize, out: &mut Vec<u8>) {
-    postcard::to_io(value, out).expect("stored types have known lengths, and a Vec accepts any");
+    postcard::to_extend(value, out)
+        .expect("stored types have known lengths, and a Vec accepts any");
 }
 
 /// Copies the bytes at once. Serde's default visits them one by one.

@@ -103,11 +103,11 @@ struct Slot(Arc<Shard>);
 impl Slot {
     fn take(shard: &Arc<Shard>, limit: usize) -> Result<Self, Fault> {
         let increment = |count: u64| (count < limit as u64).then_some(count + 1);
-        match shard.counters.subscribers.fetch_update(
-            Ordering::Relaxed,
-            Ordering::Relaxed,
-            increment,
-        ) {
+        match shard
+            .counters
+            .subscribers
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, increment)
+        {
             Ok(_) => Ok(Self(shard.clone())),
             Err(_) => Err(fault::too_many_subscribers(limit)),
         }

@@ -177,11 +177,11 @@ fn random_histories_match_the_model_on_every_node() {
         for (index, step) in history(seed, 150).iter().enumerate() {
             let node = index / 3 % 2;
             if let Step::Reopen(is_clean) = *step {
-                drop(
-                    Some(nodes.remove(node))
-                        .filter(|_| is_clean)
-                        .inspect(EventLog::close),
-                );
+                let stopped = nodes.remove(node);
+                if is_clean {
+                    stopped.close();
+                }
+                drop(stopped);
                 if index % 3 == 0 {
                     fs::remove_dir_all(cluster.data(&node.to_string())).unwrap();
                 }

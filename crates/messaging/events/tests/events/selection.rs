@@ -33,10 +33,10 @@ fn log_with_chosen_times(cluster: &Cluster) -> EventLog {
         // Each entry creates the aggregate again.
         let entries = Vec::from_iter((1..=ENTRIES).map(|number| (&key, number, 0_u8, 1_u8)));
         let record = (1_u8, commit_time(record), None::<u8>, entries);
-        (0_u8, 0_u8, postcard::to_io(&record, Vec::new()).unwrap())
+        (0_u8, 0_u8, postcard::to_vec(&record).unwrap())
     });
     let group = (1_u8, 1_u8, 0_u8, 0_u8, Vec::from_iter(commits));
-    let group = postcard::to_io(&group, Vec::new()).unwrap();
+    let group = postcard::to_vec(&group).unwrap();
     let stream = bus::LogConfig {
         name: "events-0".into(),
         ..Default::default()

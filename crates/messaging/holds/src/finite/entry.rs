@@ -108,7 +108,8 @@ impl Entry {
         // Most entries hold one token, and fit without growing.
         let mut bytes = Vec::with_capacity(256);
         bytes.push(VERSION);
-        postcard::to_extend(self, bytes).expect("a vector has room for any entry")
+        postcard::to_extend(self, &mut bytes).expect("a vector has room for any entry");
+        bytes
     }
 
     /// Returns `None` for an entry that is damaged or of an unknown version.
@@ -140,6 +141,6 @@ impl Publication {
 
     /// Equal for a request and its retry.
     pub(super) fn digest(&self) -> Key {
-        Key::of(postcard::to_stdvec(self).expect("a vector has room for any publication"))
+        Key::of(postcard::to_vec(self).expect("a vector has room for any publication"))
     }
 }

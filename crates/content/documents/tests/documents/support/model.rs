@@ -97,7 +97,7 @@ impl Step {
             Self::Archive(_) => store.archive(&path, &|| true),
             Self::Publish(_, body, keep) => {
                 let keep = keep.to_string();
-                let metadata = Some(("retention", keep.as_str())).filter(|_| keep != "0");
+                let metadata = (keep != "0").then_some(("retention", keep.as_str()));
                 let body = Bytes::from_static(body.as_bytes());
                 store.publish(Draft::publish(path, body, metadata)?, None, &|| true)
             }

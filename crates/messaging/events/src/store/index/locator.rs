@@ -101,7 +101,7 @@ impl Locators {
         let add = |charged: u64| Some(charged + bytes).filter(|it| *it <= LOCATOR_BYTES_MAX);
         let added = self
             .charged_bytes
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, add);
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, add);
         added.ok().map(|_| Charge(self.clone(), bytes))
     }
 }
