@@ -24,11 +24,11 @@ class Cost(NamedTuple):
     server: float
 
     @classmethod
-    def so_far(cls, visitors: Visitors) -> "Cost":
+    def so_far(cls, visitors: Visitors) -> Cost:
         server = visitors.app.process
         return cls(cpu_ms(visitors.deployment.database_pid), cpu_ms(server.pid) if server else 0)
 
-    def per(self, start: "Cost", count: float) -> "Cost":
+    def per(self, start: Cost, count: float) -> Cost:
         return Cost((self.database - start.database) / count, (self.server - start.server) / count)
 
 

@@ -50,7 +50,7 @@ class Page:
         # An earlier subscription, which stays until the next is acknowledged.
         self._held_scope: str | None = None
 
-    async def until(self, condition: Callable[["Page"], bool]) -> None:
+    async def until(self, condition: Callable[[Page], bool]) -> None:
         while not condition(self):
             self._progress.clear()
             await self._progress.wait()

@@ -67,7 +67,7 @@ def repeat_erasures(db: Connection, log: EventLog) -> None:
         customer = f"{tenant}/customers/{customer_id}"
         try:
             erase(db, log, tenant, customer_id)
-        except (NotFound, LookupError):
+        except NotFound, LookupError:
             # The customer registered after the backup. Only a deleted aggregate stops a delayed
             # registration, and only an existing one can be deleted.
             log.append(customer, [Event("erased")])

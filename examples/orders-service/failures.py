@@ -96,6 +96,6 @@ def read_events(log: EventLog, batch: Batch) -> list[Event] | None:
         return None
     try:
         page = log.read_page(batch.name, from_version=batch.version, to_version=batch.version)
-    except (AggregateDeleted, EventsTrimmed, NotFound):
+    except AggregateDeleted, EventsTrimmed, NotFound:
         return None
     return page.batches[0].events if page.incarnation == batch.incarnation else None

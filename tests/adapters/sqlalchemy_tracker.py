@@ -35,7 +35,7 @@ class Person(Base):
     id: Mapped[int] = mapped_column(primary_key=True)
     login: Mapped[str] = mapped_column("name", Lowered)
     password: Mapped[str] = mapped_column(deferred=True)
-    issues: Mapped[list["Issue"]] = orm.relationship(back_populates="assignee")
+    issues: Mapped[list[Issue]] = orm.relationship(back_populates="assignee")
 
 
 class Issue(Base):

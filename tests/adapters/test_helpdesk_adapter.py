@@ -19,7 +19,7 @@ from waiting import PATIENCE_S, wait_for
 
 EXAMPLE = Path(__file__).parents[2] / "examples/helpdesk"
 # `cargo xtask test` installs `requirements-django.txt` beside the environment of the tests.
-CURRENT_DJANGO = Path(sys.prefix).with_name("python-django") / "bin/python"
+OLDEST_DJANGO = Path(sys.prefix).with_name("python-django") / "bin/python"
 # The example, under a policy that allows no inline script.
 SETTINGS = """
 import os
@@ -163,8 +163,8 @@ def test_a_form_in_one_tab_updates_the_other_and_keeps_its_input(helpdesk):
     wait_for(lambda: "Ticket 17 is open." in helpdesk.tickets.text(), helpdesk.tickets.text)
 
 
-@pytest.mark.parametrize(("app", "helpdesk"), [("sqlite", CURRENT_DJANGO)], indirect=True)
-def test_a_page_is_live_on_the_current_django(helpdesk: Helpdesk) -> None:
+@pytest.mark.parametrize(("app", "helpdesk"), [("sqlite", OLDEST_DJANGO)], indirect=True)
+def test_a_page_is_live_on_the_oldest_django(helpdesk: Helpdesk) -> None:
     for title in ["follows the first response", "follows a refetch"]:
         helpdesk.app.sql(f"update helpdesk_ticket set title = '{title}' where id = 16")
         wait_for_text(helpdesk.tickets, title)

@@ -25,7 +25,7 @@ class Completion(BaseHTTPRequestHandler):
     """One request. Its thread only keeps the connection open, until the test ends the response."""
 
     protocol_version = "HTTP/1.1"
-    server: "Model"
+    server: Model
 
     def do_POST(self) -> None:
         self.body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))

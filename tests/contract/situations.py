@@ -52,7 +52,7 @@ class Row:
     has_precondition: bool = False
     is_by_user: bool = False
     records_author: bool = False
-    cells: dict["Situation", "str | Situation"] = field(default_factory=dict)
+    cells: dict[Situation, str | Situation] = field(default_factory=dict)
 
     def state(self, case: Case) -> list[str]:
         return [entry for observer in self.observe for entry in observer(case)]

@@ -115,7 +115,7 @@ def transact(db, rng):
         for sql in [statement(rng) for _ in range(rng.randint(1, 5))]:
             db.execute(sql.replace("truncate", "delete from") if is_sqlite else sql)
         db.execute("commit")
-    except (sqlite3.IntegrityError, psycopg.IntegrityError, psycopg.errors.LockNotAvailable):
+    except sqlite3.IntegrityError, psycopg.IntegrityError, psycopg.errors.LockNotAvailable:
         db.execute("rollback")
 
 

@@ -72,7 +72,7 @@ class Tab:
     def until(self, look: Callable[[Json], Any]) -> Any:
         return wait_for(lambda: look(self.call("view")), lambda: self.call("view"))
 
-    def subscribe(self, channel: str) -> "Tab":
+    def subscribe(self, channel: str) -> Tab:
         self.call("subscribe", channel)
         self.until(lambda view: channel in view["subscribed"])
         return self

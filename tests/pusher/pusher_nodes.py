@@ -153,12 +153,12 @@ class Socket:
         self.send("pusher:subscribe", data | (changes or {}))
         return self.receive()
 
-    def subscribe(self, channel: str, user: str | None = None) -> "Socket":
+    def subscribe(self, channel: str, user: str | None = None) -> Socket:
         reply = self.try_subscribe(channel, user and json.dumps({"user_id": user}))
         assert (reply["event"], reply.get("channel")) == (SUBSCRIBED, channel), reply
         return self
 
-    def sign_in(self, user: str) -> "Socket":
+    def sign_in(self, user: str) -> Socket:
         user_data = json.dumps({"id": user})
         self.send("pusher:signin", {"auth": self.auth(":user:", user_data), "user_data": user_data})
         assert self.receive()["event"] == "pusher:signin_success"

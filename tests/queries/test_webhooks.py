@@ -106,7 +106,7 @@ def rows_after(items):
 @sqlite
 def test_the_items_are_those_of_a_watch_without_heartbeats(app, receiver):
     scopes = {"notes": "doc:/notes/", "orders": "events:acme", "rooms": "channel:room"}
-    server = Server(app, "".join(map(receiver.table, scopes, scopes.values())))
+    server = Server(app, "".join(map(receiver.table, scopes, scopes.values(), strict=True)))
     text = 'two\nlines, "quotes" and \u2028'
     writes = {
         "notes": lambda: [server.write("/other.md"), server.write("/notes/thé.md")],

@@ -70,7 +70,7 @@ class Recorder:
         self.put(recording_id, *statements, **members)
         return recording_id
 
-    def view(self, sql: str, *params: Any, **members: Any) -> "Page":
+    def view(self, sql: str, *params: Any, **members: Any) -> Page:
         """Records one statement, and subscribes to it."""
         return Page(self.app, self.record(self.statement(sql, *params), **members))
 

@@ -1,6 +1,5 @@
 //! The packages that the clients' tests and linters need. They stay inside the checkout.
 
-use std::ffi::OsStr;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -46,7 +45,7 @@ pub(crate) fn install_npm(dir: &str) -> anyhow::Result<bool> {
 /// Copies Pusher's Java client and its dependencies to `target/pusher-jars`, unless Maven or Java
 /// is missing.
 pub(crate) fn install_pusher_jars() -> anyhow::Result<()> {
-    const GOAL: &str = "org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy-dependencies";
+    const GOAL: &str = "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies";
     let (Some(maven), Some(_)) = (skipped::need("maven")?, skipped::need("java")?) else {
         return Ok(());
     };
@@ -70,32 +69,31 @@ pub(crate) fn install_pusher_jars() -> anyhow::Result<()> {
 pub(crate) enum Venv {
     /// With the packages of `tests/requirements.txt`.
     Pinned,
-    /// With the latest release of Django in place of the pinned one.
-    CurrentDjango,
-    /// With only what serves one page on the current Django, which is quick to install.
+    /// The same, with the oldest supported Django in place of the pinned one.
+    OldestDjango,
+    /// With only what serves one page on the oldest Django, which is quick to install.
     DjangoPage,
 }
 
 impl Venv {
     /// Installs the packages. Returns false if Python is missing.
     pub(crate) fn install(self) -> anyhow::Result<bool> {
-        let (tool, manifest, upgrade) = match self {
-            Self::Pinned => ("python", "requirements.txt", None),
-            Self::CurrentDjango => ("django-current", "requirements.txt", Some("Django")),
-            Self::DjangoPage => ("django-current", "requirements-django.txt", None),
-        };
-        let Some(interpreter) = skipped::need(tool)? else {
+        let Some(interpreter) = skipped::need("python")? else {
             return Ok(false);
         };
-        let requirements = root().join(PYTHON_DIR).join(manifest);
+        let oldest_django = root().join(PYTHON_DIR).join("requirements-django.txt");
+        let requirements = match self {
+            Self::Pinned | Self::OldestDjango => root().join(PYTHON_DIR).join("requirements.txt"),
+            Self::DjangoPage => oldest_django.clone(),
+        };
         install_if_changed(&requirements, &self.directory(), || {
             let mut create = Command::new(interpreter);
-            create.args(["-m", "venv"]).arg(self.directory());
+            create.args(["-m", "venv", "--clear"]).arg(self.directory());
             run(create)?;
-            self.pip_install("--requirement", &requirements)
+            self.pip_install(&requirements)
         })?;
-        if let Some(package) = upgrade {
-            self.pip_install("--upgrade", package)?;
+        if matches!(self, Self::OldestDjango) {
+            self.pip_install(&oldest_django)?;
         }
         Ok(true)
     }
@@ -108,10 +106,11 @@ impl Venv {
         pytest
     }
 
-    fn pip_install(self, flag: &str, value: impl AsRef<OsStr>) -> anyhow::Result<()> {
-        let mut pip = self.python(&["pip", "install", "-q", "--disable-pip-version-check", flag]);
+    fn pip_install(self, requirements: &Path) -> anyhow::Result<()> {
+        let mut pip = self.python(&["pip", "install", "-q", "--disable-pip-version-check"]);
+        pip.arg("--requirement").arg(requirements);
         // Tests import a small part of the packages, and Python compiles that on demand.
-        pip.arg(value).arg("--no-compile");
+        pip.arg("--no-compile");
         download::run("Python packages", pip)
     }
 
@@ -129,7 +128,7 @@ impl Venv {
     fn directory(self) -> PathBuf {
         target().join(match self {
             Self::Pinned => "python",
-            Self::CurrentDjango => "python-current",
+            Self::OldestDjango => "python-oldest-django",
             Self::DjangoPage => "python-django",
         })
     }

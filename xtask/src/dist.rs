@@ -90,7 +90,7 @@ pub(crate) fn build(
 
 /// Compiles a copy, because the checkout's `dist` may have stale files or be in use by tests.
 fn pack_js_client(staging: &Path, out: &Path) -> anyhow::Result<PathBuf> {
-    ensure!(install_js()?, "the npm packages need Node.js 20 or later");
+    ensure!(install_js()?, "the npm packages need Node.js 26 or later");
     let source = root().join(JS_DIR);
     let dir = staging.join("client");
     fs::create_dir(&dir)?;
@@ -116,7 +116,7 @@ fn pack_python_client(out: &Path) -> anyhow::Result<PathBuf> {
     let mut pip = Command::new("python3");
     pip.args(["-m", "pip", "wheel", "--quiet", "--no-deps", "--wheel-dir"]);
     pip.arg(out).arg(root().join(PYTHON_CLIENT_DIR));
-    run(pip).context("the wheels need Python 3.11 or later, with pip")?;
+    run(pip).context("the wheels need Python 3.15 or later, with pip")?;
     Ok(out.join(format!("tidings-{VERSION}-py3-none-any.whl")))
 }
 

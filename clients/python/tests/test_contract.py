@@ -150,7 +150,7 @@ def replace_cart(trial: Trial) -> None:
 def count_removals(trial: Trial) -> int:
     try:
         trial.backend.events.read_page(cart(trial), from_version=1)
-    except (AggregateDeleted, EventsTrimmed):
+    except AggregateDeleted, EventsTrimmed:
         return 1
     return 0
 

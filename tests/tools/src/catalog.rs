@@ -11,30 +11,29 @@ pub const ALL: &[Tool] = &[
     tool("chromium", Debian("chromium chromium-headless-shell")),
     tool("composer", Debian("composer")),
     tool("devise", Debian("ruby-devise")).probed("ruby", &["-e", "gem 'devise'"], ""),
-    DJANGO_CURRENT,
     tool("docker-compose", Conda("docker-compose")),
     tool("etcd", Conda("etcd")),
     FIREFOX,
     GO,
     tool("helm", Conda("kubernetes-helm")),
-    tool("java", Debian("default-jdk-headless")).probed("java", JAVA_PROBE, "17"),
+    tool("java", Conda("openjdk=25")).probed("java", JAVA_PROBE, "25"),
     tool("kube-apiserver", Conda("kubernetes-server")),
     tool("laravel", Debian(LARAVEL_PACKAGES)).probed("php", &["-r", LARAVEL_PROBE], "8"),
     tool("mariadb", Unpacked("mariadb-server")).probed("mariadbd", VERSION, ""),
-    tool("maven", Debian("maven")).probed("mvn", &[], ""),
+    tool("maven", Manual("install Maven")).probed("mvn", MAVEN_PROBE, "3.10"),
     tool("mdbook", Conda("mdbook")).probed("mdbook", VERSION, "0.5"),
     tool("minio", Conda("minio-server")),
     tool("mysql", Conda("mysql-server=8.4")).probed("mysqld", VERSION, ""),
     NATS,
     tool("nginx", Unpacked("nginx")),
-    tool("node", Manual("install Node.js with npm")).probed("node", VERSION, "20"),
+    tool("node", Manual("install Node.js with npm")).probed("node", VERSION, "26"),
     tool("npm", Manual("install Node.js with npm")),
     tool("pgbouncer", Unpacked("pgbouncer")),
     tool("phpcs", Debian("php-codesniffer")),
     tool("postgres", Unpacked("postgresql")).probed("initdb", VERSION, "15"),
     tool("promtool", Unpacked("prometheus")),
     tool("pushpin", Unpacked("pushpin")),
-    tool("python", Debian("python3-venv")).probed("python3", &["-c", PYTHON_PROBE], "3.11"),
+    tool("python", Conda("python=3.15")).probed("python3", &["-c", PYTHON_PROBE], "3.15"),
     tool("rails", Debian(RAILS_PACKAGES)).probed("ruby", &["-e", RAILS_PROBE], "6.1"),
     tool("rubocop", Debian("rubocop")),
     tool("seaweedfs", Conda("seaweedfs=4.18")).probed("weed", &[], ""),
@@ -46,20 +45,15 @@ pub const ALL: &[Tool] = &[
 
 /// What `--matrix` can test with.
 pub const MATRIX: &[Tool] = &[
-    DJANGO_CURRENT,
     FIREFOX,
     LARAVEL_CURRENT,
     tool("livewire", Manual("leave it out of `--matrix`")).probed("dist/livewire.js", &[], ""),
     // Its test installs Nuxt itself from npm.
-    tool("nuxt", Manual("install Node.js with npm")).probed("node", VERSION, "20.19"),
+    tool("nuxt", Manual("install Node.js with npm")).probed("node", VERSION, "26"),
     tool("postgres-18", Conda("postgresql=18")).probed("initdb", VERSION, "18"),
     tool("rails-current", Unstable(RAILS_PACKAGES)).probed("ruby", &["-e", RAILS_PROBE], "7.2"),
     tool("webkit", Debian("libwebkit2gtk-4.1-0 xvfb xdotool")).probed("MiniBrowser", &[], ""),
 ];
-
-/// Django itself comes from pip, but needs a newer Python.
-const DJANGO_CURRENT: Tool =
-    tool("django-current", Conda("python=3.14")).probed("python3", &["-c", PYTHON_PROBE], "3.12");
 
 const FIREFOX: Tool = tool("firefox", Debian("firefox-esr")).probed("firefox-esr", &[], "");
 
@@ -67,19 +61,21 @@ const FIREFOX: Tool = tool("firefox", Debian("firefox-esr")).probed("firefox-esr
 pub const LARAVEL_CURRENT: Tool =
     tool("laravel-current", Unstable(LARAVEL_PACKAGES)).probed("php", &["-r", LARAVEL_PROBE], "13");
 
-/// Builds NATS and the checker of histories. An older Go downloads the version that a module needs.
-pub const GO: Tool = tool("go", Conda("go-nocgo")).probed("go", &["version"], "1.21");
+/// Builds NATS and the checker of histories.
+pub const GO: Tool = tool("go", Conda("go-nocgo")).probed("go", &["version"], "1.27");
 
 /// Debian's version has no atomic batches.
 pub(crate) const NATS: Tool =
     tool("nats", Go(NATS_MODULE)).probed("nats-server", VERSION, "2.12.1");
-const NATS_MODULE: &str = "github.com/nats-io/nats-server/v2@v2.15.3";
+const NATS_MODULE: &str = "github.com/nats-io/nats-server/v2@v2.15.4";
 
 const VERSION: &[&str] = &["--version"];
 /// It needs a kernel that lets this user create namespaces.
 const BUBBLEWRAP_PROBE: &[&str] = &["--dev-bind", "/", "/", "true"];
 /// Running a source file needs the compiler, which a runtime alone lacks.
 const JAVA_PROBE: &[&str] = &["--describe-module", "jdk.compiler"];
+/// Batch mode has no colour codes, whose digits would be read as the version.
+const MAVEN_PROBE: &[&str] = &["--batch-mode", "--version"];
 const PYTHON_PROBE: &str = "import ensurepip, platform; print(platform.python_version())";
 
 const LARAVEL_PACKAGES: &str =

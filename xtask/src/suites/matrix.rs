@@ -29,9 +29,12 @@ const FRAMEWORK_SUITES: &str = "browser:scenarios.test.js browser:page-check.tes
     browser:front-ends.test.js browser:orm.test.js \
     released:front-ends.test.js recorders:scenarios.py queries:test_migrations.py";
 
+/// The name of the repetition on the oldest supported Django, which comes from pip.
+const OLD_DJANGO: &str = "django-oldest";
+
 pub(super) fn names() -> Vec<&'static str> {
     let tool_names = tools::catalog::MATRIX.iter().map(|tool| tool.name);
-    Vec::from_iter(tool_names.chain([FRAMEWORKS]))
+    Vec::from_iter(tool_names.chain([FRAMEWORKS, OLD_DJANGO]))
 }
 
 /// The jobs for the tools in `names`, or all. A `selection` by the user replaces a tool's suites.
@@ -41,8 +44,9 @@ pub(super) fn jobs(
     options: &Options,
     crates: &[Crate],
 ) -> anyhow::Result<Vec<Job>> {
+    let is_wanted = |wanted: &str| names.is_empty() || names.iter().any(|name| name == wanted);
     let mut wanted = tools::catalog::MATRIX.to_vec();
-    wanted.retain(|tool| names.is_empty() || names.iter().any(|name| name == tool.name));
+    wanted.retain(|tool| is_wanted(tool.name));
     if options.install {
         install::missing(&wanted);
     }
@@ -61,8 +65,11 @@ pub(super) fn jobs(
         Ok(jobs)
     };
     let mut jobs = Vec::new();
-    if names.is_empty() || names.iter().any(|name| name == FRAMEWORKS) {
+    if is_wanted(FRAMEWORKS) {
         jobs.extend(prepare_for(FRAMEWORKS, FRAMEWORK_SUITES, Venv::Pinned)?);
+    }
+    if is_wanted(OLD_DJANGO) {
+        jobs.extend(prepare_for(OLD_DJANGO, DJANGO_SUITES, Venv::OldestDjango)?);
     }
     for tool in wanted {
         let Some(program) = skipped::need(tool.name)? else {
@@ -72,7 +79,6 @@ pub(super) fn jobs(
             "firefox" | "webkit" => (PAGE_SUITES, "TIDINGS_BROWSER", tool.name.into()),
             "nuxt" => (FRONT_END_SUITES, "TIDINGS_FRONT_ENDS", tool.name.into()),
             "postgres-18" => (POSTGRES_SUITES, "TIDINGS_TEST_POSTGRES", program.into()),
-            "django-current" => (DJANGO_SUITES, "PATH", path_with(&program)?),
             "laravel-current" => ("recorders:laravel", "PATH", path_with(&program)?),
             "livewire" => {
                 install::missing(options.install.then_some(&tools::catalog::LARAVEL_CURRENT));
@@ -83,11 +89,7 @@ pub(super) fn jobs(
             "rails-current" => ("recorders:rails", "PATH", path_with(&program)?),
             other => anyhow::bail!("{} names no suites for `{other}`", file!()),
         };
-        let venv = match tool.name {
-            "django-current" => Venv::CurrentDjango,
-            _ => Venv::Pinned,
-        };
-        for mut job in prepare_for(tool.name, suites, venv)? {
+        for mut job in prepare_for(tool.name, suites, Venv::Pinned)? {
             job.command.env(variable, &value);
             jobs.push(job);
         }

@@ -201,7 +201,7 @@ fn prepare(
     if let Some(warning) = build.diagnostics.first().filter(|_| options.lint) {
         bail!("`--lint` allows no warnings, and the build has this one:\n{warning}");
     }
-    // Its Python is one of the tools that were installed above.
+    // Python is one of the tools that were installed above.
     if selection.contains("adapters") {
         Venv::DjangoPage.install()?;
     }

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass
 from functools import partial
 from time import monotonic
-from typing import Any, Self, TypeVar, Unpack
+from typing import Any, Self, Unpack
 from uuid import uuid4
 
 from .errors import ApiError, TidingsError, retry_after_ms
@@ -30,8 +30,6 @@ from .subscriber import retry_delay
 from .subscription import AsyncSubscription, Gap, Subscription
 from .transport import Json, ParseFloat, Transport, path_segment
 from .updates import ChannelUpdate, DocumentChange, channel_update, document_update
-
-_T = TypeVar("_T")
 
 # The server keeps an event's key for five minutes, and a retry has to arrive within them.
 _PUBLISH_RETRY_TIME_S = 120.0
@@ -339,24 +337,24 @@ class AsyncClient:
     async def __aexit__(self, *exception: object) -> None:
         await self.aclose()
 
-    async def _write_hold(
+    async def _write_hold[T](
         self,
         method: str,
         channel: str,
-        decode: Callable[[Json], _T],
+        decode: Callable[[Json], T],
         params: Mapping[str, object] | None,
         body: object,
         key: str | None,
         retries: int,
-    ) -> _T:
+    ) -> T:
         """Sends a request to a hold channel, and retries it only if it has a key."""
         path = hold_path(channel)
         send = partial(self._transport.request, method, path, decode, params, body, key)
         return await self._with_retries(send, retries if key else 0, _HOLD_RETRY_TIME_S)
 
-    async def _with_retries(
-        self, send: Callable[[], Awaitable[_T]], retries: float, time_limit_s: float = math.inf
-    ) -> _T:
+    async def _with_retries[T](
+        self, send: Callable[[], Awaitable[T]], retries: float, time_limit_s: float = math.inf
+    ) -> T:
         """Retries a request that is safe to repeat. No retry starts after the time limit."""
         deadline = monotonic() + time_limit_s
         failures = 0

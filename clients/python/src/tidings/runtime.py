@@ -11,13 +11,9 @@ import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterator
 from contextlib import suppress
 from functools import wraps
-from typing import Any, Concatenate, ParamSpec, TypeVar, cast
+from typing import Any, Concatenate, cast
 
 import httpx
-
-_P = ParamSpec("_P")
-_T = TypeVar("_T")
-_U = TypeVar("_U")
 
 Abort = Callable[[], None]
 
@@ -139,27 +135,27 @@ def run(coroutine: Any) -> Any:
     raise RuntimeError("the blocking client cannot suspend")
 
 
-def iterate(items: AsyncIterator[_T]) -> Iterator[_T]:
+def iterate[T](items: AsyncIterator[T]) -> Iterator[T]:
     """Yields the items of an iterator that uses the `Threads` runtime."""
     with suppress(StopAsyncIteration):
         while True:
             yield run(anext(items))
 
 
-def delegate(
-    method: Callable[Concatenate[Any, _P], _T], finish: Callable[[_T], _U]
-) -> Callable[Concatenate[Any, _P], _U]:
+def delegate[**P, T, U](
+    method: Callable[Concatenate[Any, P], T], finish: Callable[[T], U]
+) -> Callable[Concatenate[Any, P], U]:
     """Makes a method that calls `method` on `self._async`, and passes its result to `finish`."""
 
     @wraps(method)
-    def call(self: Any, /, *args: _P.args, **kwargs: _P.kwargs) -> _U:
+    def call(self: Any, /, *args: P.args, **kwargs: P.kwargs) -> U:
         return finish(method(self._async, *args, **kwargs))
 
     return call
 
 
-def blocking(
-    method: Callable[Concatenate[Any, _P], Coroutine[Any, Any, _T]],
-) -> Callable[Concatenate[Any, _P], _T]:
+def blocking[**P, T](
+    method: Callable[Concatenate[Any, P], Coroutine[Any, Any, T]],
+) -> Callable[Concatenate[Any, P], T]:
     """Makes the blocking form of an `async` method."""
     return delegate(method, run)

@@ -3,14 +3,12 @@
 import weakref
 from collections.abc import Callable, Coroutine
 from dataclasses import dataclass
-from typing import Any, Generic, Self, TypeVar
+from typing import Any, Self
 
 from .position import split_position
 from .runtime import run
 from .streams import ShardStreams
 from .transport import Json
-
-_T = TypeVar("_T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,13 +29,13 @@ class Gap:
         return cls(shard, json["reason"], json.get("delay_ms", 0), json.get("catch_up"))
 
 
-class AsyncSubscription(Generic[_T]):
+class AsyncSubscription[T]:
     """An asynchronous iterator that resumes after transient errors.
 
     `fold` turns a shard's item into an update, or `None`. Cancelling `anext` loses no update.
     """
 
-    def __init__(self, streams: ShardStreams, fold: Callable[[int, Json], _T | None]) -> None:
+    def __init__(self, streams: ShardStreams, fold: Callable[[int, Json], T | None]) -> None:
         self._streams = streams
         self._fold = fold
         weakref.finalize(self, streams.close)
@@ -62,7 +60,7 @@ class AsyncSubscription(Generic[_T]):
     def __aiter__(self) -> Self:
         return self
 
-    async def __anext__(self) -> _T:
+    async def __anext__(self) -> T:
         while not self._streams.is_closed:
             try:
                 if not self._streams.is_connected:
@@ -90,15 +88,15 @@ class AsyncSubscription(Generic[_T]):
     async def _connect(self, cursors: list[str]) -> None:
         await self._streams.connect(cursors)
 
-    async def _advance(self) -> _T | None:
+    async def _advance(self) -> T | None:
         return self._fold(*await self._streams.receive())
 
 
-class Subscription(Generic[_T]):
+class Subscription[T]:
     """An iterator that resumes after transient errors."""
 
-    def __init__(self, opening: Coroutine[Any, Any, AsyncSubscription[_T]]) -> None:
-        self._async: AsyncSubscription[_T] = run(opening)
+    def __init__(self, opening: Coroutine[Any, Any, AsyncSubscription[T]]) -> None:
+        self._async: AsyncSubscription[T] = run(opening)
 
     @property
     def position(self) -> str:
@@ -117,9 +115,9 @@ class Subscription(Generic[_T]):
     def __iter__(self) -> Self:
         return self
 
-    def __next__(self) -> _T:
+    def __next__(self) -> T:
         try:
-            update: _T = run(anext(self._async))
+            update: T = run(anext(self._async))
         except StopAsyncIteration:
             raise StopIteration from None
         return update

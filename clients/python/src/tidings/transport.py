@@ -18,7 +18,7 @@ from collections.abc import (
 from contextlib import AsyncExitStack, asynccontextmanager, contextmanager, suppress
 from functools import partial
 from time import monotonic
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import quote
 
 import httpx
@@ -32,7 +32,6 @@ from .runtime import Runtime
 Json = dict[str, Any]
 ParseFloat = Callable[[str], Any]
 Loads = Callable[[bytes], Any]
-_T = TypeVar("_T")
 _Connection = httpx.Client | httpx.AsyncClient
 
 # The server's intervals. A stream is lost after three without a heartbeat.
@@ -82,17 +81,17 @@ class Transport:
         self._idle: ProcessLocal[deque[_Connection]] = ProcessLocal(deque)
         self._is_closed = False
 
-    async def request(
+    async def request[T](
         self,
         method: str,
         path: str,
-        decode: Callable[[Json], _T],
+        decode: Callable[[Json], T],
         params: Mapping[str, Any] | None = None,
         body: object = None,
         idempotency_key: str | None = None,
         is_read: bool = False,
         loads: Loads = json.loads,
-    ) -> _T:
+    ) -> T:
         """Returns the decoded JSON response. Parameters that are `None` are omitted."""
         if not isinstance(idempotency_key, str | None):
             raise TypeError(f"an idempotency key must be a string, found {idempotency_key!r}")
@@ -104,7 +103,7 @@ class Transport:
         if content is not None:
             headers["Content-Type"] = "application/json"
 
-        async def send(url: str) -> _T:
+        async def send(url: str) -> T:
             async with self._connection() as http, AsyncExitStack() as resources:
                 # Without parameters, httpx keeps the query of `path`.
                 request = http.build_request(
@@ -116,7 +115,7 @@ class Transport:
         is_repeatable = is_read or method in ("GET", "PUT") or idempotency_key is not None
         return await self._with_failover(send, is_repeatable)
 
-    async def watch(self, scope: str, options: Json) -> "Stream":
+    async def watch(self, scope: str, options: Json) -> Stream:
         """Opens a stream of the changes after the cursor `options["since"]`, or from now."""
         heartbeat = _LOG_HEARTBEAT_S if scope.startswith("events:") else _HEARTBEAT_S
         timeout = httpx.Timeout(self._timeout, read=max(self._timeout, 3 * heartbeat))
@@ -146,7 +145,9 @@ class Transport:
                 await self.runtime.close(self._idle.get().pop())
         await self.runtime.join_aborted()
 
-    async def _with_failover(self, send: Callable[[str], Awaitable[_T]], is_repeatable: bool) -> _T:
+    async def _with_failover[T](
+        self, send: Callable[[str], Awaitable[T]], is_repeatable: bool
+    ) -> T:
         first, count = self._current, len(self._urls)
         for index in range(first, first + count):
             try:
@@ -260,7 +261,7 @@ def _query(params: Mapping[str, Any]) -> Json:
     }
 
 
-def _parse(text: bytes, decode: Callable[[Json], _T], loads: Loads = json.loads) -> _T:
+def _parse[T](text: bytes, decode: Callable[[Json], T], loads: Loads = json.loads) -> T:
     try:
         return decode(loads(text))
     except (ValueError, LookupError, TypeError, AttributeError) as error:

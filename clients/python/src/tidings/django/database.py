@@ -107,7 +107,7 @@ def _observe(
         result = run()
         has_succeeded = True
         return result
-    except (InterfaceError, OperationalError):
+    except InterfaceError, OperationalError:
         forget_descriptions()
         raise
     finally:

@@ -8,7 +8,7 @@ have so far lacked the tag. If that guess is wrong, the page gets the placeholde
 import threading
 from collections.abc import Callable
 from functools import partial, wraps
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from asgiref.sync import iscoroutinefunction
 from django.conf import settings
@@ -21,8 +21,6 @@ from ..recording.recorder import PLACEHOLDER, Recorder
 from .configuration import MIDDLEWARE, setting
 from .routes import find_route
 from .user import loaded_user_digest
-
-_View = TypeVar("_View", bound=Callable[..., Any])
 
 
 def is_refetch(request: Any) -> bool:
@@ -41,7 +39,7 @@ def is_exempt(request: Any) -> bool:
     return getattr(getattr(find_route(request), "func", None), "tidings_exempt", False) is True
 
 
-def exempt(view: _View) -> _View:
+def exempt[View: Callable[..., Any]](view: View) -> View:
     """Decorates a view that is never recorded, and whose pages are not live."""
 
     @wraps(view)
@@ -54,7 +52,7 @@ def exempt(view: _View) -> _View:
 
     wrapper: Any = exempt_async_view if iscoroutinefunction(view) else exempt_view
     wrapper.tidings_exempt = True
-    return cast(_View, wrapper)
+    return cast(View, wrapper)
 
 
 def follow(*tables: Any, max_age_s: int | None = None) -> None:

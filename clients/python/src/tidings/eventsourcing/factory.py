@@ -1,7 +1,5 @@
 """Creates an application's recorders from its environment."""
 
-from typing import TypeVar
-
 from eventsourcing.persistence import (
     AggregateRecorder,
     ApplicationRecorder,
@@ -16,8 +14,6 @@ from .application import TidingsApplicationRecorder
 from .snapshots import TidingsSnapshotRecorder
 from .store import Store
 from .tracking import TidingsProcessRecorder, TidingsTrackingRecorder
-
-T = TypeVar("T")
 
 
 class TidingsFactory(InfrastructureFactory[TidingsTrackingRecorder]):
@@ -51,7 +47,6 @@ class TidingsFactory(InfrastructureFactory[TidingsTrackingRecorder]):
         if self._client:
             self._client.close()
 
-    # In Python 3.11, `cached_property` holds one lock for all instances, which a fork can inherit.
     @property
     def _store(self) -> Store:
         if self._client is None:
@@ -60,7 +55,7 @@ class TidingsFactory(InfrastructureFactory[TidingsTrackingRecorder]):
             self._cached_store = Store(self._client, self.env.name)
         return self._cached_store
 
-    def _recorder_class(self, key: str, default: type[T]) -> type[T]:
+    def _recorder_class[T](self, key: str, default: type[T]) -> type[T]:
         topic = self.env.get(key)
         cls: type[T] = resolve_topic(topic) if topic else default
         if not issubclass(cls, default):

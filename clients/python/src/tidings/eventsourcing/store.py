@@ -4,7 +4,6 @@ import time
 from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
 from functools import partial
-from typing import TypeVar
 from uuid import UUID, uuid4
 
 from eventsourcing.persistence import DataError, IntegrityError, NotSupportedError, OperationalError
@@ -14,8 +13,6 @@ from ..errors import AggregateDeleted, ApiError, NotFound, TidingsError, Version
 from ..messages import Append, Batch
 from ..position import split_cursor
 from .encoding import segment
-
-T = TypeVar("T")
 
 # Builds the entries of an insert. Its argument names the aggregates that conflicted, about which
 # it must not rely on cached state.
@@ -99,7 +96,7 @@ class Store:
         return []
 
 
-def retry(request: Callable[[], T]) -> T:
+def retry[T](request: Callable[[], T]) -> T:
     """Repeats an idempotent request a few times while it fails with a transient error."""
     for delay in _RETRY_DELAYS:
         try:

@@ -6,7 +6,7 @@ entry. So this wraps the backend's `get`, and finds the decorator or the block a
 
 import inspect
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from datetime import timedelta
 from itertools import islice
 from traceback import walk_stack
@@ -91,7 +91,7 @@ def _set(store: _Original, backend: Any, key: Any, *args: Any, **kwargs: Any) ->
     return is_skipped or store(backend, key, *args, **kwargs)
 
 
-def _is_rejected(visit: Visit, variables: dict[str, Any], backend: Any, value: Any) -> bool:
+def _is_rejected(visit: Visit, variables: Mapping[str, Any], backend: Any, value: Any) -> bool:
     if "fragment_name" in variables:
         return visit.rejects_cached_fragment(value)
     if (decorated := _decorated(variables)) is None:
@@ -108,7 +108,7 @@ def _is_rejected(visit: Visit, variables: dict[str, Any], backend: Any, value: A
     return False
 
 
-def _caller_variables() -> dict[str, Any]:
+def _caller_variables() -> Mapping[str, Any]:
     """The variables of the function of Flask-Caching that has called the hooked method, if any."""
     for frame, _line in islice(walk_stack(sys._getframe()), _FRAMES_MAX):
         is_library = frame.f_globals.get("__name__") in ("flask_caching", "flask_caching.jinja2ext")
@@ -117,7 +117,7 @@ def _caller_variables() -> dict[str, Any]:
     return {}
 
 
-def _decorated(variables: dict[str, Any]) -> Any:
+def _decorated(variables: Mapping[str, Any]) -> Any:
     # The last name is that of earlier versions.
     names = ("cached_fn", "memoized_fn", "decorated_function")
     return next((variables[name] for name in names if name in variables), None)

@@ -41,7 +41,7 @@ class _Span:
 
     start: int
     end: int | None = None
-    outer: "_Span | None" = None
+    outer: _Span | None = None
     """What gives it a type, if it is a single operand."""
     length: int = 0
     """Its tokens, without casts. A pair of brackets counts as one."""

@@ -7,7 +7,6 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import TypeAlias
 
 from .origins import Path
 
@@ -16,11 +15,11 @@ from .origins import Path
 class Record:
     """An object. It is null if the column `key` is, as after an outer join."""
 
-    members: "dict[str, Layout]"
+    members: dict[str, Layout]
     key: int | None = None
 
 
-Layout: TypeAlias = "int | list[Layout] | Record"
+type Layout = int | list[Layout] | Record
 
 
 def row_decoder(layout: Layout, columns: Sequence[object]) -> object:

@@ -145,7 +145,7 @@ def _convert(sql: str, bind: Bind | None, is_percent_style: bool, params: Any) -
     try:
         if bind:
             return bind(sql, params)
-    except (UnsupportedQuery, ArithmeticError, LookupError, TypeError, ValueError):
+    except UnsupportedQuery, ArithmeticError, LookupError, TypeError, ValueError:
         pass
     return replace_placeholders(sql, "$1") if is_percent_style else sql, None
 

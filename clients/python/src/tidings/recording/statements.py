@@ -203,5 +203,5 @@ def _exact_entry(text: _Text, params: Sequence[object]) -> bytes | None:
     try:
         values = [encode_parameter(value) for value in params]
         return _to_json({"sql": text.sql, "params": values, "connection": text.connection}).encode()
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return None

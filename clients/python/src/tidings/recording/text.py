@@ -25,8 +25,6 @@ class Kind(Enum):
     """Not at all, because it returns nothing from a table."""
 
 
-# A group that repeats possessively is atomic, as in `(?>…)*+`. Before Python 3.11.5, and so on
-# Debian 12, the loop would otherwise keep what its last, failed repetition has consumed.
 def _nested_comment(depth: int) -> str:
     """A comment that is nested more deeply, or is not closed, extends to the end of the text."""
     inner = _nested_comment(depth - 1) if depth else r"/\*.*"
