@@ -3,21 +3,18 @@
 import { spawn } from "node:child_process";
 import { resolve } from "node:path";
 import { fileURLToPath } from "node:url";
-import { bundler, CLIENT, install, launch, PAGE } from "../launch.mjs";
+import { bundler, CLIENT, launch, PAGE } from "../launch.mjs";
 
 const HERE = fileURLToPath(new URL(".", import.meta.url));
-const SQLITE = "@photostructure/sqlite";
 const DATABASE_URL = process.env.TIDINGS_DATABASE_URL || "sqlite:orders.db";
 const PROJECTORS = process.env.PROJECTORS || "1";
 
-/** @returns {Promise<string>} the projector as JavaScript, since Node 20 cannot run TypeScript */
+/** @returns {Promise<string>} the projector, bundled with the client */
 async function compileProjector() {
-  install(SQLITE);
   const context = await bundler(HERE, {
     entryPoints: ["src/projector.ts"],
     platform: "node",
     format: "esm",
-    external: [SQLITE],
     define: { DATABASE_PATH: JSON.stringify(resolve(HERE, DATABASE_URL.replace(/^sqlite:/, ""))) },
   });
   return (await context.rebuild()).outputFiles[0].text;

@@ -60,11 +60,9 @@ describe("large results", { skip: noBinary }, () => {
   after(() => server.stop());
 
   test("Node's own WebSocket receives them", async () => {
-    // Node 20 has it only with this flag.
-    const flags = globalThis.WebSocket ? [] : ["--experimental-websocket"];
     const input = JSON.stringify({ url: server.url, counts: ROW_COUNTS });
     const script = `(${countRows})(${input}).then((result) => console.log(JSON.stringify(result)))`;
-    const { stdout } = await promisify(execFile)(process.execPath, [...flags, "-e", script]);
+    const { stdout } = await promisify(execFile)(process.execPath, ["-e", script]);
     assert.deepEqual(JSON.parse(stdout), { extension: "permessage-deflate", rows: ROW_COUNTS });
   });
 

@@ -1,10 +1,10 @@
 /**
  * Runs the MCP conformance scenarios that need no fixture tools or resources. It is not part of
- * `npm test`, because it installs Node.js 24 with micromamba and the suite with npm.
+ * `npm test`, because it installs the suite with npm.
  */
 
 import { execFileSync, spawnSync } from "node:child_process";
-import { existsSync, writeFileSync } from "node:fs";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 
@@ -43,13 +43,6 @@ const directory = join(target, "mcp-conformance");
 const stdio = "inherit";
 process.env.TIDINGS_BIN ??= join(process.env.CARGO_TARGET_DIR ?? target, "debug/tidings");
 
-let node = process.execPath;
-if (Number.parseInt(process.versions.node, 10) < 24) {
-  const prefix = join(directory, "node");
-  node = join(prefix, "bin/node");
-  const create = ["create", "--yes", "--quiet", "-c", "conda-forge", "-p", prefix, "nodejs=24"];
-  if (!existsSync(node)) execFileSync("micromamba", create, { stdio });
-}
 execFileSync("npm", ["install", "--prefix", directory, "--loglevel=error", SUITE], { stdio });
 const baseline = join(directory, "expected-failures.yml");
 writeFileSync(baseline, JSON.stringify({ server: NEED_FIXTURES }));
@@ -63,7 +56,7 @@ try {
       const args = [join(directory, "node_modules/.bin/conformance"), "server"];
       args.push("--url", `${server.url}/mcp`, "--spec-version", revision, "--scenario", scenario);
       args.push("--expected-failures", baseline);
-      const { status, stdout, stderr } = spawnSync(node, args, {
+      const { status, stdout, stderr } = spawnSync(process.execPath, args, {
         cwd: directory,
         encoding: "utf8",
       });

@@ -2,24 +2,18 @@
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { readFile } from "node:fs/promises";
 import { createServer } from "node:http";
 import { after, before, describe, test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 
 import { createOfflineStore, keyValueStorage } from "@tidings/client/persist";
-import { transform } from "esbuild";
 import { WebSocket } from "ws";
 import { Relay } from "./support/browser.js";
 import { until } from "./support/clock.js";
 import { observe } from "./support/store.js";
 import { SECRET, tokenOf } from "./support/tasks.js";
 import { noBinary, Tidings } from "./support/tidings.js";
-
-// The guide's sample is TypeScript, which Node 20 cannot import.
-const sample = await readFile(new URL("task-list/src/reason.ts", import.meta.url));
-const { code: script } = await transform(sample, { loader: "ts" });
-const { reasonOf } = await import(`data:text/javascript,${encodeURIComponent(script)}`);
+import { reasonOf } from "./task-list/src/reason.ts";
 
 const SCHEMA = "create table tasks (id text not null primary key, tenant text, title text, n int)";
 const configWith = (actionUrl) => `

@@ -5,10 +5,9 @@ import { spawn } from "node:child_process";
 import { mkdtemp, readFile, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { DatabaseSync } from "node:sqlite";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
-
-import { DatabaseSync } from "@photostructure/sqlite";
 import { connectEventLog } from "@tidings/client/events";
 import { build } from "esbuild";
 
@@ -126,7 +125,7 @@ test("a projector that starts during an outage keeps trying", { skip: noBinary }
     bundle: true,
     write: false,
     format: "esm",
-    external: ["@photostructure/sqlite", "@tidings/client"],
+    external: ["node:sqlite", "@tidings/client"],
     define: {
       DATABASE_PATH: JSON.stringify(database),
       TIDINGS_URL: JSON.stringify(`http://127.0.0.1:${await freePort()}`),

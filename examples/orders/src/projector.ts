@@ -4,7 +4,7 @@
  * starts from the stored checkpoint, so several projectors can run at once.
  */
 
-import { DatabaseSync } from "@photostructure/sqlite";
+import { DatabaseSync } from "node:sqlite";
 import { TidingsError } from "@tidings/client";
 import type { LogEntry, Step } from "@tidings/client/events";
 import { log, ORDERS, type OrderEvent, STATUSES } from "./events";
@@ -55,7 +55,7 @@ function commit(step: Step<OrderEvent>): boolean {
 
 async function follow(): Promise<void> {
   const steps = log.project(ORDERS, {
-    checkpoint: loadCheckpoint.get()?.position,
+    checkpoint: loadCheckpoint.get()?.position as string | null | undefined,
     onInterrupted: (error) => console.warn(`The projector is reconnecting: ${error.message}`),
   });
   for await (const step of steps) {

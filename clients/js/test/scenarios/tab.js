@@ -125,7 +125,7 @@ class Tab {
   }
 
   async #advanceUntil(condition) {
-    for (let elapsedMs = 0; elapsedMs < PATIENCE_MS; ) {
+    for (let elapsedMs = 0; elapsedMs < PATIENCE_MS;) {
       if (await condition()) return true;
       const stepMs = elapsedMs < WHILE_MS ? SHORT_STEP_MS : STEP_MS;
       await this.#step(stepMs);

@@ -48,7 +48,7 @@ export class Refresh {
   async request(send: Send, canWait: boolean): Promise<Response> {
     const { refetcher } = this;
     const findDraft = () => (canWait && !this.isAwaited ? refetcher.draft : undefined);
-    for (let failures = 0; ; ) {
+    for (let failures = 0; ;) {
       const [reply, response] = await this.#attempt(send);
       refetcher.endRetries(send);
       if (response && !findDraft())

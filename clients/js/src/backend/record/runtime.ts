@@ -29,7 +29,7 @@ function createStorage(): Storage {
   if ("document" in globalThis) return { getStore: () => undefined, run: (_value, work) => work() };
   throw new Error(
     "Tidings cannot record without AsyncLocalStorage; import @tidings/client/record only on the " +
-      "server, with Node.js 20.16 or later, or with Cloudflare's `nodejs_compat` flag",
+      "server, with Node.js, or with Cloudflare's `nodejs_compat` flag",
   );
 }
 

@@ -6,7 +6,7 @@ import { CLOSE_ABNORMAL, PROTOCOL_VERSION } from "../protocol.js";
 import { connectionFailure, UNREACHABLE_FIX } from "./transport.js";
 import type { Transport, TransportEvents } from "./transport.js";
 
-/** The part of a WebSocket that is used here; browsers, Node 22 and npm `ws` all have it. */
+/** The part of a WebSocket that is used here; browsers, Node.js and npm `ws` all have it. */
 export interface SocketLike {
   onopen: ((event: any) => void) | null;
   onmessage: ((event: any) => void) | null;

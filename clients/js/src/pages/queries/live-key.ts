@@ -105,7 +105,7 @@ export class LiveKey {
   ): Promise<Result> {
     const refetcher = this.#refetcher;
     const call = new Call(this.#source.key, this.isRefetching, refetcher.signalled);
-    for (let faults = 0; ; ) {
+    for (let faults = 0; ;) {
       const { outcome, isFailed } = await call.run(previous, work);
       const isFaulty = review(call, previous, isFailed);
       refetcher.endRetries(call);
