@@ -21,7 +21,14 @@ pub(super) fn integer(text: &str) -> Option<u64> {
 }
 
 pub(super) fn bytes(text: &str) -> Option<u64> {
-    integer(text).or_else(|| Some(text.parse::<ByteSize>().ok()?.as_u64()))
+    let Some(unit_start) = text.find(char::is_alphabetic) else {
+        // The library would round `1.5` down.
+        return integer(text);
+    };
+    // It takes only ASCII spaces, but copied text can have a no-break space.
+    let (number, unit) = text.split_at(unit_start);
+    let size = format!("{}{unit}", number.trim_end()).parse::<ByteSize>();
+    size.ok().map(|size| size.as_u64())
 }
 
 pub(super) fn milliseconds(text: &str) -> Option<u64> {
