@@ -5,7 +5,7 @@
 
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
-import { cp, mkdtemp, rm, symlink, writeFile } from "node:fs/promises";
+import { cp, mkdtemp, readFile, rm, symlink, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { test } from "node:test";
@@ -40,8 +40,11 @@ test("the task list's components pass their tests", { skip: noBinary }, async (t
   const strict = ["--ignoreConfig", "--strict", "--noEmit", "--skipLibCheck", "--jsx", "react-jsx"];
   await run(tsc, ...strict, "src/offline.tsx").catch(({ stdout }) => assert.fail(stdout));
 
+  const reportPath = join(folder, "report.json");
   const flags = ["--config=test/loaded-machine.config.js", "--reporter=json"];
-  const report = JSON.parse(await run("vitest", "run", ...flags).catch(({ stdout }) => stdout));
+  // The report says more about a failure than the exit status.
+  await run("vitest", "run", ...flags, `--outputFile=${reportPath}`).catch(() => {});
+  const report = JSON.parse(await readFile(reportPath, "utf8"));
   const failures = report.testResults.flatMap(({ message, assertionResults }) => [
     message,
     ...assertionResults.flatMap(({ failureMessages }) => failureMessages),

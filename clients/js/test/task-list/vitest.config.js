@@ -1,6 +1,5 @@
 /** Runs the components' tests in jsdom, against one real server. */
 
 export default {
-  esbuild: { jsx: "automatic" },
   test: { environment: "jsdom", globals: true, globalSetup: "test/start-tidings.js" },
 };

@@ -4,6 +4,7 @@ import { render } from "@testing-library/react";
 import { createStore, TidingsProvider } from "@tidings/client/react";
 import jwt from "jsonwebtoken";
 import { inject, onTestFinished } from "vitest";
+import { WebSocket } from "ws";
 
 export function tokenFor(claims) {
   return jwt.sign(claims, inject("tidings").secret, { expiresIn: "1h" });
@@ -11,7 +12,7 @@ export function tokenFor(claims) {
 
 /** Returns a store for a user with these claims. */
 export function signIn(claims, create = createStore) {
-  const store = create({ url: inject("tidings").url, token: tokenFor(claims) });
+  const store = create({ url: inject("tidings").url, token: tokenFor(claims), WebSocket });
   onTestFinished(() => store.close());
   return store;
 }

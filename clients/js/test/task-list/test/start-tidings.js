@@ -15,7 +15,6 @@ export default async function startTidings({ provide }) {
     TIDINGS_DATABASE_URL: `sqlite:${join(folder, "test.db")}`,
     TIDINGS_AUTH_JWT_SECRET: secret,
     TIDINGS_SERVE_DATA: join(folder, "data"),
-    TIDINGS_SERVE_ORIGINS: "http://localhost:3000", // the origin of jsdom's page
     TIDINGS_SERVE_HTTP: "127.0.0.1:0", // any free port
     TIDINGS_SERVE_MARK: "127.0.0.1:0",
     TIDINGS_SERVE_ADMIN: "127.0.0.1:0",
