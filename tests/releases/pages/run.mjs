@@ -10,13 +10,11 @@ import { execFileSync } from "node:child_process";
 import * as fs from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { run } from "node:test";
-import { fileURLToPath } from "node:url";
 
+import { FRONT_ENDS, installFrontEnds, ROOT } from "./packages.mjs";
 import { EXCEPTIONS, MOVED_FOLDERS, RELEASES } from "./releases.mjs";
 
-const ROOT = fileURLToPath(new URL("../../..", import.meta.url));
 const CLIENT = "clients/js";
-const FRONT_ENDS = `${CLIENT}/test/front-ends`;
 /** The gallery, which is the longest file, takes several minutes on a busy machine. */
 const FILE_TIMEOUT_MS = 20 * 60_000;
 
@@ -27,8 +25,8 @@ const PACKAGES = {
   scenarios: "examples/tracker",
 };
 
-/** Fills `folder` with the tests of a release, and today's client and packages. */
-function stage(commit, files, folder) {
+/** Fills `folder` with the tests of a release, their packages, and today's client. */
+async function stage(commit, files, folder) {
   const prepare = (path) => {
     fs.mkdirSync(dirname(join(folder, path)), { recursive: true });
     return join(folder, path);
@@ -49,7 +47,8 @@ function stage(commit, files, folder) {
     fs.symlinkSync(join(ROOT, path), prepare(path));
   }
   for (const project of new Set(files.flatMap((file) => PACKAGES[file] ?? []))) {
-    linkPackages(join(ROOT, project), dirname(prepare(`${project}/node_modules`)));
+    const installed = project === FRONT_ENDS ? await installFrontEnds() : join(ROOT, project);
+    linkPackages(installed, dirname(prepare(`${project}/node_modules`)));
   }
   for (const [path, source] of Object.entries(RELEASES[commit].modules)) {
     // An import without an extension would prefer the link to today's module.
@@ -140,7 +139,7 @@ for (const commit of chosenCommit ? [chosenCommit] : commits) {
   const files = chosenFiles.length ? chosenFiles : RELEASES[commit].files;
   const folder = fs.mkdtempSync(join(ROOT, `target/pages-${commit}-`));
   try {
-    stage(commit, files, folder);
+    await stage(commit, files, folder);
     for (const file of files) {
       const results = await resultsOf(join(folder, CLIENT, "test", `${file}.test.js`));
       if (!report(commit, file, results)) process.exitCode = 1;

@@ -74,7 +74,14 @@ pub(super) fn jobs(selection: &Selection) -> anyhow::Result<Vec<Job>> {
             println!("ok {name} (the working tree's file has the same tests)");
             continue;
         }
-        clients::install_for(&file.filter())?;
+        match file.name.as_str() {
+            "front-ends" | "drafts" => clients::install_with_node(
+                "the releases' front ends",
+                &format!("{DIR}/packages.mjs"),
+                "installFrontEnds",
+            )?,
+            _ => clients::install_for(&file.filter())?,
+        }
         let mut node = Command::new("node");
         node.arg(format!("{DIR}/run.mjs"))
             .args([&file.commit, &file.name]);

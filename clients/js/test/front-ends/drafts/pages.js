@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { reply } from "../../scenarios/application.js";
 import { bundled, livePage, singlePage } from "../../scenarios/documents.js";
 import { buildWith } from "../build.js";
-import { outDir } from "../superforms/svelte.config.js";
+import { outDir } from "../superforms/out-dir.js";
 
 const bundle = (file) => bundled(`front-ends/drafts/${file}`);
 const scriptTag = (path) => `<script src="${path}"></script>`;

@@ -1,3 +1,7 @@
+import adapter from "@sveltejs/adapter-node";
 import { sveltekit } from "@sveltejs/kit/vite";
 
-export default { plugins: [sveltekit()], build: { minify: false } };
+export default {
+  plugins: [sveltekit({ adapter: adapter({ precompress: false }) })],
+  build: { minify: false },
+};
