@@ -254,6 +254,8 @@ describe("in Chromium", { skip }, () => {
     const { user, device, tabs, vote } = await setUp(t, 2);
     await device.disconnect();
     await mutate(tabs[0], vote(1), vote(10));
+    // A request that is still in flight could reach the server once it is back.
+    await expect(tabs[0], () => queued(), ["vote:connection-lost", "vote"]);
     await tabs[1].evaluate(() => store.setToken(undefined));
     await expect(tabs[0], () => [outcomes, queued()], [["signed-out", "signed-out"], []]);
     await device.connect();
