@@ -184,8 +184,14 @@ def test_next_saves_a_stopped_answer_as_incomplete(
 
 @pytest.mark.parametrize("end", [Completion.fail, Completion.close], ids=["broken", "cut-short"])
 def test_next_saves_an_answer_that_the_model_did_not_finish_as_incomplete(
-    page: ChatPage, completion: Completion, chat_url: str, end: Callable[[Completion], None]
+    page: ChatPage,
+    completion: Completion,
+    chat_url: str,
+    next_app: Tidings,
+    end: Callable[[Completion], None],
 ) -> None:
+    # If the model's connection breaks, the application aborts its own response.
+    next_app.expected_warnings = ["upstream response body was interrupted"]
     end(completion)
     wait_for(lambda: INCOMPLETE in page.text(), page.text)
     expect_saved(page, chat_url, BEGINNING + INCOMPLETE)

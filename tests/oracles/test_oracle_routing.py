@@ -81,7 +81,10 @@ class Oracle:
         else:
             app.db.close()
             app.db = sqlite3.connect(
-                app.folder / "app.db", PATIENCE_S, isolation_level=None, cached_statements=1000
+                app.folder / "app.db",
+                timeout=PATIENCE_S,
+                isolation_level=None,
+                cached_statements=1000,
             )
             app.sql("pragma synchronous = off")
         declared, self.subscriptions = generate(app, self.data)

@@ -269,7 +269,9 @@ def assert_is_live(command: str, session: Session) -> None:
     tidings_url = f"http://{session.env['TIDINGS_SERVE_HTTP']}"
     app_url = session.substitute("http://127.0.0.1:8000")
     session.env |= {"TIDINGS_URL": tidings_url, "TIDINGS_TIMEOUT_S": str(PATIENCE_S)}
-    database = sqlite3.connect(Path(session.env["PWD"], "app.db"), PATIENCE_S, isolation_level=None)
+    database = sqlite3.connect(
+        Path(session.env["PWD"], "app.db"), timeout=PATIENCE_S, isolation_level=None
+    )
     with closing(database), httpx.Client(timeout=PATIENCE_S, trust_env=False) as http:
         database.execute("create table notes (id integer primary key, title text)")
         database.execute("insert into notes values (1, 'Tea')")

@@ -28,7 +28,7 @@ def java_driver():
         pytest.skip("Pusher's Java client: run cargo xtask test --install pusher")
     # Optimising so short a run would double its CPU time.
     flags = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "--class-path", jars / "*"]
-    with Driver(java, "-Dfile.encoding=UTF-8", *flags, CLIENTS / "Driver.java") as driver:
+    with Driver(java, "-Dstdout.encoding=UTF-8", *flags, CLIENTS / "Driver.java") as driver:
         yield driver
         driver.kill()
 

@@ -156,7 +156,8 @@ test("an inspection does not take a deferred transaction's snapshot", async () =
 });
 
 test("libSQL records each form of a call, also in a transaction", async () => {
-  const client = instrument(instrument(createClient({ url: `file:${path}` })));
+  // Each concurrent transaction holds a connection.
+  const client = instrument(instrument(createClient({ url: `file:${path}`, concurrency: 50 })));
   await assertAttributed(7, async (key) => {
     await client.execute("select ?", [key]);
     await client.batch([["select ?, 1", [key]], { sql: "select ?, 2", args: [key] }], "read");

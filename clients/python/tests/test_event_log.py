@@ -213,7 +213,7 @@ def test_a_payload_that_is_not_json_is_rejected(log):
 
 @pytest.mark.parametrize(
     "payload",
-    ["9" * 5_000, "[" * 50_000 + "]" * 50_000, '{"rate":1e99999999999999999999}'],
+    ["9" * 5_000, "[" * 200_000 + "]" * 200_000, '{"rate":1e99999999999999999999}'],
     ids=["digits", "depth", "exponent"],
 )
 def test_a_payload_that_python_cannot_parse_is_read_as_its_text(server, payload, request, caplog):

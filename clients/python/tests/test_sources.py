@@ -50,7 +50,7 @@ ROOM = {"name": "a b+é&"}
 @pytest.fixture(scope="module")
 def server(start_server, tmp_path_factory):
     path = tmp_path_factory.mktemp("database") / "app.db"
-    with closing(sqlite3.connect(path, PATIENCE_S, isolation_level=None)) as database:
+    with closing(sqlite3.connect(path, timeout=PATIENCE_S, isolation_level=None)) as database:
         database.execute("create table tasks (id integer primary key, title text, rank integer)")
         database.row_factory = lambda cursor, row: dict(sqlite3.Row(cursor, row))
         server = start_server(CONFIG.format(path=path, top=TOP, secret=SECRET))
