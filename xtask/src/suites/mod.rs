@@ -201,11 +201,7 @@ fn prepare(
     if let Some(warning) = build.diagnostics.first().filter(|_| options.lint) {
         bail!("`--lint` allows no warnings, and the build has this one:\n{warning}");
     }
-    // Python is one of the tools that were installed above.
-    if selection.contains("adapters") {
-        Venv::DjangoPage.install()?;
-    }
-    // So is Maven.
+    // Java is one of the tools that were installed above.
     if selection.contains("pusher") {
         clients::install_pusher_jars()?;
     }

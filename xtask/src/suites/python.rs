@@ -39,6 +39,9 @@ pub(super) fn jobs(selection: &Selection, venv: Venv) -> anyhow::Result<Vec<Job>
         ) {
             clients::build_js()?;
         }
+        if suite == "adapters" {
+            Venv::DjangoPage.install()?;
+        }
         if suite == "backends" {
             clients::install_npm(clients::ASSISTANT_DIR)?;
             clients::install_npm(clients::SSE_CLIENTS_DIR)?;
