@@ -9,6 +9,8 @@ module Tidings
       IDLE_MAX_S = 30
       # No response of Tidings to a recorder is nearly this large.
       BODY_BYTES_MAX = 64 * 1024
+      # Leaves ample room for a proxy's headers and for the framing of chunks.
+      RESPONSE_BYTES_MAX = 4 * BODY_BYTES_MAX
       STATUS = %r{\AHTTP/1\.[01] +([2-5]\d\d)\b}
       INTERIM = %r{\AHTTP/1\.1 +1\d\d\b}
       CLOSING = %r{\AHTTP/1\.0|^connection:.*close}i
@@ -19,6 +21,19 @@ module Tidings
       # The response is not HTTP, or is too large.
       class MalformedResponse < StandardError; end
 
+      # Extends a socket, because `Net::BufferedIO` would buffer a line of any length.
+      module ReadLimit
+        attr_writer :bytes_left
+
+        def read_nonblock(...)
+          data = super
+          @bytes_left -= data.bytesize if data.is_a?(String)
+          raise MalformedResponse if @bytes_left.negative?
+
+          data
+        end
+      end
+
       # @param uri [URI::HTTP]
       # @param timeout_s [Numeric] for each step
       def initialize(uri, timeout_s)
@@ -26,7 +41,8 @@ module Tidings
         await_lookup(host, timeout_s) unless Resolv::AddressRegex.match?(host)
         socket = Socket.tcp(host, uri.port, connect_timeout: timeout_s)
         socket.setsockopt(:TCP, :NODELAY, true)
-        @io = Net::BufferedIO.new(uri.is_a?(URI::HTTPS) ? secure(socket, host, timeout_s) : socket)
+        @socket = uri.is_a?(URI::HTTPS) ? secure(socket, host, timeout_s) : socket
+        @io = Net::BufferedIO.new(@socket.extend(ReadLimit))
       ensure
         socket&.close unless @io
       end
@@ -42,6 +58,7 @@ module Tidings
       # @return [Array(Integer, String)] the status and the body of the response
       def exchange(request, timeout_s)
         @io.read_timeout = @io.write_timeout = timeout_s
+        @socket.bytes_left = RESPONSE_BYTES_MAX
         @io.write(request)
         headers = read_headers
         status = headers[STATUS, 1]&.to_i or raise MalformedResponse
