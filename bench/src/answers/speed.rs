@@ -21,7 +21,7 @@ use crate::peers::{install, programs};
 use crate::report::Figure;
 use crate::spread::Spread;
 
-const CONDA_PACKAGES: [&str; 2] = ["nodejs=22", "redis-server=8.8"];
+const REDIS_PACKAGE: &str = "redis-server=8.8";
 const NPM_PACKAGES: [&str; 2] = ["resumable-stream@2.2.13", "redis@6.4.0"];
 
 /// A server whose median delay is above this does not sustain the load. It then writes several
@@ -177,7 +177,7 @@ pub(super) async fn cpu(
     Ok(figures)
 }
 
-/// Starts Node.js with `resumable-stream`, and its Redis. The first run installs them.
+/// Starts Node.js with `resumable-stream`, and its Redis. The first run installs those two.
 fn start_peer(directory: &Path, backend: SocketAddr) -> anyhow::Result<[Running; 2]> {
     let root = std::path::absolute(programs().join("resumable-stream"))?;
     let bin = root.join("env/bin");
@@ -185,7 +185,7 @@ fn start_peer(directory: &Path, backend: SocketAddr) -> anyhow::Result<[Running;
     if !bin.join("redis-server").exists() {
         let mut create = Command::new("micromamba");
         create.args(["create", "-y", "-p", "./env", "-c", "conda-forge"]);
-        install::run(create.args(CONDA_PACKAGES).current_dir(&root))?;
+        install::run(create.arg(REDIS_PACKAGE).current_dir(&root))?;
     }
     if !root.join("node_modules/resumable-stream").exists() {
         let mut npm = Command::new("npm");
@@ -201,7 +201,8 @@ fn start_peer(directory: &Path, backend: SocketAddr) -> anyhow::Result<[Running;
     let redis = start(command, free_tcp_port())?;
     let script = root.join("resumable-stream.mjs");
     fs::write(&script, include_str!("../peers/resumable-stream.mjs"))?;
-    let mut command = Command::new(bin.join("node"));
+    let node = tools::catalog::find("node").map_err(anyhow::Error::msg)?;
+    let mut command = Command::new(node);
     command.arg(script).env_clear().envs([
         ("NODE_ENV", "production".to_owned()),
         ("BACKEND_URL", format!("http://{backend}")),

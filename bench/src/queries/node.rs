@@ -44,6 +44,7 @@ impl Node {
             command.args(line.split(' ')).args(more);
             install::run(command.current_dir(&root).env("PATH", &path))
         };
+        // Skip supports only this version. All clients share it, so that they can be compared.
         if !root.join("node22/bin/npm").exists() {
             run(
                 "micromamba create -y -p ./node22 -c conda-forge nodejs=22",
