@@ -47,7 +47,7 @@ const COMPARISONS: [Comparison; 5] = [
         shape: TEN_THOUSAND,
     },
     Comparison {
-        name: "nats-server 2.15.3, TCP",
+        name: "nats-server 2.15, TCP",
         start: servers::nats,
         protocols: [Tongue::Nats, Tongue::Socket],
         shape: TEN_THOUSAND,

@@ -13,7 +13,7 @@ use tokio::net::TcpStream;
 use super::PAYLOAD;
 use crate::peers::servers::Running;
 
-pub(super) const NAME: &str = "JetStream 2.15.3";
+pub(super) const NAME: &str = "JetStream 2.15";
 
 pub(super) async fn start(scratch: &Path) -> anyhow::Result<(Running, SocketAddr)> {
     let program = tools::catalog::find("nats").map_err(anyhow::Error::msg)?;
