@@ -20,8 +20,8 @@ import { freePort, noBinary as skip, Tidings } from "./support/tidings.js";
 const TRANSPORTS = ["socket", "sse"];
 const EVENTS = [{ type: "counted" }];
 
-async function start(t) {
-  const server = await new Tidings("[events]\nshards = 4\n").start();
+async function start(t, settings = "") {
+  const server = await new Tidings(`[events]\nshards = 4\n${settings}`).start();
   const controller = new AbortController();
   t.after(() => {
     controller.abort();
@@ -49,6 +49,11 @@ function follow(iterable) {
 async function rejection(promise) {
   const { code, number, members } = await promise.then(assert.fail, (error) => error);
   return [code, number, members];
+}
+
+async function hasNoSubscribers(server) {
+  const { shards } = await (await fetch(`${server.url}/v1/event-log/stats`)).json();
+  return shards.every(({ subscribers }) => subscribers === 0);
 }
 
 const cursorsOf = (items) => items.map(({ cursor }) => cursor).sort();
@@ -260,10 +265,7 @@ for (const transport of TRANSPORTS) {
     const acknowledged = watch.position;
     const written = [];
     for (let id = 0; id < 40; id++) written.push(await log.append(`a/b/${id}`, EVENTS));
-    await until(async () => {
-      const { shards } = await (await fetch(`${server.url}/v1/event-log/stats`)).json();
-      return shards.every(({ subscribers }) => subscribers === 0);
-    });
+    await until(() => hasNoSubscribers(server));
     assert.equal(watch.position, acknowledged);
 
     const changes = [];
@@ -279,6 +281,26 @@ for (const transport of TRANSPORTS) {
 }
 
 for (const transport of TRANSPORTS) {
+  test(`a watch outlasts a temporary error of the server (${transport})`, { skip }, async (t) => {
+    const { server, log, open, signal } = await start(t, "[limits.events]\nsubscribers = 1\n");
+    const clock = new FakeClock();
+    const unread = await open({ transport, clock }).watch("a/b/1", { signal, queueLengthMax: 1 });
+    await log.append("a/b/1", EVENTS);
+    // The watch unsubscribes while its queue is full, and another takes its place.
+    await until(() => hasNoSubscribers(server));
+    const other = await log.watch("a/b/1", { signal });
+    const refused = open({ transport }).watch("a/b/1");
+    await assert.rejects(refused, { code: "too-many-subscribers", retry: true });
+
+    const watch = follow(unread);
+    await until(() => clock.advance(100).then(() => watch.of("interrupted").length > 0));
+    assert.equal(watch.of("interrupted")[0].error.code, "too-many-subscribers");
+    other.close();
+    const second = await log.append("a/b/1", EVENTS);
+    await until(() => clock.advance(100).then(() => watch.of("change").at(-1)?.to === 2));
+    assert.equal(watch.of("change").at(-1).cursor, second.cursor);
+  });
+
   test(`a watch renews a revoked token, if it can (${transport})`, { skip }, async (t) => {
     const tokens = {};
     const args = ["serve", "--max-watch-subscribers", "2"];

@@ -74,7 +74,10 @@ export function isTransient(error: unknown): error is TidingsError {
 export function toLogError(error: TidingsError | undefined): TidingsError {
   const { code, cause, detail, fix, message = "the connection was lost" } = error ?? {};
   if (code === "signed-out" && cause instanceof TidingsError) return toLogError(cause);
-  if (isFields(cause) && !(cause instanceof Error)) return new EventLogError(cause);
+  if (isFields(cause) && !(cause instanceof Error)) {
+    // An error inside an SSE stream has no `retry`, but the transport knows that it is temporary.
+    return new EventLogError({ retry: error?.retry, ...cause });
+  }
   if (error && (!error.retry || code === "timeout")) return error;
   // An SSE stream ends with a reason instead of an error.
   if (detail === "too-slow" || detail === "log-damaged") {
