@@ -29,6 +29,7 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 use tracing::{debug, warn};
 
 use crate::config::{Front, SignedUrls};
+use crate::finite::FiniteResponse;
 use crate::response::Hinted;
 use crate::state::HoldProxy;
 use crate::upstream::{Asked, collect, reply, told};
@@ -67,6 +68,10 @@ pub async fn serve(
     if is_http1 && state.context.proxied.is_closed() && !response.status().is_informational() {
         let close = HeaderValue::from_static("close");
         response.headers_mut().insert(CONNECTION, close);
+    }
+    // A drain has already given a finite stream its time when it waits for proxied requests.
+    if response.extensions().get::<FiniteResponse>().is_some() {
+        return response;
     }
     // A view that streams its response can publish until the end of the body.
     response.map(|body| attach_token(body, running))

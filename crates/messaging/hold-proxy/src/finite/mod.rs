@@ -25,6 +25,10 @@ use body::FiniteBody;
 use producer::Producer;
 pub(super) use producer::Streamed;
 
+/// An extension of a response whose body is a finite stream.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct FiniteResponse;
+
 /// Responds with the stream that `hold` names, after the backend's own `body`.
 pub(super) async fn hold(
     state: &Arc<HoldProxy>,
@@ -101,7 +105,7 @@ impl Subscription {
         mut self,
         state: &Arc<HoldProxy>,
         request: &Asked,
-        head: Parts,
+        mut head: Parts,
         preface: Bytes,
     ) -> Result<Answer, Fault> {
         // Either status stops an `EventSource`, which would repeat an empty stream for ever.
@@ -116,6 +120,7 @@ impl Subscription {
         self.admitted.begin();
         let receiver = self.hub.receiver([self.name].into());
         let body = FiniteBody::new(state, self.reader, preface).boxed_unsync();
+        head.extensions.insert(FiniteResponse);
         Ok(reply(
             head,
             answer::keeping(body, (receiver, self.admitted)),

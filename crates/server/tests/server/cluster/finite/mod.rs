@@ -308,6 +308,8 @@ fn the_deadline_of_a_drain_aborts_readers_and_keeps_streams_that_can_continue() 
         (reader.finish(), client.finish()),
         ("a!".into(), "a!".into())
     );
+    let log = site.nodes[0].process.log();
+    assert!(!log.contains("waiting for proxied requests"), "{log}");
     site.nodes[0].process.restart();
     site.first().wait_for_status("cut", "state", "failed");
     site.first().wait_for_status("continued", "state", "open");
