@@ -9,8 +9,14 @@ use std::process::Command;
 
 use anyhow::{Context, bail};
 
-/// Builds the program `name` of a Go module with its version.
-pub(crate) fn go(directory: &Path, package: &str, name: &str) -> anyhow::Result<PathBuf> {
+/// Builds the program `name` of a Go module with its version, and with `experiments` as
+/// `GOEXPERIMENT`.
+pub(crate) fn go(
+    directory: &Path,
+    package: &str,
+    name: &str,
+    experiments: &[&str],
+) -> anyhow::Result<PathBuf> {
     let directory = directory.join("go");
     fs::create_dir_all(&directory)?;
     // The client takes no other.
@@ -20,6 +26,7 @@ pub(crate) fn go(directory: &Path, package: &str, name: &str) -> anyhow::Result<
         // It takes minutes, beside whatever else the machine does.
         let mut command = Command::new("nice");
         command.args(["go", "install", package]);
+        command.env("GOEXPERIMENT", experiments.join(","));
         run(command.env("GOBIN", &directory))?;
     }
     Ok(program)

@@ -149,7 +149,7 @@ pub(crate) fn centrifugo_node(
         format!(r#""broker":{{"enabled":true,"type":"nats","nats":{{"url":"nats://{nats}"}}}},"#)
     });
     let package = "github.com/centrifugal/centrifugo/v6@v6.9.1";
-    let program = install::go(programs, package, "centrifugo")?;
+    let program = install::go(programs, package, "centrifugo", &[])?;
     let address = free_tcp_port();
     let config = scratch.join("centrifugo.json");
     let port = address.port();
@@ -216,7 +216,8 @@ pub(crate) fn durable(programs: &Path, scratch: &Path) -> anyhow::Result<Running
     // Its releases are no versions of the module, so a commit is named.
     let package = "github.com/durable-streams/durable-streams/packages/caddy-plugin/cmd/caddy\
                    @v0.0.0-20260116005712-42bf4d3b3e45";
-    let program = install::go(programs, package, "caddy")?;
+    // Its Caddy 2.10 panics with Go 1.27's JSON package, in which `RawMessage` is an alias.
+    let program = install::go(programs, package, "caddy", &["nojsonv2"])?;
     let address = free_tcp_port();
     let config = scratch.join("Caddyfile");
     let settings = format!(
