@@ -217,6 +217,8 @@ async fn trigger_batch(mut call: Call) -> Result<Answer, Fault> {
 async fn terminate(mut call: Call) -> Result<Answer, Fault> {
     let (backend, _) = receive_signed(&mut call).await?;
     let key = signed_key(&call, &backend)?.map(|key| key.digest().to_string());
+    // The first subscription to end closes its socket, which would lose the others' last events.
+    call.app.fanout.flush().await;
     let terminated = backend.terminate(call.param("user"), key.as_deref(), call.context.now());
     Ok(respond(&json!({}), !terminated.await?))
 }

@@ -36,6 +36,7 @@ pub struct Declaration {
     history_age_ms: Option<u64>,
     presence: PresenceMode,
     tracks_occupancy: bool,
+    disconnects_socket: bool,
     admits_anonymous: bool,
     catch_up: Option<String>,
     /// Events of which a subscriber needs only each sender's latest.
@@ -110,6 +111,10 @@ impl Declaration {
 
     pub(crate) const fn tracks_occupancy(&self) -> bool {
         self.tracks_occupancy
+    }
+
+    pub(crate) const fn disconnects_socket(&self) -> bool {
+        self.disconnects_socket
     }
 
     /// True if each node counts as one member, since the subscribers themselves are not listed.

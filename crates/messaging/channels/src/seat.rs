@@ -22,7 +22,7 @@ pub(crate) struct Seat {
     /// True if the token has changed since the endpoint named `user`.
     is_user_outdated: AtomicBool,
     /// The head when the application disconnected it. Earlier events are still delivered.
-    pub(crate) disconnected_at: OnceLock<Cursor>,
+    pub(crate) disconnected_at: OnceLock<Box<Cursor>>,
     /// In a cluster, the fingerprint of the subscriber's client id.
     pub(crate) client: OnceLock<Arc<str>>,
     has_ended: AtomicBool,

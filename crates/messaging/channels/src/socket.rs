@@ -59,14 +59,14 @@ struct Own {
     places: VecMap<Topic, Place>,
     /// Topics that the policy denied this caller.
     denied: BTreeSet<Topic>,
-    /// Tickets are not used twice.
-    tickets: u64,
+    /// The ticket of the latest reservation.
+    tickets: u32,
     is_closed: bool,
 }
 
 /// How far a subscription is.
 enum Place {
-    Reserved { ticket: u64 },
+    Reserved { ticket: u32 },
     Taken(Arc<Seat>),
 }
 
@@ -138,7 +138,7 @@ impl Socket {
         }
         own.denied.retain(|denied| !denied.is_retired());
         let topic = own.admit(hub, &topic)?;
-        own.tickets += 1;
+        own.tickets = own.tickets.wrapping_add(1);
         let ticket = own.tickets;
         own.places.insert(topic.clone(), Place::Reserved { ticket });
         let reservation = Reservation::new(self.shared.clone(), topic, ticket, &own);
@@ -287,14 +287,25 @@ impl Socket {
         matches!(own.places.get(topic), Some(Place::Taken(state)) if state.is_user_current())
     }
 
-    /// Ends its subscription to `topic` after the events that are already published. Returns false
-    /// if there is none.
-    pub(crate) fn disconnect(&self, topic: &Topic) -> bool {
+    /// Ends its subscription to `topic` after the events that are already published, and the others
+    /// too if the channel is declared so. Returns the topics of those that it has ended.
+    pub(crate) fn disconnect(&self, topic: &Topic) -> Vec<Topic> {
         let mut own = self.shared.own();
-        if let Some(Place::Taken(state)) = own.places.get(topic) {
-            state.disconnected_at.get_or_init(|| self.shared.hub.head());
+        let ended = match own.places.contains_key(topic) {
+            true if topic.declaration().disconnects_socket() => {
+                own.places.keys().cloned().collect()
+            }
+            true => vec![topic.clone()],
+            false => Vec::new(),
+        };
+        for topic in &ended {
+            if let Some(Place::Taken(state)) = own.places.get(topic) {
+                let head = || Box::new(self.shared.hub.head());
+                state.disconnected_at.get_or_init(head);
+            }
+            self.shared.vacate(topic, &mut own);
         }
-        self.shared.vacate(topic, &mut own)
+        ended
     }
 
     /// Drops a cached denial of `topic`.
@@ -385,7 +396,7 @@ impl Own {
         })
     }
 
-    fn holds(&self, topic: &Topic, own: u64) -> bool {
+    fn holds(&self, topic: &Topic, own: u32) -> bool {
         matches!(self.places.get(topic), Some(Place::Reserved { ticket }) if *ticket == own)
     }
 }

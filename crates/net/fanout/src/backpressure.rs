@@ -34,11 +34,15 @@ impl Backpressure {
         let mut published = self.events_since_barrier.lock().await;
         // The other half is for events from elsewhere, such as presence.
         if *published + events > ring_len / 2 {
-            let _ = timeout(BARRIER_TIMEOUT, self.wait_for_workers()).await;
+            self.flush().await;
             *published = 0;
         }
         *published += events;
         published
+    }
+
+    pub(crate) async fn flush(&self) {
+        let _ = timeout(BARRIER_TIMEOUT, self.wait_for_workers()).await;
     }
 
     async fn wait_for_workers(&self) {

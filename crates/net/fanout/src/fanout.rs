@@ -126,6 +126,11 @@ impl Fanout {
         self.backpressure.reserve(events, ring_len).await
     }
 
+    /// Waits up to a second until the workers have delivered what is ready. Cancel-safe.
+    pub async fn flush(&self) {
+        self.backpressure.flush().await;
+    }
+
     /// Responds with `response` and continues its body with `stream`. The subscription is open
     /// before the client receives the headers. With `take_socket`, the worker takes over the TCP
     /// socket.

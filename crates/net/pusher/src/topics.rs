@@ -91,7 +91,7 @@ pub fn declarations() -> Declarations {
         presence.track_occupancy(),
         Class::User.declare(),
         retaining(Class::Cache, 1, CACHE_AGE),
-        Class::SignIn.declare(),
+        Class::SignIn.declare().disconnect_socket(),
         retaining(Class::Webhook, HISTORY_MAX, WEBHOOK_EVENT_AGE),
     ];
     let declared = builders.map(|builder| builder.build().expect("the declaration is valid"));

@@ -25,6 +25,7 @@ pub struct Builder {
     history_age_ms: Option<i64>,
     presence: PresenceMode,
     tracks_occupancy: bool,
+    disconnects_socket: bool,
     admits_anonymous: bool,
     catch_up: Option<String>,
     conflated: BTreeSet<String>,
@@ -44,6 +45,7 @@ impl Builder {
             history_age_ms: None,
             presence: PresenceMode::Off,
             tracks_occupancy: false,
+            disconnects_socket: false,
             admits_anonymous: false,
             catch_up: None,
             conflated: BTreeSet::new(),
@@ -116,6 +118,14 @@ impl Builder {
         self
     }
 
+    /// Makes a [disconnect](crate::Hub::disconnect) from this channel also end the socket's other
+    /// subscriptions.
+    #[must_use]
+    pub const fn disconnect_socket(mut self) -> Self {
+        self.disconnects_socket = true;
+        self
+    }
+
     /// Has a back end or a closure decide about the anonymous too.
     #[must_use]
     pub const fn anonymous(mut self) -> Self {
@@ -184,6 +194,7 @@ impl Builder {
             params,
             presence: self.presence,
             tracks_occupancy: self.tracks_occupancy,
+            disconnects_socket: self.disconnects_socket,
             admits_anonymous: self.admits_anonymous,
             conflated: self.conflated,
             forwarded_cookies: self.forwarded_cookies,

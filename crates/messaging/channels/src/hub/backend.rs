@@ -212,10 +212,15 @@ impl Hub {
         if let Some(environment) = self.shared.environment.get() {
             environment.forget_outcomes();
         }
-        let mut ended = self.users().disconnect(user, tenant);
-        ended.retain(|(topic, it)| target.contains(topic) && it.socket.disconnect(topic));
+        let subscriptions = self.users().disconnect(user, tenant);
+        let ended: Vec<Vec<Topic>> = subscriptions
+            .iter()
+            .filter(|(topic, _)| target.contains(topic))
+            .map(|(topic, connection)| connection.socket.disconnect(topic))
+            .filter(|topics| !topics.is_empty())
+            .collect();
         #[expect(clippy::mutable_key_type, reason = "a topic is compared by its text")]
-        let topics: BTreeSet<_> = ended.iter().map(|(topic, _)| topic).collect();
+        let topics: BTreeSet<_> = ended.iter().flatten().collect();
         for topic in topics {
             self.wake(topic);
         }

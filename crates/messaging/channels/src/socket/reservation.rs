@@ -23,7 +23,7 @@ use crate::watch::Watch;
 pub struct Reservation {
     shared: Arc<Shared>,
     topic: Topic,
-    ticket: u64,
+    ticket: u32,
     claims: Arc<Claims>,
     identity: u64,
     meta: Option<Payload>,
@@ -64,7 +64,7 @@ pub enum Start {
 }
 
 impl Reservation {
-    pub(super) fn new(shared: Arc<Shared>, topic: Topic, ticket: u64, own: &Own) -> Self {
+    pub(super) fn new(shared: Arc<Shared>, topic: Topic, ticket: u32, own: &Own) -> Self {
         Self {
             shared,
             topic,

@@ -3,9 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::path::Path;
-use std::pin::pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, Waker};
 
 use broker::{DEDUP_WINDOW, JournalBroker, JournalConfig};
 use channels::limits::BLOCK_LEN;
@@ -17,7 +15,7 @@ use storage::Disk;
 use wire::{Epoch, GapReason};
 
 use crate::cluster::resume;
-use crate::support::{at, scope};
+use crate::support::{at, block_on, scope};
 
 const HISTORY: usize = 3;
 
@@ -35,20 +33,6 @@ fn declarations() -> Declarations {
         channel.build().unwrap()
     });
     Declarations::new(declarations).unwrap()
-}
-
-/// Waits for the journal's thread.
-fn block_on<T>(future: impl Future<Output = T>) -> T {
-    let mut future = pin!(future);
-    loop {
-        match future
-            .as_mut()
-            .poll(&mut Context::from_waker(Waker::noop()))
-        {
-            Poll::Ready(output) => return output,
-            Poll::Pending => std::thread::yield_now(),
-        }
-    }
 }
 
 fn publish(hub: &Hub, topic: &str, data: &str, at_ms: u64) {

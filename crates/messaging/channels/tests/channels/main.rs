@@ -2,6 +2,7 @@
 
 mod bursts;
 mod cluster;
+mod disconnects;
 mod expiry;
 mod keys_and_gaps;
 mod nodes;
