@@ -9,7 +9,6 @@
 use std::sync::Arc;
 
 use holds::{Dialect, Hold, Instruction, Mode};
-use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper::header::{
     ACCEPT_ENCODING, CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, HeaderMap, HeaderValue,
@@ -25,7 +24,6 @@ use tidings_http::held::{Held, Link, response_head};
 use tidings_http::router::{error_response, wants_sse};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::task_tracker::TaskTrackerToken;
 use tracing::{debug, warn};
 
 use crate::config::{Front, SignedUrls};
@@ -74,16 +72,7 @@ pub async fn serve(
         return response;
     }
     // A view that streams its response can publish until the end of the body.
-    response.map(|body| attach_token(body, running))
-}
-
-/// Keeps `token` until the body is dropped. Unlike `map_frame`, `map_err` preserves its length.
-fn attach_token(body: Body, token: TaskTrackerToken) -> Body {
-    let body = body.map_err(move |error| {
-        let _captured = &token;
-        error
-    });
-    body.boxed_unsync()
+    response.map(|body| answer::keeping(body, running))
 }
 
 async fn pass_on(
