@@ -159,7 +159,7 @@ pub struct Client {
     pub id: Box<str>,
     /// The current caller.
     pub principal: Arc<Principal>,
-    state: Vec<Arc<dyn Any + Send + Sync>>,
+    state: Box<[Arc<dyn Any + Send + Sync>]>,
 }
 
 impl Client {
@@ -168,7 +168,7 @@ impl Client {
         Self {
             id: id.into(),
             principal: Arc::new(principal),
-            state: Vec::new(),
+            state: Box::default(),
         }
     }
 
@@ -178,8 +178,7 @@ impl Client {
         let found = self.state.iter().find_map(|it| it.clone().downcast().ok());
         found.unwrap_or_else(|| {
             let state = Arc::new(create(self));
-            self.state.reserve_exact(1);
-            self.state.push(state.clone());
+            self.state = [&self.state[..], &[state.clone() as _]].concat().into();
             state
         })
     }

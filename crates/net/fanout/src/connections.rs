@@ -5,17 +5,19 @@ use std::time::{Duration, Instant};
 
 use gate::{Alarm, Key, Schedule, Slab, Wakes};
 use source::{BoxFuture, Credential, ForwardedCookies, Login};
+use thin_vec::ThinVec;
 
 use crate::arrival::{Permits, WebSocket};
 use crate::connection::Connection;
 use crate::format::Format;
 use crate::lifetime::Lifetime;
 
-/// What a worker knows about the client on a connection.
+/// What a worker knows about the client on a connection. Its lists are thin, so that an idle
+/// connection fits a smaller size class of the allocator.
 pub(crate) struct Peer {
     /// The encoding of its subscriptions.
     pub(crate) format: Arc<dyn Format>,
-    pub(crate) watches: Vec<Key>,
+    pub(crate) watches: ThinVec<Key>,
     /// The position that it waits for, after a [grouped](source::Batch::is_grouped) batch.
     pub(crate) grouped_seq: wire::Seq,
     /// Taken out while the session runs.
@@ -25,7 +27,7 @@ pub(crate) struct Peer {
     /// The builds that a stream's client runs and was last notified of.
     pub(crate) builds: Option<Box<[Arc<str>; 2]>>,
     /// Permission checks in progress, by watch.
-    pub(crate) revalidations: Vec<(Key, BoxFuture<()>)>,
+    pub(crate) revalidations: ThinVec<(Key, BoxFuture<()>)>,
     pub(crate) lifetime: Lifetime,
     pub(crate) next_check: Instant,
     /// The time from the last revalidation to `next_check`.

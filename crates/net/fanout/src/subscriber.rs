@@ -189,6 +189,6 @@ impl Subscriber<'_> {
     }
 
     pub(crate) fn watch_keys(&self) -> Vec<Key> {
-        self.connection.state().watches.clone()
+        self.connection.state().watches.to_vec()
     }
 }

@@ -13,6 +13,7 @@ use std::time::Instant;
 use feed::Token;
 use gate::{Alarm, Key};
 use source::Batch;
+use thin_vec::ThinVec;
 use tidings_http::Signal;
 use tokio::sync::mpsc;
 use tokio::time::sleep_until;
@@ -204,13 +205,13 @@ impl Worker {
         let peer = Peer {
             grouped_seq: wire::Seq::ZERO,
             format,
-            watches: Vec::new(),
+            watches: ThinVec::new(),
             next_check: Instant::now(),
             websocket,
             credential: credential.map(Box::new),
             cookies,
             builds: None,
-            revalidations: Vec::new(),
+            revalidations: ThinVec::new(),
             lifetime,
             unvalidated_ms: 0,
             is_deferred: false,

@@ -11,6 +11,7 @@ use source::{
     BoxFuture, Client, Code, Fault, ForwardedCookies, Principal, Publication, Published,
     RETRY_SOON, Since, Sources, SubscribeOptions, Subscription,
 };
+use thin_vec::ThinVec;
 use wire::Cursor;
 use wire::sync::{self, Ack, ChannelOptions, ClientFrame, FrameError, Hello, Reconnect};
 
@@ -76,9 +77,9 @@ pub struct Session {
     announced_build: Option<Arc<str>>,
     /// The watch of each canonical scope.
     active: Vec<(Box<str>, Key)>,
-    subscribing: Vec<PendingSubscribe>,
-    publishing: Vec<PendingPublish>,
-    /// Boxed, because an idle session has none.
+    // An idle session has none of these three, so each takes only a pointer.
+    subscribing: ThinVec<PendingSubscribe>,
+    publishing: ThinVec<PendingPublish>,
     authenticating: Option<Box<PendingToken>>,
     /// True if the client's latest token was invalid. The connection keeps its earlier principal,
     /// but the client may be another user by now, so it cannot publish.
@@ -111,8 +112,8 @@ impl Session {
             build: build.map(Box::from),
             announced_build: None,
             active: Vec::with_capacity(1),
-            subscribing: Vec::new(),
-            publishing: Vec::new(),
+            subscribing: ThinVec::new(),
+            publishing: ThinVec::new(),
             authenticating: None,
             is_token_rejected: false,
             budget: Bucket::new(config.frames, now),
