@@ -27,6 +27,8 @@ def set_up(env: dict[str, str], connection_age_max_s: int | None) -> int:
     settings.DATABASES["default"]["CONN_MAX_AGE"] = connection_age_max_s
     if not env.get("IS_RECORDED"):
         settings.MIDDLEWARE.remove("tidings.django.LiveMiddleware")
+    if env.get("FIXED_RECORDING"):
+        settings.MIDDLEWARE.insert(0, "calls.middleware")
     django.setup()
     _application = get_wsgi_application()
     return os.getpid()

@@ -20,7 +20,7 @@ from deployment import start_tidings
 from live import App
 from postgres import Postgres, memory_directory
 from run import Run, report
-from timing import floor_times_ms, times_ms
+from timing import RECORDING, floor_times_ms, times_ms
 from usage import cpu_ms
 
 TURNS = 10
@@ -34,7 +34,9 @@ class Application(NamedTuple):
     name: str
     start: Callable[[dict[str, str]], AbstractContextManager[Backend]]
     connection: str = "persistent"
-    warm_up_requests: int = 50
+    warm_up_turns: int = 1
+    has_http_library: bool = True
+    """False if its recorder writes to sockets itself."""
 
 
 APPLICATIONS = {
@@ -42,9 +44,9 @@ APPLICATIONS = {
     "django-reconnecting": Application("Django", partial(django, 0), connection="new"),
     # V8 takes this long to optimise the code that runs once for each request.
     "express": Application(
-        "Express", partial(server, "node", "express/app.mjs"), warm_up_requests=6000
+        "Express", partial(server, "node", "express/app.mjs"), warm_up_turns=120
     ),
-    "rails": Application("Rails", partial(server, "rails", "rails/app.rb")),
+    "rails": Application("Rails", partial(server, "rails", "rails/app.rb"), has_http_library=False),
     "laravel": Application("Laravel", partial(server, "laravel", PHP_SERVER)),
 }
 
@@ -81,19 +83,24 @@ def take_turn(backend: Backend, *arguments: object) -> Turn:
 
 
 def take_turns(run: Run, application: Application, env: dict[str, str]) -> list[list[Turn]]:
-    """Starts two processes. Each item has a plain turn, one of the floor, and a recorded one."""
+    """Each item has these turns: plain, bare calls, recorded, and any calls by an HTTP library."""
     count = run.scaled(REQUESTS_PER_TURN)
-    with (
-        application.start(env) as plain,
-        application.start(env | {"IS_RECORDED": "1"}) as recorded,
-    ):
-        for backend in (plain, recorded):
-            backend.run(times_ms, run.scaled(application.warm_up_requests), backend is recorded)
+    variants = [{}, {"IS_RECORDED": "1"}]
+    if application.has_http_library:
+        variants.append({"FIXED_RECORDING": RECORDING})
+    with ExitStack() as stack:
+        plain, *callers = (
+            stack.enter_context(application.start(env | variant)) for variant in variants
+        )
+        # In turns, because a Node.js process is slow again after it has waited for the others.
+        for _ in range(application.warm_up_turns):
+            for backend in (plain, *callers):
+                backend.run(times_ms, count, backend is not plain)
         return [
             [
                 take_turn(plain, times_ms, count, False),
                 take_turn(plain, floor_times_ms, count, env),
-                take_turn(recorded, times_ms, count, True),
+                *(take_turn(backend, times_ms, count, True) for backend in callers),
             ]
             for _ in range(run.scaled(TURNS))
         ]
@@ -101,12 +108,14 @@ def take_turns(run: Run, application: Application, env: dict[str, str]) -> list[
 
 def measure(run: Run, application: Application, env: dict[str, str]) -> None:
     turns = [turn for _ in run.rounds for turn in take_turns(run, application, env)]
-    plain, floor, recorded = (
+    plain, floor, recorded, *library_floors = (
         Turn(*map(median, zip(*side, strict=True))) for side in zip(*turns, strict=True)
     )
     name = f"{application.name} request, {application.connection} connection"
     report(name, "ms", recorded.time_ms, floor=plain.time_ms, aim=AIM_RATIO * plain.time_ms)
     report(f"{name}, only the two calls", "ms", floor.time_ms, floor=plain.time_ms)
+    for library in library_floors:
+        report(f"{name}, only the library's calls", "ms", library.time_ms, floor=plain.time_ms)
     report(f"{name}, backend CPU", "ms", recorded.cpu_ms, floor=plain.cpu_ms)
 
 

@@ -13,7 +13,7 @@ Request = Callable[[], str | None]
 
 # The pages' own recordings have three or four statements, in about 2 KB.
 _STATEMENT = {"sql": f"select {'id, ' * 100} title from tickets where id = $1", "params": [1]}
-_RECORDING = json.dumps({"name": "/", "statements": [_STATEMENT] * 4}).encode()
+RECORDING = json.dumps({"name": "/", "statements": [_STATEMENT] * 4})
 
 
 class Connection:
@@ -77,12 +77,12 @@ def floor_times_ms(request: Request, count: int, env: Mapping[str, str]) -> list
         recording = start()
         request()
         puts.receive()
-        puts.send(f"PUT /v1/recordings/{recording}", header, _RECORDING)
+        puts.send(f"PUT /v1/recordings/{recording}", header, RECORDING.encode())
         return recording
 
     url = env["TIDINGS_URL"]
     with closing(Connection(url)) as posts, closing(Connection(url)) as puts:
-        puts.send(f"PUT /v1/recordings/{start()}", header, _RECORDING)
+        puts.send(f"PUT /v1/recordings/{start()}", header, RECORDING.encode())
         times = times_ms(request_with_calls, count, is_recorded=True)
         puts.receive()
     return times

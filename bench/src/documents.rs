@@ -1,8 +1,10 @@
 //! The document store: import time, memory and publish latency.
 
+pub(crate) mod bare;
+
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Read, Write};
-use std::net::TcpStream;
+use std::net::{SocketAddr, TcpStream};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::Command;
@@ -58,8 +60,21 @@ pub(crate) fn measure(
     let latencies = publish(&server, dir, count, is_quick)?;
     drop(server);
     let mut figures = latencies.figures();
+    let bare = bare::start(bare::Tree::create(dir.join("bare"))?)?;
+    figures.extend(compare(
+        binary,
+        bare.address,
+        "the files alone",
+        count / 10,
+    )?);
     if let Some(baseline) = baseline {
-        figures.extend(compare([binary, baseline], count / 10)?);
+        let baseline = start(baseline, &dir.join("baseline"));
+        figures.extend(compare(
+            binary,
+            baseline.http(),
+            "the baseline",
+            count / 10,
+        )?);
     }
     let documents = format!("{} documents", grouped(count));
     let memory = |name: String, mib| Figure::new(name, "MiB", mib).aim(MEMORY_AIM_MIB);
@@ -85,7 +100,7 @@ pub(crate) fn measure(
 fn import(binary: &Path, notes: &Path, data: &Path) -> anyhow::Result<(ServerProcess, Import)> {
     // Keeps the write-back of earlier steps out of the measurement.
     rustix::fs::sync();
-    let mut server = ServerProcess::start(&binary.to_string_lossy(), data, &["--dev"]);
+    let mut server = start(binary, data);
     let begun = Instant::now();
     let output = Command::new(binary)
         .arg("import")
@@ -120,7 +135,7 @@ fn publish(
 ) -> anyhow::Result<Latencies> {
     let checkpoint_inode = || fs::metadata(server.data().join(".tidings/index")).map(|it| it.ino());
     let first_inode = checkpoint_inode()?;
-    let mut connection = connect(server)?;
+    let mut connection = connect(server.http())?;
     let mut file = File::create(dir.join("floor"))?;
     let mut latencies = Latencies {
         publish: Spread::new(),
@@ -159,19 +174,22 @@ fn publish(
     Ok(latencies)
 }
 
-/// Publishes `count` new documents, and then a new version of each, to two builds in turns.
-fn compare(binaries: [&Path; 2], count: usize) -> anyhow::Result<Vec<Figure>> {
-    let mut builds = Vec::new();
-    for binary in binaries {
-        let data = tempfile::tempdir()?;
-        let server = ServerProcess::start(&binary.to_string_lossy(), data.path(), &["--dev"]);
-        builds.push((connect(&server)?, server, data));
-    }
+/// Publishes `count` new documents, and then a new version of each, in turns to a new server of
+/// `binary` and to the server at `other`.
+fn compare(
+    binary: &Path,
+    other: SocketAddr,
+    other_name: &str,
+    count: usize,
+) -> anyhow::Result<Vec<Figure>> {
+    let data = tempfile::tempdir()?;
+    let server = start(binary, data.path());
+    let mut connections = [connect(server.http())?, connect(other)?];
     let mut figures = Vec::new();
     for (version, kind) in ["new document", "new version"].into_iter().enumerate() {
         let mut spreads = [Spread::new(), Spread::new()];
         for first in (0..count).step_by(TURN) {
-            for ((connection, ..), spread) in builds.iter_mut().zip(&mut spreads) {
+            for (connection, spread) in connections.iter_mut().zip(&mut spreads) {
                 for number in first..first + TURN {
                     let name = name(number);
                     let body = body(version * count + number);
@@ -181,15 +199,19 @@ fn compare(binaries: [&Path; 2], count: usize) -> anyhow::Result<Vec<Figure>> {
                 }
             }
         }
-        let [ours, baseline] = spreads.map(|spread| spread.p50().as_secs_f64() * 1e6);
-        let name = format!("Publish of a {kind} beside the baseline, p50");
-        figures.push(Figure::new(name, "µs", ours).floor(baseline));
+        let [ours, others] = spreads.map(|spread| spread.p50().as_secs_f64() * 1e6);
+        let name = format!("Publish of a {kind} beside {other_name}, p50");
+        figures.push(Figure::new(name, "µs", ours).floor(others));
     }
     Ok(figures)
 }
 
-fn connect(server: &ServerProcess) -> anyhow::Result<BufReader<TcpStream>> {
-    let stream = TcpStream::connect(server.http())?;
+fn start(binary: &Path, data: &Path) -> ServerProcess {
+    ServerProcess::start(&binary.to_string_lossy(), data, &["--dev"])
+}
+
+fn connect(server: SocketAddr) -> anyhow::Result<BufReader<TcpStream>> {
+    let stream = TcpStream::connect(server)?;
     stream.set_nodelay(true)?;
     Ok(BufReader::new(stream))
 }
@@ -222,7 +244,7 @@ impl Latencies {
         };
         let Self { publish, sync, .. } = self;
         let mut figures = vec![
-            figure("p50", publish.p50(), sync.p50()).aim(6.0 * micros(sync.p50())),
+            figure("p50", publish.p50(), sync.p50()).aim(3.0 * micros(sync.p50())),
             figure("p99", publish.p99(), sync.p99()),
             figure("maximum", publish.max(), sync.max()),
         ];

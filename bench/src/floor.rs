@@ -2,15 +2,16 @@
 //!
 //! No server can be faster than its floor, so a figure is read as a ratio to it.
 
-use std::fs::{self, File};
-use std::io::Write;
+use std::fs::File;
+use std::io::{self, Write};
 use std::net::{Ipv4Addr, UdpSocket};
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow};
 
+use crate::documents::bare::Tree;
 use crate::spread::Spread;
 
 /// The size of a watch block with a short path, and so of what one delivery must carry.
@@ -46,9 +47,10 @@ pub(crate) fn publish(directory: &Path, pace: Duration) -> anyhow::Result<Spread
     // Loopback loses nothing that is asked for one by one; who failed leaves the other waiting.
     writer.set_read_timeout(Some(PATIENCE))?;
     server.set_read_timeout(Some(PATIENCE))?;
+    let tree = Tree::create(directory.join("floor-publish"))?;
     let mut spread = Spread::new();
     std::thread::scope(|scope| {
-        let serving = scope.spawn(|| serve_publishes(&server, directory));
+        let serving = scope.spawn(|| serve_publishes(&server, tree));
         for _ in 0..SYNCS {
             let begun = Instant::now();
             writer.send(&[b'.'; BLOCK_BYTES])?;
@@ -63,21 +65,11 @@ pub(crate) fn publish(directory: &Path, pace: Duration) -> anyhow::Result<Spread
     Ok(spread)
 }
 
-/// Does the file operations of a publish for each packet: the version file, the journal's record
-/// with a copy of it, and the link. Only the record is synced.
-fn serve_publishes(server: &UdpSocket, directory: &Path) -> anyhow::Result<()> {
-    let root = directory.join("floor-publish");
-    fs::create_dir(&root)?;
-    let mut journal = File::create(root.join("journal"))?;
-    for number in 0..SYNCS {
+/// Does the file operations of a publish for each packet.
+fn serve_publishes(server: &UdpSocket, mut tree: Tree) -> anyhow::Result<()> {
+    for _ in 0..SYNCS {
         server.recv(&mut [0; BLOCK_BYTES])?;
-        let version = root.join(format!("v{number}"));
-        let mut file = File::create(&version)?;
-        file.write_all(&[b'.'; 1024])?;
-        journal.write_all(&[b'.'; 1024 + BLOCK_BYTES])?;
-        journal.sync_data()?;
-        symlink(&version, root.join("link.tmp"))?;
-        fs::rename(root.join("link.tmp"), root.join("link"))?;
+        tree.publish("notes/tea.md", &[b'.'; 1024])?;
         server.send(&[b'.'; BLOCK_BYTES])?;
     }
     Ok(())
@@ -108,4 +100,12 @@ pub(crate) fn thread_cpu() -> Duration {
     let now = rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime);
     let nanos = u32::try_from(now.tv_nsec).unwrap_or_default();
     Duration::new(u64::try_from(now.tv_sec).unwrap_or_default(), nanos)
+}
+
+/// Writes page by page, because the page cache would keep one large write in large folios.
+pub(crate) fn write_zeros(file: &File, len: u64) -> io::Result<()> {
+    const PAGE: [u8; 4096] = [0; _];
+
+    let mut offsets = (0..len).step_by(PAGE.len());
+    offsets.try_for_each(|offset| file.write_all_at(&PAGE, offset))
 }

@@ -1,5 +1,5 @@
 //! The part of the proxy: how many answers of a synchronous back end reach 64 connections,
-//! straight, through nginx, through hyper alone and through ours.
+//! straight, through nginx, through two [`bare`] proxies and through ours.
 //!
 //! The back end is Python with a thread for each connection, as those are for whom the proxy is.
 //! All ways have their turns, again and again, so that whatever else the machine does meets
@@ -43,14 +43,16 @@ pub(crate) async fn forward(
     let back_end = servers::python(scratch.path(), PAGE_BYTES)?;
     let nginx = servers::nginx(&programs(), scratch.path(), back_end.address())?;
     let ours = Ours::in_front_of(binary, false, back_end.address())?;
-    let bare = start_bare(scratch.path(), back_end.address())?;
+    let bare = start_bare(scratch.path(), back_end.address(), &[])?;
+    let pooled = start_bare(scratch.path(), back_end.address(), &["--pooled"])?;
     let ways = [
         (back_end.address(), Vec::new()),
         (nginx.address(), nginx.pids()?),
         (bare.address(), bare.pids()?),
+        (pooled.address(), pooled.pids()?),
         (ours.front, Vec::from_iter(ours.server.pid())),
     ];
-    let mut totals = [(0, Duration::ZERO); 4];
+    let mut totals = [(0, Duration::ZERO); 5];
     for turn in 0..turns {
         progress(&format!("turn {} of {turns}", turn + 1));
         for ((address, pids), (responses, cpu)) in ways.iter().zip(&mut totals) {
@@ -61,8 +63,8 @@ pub(crate) async fn forward(
     }
     let rates = totals.map(|(responses, _)| responses as f64 / f64::from(turns));
     let micros = totals.map(|(responses, cpu)| cpu.as_secs_f64() * 1e6 / responses as f64);
-    let [straight, nginx, bare, ours] = rates;
-    let [_, nginx_micros, bare_micros, our_micros] = micros;
+    let [straight, nginx, bare, pooled, ours] = rates;
+    let [_, nginx_micros, bare_micros, pooled_micros, our_micros] = micros;
     let a_second = |name, count| Figure::new(name, "1/s", count).larger_is_better();
     let cpu = |name| Figure::new(name, "µs", our_micros);
     Ok(Section {
@@ -72,18 +74,22 @@ pub(crate) async fn forward(
             a_second("answers straight from the back end", straight),
             a_second("through nginx", nginx),
             a_second("through hyper alone", bare),
+            a_second("through hyper with a pool", pooled),
             a_second("through Tidings", ours).aim(nginx),
             cpu("CPU per request, beside nginx").floor(nginx_micros),
             cpu("CPU per request, beside hyper alone").floor(bare_micros),
+            cpu("CPU per request, beside hyper with a pool").floor(pooled_micros),
         ],
     })
 }
 
-fn start_bare(directory: &Path, back_end: SocketAddr) -> anyhow::Result<Running> {
+fn start_bare(directory: &Path, back_end: SocketAddr, flags: &[&str]) -> anyhow::Result<Running> {
     let address = free_tcp_port();
     let mut command = Command::new(std::env::current_exe()?);
     command.args(["bare-proxy", &address.to_string(), &back_end.to_string()]);
-    Running::start(vec![command], &directory.join("bare.log"), address, address)
+    command.args(flags);
+    let log = directory.join(format!("bare-{}.log", address.port()));
+    Running::start(vec![command], &log, address, address)
 }
 
 /// Has every connection ask again as soon as it is answered, for a turn; gives the answers.

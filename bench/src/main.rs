@@ -6,6 +6,7 @@
 
 mod answers;
 mod bare;
+mod bare_http;
 mod blaster;
 mod browser;
 mod browsing;

@@ -15,6 +15,7 @@ if (process.env.IS_RECORDED) {
   app.use(tidings.liveMiddleware({ pages: true }));
   app.locals.tidingsScript = tidings.scriptTag;
 }
+if (process.env.FIXED_RECORDING) app.use((await import("./calls.mjs")).makeCalls);
 app.set("views", import.meta.dirname).set("view engine", "ejs");
 app.use(require("express-session")({ secret: "bench", resave: false, saveUninitialized: false }));
 
@@ -39,5 +40,5 @@ app.get("/", async (request, response) => {
 });
 
 const server = app.listen(Number(process.env.PORT), "127.0.0.1");
-// The benchmark's connection is idle while the other process warms up.
+// The benchmark's connection is idle during the other processes' turns.
 server.keepAliveTimeout = 0;

@@ -24,6 +24,9 @@ if (getenv('IS_RECORDED')) {
         }
     }, prepend: true);
 }
+if (getenv('FIXED_RECORDING')) {
+    require __DIR__ . '/calls.php';
+}
 
 foreach (['CONFIG', 'PACKAGES', 'SERVICES'] as $cache) {
     $_SERVER["APP_{$cache}_CACHE"] = getenv('TMPDIR') . "/$cache.php";

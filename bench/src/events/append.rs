@@ -58,9 +58,10 @@ pub(crate) async fn measure(binary: &Path, is_quick: bool) -> anyhow::Result<Sec
         &scratch.path().join("data"),
         &flags,
     );
-    let no_op = bare::Server::start(None)?;
-    let syncing = bare::Server::start(Some(tempfile::tempfile()?))?;
-    let mut products: [Product; 5] = Default::default();
+    let no_op = bare::empty()?;
+    let syncing = bare::syncing()?;
+    let appending = bare::appending()?;
+    let mut products: [Product; 6] = Default::default();
     for number in 0..CONNECTIONS {
         let connections = [
             Connection::Http(http::Appender::connect(server.http()).await?),
@@ -68,6 +69,7 @@ pub(crate) async fn measure(binary: &Path, is_quick: bool) -> anyhow::Result<Sec
             Connection::JetStream(jetstream::Publisher::connect(nats, &number.to_string()).await?),
             Connection::Http(http::Appender::connect(no_op.address).await?),
             Connection::Http(http::Appender::connect(syncing.address).await?),
+            Connection::Http(http::Appender::connect(appending.address).await?),
         ];
         for (product, connection) in products.iter_mut().zip(connections) {
             let expected = vec![0; AGGREGATES_PER_CONNECTION as usize];
@@ -101,8 +103,8 @@ pub(crate) async fn measure(binary: &Path, is_quick: bool) -> anyhow::Result<Sec
     })
 }
 
-fn figures(products: &[Product; 5], postgres: &str) -> Vec<Figure> {
-    let [tidings, baseline, _, no_op, syncing] = products.each_ref().map(Product::rate);
+fn figures(products: &[Product; 6], postgres: &str) -> Vec<Figure> {
+    let [tidings, baseline, _, no_op, syncing, appending] = products.each_ref().map(Product::rate);
     let mut figures = Vec::new();
     for (product, name) in products.iter().zip(["Tidings", postgres, jetstream::NAME]) {
         let rate = Figure::new(format!("{name}, appends"), "/s", product.rate()).larger_is_better();
@@ -123,6 +125,7 @@ fn figures(products: &[Product; 5], postgres: &str) -> Vec<Figure> {
         rate("hyper with an empty handler", no_op),
         rate("hyper with only a group commit", syncing),
         rate("Tidings beside hyper with only a group commit", tidings).floor(syncing),
+        rate("Tidings beside hyper with a checked append", tidings).floor(appending),
     ]);
     figures
 }

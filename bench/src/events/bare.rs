@@ -1,109 +1,137 @@
-//! The floors of an append over HTTP: hyper on a multi-threaded runtime, and nothing else.
+//! The floors of an append over HTTP. Each does more of an event store's work than the one before.
 
-use std::fs::File;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::collections::HashMap;
+use std::io;
 use std::os::unix::fs::FileExt;
-use std::sync::mpsc::{self, Receiver, Sender};
+use std::sync::mpsc::{self, Sender};
 
+use anyhow::Context;
 use bytes::Bytes;
-use http_body_util::{BodyExt, Full};
-use hyper::body::Incoming;
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper::{Request, Response};
-use hyper_util::rt::TokioIo;
-use tokio::net::TcpListener;
-use tokio::runtime::Runtime;
+use hyper::Uri;
+use serde::Deserialize;
+use serde::de::IgnoredAny;
 use tokio::sync::oneshot;
 
+use crate::bare_http::Server;
+use crate::floor::write_zeros;
+
 /// Bodies overwrite a file of this size in a circle, so that a sync writes no metadata.
-const FILE_BYTES: u64 = 32 << 20;
+const CIRCLE_BYTES: u64 = 32 << 20;
 
-/// A body, and who waits for its sync.
-type Write = (Bytes, oneshot::Sender<()>);
+/// A file that grows is filled with zeros this far ahead, so that few syncs write metadata.
+const PADDING_BYTES: u64 = 1 << 20;
 
-/// Responds to every request with `{}` until it is dropped.
-pub(super) struct Server {
-    pub(super) address: SocketAddr,
-    runtime: Option<Runtime>,
+#[derive(Deserialize)]
+#[expect(dead_code, reason = "it is only validated")]
+struct Event<'a> {
+    r#type: &'a str,
+    data: IgnoredAny,
 }
 
-impl Server {
-    /// With a `file`, each body is synced to it before the response.
-    pub(super) fn start(file: Option<File>) -> anyhow::Result<Self> {
-        let queue = file.map(start_writer).transpose()?;
-        let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
-        listener.set_nonblocking(true)?;
-        let (address, runtime) = (listener.local_addr()?, crate::runtime()?);
-        runtime.spawn(accept(listener, queue));
-        Ok(Self {
-            address,
-            runtime: Some(runtime),
-        })
-    }
+struct Append {
+    aggregate: String,
+    expected_version: u64,
+    body: Bytes,
 }
 
-impl Drop for Server {
-    fn drop(&mut self) {
-        if let Some(runtime) = self.runtime.take() {
-            runtime.shutdown_background();
-        }
-    }
+/// Reads and discards each body.
+pub(super) fn empty() -> anyhow::Result<Server> {
+    Server::start(async |_, _| Ok(Bytes::from("{}")))
 }
 
-async fn accept(
-    listener: std::net::TcpListener,
-    queue: Option<Sender<Write>>,
-) -> anyhow::Result<()> {
-    let listener = TcpListener::from_std(listener)?;
-    loop {
-        let (socket, queue) = (listener.accept().await?.0, queue.clone());
-        socket.set_nodelay(true)?;
-        let service = service_fn(move |request| respond(request, queue.clone()));
-        tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(socket), service));
-    }
-}
-
-async fn respond(
-    request: Request<Incoming>,
-    queue: Option<Sender<Write>>,
-) -> anyhow::Result<Response<Full<Bytes>>> {
-    let body = request.into_body().collect().await?.to_bytes();
-    if let Some(queue) = queue {
-        let (sender, synced) = oneshot::channel();
-        queue.send((body, sender))?;
-        synced.await?;
-    }
-    Ok(Response::new("{}".into()))
-}
-
-fn start_writer(file: File) -> std::io::Result<Sender<Write>> {
-    // In pages, because the page cache would keep one large write in large folios.
-    for offset in (0..FILE_BYTES).step_by(4096) {
-        file.write_all_at(&[0; 4096], offset)?;
-    }
+/// Syncs each body before the response, and keeps none.
+pub(super) fn syncing() -> anyhow::Result<Server> {
+    let file = tempfile::tempfile()?;
+    write_zeros(&file, CIRCLE_BYTES)?;
     file.sync_all()?;
-    let (sender, queue) = mpsc::channel();
-    std::thread::spawn(move || write_groups(&file, &queue));
-    Ok(sender)
-}
-
-/// Writes all waiting bodies with one sync. After an error, every request fails.
-fn write_groups(file: &File, queue: &Receiver<Write>) -> std::io::Result<()> {
-    let (mut offset, mut buffer, mut waiting) = (0, Vec::new(), Vec::new());
-    for first in queue {
-        for (body, sender) in [first].into_iter().chain(queue.try_iter()) {
-            buffer.extend_from_slice(&body);
-            waiting.push(sender);
-        }
-        if offset + buffer.len() as u64 > FILE_BYTES {
+    let mut offset = 0;
+    let queue = GroupCommit::start(move |bodies: Vec<Bytes>| {
+        let group = bodies.concat();
+        if offset + group.len() as u64 > CIRCLE_BYTES {
             offset = 0;
         }
-        file.write_all_at(&buffer, offset)?;
-        file.sync_data()?;
-        offset += buffer.len() as u64;
-        buffer.clear();
-        waiting.drain(..).for_each(|sender| _ = sender.send(()));
+        file.write_all_at(&group, offset)?;
+        offset += group.len() as u64;
+        file.sync_data()
+    });
+    Server::start(move |_, body| {
+        let queue = queue.clone();
+        async move { queue.commit(body).await.map(|()| Bytes::from("{}")) }
+    })
+}
+
+/// Validates each body, checks its aggregate's version, and appends it to a file that grows.
+pub(super) fn appending() -> anyhow::Result<Server> {
+    let file = tempfile::tempfile()?;
+    let padding = vec![0; PADDING_BYTES as usize];
+    let mut versions = HashMap::new();
+    let mut offset = 0;
+    let mut file_len = 0;
+    let queue = GroupCommit::start(move |appends: Vec<Append>| {
+        let mut group = Vec::new();
+        for append in appends {
+            group.extend_from_slice(append.aggregate.as_bytes());
+            group.extend_from_slice(&append.body);
+            let version = versions.entry(append.aggregate).or_insert(0);
+            if *version != append.expected_version {
+                return Err(io::Error::other("an append expects another version"));
+            }
+            *version += 1;
+        }
+        if offset + group.len() as u64 > file_len {
+            file.write_all_at(&padding, file_len)?;
+            file_len += PADDING_BYTES;
+        }
+        file.write_all_at(&group, offset)?;
+        offset += group.len() as u64;
+        file.sync_data()
+    });
+    Server::start(move |target, body| append(queue.clone(), target, body))
+}
+
+async fn append(queue: GroupCommit<Append>, target: Uri, body: Bytes) -> anyhow::Result<Bytes> {
+    serde_json::from_slice::<Vec<Event<'_>>>(&body)?;
+    let expect = target
+        .query()
+        .and_then(|query| query.strip_prefix("expect="));
+    let expected_version = expect.context("no `expect`")?.parse()?;
+    let append = Append {
+        aggregate: target.path().to_owned(),
+        expected_version,
+        body,
+    };
+    queue.commit(append).await?;
+    Ok(format!(r#"{{"version":{}}}"#, expected_version + 1).into())
+}
+
+/// The queue of a thread that writes all waiting items at once.
+struct GroupCommit<T>(Sender<(T, oneshot::Sender<()>)>);
+
+impl<T: Send + 'static> GroupCommit<T> {
+    /// After an error of `write`, every commit fails.
+    fn start(mut write: impl FnMut(Vec<T>) -> io::Result<()> + Send + 'static) -> Self {
+        let (sender, queue) = mpsc::channel::<(T, oneshot::Sender<()>)>();
+        std::thread::spawn(move || {
+            for first in &queue {
+                let group = [first].into_iter().chain(queue.try_iter());
+                let (items, waiters): (_, Vec<_>) = group.unzip();
+                write(items)?;
+                waiters.into_iter().for_each(|waiter| _ = waiter.send(()));
+            }
+            io::Result::Ok(())
+        });
+        Self(sender)
     }
-    Ok(())
+
+    async fn commit(&self, item: T) -> anyhow::Result<()> {
+        let (waiter, committed) = oneshot::channel();
+        self.0.send((item, waiter)).ok().context("a write failed")?;
+        Ok(committed.await?)
+    }
+}
+
+impl<T> Clone for GroupCommit<T> {
+    fn clone(&self) -> Self {
+        Self(self.0.clone())
+    }
 }
