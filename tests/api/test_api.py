@@ -91,7 +91,7 @@ def test_httpx_meets_conditions_and_shares_one_connection_among_streams(server):
         refused = client.put(tea, content="# Milk", headers={"If-Match": '"sha256-0"'})
         assert (refused.status_code, refused.json()["error"]["code"]) == (412, "condition-failed")
 
-        # More than a browser would open without HTTP/2 (T52).
+        # More than a browser would open without HTTP/2.
         accept = {"Accept": "application/x-ndjson"}
         open_streams = [
             client.stream("GET", "/v1/watch?scope=/httpx/", headers=accept) for _ in range(7)

@@ -1,4 +1,4 @@
-"""Readers of server-sent events that others wrote: each reads, is cut and resumes (T71)."""
+"""Readers of server-sent events that others wrote: each reads, is cut and resumes."""
 
 import json
 

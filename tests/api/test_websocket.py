@@ -1,4 +1,4 @@
-"""The cases of the Autobahn test suite, as kosoku runs them (T39)."""
+"""The cases of the Autobahn test suite, as kosoku runs them."""
 
 import asyncio
 import os

@@ -29,7 +29,6 @@ def chat(tmp_path):
     stop_both(front, back_end)
 
 
-# H19
 def test_what_is_said_after_a_page_was_made_is_on_its_stream(chat):
     with httpx.Client(base_url=chat.url, timeout=60) as browser:
         page = browser.get("/").text

@@ -20,7 +20,6 @@ def texts(stream, count):
     return told
 
 
-# H45, H52
 def test_events_come_in_order_with_ids_of_the_application_and_after_a_cut_the_missing_ones(grip):
     with follow(grip, "room") as stream:
         for text in ["a", "b"]:
@@ -33,7 +32,6 @@ def test_events_come_in_order_with_ids_of_the_application_and_after_a_cut_the_mi
         assert texts(stream, 3) == [("room:3", "c"), ("room:4", "d"), ("room:5", "e")]
 
 
-# H45
 def test_the_application_says_reset_when_its_events_are_gone(grip):
     for text in ["a", "b"]:
         grip.ask(f"/send/short?text={text}")
@@ -46,7 +44,6 @@ def test_the_application_says_reset_when_its_events_are_gone(grip):
         assert texts(stream, 1) == [("short:3", "c")]
 
 
-# H45, H63
 def test_a_reader_who_is_thrown_out_is_told_and_cannot_come_back(grip):
     with follow(grip, "private") as stream, follow(grip, "public") as other:
         grip.ask("/close/private")

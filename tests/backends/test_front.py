@@ -26,7 +26,6 @@ def publish(front, channel, texts):
         client.post(f"{front.door}/publish/", json={"items": items}).raise_for_status()
 
 
-# H14
 def test_a_client_can_not_speak_for_the_proxy(front):
     forged = ["Grip-Sig", "Grip-Last", "Grip-Hold", "Grip-Feature", "M0-Channel", "M0-Slot"]
     own = ["Last-Event-Id", "Accept", "Cookie", "Authorization"]
@@ -36,7 +35,6 @@ def test_a_client_can_not_speak_for_the_proxy(front):
     assert "forged" not in [seen.get(name) for name in forged]
 
 
-# H15, H62
 @pytest.mark.parametrize(
     "fields",
     [
@@ -56,7 +54,6 @@ def test_an_answer_that_asks_for_no_hold_of_ours_passes_as_it_is(front, fields):
     assert not [name for name in answer.headers if name.startswith("m0-")]
 
 
-# H38, H78
 @pytest.mark.parametrize(
     "more", [{"Content-Encoding": "gzip"}, {"Grip-Hold": "stream", "Grip-Channel": "a"}]
 )
@@ -67,7 +64,6 @@ def test_a_hold_that_means_two_things_is_refused(front, more):
     assert (answer.status_code, answer.json()["error"]["code"]) == (502, "bad-instruction")
 
 
-# H37
 def test_the_head_of_a_stream_keeps_cookies_and_loses_what_is_of_a_whole_answer(front):
     fields = "M0-Hold=Stream&M0-Channel=a&Set-Cookie=a=b&ETag=x&Access-Control-Allow-Origin=*"
     with front.get(f"/answer?{fields}") as answer:
@@ -79,7 +75,6 @@ def test_the_head_of_a_stream_keeps_cookies_and_loses_what_is_of_a_whole_answer(
         assert not {"content-length", "etag", "m0-hold"} & set(fields)
 
 
-# H18
 def test_whoever_sees_the_head_of_a_stream_is_on_its_channel(front):
     for number in range(100):
         with front.follow("/follow/instant") as stream:
@@ -87,7 +82,6 @@ def test_whoever_sees_the_head_of_a_stream_is_on_its_channel(front):
             assert next(stream)["data"] == str(number)
 
 
-# H20, H21
 def test_what_is_too_large_or_for_nobody_is_refused_and_not_told(front):
     with front.follow("/follow/size") as stream:
         item = {"channel": "size", "event": {"data": "x" * 3_000_000}}
@@ -100,7 +94,6 @@ def test_what_is_too_large_or_for_nobody_is_refused_and_not_told(front):
     assert client.post(url, json={"data": "x"}).status_code == 409
 
 
-# H33
 def test_a_long_replay_through_small_buffers_comes_whole_and_before_what_is_live(front):
     last = front.ask("/say/long?text=first").json()["id"]
     missed = [f"{number} {'x' * 1000}" for number in range(2_000)]
@@ -112,7 +105,6 @@ def test_a_long_replay_through_small_buffers_comes_whole_and_before_what_is_live
         assert [next(stream)["data"] for _ in missed] == [*missed[1:], "live"]
 
 
-# H3
 def test_a_reader_who_stops_misses_nothing_without_being_told(front):
     large = [f"{number} {'x' * 20_000}" for number in range(1_000)]
     with connected(front, "/follow/slow") as lines:
@@ -141,7 +133,6 @@ def connected(front, path, fields=""):
         yield (line.rstrip("\r\n") for line in held.makefile(encoding="utf-8", newline="\n"))
 
 
-# H40
 def test_without_a_back_end_a_stream_is_to_come_back_and_others_get_an_error(tmp_path):
     nobody = BackEnd("plain:application", tmp_path)
     nobody.socket.close()

@@ -7,7 +7,6 @@ from processes import Tidings, client
 from waiting import wait_for
 
 
-# H44, H46
 def test_the_library_knows_our_signature_and_no_client_can_make_one(grip):
     assert grip.ask("/caller").json() == {"proxied": True, "signed": True}
     forged = grip.back_end.url + "/caller"
@@ -15,7 +14,6 @@ def test_the_library_knows_our_signature_and_no_client_can_make_one(grip):
     assert answer.json() == {"proxied": False, "signed": False}
 
 
-# H12, H44, H57
 @pytest.mark.parametrize("view", ["stream", "instruct"])
 def test_what_the_library_publishes_follows_the_words_of_the_view(grip, view):
     with grip.get(f"/{view}/lines") as answer:
@@ -27,7 +25,6 @@ def test_what_the_library_publishes_follows_the_words_of_the_view(grip, view):
         assert not [name for name in answer.headers if name.startswith("grip-")]
 
 
-# H44, H56
 def test_a_request_waits_until_something_is_published(grip):
     with ThreadPoolExecutor() as pool:
         waiting = pool.submit(grip.ask, "/poll/turn")
@@ -44,7 +41,6 @@ def test_a_hint_repeats_the_request_of_a_long_poll(grip):
         assert waiting.result().text == "repeated\n"
 
 
-# H16, H57
 @pytest.mark.parametrize(
     "fields",
     [
@@ -61,7 +57,6 @@ def test_an_instruction_that_cannot_be_followed_is_no_answer_for_a_client(grip, 
     assert "not for clients" not in answer.text
 
 
-# H20
 def test_the_door_takes_items_and_says_what_is_wrong_with_others(grip):
     def publish(body, **headers):
         return client.post(f"{grip.door}/publish/", content=body, headers=headers)

@@ -10,7 +10,6 @@ LISTENERS = "pg_stat_activity WHERE application_name = 'tidings' AND query LIKE 
 is_secure = pytest.mark.parametrize("database", [[True]], indirect=True, ids=["secure"])
 
 
-# H32
 def test_what_the_database_notifies_is_told_and_so_is_that_it_was_away(database, plain):
     front = plain(HOLDS_NOTIFY_URL=database.url)
 
@@ -32,7 +31,6 @@ def test_what_the_database_notifies_is_told_and_so_is_that_it_was_away(database,
         assert next(stream)["data"] == "two"
 
 
-# H32
 @is_secure
 @pytest.mark.parametrize("is_checked", [False, True])
 def test_the_database_is_listened_to_over_tls(database, plain, is_checked):
@@ -46,7 +44,6 @@ def test_the_database_is_listened_to_over_tls(database, plain, is_checked):
         assert "one" in (event["data"] for event in stream)
 
 
-# H32
 @is_secure
 def test_a_database_that_nobody_vouches_for_is_not_told_the_password(database, plain):
     front = plain(HOLDS_NOTIFY_URL=database.url, HOLDS_NOTIFY_ROOT="system")

@@ -10,7 +10,6 @@ def data(stream, count):
     return [next(stream)["data"] for _ in range(count)]
 
 
-# H1, H2, H6
 @pytest.mark.parametrize("is_killed", [False, True], ids=["running", "killed"])
 def test_missed_events_come_ahead_of_a_live_one_and_those_of_others_do_not(plain, is_killed):
     front = plain("--replay-frames", "64")
@@ -36,7 +35,6 @@ def test_a_back_end_over_http2_is_asked_and_holds_like_any(plain):
     assert front.ask("/answer").json()["Host"] == front.url.removeprefix("http://")
 
 
-# H7, H8, H27, H28
 def test_who_is_pushed_past_the_journal_is_told_and_served_nothing_of_it(plain):
     front = plain("--replay-frames", "4")
     with front.follow("/follow/news") as stream, front.follow("/follow/quiet") as quiet:
@@ -56,7 +54,6 @@ def test_who_is_pushed_past_the_journal_is_told_and_served_nothing_of_it(plain):
         assert data(quiet, 1) == ["two"]
 
 
-# H5, H11
 def test_a_stale_position_is_told_and_not_starved(plain):
     front = plain("--replay-frames", "64", HOLDS_JOURNAL="false")
     ids = [front.ask(f"/say/news?text={number}").json()["id"] for number in range(9)]
@@ -69,7 +66,6 @@ def test_a_stale_position_is_told_and_not_starved(plain):
             assert data(stream, 1) == ["live"]
 
 
-# H42
 def test_a_session_that_is_ended_ends_alone(plain):
     front = plain()
     theirs, others = (front.follow(f"/follow/news?user={user}") for user in (42, 7))

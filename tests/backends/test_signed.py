@@ -30,7 +30,6 @@ def by_command(*arguments, **settings):
     )
 
 
-# H79
 @pytest.mark.parametrize("session", [None, "a session of Django"])
 def test_a_signed_url_opens_a_stream_for_its_session(plain, session):
     front = plain(**SETTINGS)

@@ -16,7 +16,6 @@ def hear(socket):
     return socket.recv(timeout=PATIENCE_S)
 
 
-# H44, H71, H73
 def test_a_view_of_the_library_talks_to_its_socket_and_publishes_to_it(grip):
     with dial(grip, "/echo/room") as socket:
         for text in ["hello", "c:{}", "m:"]:
@@ -27,14 +26,12 @@ def test_a_view_of_the_library_talks_to_its_socket_and_publishes_to_it(grip):
         assert socket.ping().wait(PATIENCE_S)
 
 
-# H69
 def test_a_view_that_opens_no_socket_has_its_answer(grip):
     with pytest.raises(InvalidStatus) as refused, dial(grip, "/caller"):
         pass
     assert refused.value.response.status_code != 101
 
 
-# H65, H70
 def test_a_view_without_a_library_holds_a_socket_and_gets_its_messages(tmp_path):
     back_end = BackEnd("sockets:application", tmp_path)
     front = Tidings(tmp_path, back_end)

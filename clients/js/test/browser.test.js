@@ -32,7 +32,7 @@ describe("a page in Chromium", { skip }, () => {
       await page.close();
     });
 
-    test(`L66: offline and back over ${transport}, nothing is missed`, async () => {
+    test(`offline and back over ${transport}, nothing is missed`, async () => {
       const folder = `/offline-${transport}`;
       const page = await browser.open();
       await page.evaluate(follow, { transport, scope: `${folder}/` });
@@ -53,7 +53,7 @@ describe("a page in Chromium", { skip }, () => {
     });
   }
 
-  test("T73: an EventSource of the browser comes back by itself with its position", async () => {
+  test("an EventSource of the browser comes back by itself with its position", async () => {
     const page = await browser.open();
     await page.evaluate((url) => {
       window.told = [];
@@ -77,7 +77,7 @@ describe("a page in Chromium", { skip }, () => {
     await page.close();
   });
 
-  test("C51: two tabs are two members, and each is told of events once", async () => {
+  test("two tabs are two members, and each is told of events once", async () => {
     const [first, second] = [await browser.open(), await browser.open()];
     for (const page of [first, second]) await page.evaluate(join, { id: 7 });
     const total = (page) => page.evaluate(() => window.room.roster.total);
@@ -92,7 +92,7 @@ describe("a page in Chromium", { skip }, () => {
     await first.close();
   });
 
-  test("L61: a page that was left and is returned to is live again", async () => {
+  test("a page that was left and is returned to is live again", async () => {
     const page = await browser.open();
     await page.evaluate(follow, { transport: "socket", scope: "/returned/" });
     await page.evaluate(() => {
@@ -119,7 +119,7 @@ describe("a page in Chromium", { skip }, () => {
     await page.close();
   });
 
-  test("T16: a page of an origin that is not listed opens no socket", async () => {
+  test("a page of an origin that is not listed opens no socket", async () => {
     browser.server.log.expect("is not allowed on host");
     const page = await browser.open(browser.foreignUrl);
     const outcome = await page.evaluate(

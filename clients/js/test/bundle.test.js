@@ -108,7 +108,7 @@ test("no Node built-in is reached, and nothing but our own files", async () => {
   }
 });
 
-test("L74: the bundle runs without any global of Node or of a page", async () => {
+test("the bundle runs without any global of Node or of a page", async () => {
   const { outputFiles } = await bundle("iife");
   const pageless = { URL, queueMicrotask, Headers, AbortController };
   const state = runInNewContext(

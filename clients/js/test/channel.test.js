@@ -49,7 +49,7 @@ test("events come as they are, with and without a position", async () => {
   assert.equal(channel.cursor, "h:7");
 });
 
-test("C2, C61: after a reconnect the channel is joined once, from its own position", async () => {
+test("after a reconnect the channel is joined once, from its own position", async () => {
   const { network, client, channel } = await liveChannel();
   network.last.say(events(kept(6)));
   network.last.cut();
@@ -60,7 +60,7 @@ test("C2, C61: after a reconnect the channel is joined once, from its own positi
   ]);
 });
 
-test("C61: nobody is shown to have left while we are away; beats have no position", async () => {
+test("nobody is shown to have left while we are away; beats have no position", async () => {
   const { network, channel, heard } = await liveChannel();
   network.last.say(presence("sync", [member("a"), member("b")], 2));
   await network.clock.advance(15_000);
@@ -194,7 +194,7 @@ test("an event that finds no connection in time is given up", async () => {
   await outcome;
 });
 
-test("C35: what is no JSON or too long is refused before it is sent", async () => {
+test("what is no JSON or too long is refused before it is sent", async () => {
   const { network, channel } = await liveChannel();
   const circle = {};
   circle.self = circle;
@@ -230,7 +230,7 @@ test("publish alone opens a connection, and lets it go after the answer", async 
   assert.equal(network.clock.pending, 0);
 });
 
-test("C62: what comes during the catch-up read follows its result, once and in order", async () => {
+test("what comes during the catch-up read follows its result, once and in order", async () => {
   const { calls, catchUp } = reads();
   const { network, channel, heard } = await liveChannel({ catchUp });
   network.last.say(gap("h:20", { delay_ms: 400 }));
@@ -249,7 +249,7 @@ test("C62: what comes during the catch-up read follows its result, once and in o
   assert.equal(channel.state, "live");
 });
 
-test("C62: a second gap during the read makes it read again; the last result counts", async () => {
+test("a second gap during the read makes it read again; the last result counts", async () => {
   const { calls, catchUp } = reads();
   const { network, channel, heard } = await liveChannel({ catchUp });
   network.last.say(gap("h:20"));
@@ -273,7 +273,7 @@ test("C62: a second gap during the read makes it read again; the last result cou
   assert.equal(channel.state, "live");
 });
 
-test("C62: a failed read is tried again with delay, and until then it is not live", async () => {
+test("a failed read is tried again with delay, and until then it is not live", async () => {
   const { calls, catchUp } = reads();
   const { network, channel, heard } = await liveChannel({ catchUp });
   network.last.say(gap("h:20"));
@@ -315,7 +315,7 @@ test("more events held than the bound are dropped for one more read", async () =
   );
 });
 
-test("C1: a hint with a URL is read as JSON, with the token for the own server only", async () => {
+test("a hint with a URL is read as JSON, with the token for the own server only", async () => {
   const asked = [];
   const fetch = async (url, init) => {
     asked.push([url.href, init.headers.Authorization]);
@@ -396,7 +396,7 @@ test("a slow consumer of events that nobody keeps is told of its gap", async () 
   );
 });
 
-test("L72: a refused channel says why, and rejects who waits for it", async () => {
+test("a refused channel says why, and rejects who waits for it", async () => {
   const network = new Network();
   network.onFrame = (socket, frame) => {
     if (frame.t !== "subscribe") return false;

@@ -18,7 +18,7 @@ async function liveWatch(options = {}, watchOptions = {}) {
   return { network, client, watch, heard };
 }
 
-test("L74: a client, a watch and a channel cost nothing until they are used", async () => {
+test("a client, a watch and a channel cost nothing until they are used", async () => {
   const network = new Network();
   const client = network.connect();
   const watch = client.watch("/notes/");
@@ -40,7 +40,7 @@ test("P7: after open() every change comes, typed and in order", async () => {
   assert.deepEqual(heard.states(), ["connecting", "live"]);
 });
 
-test("L73: frames that come twice, or two at once, change nothing", async () => {
+test("frames that come twice, or two at once, change nothing", async () => {
   const { network, heard } = await liveWatch();
   for (const seqs of [[6], [6], [6, 7], [7, 8]]) {
     network.last.say(changes(SCOPE, ...seqs));
@@ -61,7 +61,7 @@ test("a transaction, whose changes share one position, comes whole", async () =>
   );
 });
 
-test("C55, T9: a hole is no loss, and a beat moves the position past it", async () => {
+test("a hole is no loss, and a beat moves the position past it", async () => {
   const { network, watch, heard } = await liveWatch();
   network.last.say(changes(SCOPE, 7));
   network.last.say({ t: "beat", cursors: { [SCOPE]: "e:20" } });
@@ -109,7 +109,7 @@ test("the head in an acknowledgement does not hide the replay that follows it", 
   assert.deepEqual(heard.cursors(), ["e:6", "e:7", "e:8", "e:9"]);
 });
 
-test("L64, C61: after a reconnect each scope is asked for once, from its position", async () => {
+test("after a reconnect each scope is asked for once, from its position", async () => {
   const network = new Network();
   const client = network.connect();
   const watches = Array.from({ length: 20 }, (_, at) => {
@@ -132,7 +132,7 @@ test("L64, C61: after a reconnect each scope is asked for once, from its positio
   assert.equal(asked.find(({ scope }) => scope === "doc:/late1").since, undefined);
 });
 
-test("T73: a resume carries the position and nothing of the old session", async () => {
+test("a resume carries the position and nothing of the old session", async () => {
   const { network } = await liveWatch();
   network.last.cut();
   await network.clock.advance(500);
@@ -142,7 +142,7 @@ test("T73: a resume carries the position and nothing of the old session", async 
   ]);
 });
 
-test("L65: a socket killed at the n-th frame, for every n, ends live and right", async () => {
+test("a socket killed at the n-th frame, for every n, ends live and right", async () => {
   for (let killAt = 1; killAt <= 60; killAt++) {
     const network = new Network();
     const log = Array.from({ length: 12 }, (_, at) => at + 1);
@@ -185,7 +185,7 @@ test("L65: a socket killed at the n-th frame, for every n, ends live and right",
   }
 });
 
-test("L66: after sleep a dead socket is replaced and the watch resumes", async () => {
+test("after sleep a dead socket is replaced and the watch resumes", async () => {
   const { network, client } = await liveWatch();
   network.kill();
   network.clock.sleep(600_000, { standsStill: true });
@@ -196,7 +196,7 @@ test("L66: after sleep a dead socket is replaced and the watch resumes", async (
   assert.equal(client.phase, "live");
 });
 
-test("L66: reconnectNow dials at once", async () => {
+test("reconnectNow dials at once", async () => {
   const { network, client } = await liveWatch();
   client.reconnectNow();
   await settle();
@@ -204,7 +204,7 @@ test("L66: reconnectNow dials at once", async () => {
   assert.equal(client.phase, "live");
 });
 
-test("T60: a replaced socket is deaf, also to a close that comes late", async () => {
+test("a replaced socket is deaf, also to a close that comes late", async () => {
   const { network, client, heard } = await liveWatch();
   const old = network.last;
   const { onmessage, onclose, onopen } = old;
@@ -219,7 +219,7 @@ test("T60: a replaced socket is deaf, also to a close that comes late", async ()
   assert.equal(network.sockets.length, 2);
 });
 
-test("L70, T60: told to come back later, what still comes counts, the delay holds", async () => {
+test("told to come back later, what still comes counts, the delay holds", async () => {
   const { network, heard } = await liveWatch();
   const leaving = {
     t: "reconnect",
@@ -237,7 +237,7 @@ test("L70, T60: told to come back later, what still comes counts, the delay hold
   assert.equal(network.last.of("subscribe")[0].since, "e:7");
 });
 
-test("L69: while away a watch is stale, and live again without a repeat", async () => {
+test("while away a watch is stale, and live again without a repeat", async () => {
   const { network, heard } = await liveWatch();
   network.last.say(changes(SCOPE, 6));
   network.last.cut();
@@ -246,7 +246,7 @@ test("L69: while away a watch is stale, and live again without a repeat", async 
   assert.deepEqual(heard.cursors(), ["e:6"]);
 });
 
-test("L72: a refused scope shows the reason, is not retried, and the others live on", async () => {
+test("a refused scope shows the reason, is not retried, and the others live on", async () => {
   const network = new Network();
   network.onFrame = (socket, frame) => {
     if (frame.t !== "subscribe" || frame.scope !== "doc:/b") return false;
@@ -292,7 +292,7 @@ test("L72: a refused scope shows the reason, is not retried, and the others live
   );
 });
 
-test("C39: a refusal that may pass is asked again later, from the same position", async () => {
+test("a refusal that may pass is asked again later, from the same position", async () => {
   const network = new Network();
   let refusals = 2;
   network.onFrame = (socket, frame) => {
@@ -334,7 +334,7 @@ test("a refusal that names a time is asked again then, not before", async () => 
   assert.equal(watch.state(), "live");
 });
 
-test("C54: a channel that keeps nothing is followed anew after a cut, without a gap", async () => {
+test("a channel that keeps nothing is followed anew after a cut, without a gap", async () => {
   const scope = "channel:news";
   const network = new Network();
   let epoch = "a";
@@ -370,7 +370,7 @@ test("a subscription that the server ends is over, with the reason", async () =>
   assert.deepEqual(heard.cursors(), []);
 });
 
-test("T54: a connection refused for good ends typed; a later watch learns it at once", async () => {
+test("a connection refused for good ends typed; a later watch learns it at once", async () => {
   const { network, client, heard } = await liveWatch();
   network.last.say({ t: "error", code: "closed-for-you", message: "no", retry: false });
   network.last.cut(1008);
@@ -386,7 +386,7 @@ test("T54: a connection refused for good ends typed; a later watch learns it at 
   assert.equal(heard.states().at(-1), "live");
 });
 
-test("L73: a server of another protocol version is one typed error, not a loop", async () => {
+test("a server of another protocol version is one typed error, not a loop", async () => {
   const network = new Network();
   network.onFrame = (socket, frame) => {
     if (frame.t === "hello") socket.say({ t: "hello", v: 2 });
@@ -398,7 +398,7 @@ test("L73: a server of another protocol version is one typed error, not a loop",
   assert.equal(network.sockets.length, 1);
 });
 
-test("L76: mounting a thousand times is one subscription, and nothing is left", async () => {
+test("mounting a thousand times is one subscription, and nothing is left", async () => {
   const { network, client, watch } = await liveWatch({ keepMs: 500 });
   const states = [];
   for (let mount = 0; mount < 1_000; mount++) {
@@ -421,7 +421,7 @@ test("L76: mounting a thousand times is one subscription, and nothing is left", 
   assert.equal(network.clock.pending, 0);
 });
 
-test("C27: follow and leave back to back ends unsubscribed, the other way round live", async () => {
+test("follow and leave back to back ends unsubscribed, the other way round live", async () => {
   const network = new Network();
   const client = network.connect();
   const other = client.watch("/other", {}, () => {});
@@ -482,7 +482,7 @@ test("a gap told to a late follower is none for the one that is past it", async 
   assert.deepEqual([heard.cursors().at(-1), late.cursors()], ["e:301", ["e:301"]]);
 });
 
-test("C64: a follower that wants every change lifts the conflation another asked for", async () => {
+test("a follower that wants every change lifts the conflation another asked for", async () => {
   const network = new Network();
   network.heads.set(SCOPE, "e:5");
   const client = network.connect();
@@ -618,7 +618,7 @@ test("leaving the loop, an abort and close() each end the watch and let it go", 
   assert.equal(network.clock.pending, 0);
 });
 
-test("L62: another build is told once, however often the server says so", async () => {
+test("another build is told once, however often the server says so", async () => {
   const builds = [];
   const { network } = await liveWatch({
     build: "1",
@@ -630,7 +630,7 @@ test("L62: another build is told once, however often the server says so", async 
   assert.match(network.last.url, /\?build=1$/);
 });
 
-test("T65: a path prefix is kept, with and without slashes at its end", async () => {
+test("a path prefix is kept, with and without slashes at its end", async () => {
   for (const url of ["http://h/base", "http://h/base/", "http://h/base//"]) {
     const { network } = await liveWatch({ url });
     assert.equal(network.last.url, "ws://h/base/v1/socket");
@@ -642,7 +642,7 @@ test("T65: a path prefix is kept, with and without slashes at its end", async ()
 const jwt = (n) =>
   `h.${Buffer.from(JSON.stringify({ iat: 0, exp: 60, n })).toString("base64url")}.s`;
 
-test("L56: a token is renewed before its end, ten minutes long, on one connection", async () => {
+test("a token is renewed before its end, ten minutes long, on one connection", async () => {
   let count = 0;
   const { network } = await liveWatch({ token: () => jwt(++count) });
   for (let second = 0; second < 600; second += 5) {
@@ -654,7 +654,7 @@ test("L56: a token is renewed before its end, ten minutes long, on one connectio
   assert.equal(network.last.of("token").length, 12);
 });
 
-test("L56: a refused renewal is a typed end, not a loop", async () => {
+test("a refused renewal is a typed end, not a loop", async () => {
   let token = jwt(1);
   const { network, heard } = await liveWatch({ token: () => token });
   token = undefined;
@@ -668,7 +668,7 @@ test("L56: a refused renewal is a typed end, not a loop", async () => {
   assert.equal(network.sockets.length, 1);
 });
 
-test("L56: a connection refused with an old token is tried once with a fresh one", async () => {
+test("a connection refused with an old token is tried once with a fresh one", async () => {
   let count = 0;
   const network = new Network();
   network.onFrame = (socket, frame) => {
@@ -727,7 +727,7 @@ test("a token source that throws is tried again with a delay", async () => {
   assert.equal(network.errors.length, 3);
 });
 
-test("T56: options that cannot work are refused by name", () => {
+test("options that cannot work are refused by name", () => {
   const network = new Network();
   for (const keepMs of [NaN, -1, Infinity]) {
     assert.throws(() => network.connect({ keepMs }), { code: "bad-request", message: /keepMs/ });

@@ -65,7 +65,7 @@ class Machine {
   }
 }
 
-test("T61: two silent heartbeats close the link with 4000 and dial again", () => {
+test("two silent heartbeats close the link with 4000 and dial again", () => {
   const machine = new Machine();
   machine.goLive();
   assert.deepEqual(machine.advance(29_999), ["beat"]);
@@ -97,7 +97,7 @@ test("beats follow the heartbeat that the server's hello gives", () => {
 
 for (const standsStill of [true, false]) {
   const clock = standsStill ? "stood still" : "ran on";
-  test(`L66, T61: a dead link is noticed within 5 s of waking; the clock ${clock}`, () => {
+  test(`a dead link is noticed within 5 s of waking; the clock ${clock}`, () => {
     const machine = new Machine();
     machine.goLive();
     machine.advance(1_000);
@@ -110,7 +110,7 @@ for (const standsStill of [true, false]) {
     assert.ok(machine.now - wokeAt < 5_000);
   });
 
-  test(`L66: a link that answers the probe after waking stays; the clock ${clock}`, () => {
+  test(`a link that answers the probe after waking stays; the clock ${clock}`, () => {
     const machine = new Machine();
     machine.goLive();
     machine.timeout();
@@ -123,7 +123,7 @@ for (const standsStill of [true, false]) {
   });
 }
 
-test("L63: timers that run once a minute don't end a link that is heard", () => {
+test("timers that run once a minute don't end a link that is heard", () => {
   const machine = new Machine();
   machine.goLive();
   for (let minute = 0; minute < 10; minute++) {
@@ -137,7 +137,7 @@ test("L63: timers that run once a minute don't end a link that is heard", () => 
   assert.equal(machine.connection.phase, "live");
 });
 
-test("L51: a wall clock set an hour back or forth costs at most a probe", () => {
+test("a wall clock set an hour back or forth costs at most a probe", () => {
   const machine = new Machine();
   machine.goLive();
   for (const shift of [3_600_000, -3_600_000]) {
@@ -151,7 +151,7 @@ test("L51: a wall clock set an hour back or forth costs at most a probe", () => 
   assert.equal(machine.connection.phase, "live");
 });
 
-test("T60, L68: the server's delay is obeyed although the close would start one too", () => {
+test("the server's delay is obeyed although the close would start one too", () => {
   const machine = new Machine();
   machine.goLive();
   machine.connection.handleReconnect(machine.connection.generation, 20_000, machine.now);
@@ -162,14 +162,14 @@ test("T60, L68: the server's delay is obeyed although the close would start one 
   assert.deepEqual(machine.advance(2_000), ["dial"]);
 });
 
-test("L70: a server that does not close is left when it is time to come back", () => {
+test("a server that does not close is left when it is time to come back", () => {
   const machine = new Machine();
   machine.goLive();
   machine.connection.handleReconnect(machine.connection.generation, 1_000, machine.now);
   assert.deepEqual(machine.advance(2_000), ["close", "dial"]);
 });
 
-test("L70: a thousand clients with delays over a window come back spread over it", () => {
+test("a thousand clients with delays over a window come back spread over it", () => {
   const dials = [];
   for (let client = 0; client < 1_000; client++) {
     const machine = new Machine();
@@ -192,7 +192,7 @@ test("L70: a thousand clients with delays over a window come back spread over it
   assert.ok(dials.every((at, client) => at >= client * 10));
 });
 
-test("T60: what a replaced link still reports has no effect", () => {
+test("what a replaced link still reports has no effect", () => {
   const machine = new Machine();
   machine.goLive();
   const old = machine.connection.generation;
@@ -207,7 +207,7 @@ test("T60: what a replaced link still reports has no effect", () => {
   assert.equal(machine.connection.phase, "live");
 });
 
-test("L68: a hundred failures keep one timer, grow to the cap, and success resets", () => {
+test("a hundred failures keep one timer, grow to the cap, and success resets", () => {
   const machine = new Machine();
   machine.connection.want(0);
   machine.actions();
@@ -250,7 +250,7 @@ test("a dial or a greeting that hangs is given up", () => {
   }
 });
 
-test("T54: 1001, 1013, 4001 and 1006 are dialled again, 1008 is not", () => {
+test("1001, 1013, 4001 and 1006 are dialled again, 1008 is not", () => {
   for (const code of [1001, 1006, 1009, 1013, 4001]) {
     const machine = new Machine();
     machine.goLive();
@@ -264,7 +264,7 @@ test("T54: 1001, 1013, 4001 and 1006 are dialled again, 1008 is not", () => {
   assert.equal(machine.timeout(), undefined);
 });
 
-test("L73: another protocol version is one typed end", () => {
+test("another protocol version is one typed end", () => {
   const machine = new Machine();
   machine.connection.want(0);
   const { generation } = machine.connection;
@@ -275,7 +275,7 @@ test("L73: another protocol version is one typed end", () => {
   assert.equal(machine.connection.phase, "failed");
 });
 
-test("L66: reconnectNow ends every wait, also one that the server chose", () => {
+test("reconnectNow ends every wait, also one that the server chose", () => {
   const machine = new Machine();
   machine.goLive();
   machine.connection.handleReconnect(machine.connection.generation, 300_000, 0);
@@ -308,7 +308,7 @@ test("streams are tried where no socket gets through, and sockets again in turn"
   assert.deepEqual(tried, ["socket", "socket", "sse", "socket", "sse", "socket"]);
 });
 
-test("L74: a machine that nobody wants has no timer and nothing to do", () => {
+test("a machine that nobody wants has no timer and nothing to do", () => {
   const machine = new Machine();
   assert.equal(machine.timeout(), undefined);
   assert.deepEqual(machine.actions(), []);

@@ -65,7 +65,7 @@ describe("a stream that is held for a back end", { skip: noBinary }, () => {
     reply.writeHead(fields ? 200 : 404, fields).end();
   }
 
-  test("H44: @fanoutio/grip holds, publishes and knows our signature", async () => {
+  test("@fanoutio/grip holds, publishes and knows our signature", async () => {
     const held = await fetch(`${front}/grip`);
     assert.equal(held.headers.get("X-Signed"), "true");
     const reader = held.body.getReader();
@@ -75,7 +75,7 @@ describe("a stream that is held for a back end", { skip: noBinary }, () => {
     await reader.cancel();
   });
 
-  test("H79: a page follows signed URLs as the guide says", { skip: noBrowser }, async () => {
+  test("a page follows signed URLs as the guide says", { skip: noBrowser }, async () => {
     const browser = await launch();
     const page = await browser.newPage();
     let given = 0;
@@ -99,7 +99,7 @@ describe("a stream that is held for a back end", { skip: noBinary }, () => {
     await browser.close();
   });
 
-  test("H6: an EventSource misses nothing of a restart", { skip: noBrowser }, async () => {
+  test("an EventSource misses nothing of a restart", { skip: noBrowser }, async () => {
     const browser = await launch();
     const page = await browser.newPage();
     await page.goto(front);

@@ -214,7 +214,7 @@ async function finish(feed, readers) {
   for (const { position } of readers) assert.equal(position, feed.at());
 }
 
-test("L65, P3: in random lives nobody misses a change without being told", async () => {
+test("P3: in random lives nobody misses a change without being told", async () => {
   for (let seed = 1; seed <= RUNS; seed++) {
     await live(seed).catch((error) => {
       throw new Error(`seed ${seed}: ${error.message}`, { cause: error });

@@ -90,7 +90,7 @@ describe("clients of others", { skip: noBinary }, () => {
     }
   }
 
-  test("T71, T9: a position that came with nothing else is resumed from", async () => {
+  test("a position that came with nothing else is resumed from", async () => {
     await untilAllHeard("beat", 1);
     await server.kill();
     await server.restart();
@@ -99,14 +99,14 @@ describe("clients of others", { skip: noBinary }, () => {
     assertTold(["/tea/1.md"]);
   });
 
-  test("T71, T3: names and texts come as they were written", async () => {
+  test("names and texts come as they were written", async () => {
     const name = "/tea/ \u{2028}\u{feff}caf\u{e9} \u{1f375}: x.md";
     await server.write(encodeURI(name), "# Odd");
     await untilAllHeard("publish", 2);
     assertTold(["/tea/1.md", name]);
   });
 
-  test("T71, T19: sent away by a drain, each comes back and misses nothing", async () => {
+  test("sent away by a drain, each comes back and misses nothing", async () => {
     for (const name of names) heard[name].length = 0;
     await server.kill("SIGTERM");
     await untilAllHeard("closing", 1);

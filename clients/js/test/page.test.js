@@ -34,7 +34,7 @@ async function liveClient(t) {
   return { fire, network, client, watch };
 }
 
-test("L61: a page in the cache has no socket, and is live again when it returns", async (t) => {
+test("a page in the cache has no socket, and is live again when it returns", async (t) => {
   const { fire, network, client, watch } = await liveClient(t);
   fire("pagehide", { persisted: true });
   assert.equal(network.last.closedWith.code, 1000);
@@ -56,7 +56,7 @@ test("a page that is left for good keeps its socket until the browser ends it", 
   assert.equal(network.sockets.length, 1);
 });
 
-test("L66: coming online asks a live link for a sign of life and ends a wait", async (t) => {
+test("coming online asks a live link for a sign of life and ends a wait", async (t) => {
   const { fire, network, client } = await liveClient(t);
   fire("online");
   assert.equal(network.last.of("beat").length, 1);

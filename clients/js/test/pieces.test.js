@@ -17,7 +17,7 @@ registerChangeReaders();
 
 const member = (id, at = 1, more = {}) => ({ id, at, ...more });
 
-test("T1, T11: a cursor is read in both spellings, split at the last separator", () => {
+test("a cursor is read in both spellings, split at the last separator", () => {
   assert.equal(cursor.parse("e-1.x:7"), "e-1.x:7");
   assert.equal(cursor.parse("e-1-7"), "e-1:7");
   for (const bad of ["", "e", "e:", ":1", "e:01", "e:-1", "e 1:1", "e:1\n", 7, null]) {
@@ -31,7 +31,7 @@ test("cursors beyond 2^53 are compared exactly", () => {
   assert.ok(!cursor.isCovered("e:1", "f:1") && !cursor.isCovered("f:1", "e:1"));
 });
 
-test("C63: parameters in any order name one scope, and texts that look alike stay apart", () => {
+test("parameters in any order name one scope, and texts that look alike stay apart", () => {
   assert.equal(scope.ofChannel("room", { b: 2, a: 1 }), scope.ofChannel("room", { a: 1, b: 2 }));
   assert.equal(scope.ofChannel("room", { id: "a&b=c" }), "channel:room?id=a%26b%3Dc");
   assert.equal(scope.canonical("channel:room?z=1&a=2"), "channel:room?a=2&z=1");
@@ -41,7 +41,7 @@ test("C63: parameters in any order name one scope, and texts that look alike sta
   );
 });
 
-test("C18, C35: bad scopes, names and parameters are refused before anything is sent", () => {
+test("bad scopes, names and parameters are refused before anything is sent", () => {
   const many = Object.fromEntries(Array.from({ length: 17 }, (_, at) => [`p${at}`, at]));
   assert.throws(() => scope.ofChannel("room", many), { code: "bad-request" });
   assert.throws(() => scope.ofChannel("room", { id: "\ud800" }), { code: "bad-request" });
@@ -57,7 +57,7 @@ test("scopes of one feed share a stream, others don't", () => {
   assert.notEqual(feedOf("channel:a"), feedOf("channel:b"));
 });
 
-test("L73: unknown kinds are skipped, unknown fields dropped, and junk is no frame", () => {
+test("unknown kinds are skipped, unknown fields dropped, and junk is no frame", () => {
   assert.equal(decode('{"t":"from-the-future"}'), undefined);
   for (const junk of ["", "{", "[]", "null", "7", '{"t":7}', '{"t":"constructor"}']) {
     assert.equal(decode(junk), undefined, junk);
@@ -71,7 +71,7 @@ test("a frame whose changes can't be read is the gap that it makes", () => {
   assert.deepEqual(frame, { t: "gap", scope: "doc:/a", reason: "malformed", cursor: "e:9" });
 });
 
-test("C37: names such as __proto__ are plain data", () => {
+test("names such as __proto__ are plain data", () => {
   const text = '{"t":"events","scope":"s","events":[{"event":"__proto__","data":{"__proto__":1}}]}';
   const [event] = decode(text).events;
   assert.equal(event.event, "__proto__");
@@ -80,7 +80,7 @@ test("C37: names such as __proto__ are plain data", () => {
   assert.equal(beat.cursors.get("__proto__"), "e:1");
 });
 
-test("T3: lines end in LF, CR or CRLF, wherever the stream is cut", () => {
+test("lines end in LF, CR or CRLF, wherever the stream is cut", () => {
   const text =
     ":c\r\nevent: a\r\nid: e-1\r\ndata:  x\r\ndata: y\r\n\r\ndata\r\rretry: 20\ndata: z\n\n";
   const whole = new EventStreamParser().push(text);
@@ -96,13 +96,13 @@ test("T3: lines end in LF, CR or CRLF, wherever the stream is cut", () => {
   }
 });
 
-test("T9: a block with an id only moves the position, and a block cut at the end does not", () => {
+test("a block with an id only moves the position, and a block cut at the end does not", () => {
   const parser = new EventStreamParser();
   assert.deepEqual(parser.push("id: e-4\n\n"), [{ event: "message", data: undefined, id: "e-4" }]);
   assert.deepEqual(parser.push("id: e-5\ndata: half"), []);
 });
 
-test("T68: a retry that is not digits is ignored, and an id with NUL too", () => {
+test("a retry that is not digits is ignored, and an id with NUL too", () => {
   const parser = new EventStreamParser();
   parser.push("retry: 1e3\nretry: -1\n\n");
   assert.equal(parser.retryMs, undefined);
@@ -116,7 +116,7 @@ test("an event without end is given up instead of kept", () => {
   assert.throws(() => parser.push(piece), RangeError);
 });
 
-test("C42: a roster keeps the true total beside the members it was named", () => {
+test("a roster keeps the true total beside the members it was named", () => {
   const roster = new Roster();
   roster.apply({ kind: "sync", members: [member("a"), member("b")], total: 1_500 });
   roster.apply({ kind: "join", members: [member("c")] });
@@ -127,7 +127,7 @@ test("C42: a roster keeps the true total beside the members it was named", () =>
   assert.deepEqual([...roster.members.keys()], ["b", "c"]);
 });
 
-test("C45: an older update is dropped, a tie does not flap", () => {
+test("an older update is dropped, a tie does not flap", () => {
   const roster = new Roster();
   roster.apply({ kind: "sync", members: [member("a", 5, { meta: "now" })] });
   assert.deepEqual(
@@ -141,7 +141,7 @@ test("C45: an older update is dropped, a tie does not flap", () => {
   assert.equal(roster.members.get("a").meta, "now");
 });
 
-test("C41: a join or a leave that comes twice counts once", () => {
+test("a join or a leave that comes twice counts once", () => {
   const roster = new Roster();
   roster.apply({ kind: "sync", members: [] });
   for (const kind of ["join", "join", "leave", "leave"]) {
@@ -186,7 +186,7 @@ test("malformed and outsized rosters are refused whole", () => {
   assert.equal(roster.total, 0);
 });
 
-test("L68: delays double from 500 ms to 4 s, half fixed and half by chance", () => {
+test("delays double from 500 ms to 4 s, half fixed and half by chance", () => {
   const bounds = (failures) => [delayAfter(failures, () => 0), delayAfter(failures, () => 1)];
   assert.deepEqual([0, 1, 2, 3, 4, 100].map(bounds), [
     [250, 500],
@@ -198,7 +198,7 @@ test("L68: delays double from 500 ms to 4 s, half fixed and half by chance", () 
   ]);
 });
 
-test("L70: a given delay is never shortened and gets a little spread", () => {
+test("a given delay is never shortened and gets a little spread", () => {
   assert.equal(
     directedDelay(1_000, () => 0),
     1_000,
@@ -206,7 +206,7 @@ test("L70: a given delay is never shortened and gets a little spread", () => {
   assert.ok(directedDelay(1_000, () => 0.99) < 1_100);
 });
 
-test("L56: a token is renewed before its life ends, whatever the device's clock says", () => {
+test("a token is renewed before its life ends, whatever the device's clock says", () => {
   const token = (claims) => `h.${Buffer.from(JSON.stringify(claims)).toString("base64url")}.s`;
   assert.equal(renewAfterMs(token({ iat: 5_000, exp: 5_060 })), 50_000);
   assert.equal(renewAfterMs(token({ iat: 5, exp: 15 })), 5_000);

@@ -35,7 +35,7 @@ test("changes come over a socket, and a publish goes over it", async (t) => {
   assert.equal(server.published[0].channel, "room?id=42");
 });
 
-test("L65: cut again and again under writes, nothing is missed or comes twice", async (t) => {
+test("cut again and again under writes, nothing is missed or comes twice", async (t) => {
   const { server, client } = await start(t);
   const heard = recorder();
   const watch = client.watch("/notes/", {}, heard);
@@ -62,7 +62,7 @@ test("a close before the socket is open raises nothing", async (t) => {
   assert.equal(client.phase, "idle");
 });
 
-test("L40: a network that answers HTML to everything is dialled with growing delay", async (t) => {
+test("a network that answers HTML to everything is dialled with growing delay", async (t) => {
   const { server, client } = await start(t);
   server.intercept = (_, answer) => {
     if (answer.writeHead) answer.writeHead(200, { "Content-Type": "text/html" }).end("<p>Sign in");

@@ -30,7 +30,7 @@ test("changes come over a stream, with the token in a header", async (t) => {
   assert.deepEqual([...new Set(server.requests.map(({ token }) => token))], ["Bearer secret"]);
 });
 
-test("T11, L65: a cut stream resumes by since, nothing missed, nothing twice", async (t) => {
+test("a cut stream resumes by since, nothing missed, nothing twice", async (t) => {
   const { server, client } = await start(t);
   const heard = recorder();
   const watch = client.watch("/notes/", {}, heard);
@@ -64,7 +64,7 @@ test("one stream a feed: scopes added later join it from where it stands", async
   assert.deepEqual(second.cursors(), ["e:2"]);
 });
 
-test("L56: with a fresh token the streams are opened again where they stand", async (t) => {
+test("with a fresh token the streams are opened again where they stand", async (t) => {
   const { server, client } = await start(t, { token: "old" });
   const heard = recorder();
   await client.watch("/notes/", {}, heard).open();
@@ -95,7 +95,7 @@ test("P3: a change that lies in several scopes of a stream reaches each of them"
   assert.deepEqual(other.cursors(), []);
 });
 
-test("T9: a beat with an id moves the position of a quiet scope", async (t) => {
+test("a beat with an id moves the position of a quiet scope", async (t) => {
   const { server, client } = await start(t);
   const watch = client.watch("/notes/", {}, () => {});
   await watch.open();
@@ -119,7 +119,7 @@ test("P3: a gap event is told, and the epoch it names is resumed from", async (t
   assert.deepEqual(heard.cursors(), ["e:1"]);
 });
 
-test("T60: the delay of a closing event is obeyed", async (t) => {
+test("the delay of a closing event is obeyed", async (t) => {
   const clock = new FakeClock();
   const { server, client } = await start(t, { clock });
   await client.watch("/notes/", {}, () => {}).open();
@@ -130,7 +130,7 @@ test("T60: the delay of a closing event is obeyed", async (t) => {
   await until(() => server.requestsFor("/v1/watch").length === 2);
 });
 
-test("T10: a refusal that may pass comes as a stream with retry, and is obeyed", async (t) => {
+test("a refusal that may pass comes as a stream with retry, and is obeyed", async (t) => {
   const clock = new FakeClock();
   const { server, client } = await start(t, { clock });
   let isBusy = true;
@@ -146,7 +146,7 @@ test("T10: a refusal that may pass comes as a stream with retry, and is obeyed",
   await opened;
 });
 
-test("L40: an overloaded server's own delay is obeyed, in milliseconds or seconds", async (t) => {
+test("an overloaded server's own delay is obeyed, in milliseconds or seconds", async (t) => {
   const clock = new FakeClock();
   const { server, client } = await start(t, { clock });
   const delays = [{ retry_after_ms: 600 }, {}];
@@ -162,7 +162,7 @@ test("L40: an overloaded server's own delay is obeyed, in milliseconds or second
   await opened;
 });
 
-test("L72: of several scopes on a stream only the refused one is refused", async (t) => {
+test("of several scopes on a stream only the refused one is refused", async (t) => {
   const { server, client } = await start(t);
   server.intercept = (request, answer) => {
     if (!request.url.includes("secret")) return false;
@@ -187,7 +187,7 @@ test("L72: of several scopes on a stream only the refused one is refused", async
   );
 });
 
-test("T54: 401 ends the connection with a typed error, not a loop", async (t) => {
+test("401 ends the connection with a typed error, not a loop", async (t) => {
   const { server, client } = await start(t, { token: "forged" });
   server.intercept = (_, answer) => {
     const body = { error: { code: "unauthorized", message: "not a token of ours" } };
@@ -220,7 +220,7 @@ test("events and presence of a channel come over a stream, publish goes by POST"
   ]);
 });
 
-test("T65: a redirect is followed, and each reconnect starts at the first address", async (t) => {
+test("a redirect is followed, and each reconnect starts at the first address", async (t) => {
   const { server, client } = await start(t);
   server.intercept = (request, answer) => {
     if (!request.url.startsWith("/v1/watch") || request.url.includes("moved")) return false;
@@ -263,7 +263,7 @@ test("no stream is left open once nothing is watched", async (t) => {
   assert.equal(client.phase, "idle");
 });
 
-test("T61: one silent stream among others ends the link", async (t) => {
+test("one silent stream among others ends the link", async (t) => {
   const clock = new FakeClock();
   const { server, client } = await start(t, { clock });
   const notes = client.watch("/notes/", {}, () => {});

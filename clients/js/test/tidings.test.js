@@ -38,7 +38,7 @@ for (const transport of ["socket", "sse"]) {
       assert.equal(heard.of("gap").length, 0);
     });
 
-    test("L65, T73: a client that returns with its cursor gets the rest, each once", async (t) => {
+    test("a client that returns with its cursor gets the rest, each once", async (t) => {
       const first = open(t);
       const watch = first.watch(`${folder}/`, {}, () => {});
       await watch.open();
@@ -59,7 +59,7 @@ for (const transport of ["socket", "sse"]) {
       assert.equal(heard.of("gap")[0].reason, "epoch");
     });
 
-    test("L73: several scopes of one feed are followed together", async (t) => {
+    test("several scopes of one feed are followed together", async (t) => {
       const heard = recorder();
       const client = open(t);
       await client.watch([`${folder}/x/`, `${folder}/y.md`], {}, heard).open();
@@ -80,7 +80,7 @@ for (const transport of ["socket", "sse"]) {
       await until(() => all.of("change").length === 1 && one.of("change").length === 1);
     });
 
-    test("L72: an undeclared channel is refused with a reason, once", async (t) => {
+    test("an undeclared channel is refused with a reason, once", async (t) => {
       const channel = open(t).channel("nowhere", {});
       await assert.rejects(channel.open(), (error) => typeof error.code === "string");
       assert.equal(channel.state, "refused");
