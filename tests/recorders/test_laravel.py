@@ -245,6 +245,11 @@ def test_a_refetch_of_a_document_without_the_tag_is_a_visit(site):
     assert site.record("/document", REFETCH | {"HX-Request": "true"})[0].text == "<html>true"
 
 
+def test_the_configuration_has_a_key_for_each_variable(site):
+    keys = {"url", "public_url", "routes", "post_reads", "token", "timeout_s"}
+    assert set(site.http.get("/settings").json()) == keys
+
+
 def test_an_own_cache_is_bypassed_only_with_a_permit(site, monkeypatch):
     def get(headers, has_permit):
         monkeypatch.setattr(site.proxy, "overrides", {"bypass_cache": has_permit})

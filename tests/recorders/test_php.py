@@ -224,6 +224,15 @@ def test_a_page_in_a_subdirectory_serves_its_loader_with_the_nonce_of_its_policy
     assert "/v1/recordings/script.js" in site.http.get(source).text
 
 
+def test_arguments_replace_the_variables_and_the_name_of_the_route(site):
+    response, recording_id = site.record("/shop/arguments.php", RECORD, "POST")
+    assert site.proxy.starts[-1]["token"] == "Bearer own-token"
+    body = site.proxy.body(recording_id)
+    assert (body["name"], body["tables"], body["max_age_s"]) == ("/articles/:slug", ["teams"], 300)
+    [query] = re.findall(r'<script src="/prefix/(\?.+?)"[^>]* nonce="own"', response.text)
+    assert "https://public.example/" in site.http.get(f"/shop/arguments.php{query}").text
+
+
 def test_a_route_is_named_by_its_path_and_its_routing_parameters(site):
     _, body = open_page(site, "", action="show", page="2", token="hunter")
     assert body["name"] == "/shop/page.php?action=show"

@@ -81,6 +81,13 @@ for (const [module, resolution] of [
   });
 }
 
+test("its command accepts the manual's flags", async () => {
+  const flags = ["--ignore=.clock", "--try-morph", "--allow-saves", "--help"];
+  // An unknown flag fails the command even with `--help`.
+  const { stdout } = await run(join(folder, "node_modules/.bin/tidings-check-page"), flags);
+  assert.match(stdout, /^Usage/);
+});
+
 test("it follows a server from Node and from a bundle", { skip }, async (t) => {
   const server = await new Tidings().start();
   t.after(() => server.stop());

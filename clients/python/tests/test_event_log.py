@@ -73,7 +73,15 @@ def test_a_failed_guard_rejects_the_whole_append(log):
     with pytest.raises(tidings.NotFound):
         log.read_page("guard/orders/1")
     result = log.append_atomically([order, Append("guard/customers/7", expect=1)])
-    assert versions(result.appends) == [1]
+    assert isinstance(result, tidings.AppendedAtomically) and versions(result.appends) == [1]
+    assert isinstance(result.appends[0], tidings.Appended)
+    assert isinstance(log.read_page("guard/orders/1"), tidings.AggregatePage)
+
+
+def test_the_log_of_several_shards_is_not_read_at_once(log):
+    with pytest.raises(tidings.MultipleShards) as raised:
+        log.read_log("*/orders")
+    assert raised.value.num_shards == 4
 
 
 def test_idempotency_keys(log):
@@ -96,6 +104,11 @@ def test_reads_and_lists_continue_across_pages(log):
     names = [f"pages/many/n{n:04}" for n in range(1500)]
     log.append_atomically(Append(it, [EVENT]) for it in names)
     assert [item.name for item in log.list("pages/many")] == names
+    page = log.list_page("pages/many", after=names[0], limit=1)
+    assert isinstance(page, tidings.ListPage) and isinstance(page.items[0], tidings.Listed)
+    assert [item.name for item in page.items] == [names[1]]
+    part = log.read_log("pages/long", limit=3, split=True)
+    assert isinstance(part, tidings.LogPage) and len(part.entries) == 3
 
     batches = log.read(name)
     next(batches)

@@ -198,7 +198,9 @@ def test_a_restored_backup_keeps_older_cursors_and_rejects_newer_ones(start_serv
         assert new.split(":")[0] != kept.split(":")[0]
         assert take(valid, 1) == ([("acme/a/2", 1)], new)
     with log.watch("acme;op=write", kept) as watch:
-        assert next(watch).cursor == watch.position == new
+        notification = next(watch)
+        assert isinstance(notification, tidings.Notification)
+        assert notification.cursor == watch.position == new
     with log.watch("acme", lost) as watch:
         assert watch.position == lost
         assert (next(watch), watch.position) == (Gap(0, "epoch"), new)

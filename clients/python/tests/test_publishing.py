@@ -165,6 +165,7 @@ def test_publish_to_held_streams_and_end_them(start_server, backend_port):
     with httpx.stream("GET", url, params={"since": since}, timeout=PATIENCE_S) as response:
         client.end_holds("news", {"user": 7})
         published = client.publish_hold("other", {"n": 1}, event="tick", id="a", also=["news"])
+        assert isinstance(published, tidings.HoldPublished)
         assert (published.receivers, published.repeated) == (1, False)
         assert client.publish_hold("other", {"n": 1}, id="a", also=["news"]).repeated
         client.end_holds("news", {"user": 42})

@@ -191,7 +191,9 @@ def test_no_source_misses_a_change_across_cuts_and_restarts(server, proxy, conne
                     pass
                 assert rows == expected
             assert [next(channel).data for _ in numbers] == list(numbers)
-            assert [next(documents).name for _ in numbers] == [f"/{org}/{n}.md" for n in numbers]
+            changes = [next(documents) for _ in numbers]
+            assert [change.name for change in changes] == [f"/{org}/{n}.md" for n in numbers]
+            assert all(isinstance(change, tidings.DocumentChange) for change in changes)
             names = sorted(f"{org}/a/{number}" for number in numbers)
             assert sorted(next(log).name for _ in numbers) == names
             entries = []
@@ -205,6 +207,7 @@ def test_queries_and_mutations(server, connect):
     client = connect(server.url)
     task = {"title": f"a b+é&{id(client)}", "rank": 1000}
     added = wait_for(lambda: client.mutate("add", task, idempotency_key=f"add-{id(client)}"))
+    assert isinstance(added, tidings.Mutated)
     assert client.mutate("add", task, idempotency_key=f"add-{id(client)}") == added
     [row] = server.database.execute("select id from tasks where title = ?", [task["title"]])
     params = {"title": task["title"], "ids": [0, row["id"]]}

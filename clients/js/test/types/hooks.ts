@@ -1,8 +1,10 @@
 /** Generated references infer parameters and rows; plain names accept any. */
 
 import { type ChannelRef, connect, type MutationRef, type QueryRef } from "@tidings/client";
+import { createOfflineStore, type KeyValueStore, keyValueStorage } from "@tidings/client/persist";
 import * as react from "@tidings/client/react";
 import * as solid from "@tidings/client/solid";
+import { webTransport } from "@tidings/client/webtransport";
 
 interface Task {
   id: number;
@@ -12,9 +14,12 @@ interface Task {
 const tasks = { name: "tasks" } as QueryRef<{ team: number }, Task>;
 const add = { name: "add" } as MutationRef<Task>;
 const board = { name: "board" } as ChannelRef<{ team: number }>;
+declare const items: KeyValueStore;
 
 export function useEverything(): void {
-  connect(react.createStore());
+  connect(react.createStore({ WebSocket: webTransport({ timeoutMs: 500, retryAfterMs: 9_000 }) }));
+  createOfflineStore({ storage: keyValueStorage(items) });
+  react.useMutationQueue().pending[0]?.queuedAt satisfies number | undefined;
   react.useQuery(tasks, { team: 1 }).rows satisfies readonly Task[];
   react.useQuery<Task>("tasks", { any: true }).rows satisfies readonly Task[];
   solid.useQuery(tasks, () => ({ team: 1 }))().rows satisfies readonly Task[];

@@ -3,6 +3,7 @@
 import { type PageRange, usePages, useQuery, useSuspenseQuery } from "@tidings/client/react";
 import { live, preload } from "@tidings/client/server";
 import * as solid from "@tidings/client/solid";
+import { createStore, queryPages } from "@tidings/client/store";
 
 interface Issue {
   id: number;
@@ -30,5 +31,6 @@ export function useLists(): (readonly Issue[])[] {
     usePages(first, { by: ["id"], load }).rows,
     solid.usePages(() => first, { by: ["id"], load })().rows,
     solid.useQuery(preloaded)().rows,
+    queryPages(createStore(), issues, { project: 1 }, { by: ["id"], size: 20 }).get().rows,
   ];
 }

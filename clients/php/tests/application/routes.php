@@ -214,6 +214,8 @@ Route::get('cached', static function (): string {
         => request('tag') ? view('page', ['name' => ''])->render() : 'no tag');
 });
 
+Route::get('settings', static fn (): array => array_keys(config('tidings')));
+
 Route::get('own_cache', static fn (): array => [Tidings::shouldBypassCache()]);
 
 Route::get('document', static fn (): string => '<html>' . json_encode(Tidings::isRefetch()));
