@@ -16,7 +16,6 @@ type HeaderList = Record<string, unknown> | Iterable<[string, string]>;
 type Operations = { op?: Operation; opList?: Operation[] };
 
 interface HttpOptions {
-  methodOverride?: string;
   headers?: HeaderList | ((operations: Operations) => HeaderList | Promise<HeaderList>);
   fetch?: (url: string, init?: RequestInit) => Promise<unknown>;
 }
@@ -116,9 +115,7 @@ async function headersOf(options: HttpOptions, operations: Operations): Promise<
   });
   const own = typeof headers === "function" ? await headers(operations) : headers;
   if (!exchanges.some(Boolean)) return own;
-  // Earlier recorders ignore a POST unless it has `Tidings-Record: 1`.
-  const isPost = options.methodOverride === "POST";
-  const named = isPost ? undefined : exchanges.find((exchange) => exchange?.replaces);
+  const named = exchanges.find((exchange) => exchange?.replaces);
   return {
     ...(Symbol.iterator in own ? Object.fromEntries(own) : own),
     ...headersFor(

@@ -101,37 +101,13 @@ async function expectData(room, expected) {
   assert.deepEqual(room.data(), expected);
 }
 
-/** Client options that hide users, and `catch_up` except in gaps, as an old server does. */
-function oldServer() {
-  const hide = (text) =>
-    text
-      .replace(/("(?:ack|beat)".*)"catch_up/g, '$1"hidden')
-      .replace(/"(?:total_)?users"/g, '"hidden"');
-  class OldSocket extends WebSocket {
-    emit(name, ...args) {
-      return name === "message" && !args[1]
-        ? super.emit(name, hide(String(args[0])), false)
-        : super.emit(name, ...args);
-    }
-  }
-  const oldFetch = async (...request) => {
-    const response = await fetch(...request);
-    const lines = new TransformStream({ transform: (text, out) => out.enqueue(hide(text)) });
-    const text = response.body.pipeThrough(new TextDecoderStream()).pipeThrough(lines);
-    return new Response(text.pipeThrough(new TextEncoderStream()), response);
-  };
-  return { WebSocket: OldSocket, fetch: oldFetch };
-}
-
 const SCENARIOS = {
-  async "a store reads the state of a channel that was resumed, also from an old server"(scene) {
+  async "a store reads the state of a channel that was resumed"(scene) {
     const since = await scene.publish("linked", [1]);
-    for (const options of [{}, oldServer()]) {
-      const store = scene.connect(options, createStore);
-      await scene.joined(connect(store), "linked", { since });
-      const linked = observe(store.channel(...scene.topic("linked")));
-      await until(() => linked.get().status === "live" && linked.get().data);
-    }
+    const store = scene.connect({}, createStore);
+    await scene.joined(connect(store), "linked", { since });
+    const linked = observe(store.channel(...scene.topic("linked")));
+    await until(() => linked.get().status === "live" && linked.get().data);
   },
 
   async "an event names its sender, and the roster has its meta and self"(scene) {
@@ -148,18 +124,12 @@ const SCENARIOS = {
     assert.deepEqual([...bob.roster.members.keys()].sort(), [member, bob.roster.self].sort());
   },
 
-  async "two tabs of a user arrive and depart once, also with an old server"(scene) {
-    const rooms = [];
-    const states = [];
-    for (const options of [{}, oldServer()]) {
-      const store = scene.connect(options, createStore);
-      rooms.push(await scene.joined(scene.connect(options), "chat"));
-      states.push(observe(store.channel(...scene.topic("chat"))));
-    }
-    await until(() => rooms.every(({ roster }) => roster.total === 4));
+  async "two tabs of a user arrive and depart once"(scene) {
+    const { roster, received } = await scene.joined(scene.connect(), "chat");
+    const state = observe(scene.connect({}, createStore).channel(...scene.topic("chat")));
+    const views = () => [roster, state.get()];
     const expectConnections = async (connections) => {
-      const views = () => [...rooms.map(({ roster }) => roster), ...states.map((it) => it.get())];
-      await until(() => views().every(({ total }) => total === 4 + connections));
+      await until(() => views().every(({ total }) => total === 2 + connections));
       const expected = connections > 0 ? [{ actor: "ada", connections }] : [];
       for (const { users, totalUsers } of views()) {
         assert.deepEqual([[...users.values()], totalUsers], [expected, expected.length]);
@@ -167,6 +137,7 @@ const SCENARIOS = {
     };
     const openTab = () => scene.joined(scene.connect({ token: tokenOf("ada") }), "chat");
 
+    await expectConnections(0);
     const first = await openTab();
     await expectConnections(1);
     const second = await openTab();
@@ -175,17 +146,15 @@ const SCENARIOS = {
     await expectConnections(1);
     second.close();
     await expectConnections(0);
-    for (const { received } of rooms) {
-      assert.deepEqual(
-        received.of("presence").flatMap(({ users }) => users),
-        [
-          { actor: "ada", connections: 1, arrived: true },
-          { actor: "ada", connections: 2 },
-          { actor: "ada", connections: 1 },
-          { actor: "ada", connections: 0 },
-        ],
-      );
-    }
+    assert.deepEqual(
+      received.of("presence").flatMap(({ users }) => users),
+      [
+        { actor: "ada", connections: 1, arrived: true },
+        { actor: "ada", connections: 2 },
+        { actor: "ada", connections: 1 },
+        { actor: "ada", connections: 0 },
+      ],
+    );
   },
 
   async "a truncated roster counts the connections and users that it does not list"(scene) {

@@ -1,6 +1,6 @@
 /**
  * The event log's client under seeded faults: lost requests and responses, expired tokens, changes
- * of user, nodes of an old release, and two workers that restart while events are removed.
+ * of user, and two workers that restart while events are removed.
  *
  * A write is applied at most once, as the user who began it and in the incarnation that it expects.
  * The workers together apply each write once, or learn that it was removed.
@@ -128,7 +128,7 @@ class Simulation {
       assert.equal(incarnation, write.options.incarnation ?? incarnation);
     };
     if (fault === 0) return reject(new TypeError("the request was lost"));
-    const response = this.server.respond(url, init, { isOld: fault <= 2, onApplied });
+    const response = this.server.respond(url, init, onApplied);
     if (fault === 2 || fault === 3) reject(new TypeError("the response was lost"));
     else if (fault === 4) resolve(new Response("", { status: 504 }));
     else resolve(response);
@@ -218,7 +218,6 @@ test("a write is made once as its user, and a projection gets or reports each", 
     "replayed append",
     "replayed removal",
     "signed-out",
-    "unknown-parameter",
     "version-conflict",
     "omitted",
     "lost race",

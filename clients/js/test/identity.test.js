@@ -30,7 +30,7 @@ for (const [first, second, isSameUser, options] of [
 class CookiePage extends Page {
   isCookieValid = false;
   isForbidden = false;
-  /** False for an older server, and over SSE. */
+  /** False if a proxy responds to the greeting of an SSE connection. */
   reportsLogin = true;
   checks = 0;
 

@@ -110,16 +110,4 @@ describe("Postgres", { skip: noBinary || noPostgres }, () => {
     const users = db.selectFrom("users").select("id");
     await assert.rejects(live(users, { user }), /"member" cannot read users/);
   });
-
-  test("a server that takes no description gets the search path", async (t) => {
-    const { pool, db } = connect(t);
-    await pool.query("set search_path = tenant");
-    const older = (url, init) => {
-      if (!JSON.parse(init.body).connection) return fetch(url, init);
-      const error = { code: "bad-body", message: "bad", detail: "unknown field `connection`" };
-      return Response.json({ error }, { status: 400 });
-    };
-    const names = db.selectFrom("users").select("name");
-    await assertSameRows(names, [{ name: "tenant" }], { fetch: older });
-  });
 });

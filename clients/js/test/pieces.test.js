@@ -118,24 +118,24 @@ test("an event without end is given up instead of kept", () => {
 
 test("a roster keeps the true total beside the members it was named", () => {
   const roster = new Roster();
-  roster.apply({ kind: "sync", members: [member("a"), member("b")], total: 1_500 });
-  roster.apply({ kind: "join", members: [member("c")] });
+  roster.update({ kind: "sync", members: [member("a"), member("b")], total: 1_500 });
+  roster.update({ kind: "join", members: [member("c")] });
   assert.equal(roster.total, 1_501);
-  roster.apply({ kind: "leave", members: [member("somebody-unnamed")] });
-  roster.apply({ kind: "leave", members: [member("a")] });
+  roster.update({ kind: "leave", members: [member("somebody-unnamed")] });
+  roster.update({ kind: "leave", members: [member("a")] });
   assert.equal(roster.total, 1_499);
   assert.deepEqual([...roster.members.keys()], ["b", "c"]);
 });
 
 test("an older update is dropped, a tie does not flap", () => {
   const roster = new Roster();
-  roster.apply({ kind: "sync", members: [member("a", 5, { meta: "now" })] });
+  roster.update({ kind: "sync", members: [member("a", 5, { meta: "now" })] });
   assert.deepEqual(
-    roster.apply({ kind: "update", members: [member("a", 5, { meta: "tie" })] }),
+    roster.update({ kind: "update", members: [member("a", 5, { meta: "tie" })] }).members,
     [],
   );
   assert.deepEqual(
-    roster.apply({ kind: "update", members: [member("a", 4, { meta: "old" })] }),
+    roster.update({ kind: "update", members: [member("a", 4, { meta: "old" })] }).members,
     [],
   );
   assert.equal(roster.members.get("a").meta, "now");
@@ -143,9 +143,9 @@ test("an older update is dropped, a tie does not flap", () => {
 
 test("a join or a leave that comes twice counts once", () => {
   const roster = new Roster();
-  roster.apply({ kind: "sync", members: [] });
+  roster.update({ kind: "sync", members: [] });
   for (const kind of ["join", "join", "leave", "leave"]) {
-    roster.apply({ kind, members: [member("a")] });
+    roster.update({ kind, members: [member("a")] });
     assert.equal(roster.total, kind === "join" ? 1 : 0);
   }
 });
@@ -154,24 +154,9 @@ test("a roster keeps the server's counts of users through a frame that has none"
   const roster = new Roster();
   const users = [{ actor: "ada", connections: 7 }];
   const tab = (id) => member(id, 1, { actor: "ada" });
-  roster.apply({ kind: "sync", members: [tab("a")], total: 900, users, totalUsers: 40 });
+  roster.update({ kind: "sync", members: [tab("a")], total: 900, users, totalUsers: 40 });
   assert.deepEqual(roster.update({ kind: "update", members: [tab("unlisted")] }).users, []);
   assert.deepEqual([[...roster.users.values()], roster.totalUsers], [users, 40]);
-});
-
-test("without the server's counts, users follow the members, also when an actor changes", () => {
-  const roster = new Roster();
-  const members = [member("a", 1, { actor: "ada" }), member("guest")];
-  roster.apply({ kind: "sync", members, users: [{ actor: "ada", connections: 7 }], totalUsers: 9 });
-  // The client has reconnected to an older node.
-  const synced = roster.update({ kind: "sync", members });
-  assert.deepEqual(synced.users, [{ actor: "ada", connections: 1 }]);
-  const updated = roster.update({ kind: "update", members: [member("a", 2, { actor: "bo" })] });
-  assert.deepEqual(updated.users, [
-    { actor: "bo", connections: 1, arrived: true },
-    { actor: "ada", connections: 0 },
-  ]);
-  assert.deepEqual([[...roster.users.keys()], roster.totalUsers], [["bo"], 1]);
 });
 
 test("malformed and outsized rosters are refused whole", () => {
@@ -182,7 +167,7 @@ test("malformed and outsized rosters are refused whole", () => {
   assert.equal(decode(badUser), undefined);
   const roster = new Roster();
   const members = Array.from({ length: MEMBERS_MAX + 1 }, (_, at) => member(`m${at}`));
-  assert.equal(roster.apply({ kind: "sync", members }), undefined);
+  assert.equal(roster.update({ kind: "sync", members }), undefined);
   assert.equal(roster.total, 0);
 });
 

@@ -66,6 +66,8 @@ describe("query keys with a real server", { skip: noBinary }, () => {
   let disconnect;
   /** The rows that procedures and routes have read for refetches. */
   let refetched;
+  /** The `Tidings-Record` of the latest request. */
+  let replaced;
   /** Delays a handler, so that requests overtake each other. */
   let pause;
   let wrapRouter;
@@ -116,8 +118,7 @@ describe("query keys with a real server", { skip: noBinary }, () => {
   }
 
   async function handle(request) {
-    // Earlier recorders ignore a POST with any other value.
-    if (request.method === "POST") assert.equal(request.headers.get("Tidings-Record") ?? "1", "1");
+    replaced = request.headers.get("Tidings-Record");
     const [, route, id] = new URL(request.url).pathname.split("/");
     if (route === "rows") return Response.json(await read(Number(id), request));
     const options = { endpoint: "/trpc", createContext, allowMethodOverride: true };
@@ -217,8 +218,10 @@ describe("query keys with a real server", { skip: noBinary }, () => {
       const list = mount(api.page.infiniteQueryOptions({}, paging));
       await settled();
       await list.fetchNextPage();
-      for (const [id, observer] of calls)
+      for (const [id, observer] of calls) {
         assert.deepEqual(await refetchesAfter(id, observer), [id]);
+        assert.match(replaced, /^[\w-]{2,}$/, "a refetch names its recording");
+      }
       const isShown = () => dataOf(list).pages[1] === peek(7);
       assert.deepEqual(await refetchesAfter(7, list, isShown), [6, 7]);
       assert.deepEqual(await refetchesAfter(5, guarded, () => dataOf(guarded) === undefined), [5]);

@@ -41,21 +41,18 @@ test("listeners share an ID, and a late one gets what it has missed", async () =
   assert.equal(sockets.size, 0);
 });
 
-const LIMITS = { per_connection: 1, detail: "at most 1 per connection" };
-for (const [member, limit] of Object.entries(LIMITS)) {
-  test(`a socket that is full of subscriptions that it has left opens no other: ${member}`, async (t) => {
-    t.after(closeSockets);
-    const events = [];
-    const unsubscribe = sharedSocket(SCRIPTED).subscribe("b", (event) => events.push(event));
-    await elapse(0);
-    const [socket] = sockets;
-    socket.subscribed.clear();
-    socket.reply({ t: "error", scope: "recording:b", [member]: limit });
-    await eventually(() => events.length === 2);
-    assert.deepEqual([...sockets], [socket]);
-    unsubscribe();
-  });
-}
+test("a socket that is full of subscriptions that it has left opens no other", async (t) => {
+  t.after(closeSockets);
+  const events = [];
+  const unsubscribe = sharedSocket(SCRIPTED).subscribe("b", (event) => events.push(event));
+  await elapse(0);
+  const [socket] = sockets;
+  socket.subscribed.clear();
+  socket.reply({ t: "error", scope: "recording:b", per_connection: 1 });
+  await eventually(() => events.length === 2);
+  assert.deepEqual([...sockets], [socket]);
+  unsubscribe();
+});
 
 test("subscriptions that the server's limits refuse are made later", {
   skip: noBinary,

@@ -13,8 +13,8 @@ const LIMITED = { t: "error", code: "rate-limited", message: "rate limit exceede
  * responds later, and sends no snapshot for a scope that is already subscribed to.
  */
 function limit(network, hasIds) {
-  const server = { drops: [], scopes: new Set(), token: undefined };
-  const handle = (socket, { t, id, scope, token }) => {
+  const server = { drops: [], scopes: new Set() };
+  const handle = (socket, { t, id, scope }) => {
     const index = server.drops.indexOf(t);
     if (index >= 0) {
       server.drops.splice(index, 1);
@@ -23,8 +23,6 @@ function limit(network, hasIds) {
         ...(hasIds && { id }),
         ...(hasIds && t === "subscribe" && { scope }),
       });
-    } else if (t === "token") {
-      server.token = token;
     } else if (t === "unsubscribe") {
       server.scopes.delete(scope);
       socket.say({ t: "ack", id, scope, ended: true });
@@ -105,17 +103,6 @@ for (const hasIds of [true, false]) {
         ],
       );
       assert.equal(network.last.of("unsubscribe").length, 2);
-    });
-
-    test("a dropped token is sent again", async () => {
-      const network = new Network();
-      const server = limit(network, hasIds);
-      const client = network.connect({ token: "old" });
-      await client.watch("/a", {}, () => {}).open();
-      server.drops.push("token", "token");
-      client.setToken("new");
-      await network.clock.advance(10_000);
-      assert.deepEqual([server.token, network.last.of("token").length], ["new", 3]);
     });
   });
 }

@@ -125,20 +125,3 @@ test("an undecided policy delays only its own channel", async () => {
   await streams.at(-1).send("beat", 2);
   assert.deepEqual([first.received.states(), second.state], [["connecting", "live"], "live"]);
 });
-
-test("a server without channel options gets one plain stream per channel", async () => {
-  const { streams, join } = start((query) => {
-    const isKnown = (name) => ["scope", "since", "min_gap_ms"].includes(name);
-    if (![...query.keys()].every(isKnown)) return refusal(400, "unknown-parameter");
-    return query.getAll("scope").length > 1 && refusal(400, "many-feeds");
-  });
-  const rooms = [join(1), join(2), join(3, { meta: "x", last: 5 })];
-  await settle();
-  rooms.push(join(4));
-  await settle();
-  for (const { query, send } of streams) {
-    await send("beat", 1);
-    await send("event", 2, { event: "message", scope: query.get("scope") });
-  }
-  assert.deepEqual(rooms.map(summary), Array(4).fill(["event e:2"]));
-});

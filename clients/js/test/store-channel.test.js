@@ -15,7 +15,6 @@ const scope = "channel:board";
 const GAP = { t: "gap", scope, reason: "too-old", cursor: "e:1", catch_up: "/state" };
 const [A, B] = [{ id: 1 }, { id: 2 }];
 
-/** Its acknowledgements have no `catch_up`, like an old server's, unless `onFrame` sends them. */
 async function join(options, onFrame = () => false) {
   const page = Object.assign(new Page(), { onFrame });
   page.heads.set(scope, "e:1");
@@ -43,36 +42,6 @@ test("the first catch-up survives a disconnect between the ack and the gap", asy
     page.last.of("subscribe").map(({ since }) => since),
     ["e:1"],
   );
-});
-
-test("an old server is asked for a gap, and again if that gap is lost", async () => {
-  const { page, board, respond } = await join();
-  page.onFrame = (socket, { id, since }) => {
-    if (!since) return false;
-    const resumed = since === "e:1";
-    queueMicrotask(() => {
-      socket.say({ t: "ack", id, scope, cursor: "e:7", resumed });
-      if (page.sockets.length === 2) socket.cut();
-      else if (!resumed) socket.say({ ...GAP, reason: "epoch", cursor: "e:7" });
-    });
-    return true;
-  };
-  page.last.cut();
-  await page.clock.advance(2_000);
-  assert.equal(board.get().status, "catching-up");
-  await respond(1, entry(A));
-  assert.deepEqual([board.get().status, board.get().records], ["live", { task: [A] }]);
-  assert.equal(page.last.of("subscribe").at(-1).since, "e:1");
-});
-
-test("if an old server names no catch-up URL, the next gap starts the read", async () => {
-  const { page, board, respond } = await join();
-  page.last.cut();
-  await page.clock.advance(1_000);
-  assert.deepEqual([board.get().status, page.requests], ["live", []]);
-  page.last.say(GAP);
-  await respond(1, entry(A));
-  assert.deepEqual(board.get().records, { task: [A] });
 });
 
 test("a reset includes older patches, and can restart the versions", async () => {

@@ -10,9 +10,8 @@ import { Network, settle } from "./support/network.js";
 import { Server } from "./support/server.js";
 
 /** Opens two streams. */
-async function start(t, options, intercept = () => false) {
+async function start(t, options) {
   const server = await new Server().listen();
-  server.intercept = intercept;
   const client = connect({ url: server.url, transport: "sse", ...options });
   t.after(async () => {
     client.close();
@@ -48,16 +47,6 @@ test("each build is reported once, however many streams announce it", async (t) 
 test("without a build, the parameter is not sent", async (t) => {
   const { queries } = await start(t, {});
   assert.ok(queries().every((query) => !query.has("build")));
-});
-
-test("a server that rejects the parameter is asked without it, with channel options", async (t) => {
-  const { queries } = await start(t, { build: "v1" }, ({ url }, response) => {
-    if (!url.includes("build=")) return false;
-    response.writeHead(400).end(JSON.stringify({ error: { code: "unknown-parameter" } }));
-    return true;
-  });
-  assert.equal(queries().length, 4);
-  assert.ok(queries().some((query) => query.has("client") && !query.has("build")));
 });
 
 test("an offline store and its own client report a build once", async (t) => {

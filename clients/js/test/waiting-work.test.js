@@ -70,6 +70,19 @@ test("the next user's event waits until the server has accepted their token", as
   await assert.rejects(published, { code: "signed-out" });
 });
 
+test("the next user's event is sent although the rate limit has dropped their greeting", async () => {
+  const network = new Network();
+  const { client, room } = await join(network);
+  network.onFrame = (_socket, { t }) => t === "hello";
+  client.setToken(BOB);
+  room.publish("message");
+  await settle();
+  network.onFrame = () => false;
+  network.last.say({ t: "error", code: "rate-limited", retry: true });
+  await network.clock.advance(2_000);
+  assert.deepEqual([network.sockets.length, network.last.of("publish").length], [1, 1]);
+});
+
 test("an event that was sent before the user changed does not invite a repeat", async () => {
   const network = new Network();
   const { client, room } = await join(network);
@@ -161,17 +174,12 @@ test("a guest reconnects once if only its HTTP requests have a user", async () =
   assert.equal(page.sockets.length, 2);
 });
 
-test("an idempotency key that is invalid, or that the server would ignore, is refused", async () => {
+test("an invalid idempotency key is refused", async () => {
   const network = new Network();
   const { room } = await join(network);
-  for (const [idempotencyKey, message] of [
-    ["", /printable ASCII/],
-    ["two words", /printable ASCII/],
-    [7, /printable ASCII/],
-    ["valid", /ignores idempotencyKey/],
-  ]) {
+  for (const idempotencyKey of ["", "two words", 7]) {
     const published = room.publish("message", null, { idempotencyKey });
-    await assert.rejects(published, { code: "bad-request", message });
+    await assert.rejects(published, { code: "bad-request", message: /printable ASCII/ });
   }
   assert.deepEqual(network.last.of("publish"), []);
 });

@@ -89,8 +89,6 @@ export class BaseLink {
   protected readonly login: LoginCheck;
   #transport: Transport | undefined;
   #kind: TransportKind | undefined;
-  /** The connection's latest `hello`. */
-  #hello: HelloFrame | undefined;
   /** The user whose credential the connection was last greeted with. */
   #greetedUser: User | undefined;
   #greetedToken: string | undefined;
@@ -113,8 +111,6 @@ export class BaseLink {
   #id: string | undefined;
   /** True from `setToken` until the new token is in use. */
   #isTokenReplaced = false;
-  /** The token of the live connection's last `token` frame, which the server never acknowledges. */
-  #sentToken: string | undefined;
   /** When to repeat the frames that the server may have dropped. */
   #repeatAt = Infinity;
   #isHidden = false;
@@ -281,11 +277,11 @@ export class BaseLink {
   #flushPublishes(): void {
     if (this.#publishes.isEmpty) return;
     const transport = this.#liveGeneration ? this.#transport : undefined;
-    // A `token` frame is never acknowledged, and an old server ignores one that is invalid.
+    // A `token` frame is never acknowledged, so only a `hello` confirms another user.
     const isUnconfirmed = this.session.token && this.#greetedUser !== this.owner.tokenUser;
     if (transport && isUnconfirmed) this.#greet();
-    const carrier = transport && { transport, hasKeys: !!this.#hello?.hasKeys };
-    this.#publishes.flush((user) => this.owner.decide(user, carrier && this.#sender), carrier);
+    const decide = (user: User) => this.owner.decide(user, transport && this.#sender);
+    this.#publishes.flush(decide, transport);
   }
 
   #greet(): void {
@@ -415,7 +411,6 @@ export class BaseLink {
       // The cookie may be another user's.
       this.#greetedUser = this.owner.tokenUser;
     }
-    this.#hello = hello;
     this.#sender = this.#greetedUser;
     this.member = hello.session;
     this.serverClock.set(hello.timeMs);
@@ -497,7 +492,7 @@ export class BaseLink {
     this.#act((now) => {
       const { phase } = this.#connection;
       const hasOldCookies = phase === "dialling" && !token && this.#transport;
-      if (phase === "live" && token !== undefined) this.#sendToken(token);
+      if (phase === "live" && token !== undefined) this.#transport?.send({ t: "token", token });
       else if (hasOldCookies || ["greeting", "live", "failed"].includes(phase)) {
         this.#connection.reconnectNow(now);
       }
@@ -506,18 +501,11 @@ export class BaseLink {
     });
   }
 
-  #sendToken(token: string): void {
-    this.#sentToken = token;
-    this.#transport?.send({ t: "token", token });
-  }
-
-  #repeatDropped(now: number): void {
+  #repeatDropped(): void {
     this.#repeatAt = Infinity;
     this.subscriptions.repeatUnsubscribes();
-    if (this.#sentToken === undefined) return;
-    this.#greetedUser = this.#sender;
-    this.#sendToken(this.#sentToken);
-    this.subscriptions.retry(now, true);
+    // The dropped frame may be the `hello` that would confirm another user.
+    if (this.#liveGeneration) this.#greetedUser = this.#sender;
   }
 
   /** The link that was live is not any more, for whichever reason. */
@@ -526,7 +514,6 @@ export class BaseLink {
     if (this.#liveGeneration === undefined) return;
     if (isUp && this.#liveGeneration === this.#connection.generation) return;
     this.#liveGeneration = undefined;
-    this.#sentToken = undefined;
     this.#repeatAt = Infinity;
     this.session.handleLost();
     this.subscriptions.handleLost();
@@ -569,7 +556,7 @@ export class BaseLink {
     this.#timerAt = Infinity;
     this.#act((now) => {
       this.#connection.handleTime(now, this.clock.wall());
-      if (now >= this.#repeatAt) this.#repeatDropped(now);
+      if (now >= this.#repeatAt) this.#repeatDropped();
       this.subscriptions.handleTime(now);
       this.#publishes.handleTime(now);
     });

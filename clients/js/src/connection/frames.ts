@@ -163,7 +163,7 @@ export interface RowsFrame {
 /** What authenticates a connection without a token: nothing, a login, or a token in a cookie. */
 export type CookieKind = "none" | "login" | "token";
 
-/** The server's greeting. An old server omits the members from `cookie` on. */
+/** The server's greeting. Over SSE, it is made from the response of `whoami`. */
 export interface HelloFrame {
   t: "hello";
   v: number;
@@ -174,8 +174,6 @@ export interface HelloFrame {
   user?: string;
   /** The server's time in Unix milliseconds. */
   timeMs?: number;
-  /** True if a `publish` can have an idempotency key. */
-  hasKeys?: boolean;
   /** The server's `auth.tenant_claim`, unless that is the default. */
   tenantClaim?: string;
 }
@@ -189,8 +187,7 @@ export type ServerFrame =
       scope?: string;
       cursor?: Cursor;
       resumed: boolean;
-      /** Null if the channel has no catch-up URL. An old server omits it. */
-      catchUp?: string | null;
+      catchUp?: string;
     }
   | { t: "changes"; scope: string; cursor?: Cursor; changes: readonly Change[] }
   | { t: "events"; scope: string; cursor?: Cursor; events: readonly ChannelEvent[] }
@@ -259,7 +256,6 @@ export const READERS: Record<string, Reader> = {
       cookie: fields["login"] ? "login" : cookieOf(fields["user"]),
       user: string(fields["user"]),
       timeMs: number(fields["time_ms"]),
-      hasKeys: fields["idempotent_publish"] as boolean | undefined,
       tenantClaim: string(fields["tenant_claim"]),
     });
   },
@@ -272,7 +268,7 @@ export const READERS: Record<string, Reader> = {
       resumed: fields["resumed"] === true,
       scope,
       cursor,
-      catchUp: fields["catch_up"] as string | null | undefined,
+      catchUp: string(fields["catch_up"]),
     });
   },
   events(fields, scope, cursor) {

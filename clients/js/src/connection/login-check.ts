@@ -40,7 +40,7 @@ export class LoginCheck {
   readonly #onLoss: LossHandler;
   /** The cookie of the latest connection. */
   #cookie: CookieKind = "none";
-  /** What `whoami` has reported for the next connection. An older server's `hello` omits it. */
+  /** What `whoami` has reported for the next connection. Over SSE, its `hello` can lack that. */
   #expected: CookieKind | undefined;
   #isRequired = false;
   #isMissed = false;

@@ -86,7 +86,7 @@ export class Owner {
   /** Takes the server's `auth.tenant_claim`. The user changes only if a token has changed it. */
   adoptTenantClaim(claim = DEFAULT_TENANT_CLAIM): void {
     this.reportedClaim ??= DEFAULT_TENANT_CLAIM;
-    // An older server reports nothing, so the default never replaces a claim.
+    // A proxy's response reports nothing, so the default never replaces a claim.
     if (claim === this.reportedClaim || claim === DEFAULT_TENANT_CLAIM) return;
     this.reportedClaim = claim;
     if (this.#claimOption) {

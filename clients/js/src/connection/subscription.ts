@@ -58,9 +58,6 @@ export interface Follower {
 type BatchFrame = Extract<ServerFrame, { t: "changes" | "events" }>;
 type ScopeFrame = BatchFrame | GapFrame | RowsFrame | Extract<ServerFrame, { t: "presence" }>;
 
-/** No feed has this epoch, so subscribing from it gives a gap if the channel reports any. */
-const PROBE_CURSOR = "probe:1";
-
 /** Where the subscription stands with the server. */
 type Phase = "waiting" | "asked" | "live" | "refused";
 
@@ -92,10 +89,8 @@ export class Subscription {
   /** The server has said that it could not resume and its gap is on the way. */
   #isGapDue = false;
   #needsSnapshot = false;
-  /** The channel's catch-up URL, or null if it has none. It is undefined until that is known. */
-  #catchUp: string | null | undefined;
-  /** True if the last ack had no `catch_up`, which servers did not always send. */
-  #isOldServer = false;
+  /** The channel's catch-up URL, once the server has named one. */
+  #catchUp: string | undefined;
   #failures = 0;
   #error: TidingsError | undefined;
   #roster: Roster | undefined;
@@ -158,8 +153,6 @@ export class Subscription {
    * to be told of to others in other words.
    */
   get needsReask(): boolean {
-    // The real request follows the acknowledgement of a probe.
-    if (this.#phase === "asked") return this.#askedSince === PROBE_CURSOR && !this.#needsProbe();
     if (this.#phase !== "live") return false;
     if (this.#needsSnapshot) return true;
     // This cannot wait for a gap, because some channels never report one.
@@ -167,7 +160,7 @@ export class Subscription {
     if (this.isFollowed && isChanged) return true;
     if (this.#awaiting().length > 0) return true;
     if (this.#isGapDue) return false;
-    if (this.#needsResume || this.#needsProbe()) return true;
+    if (this.#needsResume) return true;
     for (const { cursor, minGapMs, inline } of this.#followers) {
       if (inline && !this.#askedInline) return true;
       if (minGapMs < this.#askedGapMs || isBefore(cursor, this.cursor)) return true;
@@ -191,7 +184,6 @@ export class Subscription {
     this.#askedLast = this.#askedSince ? Math.max(...lasts) : startingLast;
     this.#isBeforeLast = this.#askedLast > 0;
     this.#needsResume = false;
-    if (this.#needsProbe()) this.#askedSince = PROBE_CURSOR;
     this.#askedGapMs = Math.min(...followers.map((follower) => follower.minGapMs));
     this.#askedMeta = this.#meta();
     // The roster names this client's member ID, which an observer does not have.
@@ -218,8 +210,6 @@ export class Subscription {
   /** The connection is gone. */
   handleLost(): void {
     if (this.#phase === "refused") return;
-    // A probe's gap may have been lost.
-    if (this.#phase !== "live") this.#catchUp ||= undefined;
     const wasLive = this.#phase === "live" || this.#isReasking;
     this.#phase = "waiting";
     this.#id = undefined;
@@ -239,11 +229,8 @@ export class Subscription {
 
   handleAck(frame: Extract<ServerFrame, { t: "ack" }>): void {
     this.answeredAs = frame.scope ?? this.scope;
-    // The probe's gap, if there is one, arrives before the response to the next request.
-    if (this.#askedSince === PROBE_CURSOR) return this.#learnCatchUp(frame.catchUp);
-    this.#isOldServer = frame.catchUp === undefined;
     // Without a resume, a gap names the URL if there is anything to read.
-    if (frame.resumed && !this.#isOldServer) this.#learnCatchUp(frame.catchUp);
+    if (frame.resumed) this.#learnCatchUp(frame.catchUp);
     const wasReasked = this.#isReasking;
     this.#phase = "live";
     // A query can be acknowledged and then fail, so only its rows reset the backoff.
@@ -288,7 +275,7 @@ export class Subscription {
   }
 
   /** Starts the first read of the followers with rows, unless a gap is about to reach them. */
-  #learnCatchUp(url: string | null = null): void {
+  #learnCatchUp(url: string | undefined): void {
     if (this.#catchUp) return;
     this.#catchUp = url;
     if (this.#phase !== "live") for (const each of this.#followers) this.#startCatchUp(each);
@@ -380,16 +367,6 @@ export class Subscription {
     }
     this.#error = error;
     this.#reportState();
-  }
-
-  /**
-   * An old server names a channel's catch-up URL only in a gap, and a resume has none. Omitting
-   * `since` would give one on a channel with records, but would silently skip events on any other.
-   */
-  #needsProbe(): boolean {
-    if (!this.#isOldServer || this.#catchUp !== undefined) return false;
-    if (!this.#askedSince || isQuery(this.scope)) return false;
-    return [...this.#followers].some((follower) => follower.takeRows);
   }
 
   #startCatchUp(follower: Follower): void {

@@ -88,8 +88,8 @@ class Confirmations {
   }
 
   /**
-   * Requests a position that includes the writes without one. If the server has none, as an older
-   * one, their edits stay until they make no difference or time out.
+   * Requests a position that includes the writes without one. If the server has none, their
+   * edits stay until they make no difference or time out.
    */
   async #locate(): Promise<void> {
     const { link, records } = this.#host;

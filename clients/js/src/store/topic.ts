@@ -2,7 +2,7 @@
 
 import { CatchUp } from "../connection/channels/catch-up.js";
 import { readJson } from "../connection/channels/read-json.js";
-import { type Roster, usersOf } from "../connection/channels/roster.js";
+import type { Roster } from "../connection/channels/roster.js";
 import { type Cursor, isCovered } from "../connection/cursor.js";
 import { type TidingsError, temporary } from "../connection/errors.js";
 import { isFields, type Member, type RosterUser, type RowsFrame } from "../connection/frames.js";
@@ -153,9 +153,7 @@ export class Topic implements Resource<ChannelState> {
     return true;
   }
 
-  #handleRoster(roster: Roster): void {
-    // In an offline store, the roster has no users if the leading tab runs a client up to 0.5.0.
-    const { members, total, self, users = usersOf(members), totalUsers = users.size } = roster;
+  #handleRoster({ members, total, users, totalUsers, self }: Roster): void {
     const lists = { members: [...members.values()], users: [...users.values()] };
     this.#state = { ...this.#state, ...lists, total, totalUsers, self };
   }

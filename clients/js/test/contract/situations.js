@@ -295,12 +295,6 @@ export function subscription(subject) {
     assert.deepEqual(texts, ["before", "after"].slice(-texts.length));
   }
 
-  const lateCookie = withExpiry(true, "lost", whenRenewedLate);
-  const lateCookieCells = {
-    "cookie late": lateCookie,
-    "cookie late, older server": (trial) => lateCookie(Object.assign(trial, { hidesUser: true })),
-  };
-
   return {
     transports: subject.transports,
     responseLost: (trial) => continuesAfterLoss(trial, nothing),
@@ -315,7 +309,7 @@ export function subscription(subject) {
     }),
     credentialExpires: {
       ...credentialCells(subject, whenRenewed, whenLost),
-      ...(subject.transports && lateCookieCells),
+      ...(subject.transports && { "cookie late": withExpiry(true, "lost", whenRenewedLate) }),
     },
     async secondWorker(trial) {
       const other = await subject.subscribe(subject.connect(trial), trial);

@@ -22,8 +22,6 @@ export class Trial {
   credential = "lasting";
   usesCookie = false;
   usesSetToken = true;
-  /** True to omit the user from a WebSocket's `hello`, as releases up to 0.5.0 do. */
-  hidesUser = false;
   /** When the server stops accepting the last expiring token. */
   expiresAtMs = 0;
   #expiringToken;
@@ -58,19 +56,12 @@ export class Trial {
     const common = { url, clock, onError, transport: this.transport };
     if (!this.usesCookie) return { ...common, WebSocket, token: () => this.token() };
     const browserHeaders = () => ({ Cookie: `session=${this.token()}`, Origin: url });
-    const { hidesUser } = this;
     return {
       ...common,
       userOf: () => this.user,
       WebSocket: class extends WebSocket {
         constructor(address, protocols) {
           super(address, protocols, { headers: browserHeaders() });
-        }
-
-        emit(event, data, ...rest) {
-          const isHello = hidesUser && event === "message" && JSON.parse(data).t === "hello";
-          const shown = isHello ? JSON.stringify({ ...JSON.parse(data), user: undefined }) : data;
-          return super.emit(event, shown, ...rest);
         }
       },
       fetch(address, init) {

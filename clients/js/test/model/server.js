@@ -146,13 +146,13 @@ export class ModelServer {
     if (frame.token) {
       const user = this.userOf(frame.token);
       if (!user && t === "hello") return this.#reject(connection);
-      // As an old server does, it then continues as the previous user.
+      // It continues as the previous user, so only the client keeps the next one's events back.
       if (!user) return connection.send({ t: "error", code: "unauthorized" });
       Object.assign(connection, { user, token: frame.token });
     }
     const { user } = connection;
     if (t === "hello") {
-      connection.send({ t, v: 1, user, time_ms: this.now, idempotent_publish: true });
+      connection.send({ t, v: 1, user, time_ms: this.now });
     } else if (t === "publish") {
       const error = this.#write(user, frame.idempotency_key, frame.data);
       connection.send(error ? { t: "error", id, ...error } : { t: "ack", id });

@@ -35,20 +35,16 @@ export class LogServer {
     return aggregate.isDeleted || aggregate.incarnation > incarnation || aggregate.floor > version;
   }
 
-  /**
-   * Calls `onApplied(user, incarnation)` if the request changes the log. With `isOld`, it responds
-   * as release 0.5, which ignores the key of a trim or a delete.
-   */
-  respond(url, { method = "GET", headers, body }, { isOld, onApplied }) {
+  /** Calls `onApplied(user, incarnation)` if the request changes the log. */
+  respond(url, { method = "GET", headers, body }, onApplied) {
     const claims = JSON.parse(atob(headers.get("Authorization").split(".")[1]));
     const query = Object.fromEntries(url.searchParams);
     if (claims.generation < this.generation) return refuse(401, "unauthorized");
     if (method === "GET") return this.#read(query);
-    if (isOld && (query.idempotent || query.incarnation)) return refuse(400, "unknown-parameter");
 
     const name = url.pathname.slice("/v1/events/".length);
     const op = body ? "write" : method === "DELETE" ? "delete" : "trim";
-    const key = isOld && op !== "write" ? null : headers.get("Idempotency-Key");
+    const key = headers.get("Idempotency-Key");
     const receipt = `${claims.sub} ${name} ${key}`;
     if (this.#receipts.has(receipt)) {
       return Response.json({ ...this.#receipts.get(receipt), replayed: true });

@@ -41,10 +41,7 @@ export async function postFrom(
       posted = await post(sql, encoded, { ...options, connection: inspection.state });
     } catch (error) {
       if (learnSettings(error, inspection.state)) continue;
-      // An older server takes only the search path.
-      if (!String(error).includes("unknown field `connection`")) throw explain(error, inspection);
-      const schema = options.schema ?? inspection.state.search_path;
-      posted = await post(sql, encoded, { ...options, ...(schema && { schema }) });
+      throw explain(error, inspection);
     }
     checkDatabaseName(posted, inspection);
     checkTimeZone(posted, inspection);
@@ -67,7 +64,7 @@ function explain(error: unknown, { database }: Inspection): unknown {
 }
 
 function checkDatabaseName(posted: Posted, { database }: Inspection): void {
-  if (posted.database !== undefined && posted.database !== database) {
+  if (posted.database !== database) {
     throw refusal(
       `it is for the database "${database}", but Tidings reads "${posted.database}"`,
       "pass the url of a server whose `database.url` names that database",

@@ -56,7 +56,7 @@ export interface Column {
 export interface Posted {
   readonly live: LiveQuery<never>;
   readonly columns: readonly Column[];
-  readonly database: string | undefined;
+  readonly database: string;
   readonly timeZone: string | undefined;
 }
 

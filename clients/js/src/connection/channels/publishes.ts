@@ -39,13 +39,6 @@ export interface PublishOptions {
   idempotencyKey?: string | undefined;
 }
 
-/** A live connection. */
-export interface Carrier {
-  readonly transport: Transport;
-  /** False if the server would ignore an idempotency key. */
-  readonly hasKeys: boolean;
-}
-
 interface Publish {
   readonly frame: ClientFrame & { t: "publish" };
   readonly user: User;
@@ -120,24 +113,17 @@ export class Publishes {
   }
 
   /** Sends, rejects or keeps each event that is not sent yet, as `decide` says for its user. */
-  flush(decide: (user: User) => Decision, carrier: Carrier | undefined): void {
+  flush(decide: (user: User) => Decision, transport: Transport | undefined): void {
     let isBlocked = false;
     for (const publish of this.#pending.values()) {
       const decision = publish.isSent ? "wait" : decide(publish.user);
       if (decision === "fail") this.#take(publish.frame.id)?.reject(publish.user.signal.reason);
-      else if (decision === "send" && carrier && !isBlocked) this.#send(publish, carrier);
-      isBlocked ||= publish.isSent && !!carrier?.transport.mayReorder;
+      else if (decision === "send" && transport && !isBlocked) {
+        publish.isSent = true;
+        transport.send(publish.frame);
+      }
+      isBlocked ||= publish.isSent && !!transport?.mayReorder;
     }
-  }
-
-  #send(publish: Publish, { transport, hasKeys }: Carrier): void {
-    if (publish.frame.idempotency_key && !hasKeys) {
-      const message = "this server ignores idempotencyKey on a WebSocket";
-      const fix = 'upgrade the server, or set transport: "sse"';
-      return this.#take(publish.frame.id)?.reject(badRequest(message, { fix }));
-    }
-    publish.isSent = true;
-    transport.send(publish.frame);
   }
 
   #reject(publish: Publish, code: "connection-lost" | "timeout", message: string): void {

@@ -7,7 +7,7 @@
  * stays while the connection is away: nobody has left because we are not connected.
  *
  * A truncated list of members cannot show how many connections a user has, so the server sends those
- * counts. Servers up to 0.5.0 do not, and the listed members are then counted instead.
+ * counts.
  */
 
 import type { Member, PresenceKind, RosterUser, UserChange } from "../frames.js";
@@ -38,8 +38,6 @@ export class Roster {
   #self: string | undefined;
   #users = new Map<string, RosterUser>();
   #totalUsers = 0;
-  /** True once the server has sent a count of users, until the next `sync`. */
-  #hasServerCounts = false;
 
   /** By member id, in the order they became known. */
   get members(): ReadonlyMap<string, Member> {
@@ -66,12 +64,7 @@ export class Roster {
     return this.#self;
   }
 
-  /** Takes a frame and returns the members it really changed; undefined if it is refused whole. */
-  apply(delta: PresenceDelta): Member[] | undefined {
-    return this.update(delta)?.members;
-  }
-
-  /** Like `apply`, but also returns the users that have changed. */
+  /** Takes a frame and returns what it has really changed; undefined if it is refused whole. */
   update(delta: PresenceDelta): RosterChange | undefined {
     if (delta.members.length > MEMBERS_MAX) return undefined;
     if (delta.kind === "sync") {
@@ -81,31 +74,14 @@ export class Roster {
       this.#total = 0;
       this.#users = new Map();
       this.#totalUsers = 0;
-      this.#hasServerCounts = false;
     }
     const members = delta.members.filter((member) => this.#applyOne(delta.kind, member));
     this.#total = Math.max(delta.total ?? this.#total, this.#members.size);
 
-    if (delta.users || delta.totalUsers) this.#hasServerCounts = true;
-    const users = this.#hasServerCounts ? (delta.users ?? []) : this.#recountUsers(delta.kind);
+    const { users = [] } = delta;
     for (const user of users) this.#applyUser(user);
     this.#totalUsers = Math.max(delta.totalUsers ?? this.#totalUsers, this.#users.size);
     return { members, users };
-  }
-
-  /** Returns the changes that make `users` agree with the listed members. */
-  #recountUsers(kind: PresenceKind): UserChange[] {
-    const counted = usersOf(this.#members);
-    const changes: UserChange[] = [];
-    for (const [actor, user] of counted) {
-      const before = this.#users.get(actor);
-      if (!before && kind !== "sync") changes.push({ ...user, arrived: true });
-      else if (before?.connections !== user.connections) changes.push(user);
-    }
-    for (const actor of this.#users.keys()) {
-      if (!counted.has(actor)) changes.push({ actor, connections: 0 });
-    }
-    return changes;
   }
 
   #applyUser({ actor, connections, arrived }: UserChange): void {
@@ -133,14 +109,4 @@ export class Roster {
     if (known || this.#members.size < MEMBERS_MAX) this.#members.set(member.id, member);
     return true;
   }
-}
-
-/** Counts the members of each user. */
-export function usersOf(members: ReadonlyMap<string, Member>): Map<string, RosterUser> {
-  const users = new Map<string, RosterUser>();
-  for (const { actor } of members.values()) {
-    if (actor === undefined) continue;
-    users.set(actor, { actor, connections: (users.get(actor)?.connections ?? 0) + 1 });
-  }
-  return users;
 }

@@ -36,7 +36,6 @@ import type {
   LogEntry,
   LogEvent,
   LogPage,
-  Omitted,
   ReadLogOptions,
   ReadOptions,
   WriteOptions,
@@ -45,8 +44,8 @@ import { EventWatch, type EventWatchOptions } from "./watch.js";
 
 const WRITE_OPTIONS = ["expect", "incarnation", "idempotencyKey"];
 
-/** A page of `/v1/event-log`. Releases up to 0.5 do not send `omitted`. */
-type WireLogPage = Omit<LogPage, "entries" | "omitted"> & { batches: Batch[]; omitted?: Omitted[] };
+/** A page of `/v1/event-log`. */
+type WireLogPage = Omit<LogPage, "entries"> & { batches: Batch[] };
 
 /** Creates a client. `E` is the union of the application's events; it is not checked at run time. */
 export function connectEventLog<E extends AnyEvent = AnyEvent>(
@@ -63,7 +62,6 @@ export function connectEventLog<E extends AnyEvent = AnyEvent>(
 export class EventLog<E extends AnyEvent = AnyEvent> {
   readonly #http: LogHttp;
   readonly #codec: PayloadCodec | undefined;
-  #hasWarnedOfServer = false;
 
   constructor(options: EventLogOptions = {}) {
     this.#http = new LogHttp(options);
@@ -167,15 +165,9 @@ export class EventLog<E extends AnyEvent = AnyEvent> {
     );
     const query = { since, type: types, limit, backwards, from_time, to_time };
     const path = withQuery("event-log", { scope: eventsScope(scope), ...query });
-    const { batches, omitted, ...page } = await this.#send<WireLogPage>(path, options);
-    if (!omitted && !this.#hasWarnedOfServer) {
-      this.#hasWarnedOfServer = true;
-      console.warn(
-        "Tidings: this server does not report events that a projection misses; upgrade it",
-      );
-    }
+    const { batches, ...page } = await this.#send<WireLogPage>(path, options);
     const entries = batches.map((batch) => decodeBatch<LogEntry<E>>(batch, this.#codec));
-    return { ...page, entries, omitted: omitted ?? [] };
+    return { ...page, entries };
   }
 
   /**
@@ -206,7 +198,7 @@ export class EventLog<E extends AnyEvent = AnyEvent> {
   }
 
   #remove(method: string, name: string, query: Fields, options: WriteOptions): Promise<Appended> {
-    // Releases up to 0.5 would ignore the key and apply a retry again, but they reject this.
+    // If a proxy removes the key, this makes the server reject the request.
     const idempotent = options.idempotencyKey === undefined ? undefined : true;
     const parameters = { ...query, ...encodeConditions(options), idempotent };
     return this.#write(method, withQuery(aggregatePath(name), parameters), options);

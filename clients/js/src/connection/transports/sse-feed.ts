@@ -163,7 +163,7 @@ export class Feed {
     place.cursor ??= head;
     const cursor = resumed ? place.cursor : head;
     // A gap starts the read itself, after the delay that it asks for.
-    const catchUp = resumed && opening.op === "gap" ? null : catchUpOf(scope, opening);
+    const catchUp = resumed && opening.op === "gap" ? undefined : catchUpOf(scope, opening);
     this.#emit(known({ t: "ack", id: place.id, scope, resumed, cursor, catchUp }));
   }
 

@@ -5,8 +5,7 @@ import { prefixOf } from "../scope.js";
 
 /**
  * Names the feed a scope belongs to. One SSE stream has one id, so it carries scopes of one feed.
- * Events and queries get a stream per scope: a client can't see which of them share one. So do
- * channels, on a server that predates shared channel streams.
+ * Events and queries get a stream per scope: a client can't see which of them share one.
  */
 export function feedOf(scope: string): string {
   return /^(doc:\/\/[^/]*\/?|doc|hold)/.exec(scope)?.[0] ?? scope;
@@ -23,10 +22,10 @@ export function isSameTopic(requested: string, named: string): boolean {
 }
 
 /** The `catch_up` that a gap or a stream's first beat has for the channel `scope`. */
-export function catchUpOf(scope: string, fields: Fields): string | null | undefined {
-  if (!fields.catch_ups) return fields.catch_up as string | null | undefined;
+export function catchUpOf(scope: string, fields: Fields): string | undefined {
+  if (!fields.catch_ups) return (fields.catch_up as string | null) ?? undefined;
   const urls = Object.entries(fields.catch_ups);
-  return urls.find(([named]) => isSameTopic(scope, named))?.[1] ?? null;
+  return urls.find(([named]) => isSameTopic(scope, named))?.[1] ?? undefined;
 }
 
 function splitScope(scope: string): [name: string, params: URLSearchParams] {

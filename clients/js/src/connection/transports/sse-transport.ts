@@ -47,13 +47,10 @@ export class StreamTransport implements Transport {
   readonly #ended = new AbortController();
   readonly #feeds = new Set<Feed>();
   #token: string | undefined;
-  /** The application's build, unless the server has rejected that parameter. */
   #build: string | undefined;
   #isOver = false;
   /** True if a token in a cookie authenticates the streams. Only a greeting notices its loss. */
   #hasCookieToken = false;
-  /** False once the server has rejected channel options. Each channel then needs its own stream. */
-  #sharesChannels = true;
 
   constructor(base: URL, send: typeof fetch, clock: Clock, events: TransportEvents) {
     this.#base = base;
@@ -82,7 +79,7 @@ export class StreamTransport implements Transport {
         // A stream reports its position only with events and heartbeats.
         if (frame.id === POSITION_ID) break;
         const { id, scope, since: cursor, min_gap_ms: minGapMs, inline } = frame;
-        const name = this.#isShared(scope) ? channelFeedName(frame) : feedOf(scope);
+        const name = scopes.isChannel(scope) ? channelFeedName(frame) : feedOf(scope);
         const place = { id, cursor, minGapMs, inline, startsAlone: frame[OWN_STREAM] };
         const feed = [...this.#feeds].find((each) => each.admits(name, place, scope));
         (feed ?? this.#addFeed(name, false)).add(scope, place);
@@ -144,7 +141,7 @@ export class StreamTransport implements Transport {
     const caller = readWhoami(body);
     this.#hasCookieToken = !this.#token && caller.cookie === "token";
     const timeMs = timeOf(answer);
-    this.#emit(known({ t: "hello", v: PROTOCOL_VERSION, ...caller, timeMs, hasKeys: true }));
+    this.#emit(known({ t: "hello", v: PROTOCOL_VERSION, ...caller, timeMs }));
   }
 
   async #publish(frame: Extract<ClientFrame, { t: "publish" }>): Promise<void> {
@@ -180,13 +177,9 @@ export class StreamTransport implements Transport {
     }
   }
 
-  #isShared(scope: string): boolean {
-    return this.#sharesChannels && scopes.isChannel(scope);
-  }
-
   #addFeed(name: string, isAlone: boolean): Feed {
     const open = () => void this.#read(feed);
-    const Kind = this.#isShared(name) ? ChannelFeed : Feed;
+    const Kind = scopes.isChannel(name) ? ChannelFeed : Feed;
     const feed: Feed = new Kind(name, isAlone, open, (frame) => this.#emit(frame));
     this.#feeds.add(feed);
     // Deferred, so that it follows the unsubscribes of the same render.
@@ -201,11 +194,10 @@ export class StreamTransport implements Transport {
     try {
       const headers = { Accept: "text/event-stream" };
       const url = feed.address(this.#base);
-      const build = this.#build;
-      if (build) url.searchParams.set("build", build);
+      if (this.#build) url.searchParams.set("build", this.#build);
       const answer = await fetchWithToken(this.#fetch, url, { headers, signal }, this.#token);
       if (signal.aborted) return;
-      if (!isStream(answer)) return await this.#handleRefusal(feed, answer, signal, build);
+      if (!isStream(answer)) return await this.#handleRefusal(feed, answer, signal);
       feed.handleOpened(answer.headers.get("Tidings-Cursor"));
       await this.#readBody(feed, answer, signal);
     } catch (cause) {
@@ -294,24 +286,10 @@ export class StreamTransport implements Transport {
     else this.#endWith({ ...error, ...known({ retryAfterMs: delayMs }) });
   }
 
-  async #handleRefusal(
-    feed: Feed,
-    answer: Response,
-    signal: AbortSignal,
-    build: string | undefined,
-  ): Promise<void> {
+  async #handleRefusal(feed: Feed, answer: Response, signal: AbortSignal): Promise<void> {
     const error = await readRefusal(answer);
     if (signal.aborted) return;
     if (answer.status === 401) return this.#refuseAll(error);
-    if (build && error.code === "unknown-parameter") {
-      this.#build = undefined;
-      return feed.reopen();
-    }
-    if (feed instanceof ChannelFeed && error.code === "unknown-parameter") {
-      this.#sharesChannels = false;
-      for (const [scope, place] of this.#drop(feed)) this.#addFeed(scope, true).add(scope, place);
-      return;
-    }
     const retry = !FINAL_STATUSES.includes(answer.status);
     if (retry && !isOwnError(feed, error)) return this.#endWith(error, answer.status);
     this.#endFeed(feed, error, retry);

@@ -102,10 +102,8 @@ class ObservedRead implements Observation {
     if (isPrefetch) this.#read.route = link.pathname;
     // A query library refreshes the reads that it has marked.
     if (!isOpaque && !hasHeader(request, "Tidings-Record")) this.#read.request = request;
-    // Only the application's recorder can confirm that a POST is a read. Earlier recorders ignore
-    // one unless it has `Tidings-Record: 1`.
-    this.headers =
-      method === "GET" ? headersFor(refresh, previous?.id) : headersFor(refresh && previous?.id);
+    // Only the application's recorder can confirm that a POST is a read.
+    this.headers = headersFor(refresh && (method === "GET" || previous?.id), previous?.id);
     if (previous) previous.isLoading = true;
     if (refresh) refresh.keys.push(key);
     else connection.hasRead = true;

@@ -182,7 +182,7 @@ export class Refetcher {
   reportUnchanged(id: string): void {
     // Another part of the same recording can have changed.
     if (id.includes("/")) return;
-    // Any server acknowledges this subscription, and it needs no further origin in a CSP.
+    // Unlike a request, a subscription needs no further origin in a CSP.
     const unsubscribe = sharedSocket(this.#url).subscribe(`unchanged/${id}`, () => unsubscribe());
   }
 

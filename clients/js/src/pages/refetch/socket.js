@@ -20,7 +20,7 @@ const RATE_LIMITED_MS = 1000;
 
 /**
  * Called with "ack" once the recording is followed, and with the reason of each signal. A new
- * mode comes as a further "ack", because older listeners take any other event for a signal.
+ * mode comes as a further "ack", because listeners take any other event for a signal.
  * @typedef {(event: Reason | "ack", mode?: Mode, isUnconfirmed?: boolean) => void} Listener
  */
 
@@ -45,7 +45,6 @@ const RATE_LIMITED_MS = 1000;
  * @property {boolean} [retry]
  * @property {string} [code]
  * @property {string} [message]
- * @property {string} [detail]
  * @property {string} [fix]
  * @property {string[]} [warnings]
  * @property {{op: string, reason: Reason, notify?: boolean, unconfirmed?: boolean}[]} [changes]
@@ -54,9 +53,9 @@ const RATE_LIMITED_MS = 1000;
 
 /**
  * Returns the document's socket to the server at `url`. The page's script and the application's
- * bundles can be of different versions, so its `subscribe` must stay compatible in both directions.
+ * bundles can be of different versions, so these methods must stay compatible in both directions.
  * @param {string} url
- * @returns {Pick<RecordingSocket, "subscribe"> & Partial<Pick<RecordingSocket, "watch">>}
+ * @returns {Pick<RecordingSocket, "subscribe" | "watch">}
  */
 export function sharedSocket(url) {
   const base = new URL(url.replace(/\/*$/, "/"), location.href);
@@ -312,12 +311,11 @@ class RecordingSocket {
    * @param {Frame} error
    */
   #handleError(id, error) {
-    const { code, message, detail = "", fix, retry, retry_after_ms = REFUSED_MS } = error;
+    const { code, message, fix, retry, retry_after_ms = REFUSED_MS } = error;
+    const capacity = error.per_connection;
     const subscription = this.#subscriptions.get(id);
-    // Servers before 0.5.0 have the limit only in their text.
-    const capacity = error.per_connection ?? Number(/(\d+) per connection/.exec(detail)?.[1]);
     // Within its capacity, a socket is full only until a refused `unsubscribe` has been repeated.
-    if (code === "rate-limited" || this.#subscriptions.size <= capacity) {
+    if (code === "rate-limited" || (capacity && this.#subscriptions.size <= capacity)) {
       this.#sentUntil = performance.now() + FRAME_BURST_MS + RATE_LIMITED_MS;
       this.#repeat(id);
       // The error does not name the scope of an `unsubscribe`, so each open one is repeated.

@@ -20,7 +20,7 @@ const YIELD_MAX_MS = 2 * WRITE_WAIT_MS;
 /** Tabs can run different releases, so this format must stay. A duration of 0 ends the write. */
 type Message = [id: number, durationMs: number];
 
-/** The bundles of earlier releases use its first three members. */
+/** The page's bundles share it, and can be of different releases. */
 export interface OpenedXhr {
   args: [method: string, url: string | URL, ...rest: unknown[]];
   head: [method: string, url: string, headers: Headers];

@@ -384,8 +384,7 @@ export class LivePage implements Host {
     this.noteRefetch(reason);
     const rotated = response.headers.get("Tidings-Rotated");
     if (rotated) this.#oldToken = replaceRotated(rotated, this.#view.base, next) ?? this.#oldToken;
-    // Earlier recorders discard the session of a refetch, and so its tokens.
-    if (response.headers.has("Tidings-Recorder")) renewTokens(next);
+    renewTokens(next);
     const isChanged = this.#view.showPage(next);
     if (mayRebase) this.#view = this.#view.rebase(this, next) ?? this.#view;
     this.#isBlocked = this.#view.isBlocked;

@@ -53,7 +53,7 @@ export class Tenants {
   /** Takes the server's claim. `user` is who has the storage. Returns true if the claim is new. */
   adopt(claim: string, storage: Storage, user: string): boolean {
     this.#hasHeardServer = true;
-    // An older server reports nothing, so the default never replaces a claim.
+    // A proxy's response reports nothing, so the default never replaces a claim.
     if (this.#option || claim === DEFAULT_TENANT_CLAIM || claim === this.claim) return false;
     this.claim = claim;
     this.#isClaimNew = true;

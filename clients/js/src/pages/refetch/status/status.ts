@@ -42,9 +42,8 @@ export function report(part: object, state: State | undefined, hazard?: Hazard):
 export function watchConnection(url: string): void {
   const socket = sharedSocket(url);
   if (status.sockets.has(socket)) return;
-  // The socket can be that of an older bundle.
-  status.sockets.set(socket, socket.watch ? undefined : true);
-  socket.watch?.((isConnected) => {
+  status.sockets.set(socket, undefined);
+  socket.watch((isConnected) => {
     status.sockets.set(socket, isConnected);
     report(socket, undefined);
   });
