@@ -388,12 +388,8 @@ def test_a_document_without_the_tag_is_not_recorded_and_stays_cached(site):
         assert (response.text == first.text) == site.application.has_page_cache, headers
 
 
-@pytest.mark.parametrize(
-    ("permit", "method"),
-    [(True, "GET"), (None, "GET"), (True, "POST")],
-    ids=["permit", "released server", "post"],
-)
-def test_only_a_permit_bypasses_a_cache_and_renews_its_entry(site, permit, method):
+@pytest.mark.parametrize("method", ["GET", "POST"])
+def test_only_a_permit_bypasses_a_cache_and_renews_its_entry(site, method):
     path = f"/cached/{TEAM}"
     if not site.application.has_page_cache:
         assert site.http.get(path).status_code == 404
@@ -405,7 +401,7 @@ def test_only_a_permit_bypasses_a_cache_and_renews_its_entry(site, permit, metho
         response, recording_id = site.record(path, headers, method if headers else "GET")
         assert name not in response.text
         assert site.proxy.body(recording_id)["cache_hits"] == 1
-    site.proxy.overrides = {"bypass_cache": permit}
+    site.proxy.overrides = {"bypass_cache": True}
     response, recording_id = site.record(path, replacing(first_id), method)
     assert name in response.text
     assert not site.proxy.body(recording_id).get("cache_hits")

@@ -36,8 +36,8 @@ class RecordingsMock(ThreadingHTTPServer):
         assert recording_id.startswith("id-"), recording_id
         return json.loads(wait_for(lambda: self.bodies.get(recording_id)))
 
-    def start(self, _members):
-        return {"id": f"id-{len(self.starts)}"}
+    def start(self, members):
+        return {"id": f"id-{len(self.starts)}", "bypass_cache": members.get("refetch")}
 
     def keep(self, recording_id, body):
         self.bodies[recording_id] = body

@@ -116,8 +116,7 @@ final class Recorder
             $this->store->put($this->key, ['failedAt' => null, 'status' => null] + $state);
             $this->store->log('info', 'pages are live again');
         }
-        // An older server issues no permits.
-        $hasPermit = ($response['bypass_cache'] ?? true) === true;
+        $hasPermit = ($response['bypass_cache'] ?? false) === true;
         return [$id, $hasPermit, (array) ($response['keep_session_keys'] ?? [])];
     }
 

@@ -1,6 +1,5 @@
 """The requests of the event log."""
 
-import logging
 import re
 from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
 from contextlib import contextmanager
@@ -43,7 +42,6 @@ class AsyncEventLog:
     def __init__(self, transport: Transport, parse_float: ParseFloat | None = None) -> None:
         self._transport = transport
         self._loads = partial(parse_page, parse_float=parse_float)
-        self._has_warned_of_server = False
 
     async def append(
         self,
@@ -196,17 +194,8 @@ class AsyncEventLog:
         params["backwards"] = backwards or None
         for name, time in (("from_time", from_time), ("to_time", to_time)):
             params[name] = time.isoformat() if isinstance(time, date) else time
-
-        def decode(json: Json) -> LogPage:
-            page = LogPage._from_json(json)
-            if "omitted" not in json and not self._has_warned_of_server:
-                self._has_warned_of_server = True
-                message = "this server does not report events that a projection misses; upgrade it"
-                logging.getLogger("tidings").warning(message)
-            return page
-
         return await self._transport.request(
-            "GET", "/v1/event-log", decode, params, loads=self._loads
+            "GET", "/v1/event-log", LogPage._from_json, params, loads=self._loads
         )
 
     async def list(
@@ -281,7 +270,7 @@ class AsyncEventLog:
         return await AsyncProjection(streams, read_log, checkpoint, warn_omitted)._open()
 
     async def _remove(self, method: str, name: str, params: Json, key: str | None) -> Appended:
-        # Releases up to 0.5 would ignore the key, but they reject this parameter.
+        # If a proxy removes the key, this makes the server reject the request.
         idempotent = None if key is None else True
         return await self._write(method, name, params | {"idempotent": idempotent}, None, key)
 

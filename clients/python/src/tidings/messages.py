@@ -76,11 +76,7 @@ class Delete:
 
 
 def _entry(entry: Append | Delete) -> Json:
-    json: Json = {"name": entry.name, "expect": entry.expect}
-    # Releases up to 0.5 reject the member even if it is null.
-    if entry.incarnation is not None:
-        json["incarnation"] = entry.incarnation
-    return json
+    return {"name": entry.name, "expect": entry.expect, "incarnation": entry.incarnation}
 
 
 @dataclass(frozen=True, slots=True)
@@ -211,7 +207,7 @@ class LogPage:
     @classmethod
     def _from_json(cls, json: Json) -> Self:
         entries = [LogEntry._from_json(it) for it in json["batches"]]
-        omitted = [Omitted._from_json(it) for it in json.get("omitted", ())]
+        omitted = [Omitted._from_json(it) for it in json["omitted"]]
         return cls(entries, json["cursor"], json["head"], json.get("next"), omitted)
 
 

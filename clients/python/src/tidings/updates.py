@@ -27,7 +27,7 @@ class Presence:
 
     `users` has the `actor` and the number of `connections` of each user whose number has changed,
     or in a `sync` of each listed member's user. `arrived` marks a user's first connection, and 0
-    connections the departure. Servers up to 0.5.0 send neither `users` nor `total_users`.
+    connections the departure.
     """
 
     kind: Literal["sync", "join", "leave", "update"]

@@ -174,7 +174,6 @@ module Tidings
       id
     end
 
-    # Earlier servers return a new ID.
     def accepted?(recording)
       members = { cached: recording, replaces: replaced_id, duration_ms: now_ms - @started_at_ms }
       Recording::Recorder.current.start(members.compact).first == recording

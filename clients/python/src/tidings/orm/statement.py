@@ -145,10 +145,7 @@ class Statement:
             detail = error.members.get("detail") or ""
             if detail.startswith("the connection is not to "):
                 raise self._other_database(detail) from None
-            # An older server takes only the search path, the role and the claims.
-            if "unknown field `connection`" not in detail:
-                raise
-        return await client.live(self._plain_sql, self.params, **options)
+            raise
 
     def _other_database(self, detail: str) -> UnsupportedConnection:
         name = self.connection.database

@@ -188,8 +188,7 @@ class _Link:
         with suppress(ValueError, LookupError, TypeError):
             started = json.loads(response)
             if _ID.fullmatch(started["id"]):
-                # Earlier servers lack this member, and expect every refetch to bypass caches.
-                may_bypass = started.get("bypass_cache", True) is True
+                may_bypass = started.get("bypass_cache") is True
                 kept_keys = tuple(started.get("keep_session_keys", ()))
                 return Started(started["id"], may_bypass, kept_keys)
         raise _CallFailed(f"the response of {server.address} is not from Tidings; set TIDINGS_URL")

@@ -251,7 +251,7 @@ class Visit:
         return self._wants_fragment or content is not Content.DOCUMENT
 
     def _may_serve(self, recording: str) -> bool:
-        """Asks whether this refetch may get a cached response. Earlier servers return a new ID."""
+        """Asks whether this refetch may get a cached response."""
         replaces = self._start_members()["replaces"]
         members = {"cached": recording, "replaces": replaces, "duration_ms": self._duration_ms()}
         return self.id != PLACEHOLDER and self._recorder.start(None, **members).id == recording

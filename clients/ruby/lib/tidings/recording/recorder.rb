@@ -73,12 +73,11 @@ module Tidings
           raise(CallError, "the response of #{node.address} is not from Tidings; set TIDINGS_URL")
       end
 
-      # An older server issues no permits.
       def parse_start(response)
         members = JSON.parse(response)
         return unless ID.match?(members["id"])
 
-        [members["id"], members["bypass_cache"] != false, members["keep_session_keys"]]
+        [members["id"], members["bypass_cache"] == true, members["keep_session_keys"]]
       rescue StandardError
         nil
       end
