@@ -5,8 +5,8 @@ import socket
 import sqlite3
 import tomllib
 from collections.abc import Iterator
-from contextlib import ExitStack, closing, suppress
-from http.client import HTTPConnection
+from contextlib import ExitStack, closing, contextmanager
+from http.client import HTTPConnection, HTTPSConnection
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -18,8 +18,6 @@ from live_site import wait_for_state, wait_for_text
 from ports import free_port
 from postgres import Postgres
 from waiting import PATIENCE_S, wait_for
-from websockets.exceptions import InvalidStatus
-from websockets.sync.client import ClientConnection, connect
 
 SCHEMA = """
 create role site login;
@@ -30,12 +28,15 @@ insert into articles values (1, 'First');
 PUBLICATIONS = "select count(*) from pg_publication"
 REPLICA_IDENTITY = "select relreplident from pg_class where relname = 'articles'"
 CHECK_PAGE = "tidings doctor --env-file"
+SOCKET_PATH = "/tidings/v1/socket?only=recordings"
 UPGRADE = {
     "Connection": "upgrade",
     "Upgrade": "websocket",
     "Sec-WebSocket-Version": "13",
     "Sec-WebSocket-Key": "A" * 22 + "==",
 }
+# WebSocket frames without a payload. The client's has a mask of zeros.
+PING, PONG = b"\x89\x80\0\0\0\0", b"\x8a\x00"
 
 
 @pytest.fixture(scope="module")
@@ -98,15 +99,25 @@ def test_too_many_tabs_do_not_fail_the_site(site: Deployment, application: str) 
         for _ in range(400):
             tab = HTTPConnection("127.0.0.1", port, timeout=PATIENCE_S)
             tabs.callback(tab.close)
-            tab.request("GET", "/tidings/v1/socket?only=recordings", headers=UPGRADE)
+            tab.request("GET", SOCKET_PATH, headers=UPGRADE)
             statuses.add(tab.getresponse().status)
         site.assert_site_works()
         assert statuses == {101, 502}
 
 
-def open_socket(site: Deployment) -> ClientConnection:
-    url = f"wss://127.0.0.1:{site.port}/tidings/v1/socket?only=recordings"
-    return connect(url, ssl=site.tls, origin=f"https://127.0.0.1:{site.port}", proxy=None)
+@contextmanager
+def open_socket(site: Deployment) -> Iterator[socket.socket | None]:
+    """Yields the connection of a WebSocket, or None if the upgrade is refused.
+
+    `websockets.sync` reads and writes in two threads, which OpenSSL does not allow. If a session
+    ticket arrives while it writes the request, it can wait without a deadline.
+    """
+    tab = HTTPSConnection("127.0.0.1", site.port, timeout=PATIENCE_S, context=site.tls)
+    origin = {"Origin": f"https://127.0.0.1:{site.port}"}
+    with closing(tab):
+        tab.request("GET", SOCKET_PATH, headers=UPGRADE | origin)
+        with tab.getresponse() as response:
+            yield tab.sock if response.status == 101 else None
 
 
 @pytest.mark.parametrize(
@@ -135,7 +146,9 @@ def test_a_single_page_application_does_not_hide_tidings(
             assert https.get(path).text == httpx.get(direct + path).text
         assert https.get("/tidings/v1/recordings/script.js").is_success
         with open_socket(site) as tab:
-            assert tab.ping().wait(PATIENCE_S)
+            assert tab
+            tab.sendall(PING)
+            assert tab.recv(len(PONG)) == PONG
 
 
 def test_a_page_is_live_behind_caddy(site: Deployment, application: str) -> None:
@@ -145,13 +158,12 @@ def test_a_page_is_live_behind_caddy(site: Deployment, application: str) -> None
 
 def test_caddy_limits_the_tabs_and_keeps_the_site(site: Deployment, application: str) -> None:
     def is_admitted() -> bool:
-        with suppress(InvalidStatus), open_socket(site):
-            return True
-        return False
+        with open_socket(site) as tab:
+            return tab is not None
 
     with site.edited("tidings.caddy", "10000", "2"), site.caddy(f"reverse_proxy {application}"):
-        with open_socket(site), open_socket(site):
-            assert not is_admitted()
+        with open_socket(site) as first, open_socket(site) as second:
+            assert first and second and not is_admitted()
             site.assert_site_works()
         wait_for(is_admitted)
 
