@@ -121,4 +121,6 @@ class PageReader(Reader):
         return json.loads(self.tab.read(self.VIEW))
 
     def leave(self) -> None:
-        self.tab.navigate("Page.navigate", url="about:blank")
+        # Like a reload, this ends the document. After a link, the back/forward cache would keep it,
+        # and its stream for up to a minute.
+        self.tab.navigate("Runtime.evaluate", expression="location.replace('about:blank')")
