@@ -254,18 +254,19 @@ describe("a page with the page's script", { skip, concurrency: 2 }, () => {
     test(title, async (t) => {
       const pageOf = (version) =>
         `<h1>Title</h1><main data-live=reload>${version}</main>${script(guard)}`;
-      const { page, write, elapse, loadCount } = await open(t, pageOf);
+      const { page, write, elapse, loadCount, shows } = await open(t, pageOf);
       const prompts = [];
       page.on("dialog", (dialog) => prompts.push(dialog.type()) && dialog.dismiss());
       await page.click("h1");
       await page.clock.runFor(4000);
+      await write();
       if (name) {
-        await write();
         await page.getByText("This page has changed.").waitFor();
         await page.clock.runFor(30_000);
       } else {
-        write().catch(() => {});
         await elapse(() => loadCount() === 2);
+        // The full Chromium can fail to close a tab whose next document is about to commit.
+        await shows("2");
       }
       assert.deepEqual([prompts, loadCount()], [[], name ? 1 : 2]);
     });
