@@ -314,6 +314,8 @@ test("a response that has always had partial errors is live, and rests", async (
   scripted.write("/graphql");
   await rest();
   assert.deepEqual([shown["/graphql"], scripted.requests.length], [1, 2]);
+  const [first, refetch] = scripted.requests;
+  assert.equal(refetch.replaces, first.id);
 });
 
 test("a mutation is never recorded or repeated, even if `isRead` accepts it", async (t) => {
