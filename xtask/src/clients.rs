@@ -183,11 +183,6 @@ pub(crate) fn install_for(test_file: &str) -> anyhow::Result<()> {
         ),
         _ => return Ok(()),
     };
-    install_with_node(subject, module, function)
-}
-
-/// Calls a `function` that a JavaScript `module` exports.
-pub(crate) fn install_with_node(subject: &str, module: &str, function: &str) -> anyhow::Result<()> {
     let script = format!("import('./{module}').then((module) => module.{function}())");
     let mut node = Command::new("node");
     node.args(["--eval", &script]).current_dir(root());

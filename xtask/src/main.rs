@@ -3,7 +3,6 @@
 mod build;
 mod clients;
 mod cluster;
-mod compare;
 mod cpu_time;
 mod deadline;
 mod dist;
@@ -53,14 +52,6 @@ enum Command {
         /// The number of clusters that run at once.
         #[arg(long, default_value_t = 1)]
         jobs: u64,
-    },
-    /// Build a release, list where its server differs from this one, and test mixed versions.
-    Compare {
-        /// The release's commit or tag.
-        revision: String,
-        /// Only the tests whose name contains NAME, such as `differences` or `mixed`.
-        #[arg(short = 'k', value_name = "NAME")]
-        filter: Option<String>,
     },
     /// Build a server archive, and npm packages and wheels with and without the server.
     Dist {
@@ -136,7 +127,6 @@ fn main() -> ExitCode {
             seed,
             jobs,
         } => cluster::soak(minutes, seed, jobs),
-        Command::Compare { revision, filter } => compare::run(&revision, filter.as_deref()),
         Command::Dist {
             binary,
             profile_guided,

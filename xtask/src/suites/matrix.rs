@@ -27,7 +27,7 @@ const LIVEWIRE_SUITES: &str = "recorders:test_real_livewire.py";
 const FRAMEWORKS: &str = "frameworks";
 const FRAMEWORK_SUITES: &str = "browser:scenarios.test.js browser:page-check.test.js \
     browser:front-ends.test.js browser:orm.test.js \
-    released:front-ends.test.js recorders:scenarios.py queries:test_migrations.py";
+    recorders:scenarios.py queries:test_migrations.py";
 
 /// The name of the repetition on the oldest supported Django, which comes from pip.
 const OLD_DJANGO: &str = "django-oldest";

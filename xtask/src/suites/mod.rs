@@ -1,13 +1,12 @@
 //! `cargo xtask test`: builds what the selected suites need, and runs them.
 //!
-//! Each crate is a suite (`rust`), and `python`, `javascript` and `released` define the others.
+//! Each crate is a suite (`rust`), and `python` and `javascript` define the others.
 //! `changed` selects suites by the files that have changed. `matrix` repeats some with other tools.
 
 mod changed;
 mod javascript;
 mod matrix;
 mod python;
-mod released;
 mod rust;
 mod selection;
 
@@ -52,9 +51,6 @@ pub(crate) struct Options {
     /// First install the missing tools. This uses apt (through sudo), micromamba and Go.
     #[arg(long)]
     install: bool,
-    /// Has no effect, because the default selection is quick.
-    #[arg(long, hide = true)]
-    quick: bool,
     /// Also run the lints. Clippy and rustdoc check the crates that the suites need.
     #[arg(long)]
     lint: bool,
@@ -83,7 +79,7 @@ const CORE: &str =
     "base database sql matcher rows sqlite gate volley http sync fanout server:smoke::";
 
 /// These start first and in this order, so that short jobs fill the cores at the end.
-const LONG_JOBS: [&str; 15] = [
+const LONG_JOBS: [&str; 14] = [
     "queries",
     "server tests",
     "matcher",
@@ -93,7 +89,6 @@ const LONG_JOBS: [&str; 15] = [
     "oracles",
     "packaging",
     "Rust documentation",
-    "released",
     "browser page-check.test",
     "browser record-next",
     "browser orm",
@@ -227,16 +222,12 @@ fn prepare(
 fn client_jobs(selection: &Selection, venv: Venv) -> anyhow::Result<Vec<Job>> {
     let mut jobs = python::jobs(selection, venv)?;
     jobs.extend(javascript::jobs(selection)?);
-    jobs.extend(released::jobs(selection)?);
     Ok(jobs)
 }
 
 /// The name and the description of each JavaScript and Python suite.
 fn client_suites() -> impl Iterator<Item = (&'static str, &'static str)> {
-    javascript::SUITES
-        .into_iter()
-        .chain([released::SUITE])
-        .chain(python::SUITES)
+    javascript::SUITES.into_iter().chain(python::SUITES)
 }
 
 fn names(crates: &[Crate]) -> Vec<&str> {

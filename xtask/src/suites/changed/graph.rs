@@ -21,11 +21,11 @@ struct File {
 
 /// Paths are relative to the repository's root.
 #[derive(Debug)]
-pub(crate) struct Graph(BTreeMap<String, File>);
+pub(super) struct Graph(BTreeMap<String, File>);
 
 impl Graph {
     /// A file that was deleted counts as empty.
-    pub(crate) fn read(paths: &BTreeSet<&str>) -> Self {
+    pub(super) fn read(paths: &BTreeSet<&str>) -> Self {
         let mut known = paths.clone();
         for path in paths {
             known.extend(path.match_indices('/').map(|(slash, _)| &path[..slash]));
@@ -64,7 +64,7 @@ impl Graph {
     }
 
     /// `file`, and the files that it uses directly or through others.
-    pub(crate) fn used_by<'a>(&'a self, file: &'a str) -> BTreeSet<&'a str> {
+    pub(super) fn used_by<'a>(&'a self, file: &'a str) -> BTreeSet<&'a str> {
         let mut used = BTreeSet::new();
         let mut pending = vec![file];
         while let Some(next) = pending.pop() {

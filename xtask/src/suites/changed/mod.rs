@@ -14,7 +14,7 @@ use std::process::Command;
 use anyhow::Context;
 
 use self::dependents::Tests;
-pub(super) use self::graph::Graph;
+use self::graph::Graph;
 use super::selection::Selection;
 use super::{names, parse};
 use crate::steps::root;
@@ -53,7 +53,7 @@ pub(super) fn select(since: Option<&str>, crates: &[Crate]) -> anyhow::Result<Se
     Ok(selection)
 }
 
-pub(super) fn git(arguments: &[&str]) -> anyhow::Result<String> {
+fn git(arguments: &[&str]) -> anyhow::Result<String> {
     let mut command = Command::new("git");
     command.args(arguments).current_dir(root());
     Ok(tools::output(&mut command)?)

@@ -14,7 +14,7 @@ use super::sources;
 use crate::clients::{JS_DIR, PYTHON_CLIENT_DIR, PYTHON_DIR};
 use crate::steps::root;
 use crate::suites::selection::Selection;
-use crate::suites::{javascript, python, released};
+use crate::suites::{javascript, python};
 use crate::workspace::{self, Crate};
 
 /// A change to one of these counts as a change to every file in its directory.
@@ -89,7 +89,6 @@ pub(super) struct Tests<'a> {
 impl<'a> Tests<'a> {
     pub(super) fn new(graph: Graph, crates: &'a [Crate]) -> Self {
         let mut files = javascript_files(&graph);
-        files.extend(released_files(&graph));
         files.extend(python_files(&graph));
         files.extend(server_files(&graph));
         let members = crates.iter().map(|package| Member::new(package, &graph));
@@ -184,20 +183,6 @@ fn javascript_files(graph: &Graph) -> Vec<TestFile> {
             &file.name,
             &graph.files_at(&path),
         ));
-    }
-    files
-}
-
-/// A released file is taken to use what the working tree's file of its name uses.
-fn released_files(graph: &Graph) -> Vec<TestFile> {
-    let (suite, _) = released::SUITE;
-    let runner = graph.files_at(released::DIR);
-    let mut files = Vec::new();
-    for file in released::files().unwrap_or_default() {
-        let mut test = test_file(graph, suite, &file.filter(), &graph.files_at(&file.path()));
-        test.used
-            .extend(runner.iter().map(|path| (*path).to_owned()));
-        files.push(test);
     }
     files
 }

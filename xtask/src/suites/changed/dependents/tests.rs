@@ -58,7 +58,7 @@ const CASES: &[(&str, &str, &str)] = &[
     ),
     (
         "clients/js/src/pages/script/main.ts",
-        "browser:page-script.test.js js:bundle.test.js released:page-script.test.js",
+        "browser:page-script.test.js js:bundle.test.js",
         "browser:offline.test.js oracles server",
     ),
     (
@@ -134,8 +134,6 @@ fn a_file_selects_the_tests_that_depend_on_it() {
     let crates = workspace::crates().unwrap();
     let graph = Graph::read(&tracked.split_terminator('\0').collect());
     let tests = Tests::new(graph, &crates);
-    // Node lists the released files.
-    let has_node = tools::catalog::find("node").is_ok();
     let mut wrong = Vec::new();
     for (path, wanted, unwanted) in CASES {
         assert!(root().join(path).exists(), "{path}");
@@ -145,8 +143,7 @@ fn a_file_selects_the_tests_that_depend_on_it() {
             Some((suite, file)) => selection.is_whole(suite) || selection.has_filter(suite, file),
             None => selection.contains(test),
         };
-        let can_run = |test: &&str| has_node || !test.starts_with("released:");
-        let missing = wanted.split(' ').filter(can_run).filter(|test| !has(test));
+        let missing = wanted.split(' ').filter(|test| !has(test));
         wrong.extend(missing.map(|test| format!("{path} does not select {test}")));
         let needless = unwanted.split(' ').filter(has);
         wrong.extend(needless.map(|test| format!("{path} selects {test}")));
