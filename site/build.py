@@ -20,7 +20,6 @@ HERE = Path(__file__).resolve().parent
 ROOT = HERE.parent
 SUMMARY = ROOT / "docs/SUMMARY.md"
 LLMS = ROOT / "llms.txt"
-COMMANDS = ROOT / "docs/reference/commands.md"
 IMAGES = {".gif", ".png", ".svg"}
 # Matches code too, so that text in it which resembles a link is skipped.
 LINK = re.compile(r"(?s:^```.*?^```)|`[^`\n]*`|\]\((?P<path>[^)#:\s]+)(?=[)#])", re.MULTILINE)
@@ -30,7 +29,6 @@ def main():
     parser = argparse.ArgumentParser(description="Builds the manual as a site.")
     parser.add_argument("--out", type=Path, default=ROOT / "target/site", help="is replaced")
     parser.add_argument("--mdbook", default="mdbook")
-    parser.add_argument("--tidings", default="tidings", help="supplies the page of commands")
     options = parser.parse_args()
     if not shutil.which(options.mdbook):
         sys.exit("mdbook is not on PATH: install it with `cargo install mdbook`, or pass --mdbook")
@@ -41,7 +39,7 @@ def main():
     with tempfile.TemporaryDirectory() as book:
         for name in ["book.toml", "site.css"]:
             shutil.copy(HERE / name, book)
-        assemble(Path(book, "src"), shutil.which(options.tidings))
+        assemble(Path(book, "src"))
         subprocess.run([options.mdbook, "build", book, "--dest-dir", out], check=True)
     for file in [LLMS, SUMMARY, *pages()]:
         write(out / file.relative_to(ROOT), file.read_bytes())
@@ -55,12 +53,10 @@ def pages():
     return [(SUMMARY.parent / path).resolve() for path in paths]
 
 
-def assemble(source, tidings):
+def assemble(source):
     listed = [*pages(), SUMMARY]
     for page in listed:
         text = copy_linked_files(page, listed, source)
-        if page == COMMANDS and tidings:
-            text += command_help(tidings, [])
         write(source / page.relative_to(ROOT), text.encode())
     contents = SUMMARY.read_text().replace("](", "](docs/").replace("](docs/../", "](")
     # As an unlisted last page, the contents can be the target of a link.
@@ -86,17 +82,6 @@ def copy_linked_files(page, listed, source):
 def write(path, content):
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_bytes(content)
-
-
-def command_help(tidings, command):
-    """Returns a section for `command` and each of its subcommands."""
-    # The help shows the values of environment variables, which can be secrets.
-    text = subprocess.check_output([tidings, "help", *command], text=True, env={})
-    heading = "###" if len(command) > 1 else "##"
-    section = f"\n{heading} {' '.join(['tidings', *command])}\n\n```text\n{text}```\n"
-    listing = text.partition("\nCommands:\n")[2].partition("\n\n")[0]
-    names = re.findall(r"^  (?!help )(\S+)", listing, re.MULTILINE)
-    return section + "".join(command_help(tidings, [*command, name]) for name in names)
 
 
 def broken_links(site):

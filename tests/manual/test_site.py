@@ -1,6 +1,5 @@
 """The manual as a site: it builds, its links work, and its contents list every page."""
 
-import os
 import re
 import runpy
 import subprocess
@@ -18,14 +17,12 @@ GUIDE_WORDS_MAX = 1_500
 def test_the_site_builds_with_working_links(tmp_path):
     mdbook = tools.need("mdbook")
     command = [sys.executable, SCRIPT, "--out", tmp_path, "--mdbook", mdbook]
-    environment = os.environ | {"TIDINGS_TOKEN": "a-private-token"}
-    subprocess.run([*command, "--tidings", os.environ["TIDINGS_BIN"]], check=True, env=environment)
+    subprocess.run(command, check=True)
 
     [index] = tmp_path.glob("searchindex*.js")
     assert "docs/operations/troubleshooting.html" in index.read_text()
     commands = (tmp_path / "docs/reference/commands.html").read_text()
     assert 'id="tidings-token-add"' in commands
-    assert "a-private-token" not in commands
 
     links = re.findall(r"\]\((.+?)\)", (tmp_path / "llms.txt").read_text())
     assert "docs/guide/installing.md" in links

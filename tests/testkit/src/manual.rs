@@ -1,6 +1,6 @@
-//! Keeps the generated tables of the manual equal to the code.
+//! Keeps the generated parts of the manual equal to the code.
 //!
-//! A page marks the place of each table with `<!-- generated: NAME -->` and `<!-- end -->`.
+//! A page marks the place of each with `<!-- generated: NAME -->` and `<!-- end -->`.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -25,10 +25,19 @@ pub fn assert_tables(page: &str, columns: &[&str], rows: Vec<(&str, Vec<String>)
         let table = tables.entry(name).or_insert_with(|| header.clone());
         *table += &format!("| {} |\n", cells.join(" | "));
     }
+    assert_parts(page, tables);
+}
+
+/// Checks that `docs/PAGE` has exactly these generated parts, by name.
+///
+/// # Panics
+///
+/// If a part is outdated, or only the page or only the code has it.
+pub fn assert_parts(page: &str, parts: BTreeMap<&str, String>) {
     let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs");
     let path = docs.join(page);
     let current = fs::read_to_string(&path).expect("the page exists");
-    let expected = replace_tables(&current, tables);
+    let expected = replace_parts(&current, parts);
     if env::var_os(UPDATE_VARIABLE).is_some() {
         fs::write(path, expected).expect("the page is writable");
         return;
@@ -42,18 +51,18 @@ pub fn assert_tables(page: &str, columns: &[&str], rows: Vec<(&str, Vec<String>)
     }
 }
 
-fn replace_tables(page: &str, mut tables: BTreeMap<&str, String>) -> String {
-    let mut parts = page.split(START);
-    let mut replaced = parts.next().unwrap_or_default().to_owned();
-    for part in parts {
-        let (name, _) = part.split_once(" -->").expect("the marker is closed");
-        let (_, prose) = part.split_once(END).expect("the table has an end marker");
-        let Some(table) = tables.remove(name) else {
-            panic!("the code has no rows for the table `{name}`");
+fn replace_parts(page: &str, mut parts: BTreeMap<&str, String>) -> String {
+    let mut sections = page.split(START);
+    let mut replaced = sections.next().unwrap_or_default().to_owned();
+    for section in sections {
+        let (name, _) = section.split_once(" -->").expect("the marker is closed");
+        let (_, prose) = section.split_once(END).expect("the part has an end marker");
+        let Some(part) = parts.remove(name) else {
+            panic!("the code does not generate `{name}`");
         };
-        replaced += &format!("{START}{name} -->\n\n{table}\n{END}{prose}");
+        replaced += &format!("{START}{name} -->\n\n{part}\n{END}{prose}");
     }
-    let unplaced = Vec::from_iter(tables.keys());
-    assert!(unplaced.is_empty(), "the page lacks tables {unplaced:?}");
+    let unplaced = Vec::from_iter(parts.keys());
+    assert!(unplaced.is_empty(), "the page lacks {unplaced:?}");
     replaced
 }

@@ -3,6 +3,7 @@
 //! Each test has a server, a data directory and a home of its own, and nothing of the environment.
 
 mod interrupted_import;
+mod reference;
 
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
