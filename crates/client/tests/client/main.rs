@@ -4,7 +4,6 @@
 
 mod caching;
 mod fake;
-mod released;
 mod reopening;
 mod requests;
 mod scripts;

@@ -12,11 +12,11 @@ pub(crate) mod live_query;
 mod metrics;
 mod migrate;
 mod recordings;
-mod release;
 mod reload;
 mod rows;
 mod shapes;
 mod storage;
+mod stored_data;
 
 use std::fs;
 use std::path::PathBuf;
