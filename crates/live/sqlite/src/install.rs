@@ -136,20 +136,11 @@ pub(crate) fn drop_triggers(db: &mut Connection, is_selected: impl Fn(&str) -> b
 /// stay.
 pub(crate) fn repairs(db: &Connection, capture: &Capture) -> Result<Vec<String>> {
     let installed = installed_triggers(db)?;
-    let definitions = BTreeSet::from_iter(installed.iter().map(|(.., definition)| definition));
     let mut missing = BTreeMap::new();
     let mut captured = BTreeSet::new();
     for table in capture.tables.iter().map(|id| &capture.catalog.tables[*id]) {
         let conflict_columns = catalog::conflict_columns(db, table)?;
-        let triggers = Triggers::new(table, &conflict_columns);
-        // An earlier release may be running, and would put its own back each time.
-        let earlier = triggers.with_select();
-        let is_earlier_intact = earlier.iter().all(|(_, sql)| definitions.contains(sql));
-        missing.extend(if is_earlier_intact {
-            earlier
-        } else {
-            triggers.with_values()
-        });
+        missing.extend(Triggers::new(table, &conflict_columns).all());
         captured.insert(&table.name);
     }
     let preempted = preempted_tables(db, capture)?;

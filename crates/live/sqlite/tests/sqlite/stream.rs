@@ -111,7 +111,7 @@ async fn a_restored_backup_never_reuses_a_position() {
 
 #[tokio::test]
 async fn format_version_1_is_used_unchanged_and_can_be_uninstalled() {
-    let app = App::new(include_str!("installed-v1.sql"));
+    let app = App::new(include_str!("installed-v1-values.sql"));
     let version = app.integer("PRAGMA schema_version");
     let mut stream = Stream::start(&app.db).await;
     assert_eq!(stream.history, "0123456789abcdef");
@@ -122,20 +122,18 @@ async fn format_version_1_is_used_unchanged_and_can_be_uninstalled() {
 
     app.run("UPDATE _tidings_meta SET version = 2");
     assert!(app.db.diagnose(&stream.capture).await.unwrap()[0].contains("format version 2"));
-    assert_eq!(app.db.uninstall().await.unwrap().len(), 8);
+    assert_eq!(app.db.uninstall().await.unwrap().len(), 9);
     assert_eq!(app.integer("SELECT count(sql) FROM sqlite_schema"), 1);
 }
 
 #[tokio::test]
-async fn earlier_triggers_are_replaced_once_removed_and_both_forms_log_alike() {
+async fn triggers_that_insert_a_select_are_replaced_in_the_same_history() {
     let earlier = App::new(include_str!("installed-v1.sql"));
-    let upgraded = App::new(include_str!("installed-v1.sql"));
     let current = App::new(include_str!("installed-v1-values.sql"));
-    upgraded.db.uninstall_table("t").await.unwrap();
-    let version = current.integer("PRAGMA schema_version");
     let mut outcomes = Vec::new();
-    for app in [&earlier, &upgraded, &current] {
+    for app in [&earlier, &current] {
         let mut stream = Stream::start(&app.db).await;
+        assert_eq!(stream.history, "0123456789abcdef");
         app.run(
             "BEGIN; INSERT INTO t VALUES (1, 1), (2, 2); UPDATE t SET u = -u;
             UPDATE t SET rowid = 3 WHERE k = 1; DELETE FROM t WHERE k = 2; COMMIT",
@@ -144,8 +142,7 @@ async fn earlier_triggers_are_replaced_once_removed_and_both_forms_log_alike() {
         assert_eq!(commit.changes.len(), 3);
         outcomes.push((commit.changes, commit.rewritten));
     }
-    assert!(outcomes.iter().all(|outcome| *outcome == outcomes[0]));
-    assert_eq!(current.integer("PRAGMA schema_version"), version);
+    assert_eq!(outcomes[0], outcomes[1]);
     let selects = "SELECT count(*) FROM sqlite_schema WHERE sql LIKE '%SELECT%'";
-    assert_eq!(upgraded.integer(selects), 0);
+    assert_eq!(earlier.integer(selects), 0);
 }
