@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::Value as Json;
 use sql::{BindError, MutationPlan, Params, PlanError};
 
 use crate::config::{ChannelSpec, MutationSpec};
@@ -126,14 +125,7 @@ impl Mutation {
         params.extend(sent.clone());
         params.retain(|name, _| !self.ignored_params.contains(name));
         if !self.accepts_any_params {
-            // `Publication::topic` compares a parameter that is named like a claim with that claim.
-            let is_claim = |name: &str| {
-                let mut claims = self.publish.iter().flat_map(Publication::claims);
-                claims.any(|(claim, _)| claim == name)
-            };
-            let names = params.keys().filter(|name| !is_claim(name));
-            let names = Params::from_iter(names.map(|name| (name.clone(), Json::Null)));
-            self.plan.inputs.check_names(&names)?;
+            self.plan.inputs.check_names(&params)?;
         }
         self.plan.inputs.normalize(&mut params)?;
         Ok(params)

@@ -150,19 +150,15 @@ impl Value {
         match self {
             Self::Literal(text) => Ok(text.clone()),
             Self::Param(name) => Ok(claims::text(params.get(name).unwrap_or(&Json::Null))),
-            Self::Claim { name, path } => {
-                let Some(claim) = claims::lookup(claims, path) else {
-                    let detail = format!("the caller lacks `{name}`, which `publish` needs");
-                    return Err(Fault::detailed(Code::NotPermitted, detail));
-                };
-                // Releases up to 0.5.0 took it from a parameter, which pages may still send.
-                let is_other = |sent: &Json| claims::text(sent) != claim;
-                if params.get(name).is_some_and(is_other) {
-                    let detail = format!("`{name}` is the caller's claim; remove the parameter");
-                    return Err(Fault::detailed(Code::BadParameter, detail));
-                }
-                Ok(claim)
+            // An action or a subscriber could take such a parameter for the verified claim.
+            Self::Claim { name, .. } if params.contains_key(name) => {
+                let detail = format!("`{name}` is the caller's claim; remove the parameter");
+                Err(Fault::detailed(Code::BadParameter, detail))
             }
+            Self::Claim { name, path } => claims::lookup(claims, path).ok_or_else(|| {
+                let detail = format!("the caller lacks `{name}`, which `publish` needs");
+                Fault::detailed(Code::NotPermitted, detail)
+            }),
         }
     }
 }
