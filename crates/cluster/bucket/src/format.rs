@@ -9,10 +9,9 @@ use wire::{ContentHash, Epoch};
 
 use crate::Error;
 
-const FORMAT: u32 = 1;
-/// The format of an object that a release without retention must refuse. There is no format 2.
-const RETENTION_FORMAT: u32 = 3;
-const FORMATS: [u32; 2] = [FORMAT, RETENTION_FORMAT];
+const FORMAT: u32 = 3;
+/// Format 1 lacks the records of retention. There is no format 2.
+const FORMATS: [u32; 2] = [1, FORMAT];
 const HINT_FORMAT: u8 = 1;
 pub(crate) const HINT_LEN: usize = 9;
 
@@ -87,32 +86,9 @@ struct Envelope<T> {
     content: T,
 }
 
-/// The content of an object.
-pub(crate) trait Content: Serialize {
-    /// True if a release without retention would misread it.
-    fn needs_retention(&self) -> bool;
-}
-
-impl Content for Head {
-    fn needs_retention(&self) -> bool {
-        let mut records = self.commits.iter().flat_map(|commit| &commit.records);
-        records.any(Record::needs_retention)
-    }
-}
-
-impl Content for Checkpoint {
-    fn needs_retention(&self) -> bool {
-        self.state.needs_retention()
-    }
-}
-
-/// Uses the oldest format that can hold `content`, so that nodes can be upgraded one by one.
-pub(crate) fn encode(content: &impl Content) -> Bytes {
+pub(crate) fn encode(content: &impl Serialize) -> Bytes {
     let envelope = Envelope {
-        format: match content.needs_retention() {
-            true => RETENTION_FORMAT,
-            false => FORMAT,
-        },
+        format: FORMAT,
         content,
     };
     let json = serde_json::to_vec(&envelope);

@@ -119,8 +119,7 @@ impl Checkpoint {
             body_bytes: message.body.len(),
         });
         let header = Header {
-            // The previous release can continue unless a request has been divided.
-            format: if messages.len() > 1 { FORMAT } else { 1 },
+            format: FORMAT,
             selection: selection.clone(),
             is_new: *self == Self::New,
             cursor,
@@ -210,15 +209,12 @@ mod tests {
     }
 
     #[test]
-    fn format_1_is_read_and_written() {
+    fn format_1_is_read_and_a_checkpoint_is_read_back() {
         let checkpoint = with_items("{\"event\":\"a\"}\n{\"event\":\"b\"}\n");
         assert_eq!(decode(FIXTURE).unwrap(), checkpoint);
-        assert_eq!(checkpoint.encode(&selection(), usize::MAX), FIXTURE);
-        for empty in [Checkpoint::New, Checkpoint::Lost] {
-            assert_eq!(
-                decode(&empty.encode(&selection(), usize::MAX)).unwrap(),
-                empty
-            );
+        for checkpoint in [checkpoint, Checkpoint::New, Checkpoint::Lost] {
+            let stored = checkpoint.encode(&selection(), usize::MAX);
+            assert_eq!(decode(&stored).unwrap(), checkpoint);
         }
     }
 

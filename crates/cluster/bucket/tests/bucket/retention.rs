@@ -194,16 +194,6 @@ fn the_age_of_a_document_that_an_earlier_release_archived_starts_with_the_rule()
 }
 
 #[test]
-fn only_objects_that_earlier_releases_would_misread_have_the_new_format() {
-    let objects = memory();
-    let store = node_with_rules(&objects, 1_024);
-    close_task(&store, "/tasks/a.md");
-    assert!(read(&objects, "head").starts_with(r#"{"format":1,"#));
-    store.expire(Timestamp::now() + HOUR).unwrap();
-    assert!(read(&objects, "head").starts_with(r#"{"format":3,"#));
-}
-
-#[test]
 fn a_bucket_of_format_3_opens() {
     let store = node_with_rules(&load_fixture("testdata/format-3.json"), 1_024);
     assert_eq!(store.health().documents, 2);

@@ -18,16 +18,6 @@ use crate::{
 #[serde(transparent)]
 pub struct Record(pub(super) Entry);
 
-impl Record {
-    /// Returns true if only a release that has [`Retention`](crate::Retention) can apply it.
-    pub const fn needs_retention(&self) -> bool {
-        match self.0 {
-            Entry::Date { .. } | Entry::Remove { .. } | Entry::Trim { .. } => true,
-            Entry::Archive { .. } | Entry::Key(_) | Entry::Version { .. } => false,
-        }
-    }
-}
-
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Entry {

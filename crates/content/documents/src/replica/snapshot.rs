@@ -68,11 +68,6 @@ impl Snapshot {
         Cursor::new(self.epoch.0.clone(), Seq::new(seq))
     }
 
-    /// Returns true if only a release that has [`Retention`](crate::Retention) can restore it.
-    pub fn needs_retention(&self) -> bool {
-        !self.removed.is_empty()
-    }
-
     /// Returns the file of every version.
     pub fn files(&self) -> impl Iterator<Item = FileId> {
         self.documents.iter().flat_map(|document| {

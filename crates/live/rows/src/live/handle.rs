@@ -17,9 +17,8 @@ use super::connection::SharedState;
 use super::packing::{PackedList, deflate, inflate, to_json};
 use super::recorded::Recorded;
 
-/// A handle has the oldest format that expresses it, so that older nodes of a cluster accept it
-/// unless they would overlook one of its restrictions.
-const FORMAT_MAX: u8 = 3;
+/// The format of new handles. Each earlier one has a subset of its members.
+const FORMAT: u8 = 3;
 
 /// With its prefix, a handle fits the longest scope that a WebSocket accepts.
 pub(crate) const HANDLE_LEN_MAX: usize = 16_000;
@@ -83,14 +82,6 @@ impl Grant {
             tenant: self.tenant.clone(),
         }
     }
-
-    const fn format(&self) -> u8 {
-        if self.tenant.is_some() || self.settings.is_some() {
-            2
-        } else {
-            1
-        }
-    }
 }
 
 impl Statement {
@@ -145,15 +136,14 @@ impl HandleKey {
             deflate(&PackedList::from(grant.params[index].take()), &mut contents);
         }
         contents.extend(to_json(&grant));
-        let is_form = !statement.substitutions.is_empty();
-        self.encrypt(if is_form { 3 } else { grant.format() }, contents)
+        self.encrypt(contents)
     }
 
     /// Returns `None` unless this key has sealed exactly this text.
     pub(crate) fn open(&self, handle: &str) -> Option<(Statement, Grant)> {
         let mut bytes = URL_SAFE_NO_PAD.decode(handle).ok()?;
         let (&mut format, rest) = bytes.split_first_mut()?;
-        if !(1..=FORMAT_MAX).contains(&format) {
+        if !(1..=FORMAT).contains(&format) {
             return None;
         }
         let (nonce, sealed) = rest.split_first_chunk_mut::<NONCE_LEN>()?;
@@ -172,17 +162,17 @@ impl HandleKey {
         Some((statement, grant))
     }
 
-    fn encrypt(&self, format: u8, mut contents: Vec<u8>) -> String {
+    fn encrypt(&self, mut contents: Vec<u8>) -> String {
         let mut nonce = [0; NONCE_LEN];
         getrandom::fill(&mut nonce).expect("the system provides random numbers");
         self.cipher
             .seal_in_place_append_tag(
                 Nonce::assume_unique_for_key(nonce),
-                Aad::from([format]),
+                Aad::from([FORMAT]),
                 &mut contents,
             )
             .expect("a request is far below the cipher's limit");
-        URL_SAFE_NO_PAD.encode([&[format][..], &nonce, &contents].concat())
+        URL_SAFE_NO_PAD.encode([&[FORMAT][..], &nonce, &contents].concat())
     }
 
     /// For the fuzzer: opens `input` as a handle, and as the contents of a valid one.
@@ -190,7 +180,7 @@ impl HandleKey {
     pub fn fuzz(&self, input: &[u8]) {
         assert_eq!(self.open(&String::from_utf8_lossy(input)), None);
         assert_eq!(self.open(&URL_SAFE_NO_PAD.encode(input)), None);
-        if let Some((statement, grant)) = self.open(&self.encrypt(FORMAT_MAX, input.to_vec())) {
+        if let Some((statement, grant)) = self.open(&self.encrypt(input.to_vec())) {
             let reopened = self.open(&self.seal(&statement, &grant));
             assert_eq!(reopened.map(|(statement, _)| statement), Some(statement));
         }
@@ -262,17 +252,9 @@ mod tests {
     }
 
     #[test]
-    fn a_handle_with_a_tenant_has_the_second_format() {
-        let key = HandleKey::new(SECRET);
-        let (statement, mut grant) = key.open(FORMAT_2.trim()).unwrap();
+    fn the_second_format_keeps_a_tenant() {
+        let (_, grant) = HandleKey::new(SECRET).open(FORMAT_2.trim()).unwrap();
         assert_eq!(grant.audience().to_string(), "tenant 4 acme subject 7");
-        let format = |grant: &Grant| {
-            let handle = key.seal(&statement, grant);
-            URL_SAFE_NO_PAD.decode(handle).unwrap()[0]
-        };
-        assert_eq!(format(&grant), 2);
-        grant.tenant = None;
-        assert_eq!(format(&grant), 1);
     }
 
     #[test]
@@ -286,7 +268,7 @@ mod tests {
         );
         assert_eq!(json!(grant.settings), json!({ "app.tenant": "a" }));
         let tables = Digest::new().string(r#""public"."notes""#).finish();
-        assert_eq!((grant.tables, grant.format()), (Some(tables), 2));
+        assert_eq!(grant.tables, Some(tables));
     }
 
     #[test]

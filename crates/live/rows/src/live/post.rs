@@ -237,8 +237,8 @@ impl Rows {
     }
 }
 
-/// Seals the author's statement, which older nodes of a cluster understand too. If that is too
-/// long, seals its form, whose lists are compressed.
+/// Seals the author's statement, which can get a plan of its own if its form fails later. If that
+/// is too long, seals its form, whose lists are compressed.
 fn seal(
     key: &HandleKey,
     statement: &Statement,

@@ -181,7 +181,7 @@ mod tests {
         RecordingId::new(
             StartPosition::default(),
             Timestamp::UNIX_EPOCH,
-            RouteDigest::default(),
+            RouteDigest::UNKNOWN,
             Duration::ZERO,
         )
     }

@@ -3,7 +3,7 @@
 //!
 //! | bytes | contents, big-endian |
 //! |--:|---|
-//! | 1 | the format: the lowest that has all fields with a value |
+//! | 1 | the format, 3 |
 //! | 16 | the start position: its history and its sequence number |
 //! | 8 | when it was issued, in milliseconds since 1970 |
 //! | 1 | the short digest of the route, or 0 |
@@ -13,6 +13,9 @@
 //! | 1 | from format 2: how many refetches in a row were for an echo or a cached value |
 //! | 4 | format 3: the long digest of the route |
 //! | 4 | a checksum, so that a damaged ID does not wait for its statements |
+//!
+//! Only format 3 is issued. Nodes of 0.6.0 issue formats 1 and 2 during a rolling upgrade, so the
+//! release after the next can delete those.
 
 use std::fmt;
 use std::time::Duration;
@@ -41,16 +44,22 @@ pub(super) struct RecordingId {
     pub(super) idle_repeats: u8,
 }
 
-/// What an ID says about its route. The default is that of an unknown route.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+/// What an ID says about its route.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct RouteDigest {
     /// For pacing, where it bounds the number of routes. Two that collide only share their turns.
     pub(super) short: u8,
     /// For the mode of a forgotten recording, which must not be that of another route.
-    pub(super) long: Option<u32>,
+    long: Option<u32>,
 }
 
 impl RouteDigest {
+    /// Matches no route.
+    pub(super) const UNKNOWN: Self = Self {
+        short: 0,
+        long: Some(0),
+    };
+
     /// Its `short` is never 0.
     pub(super) fn of(name: &str) -> Self {
         let digest = Digest::new().string(name).finish();
@@ -60,15 +69,10 @@ impl RouteDigest {
         }
     }
 
-    /// The digest as formats 1 and 2 have it.
-    pub(super) const fn shortened(self) -> Self {
-        Self { long: None, ..self }
-    }
-
     /// True if it can be the digest of the route `name`.
     pub(super) fn matches(self, name: &str) -> bool {
         let full = Self::of(name);
-        self == full || self == full.shortened()
+        self.short == full.short && (self.long.is_none() || self.long == full.long)
     }
 }
 
@@ -127,7 +131,7 @@ impl RecordingId {
         (id.format() == format).then_some(id)
     }
 
-    /// The lowest is preferred, because the older nodes of a cluster accept no other.
+    /// An ID keeps the format in which it was read, because nodes identify it by its text.
     const fn format(&self) -> u8 {
         if self.route.long.is_some() {
             3
@@ -209,7 +213,10 @@ mod tests {
                 seq: 7_254_760_294_292_225,
             },
             issued_at: Timestamp::from_millisecond(7_254_760_295_441).unwrap(),
-            route: RouteDigest::of("/notes").shortened(),
+            route: RouteDigest {
+                long: None,
+                ..RouteDigest::of("/notes")
+            },
             cost_ms: 7,
             random: 0x9ad8_2169_61e3_6e16_9dad_d7b0_903a_3aa7,
             replayed: None,

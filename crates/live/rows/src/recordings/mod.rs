@@ -149,24 +149,6 @@ impl Recordings {
         }
     }
 
-    /// The digest for a new ID. Nodes up to 0.5.0 reject the long one, and their pages would keep
-    /// refetching during an upgrade. So a cluster uses it only where the short one is ambiguous.
-    fn route_digest(&self, route: Option<&str>, config: &RecordingsConfig) -> RouteDigest {
-        let Some(route) = route else {
-            return RouteDigest::default();
-        };
-        let is_ambiguous = || {
-            !config.routes.is_empty()
-                && config.is_short_digest_ambiguous(route, &self.stats.route_names())
-        };
-        let digest = RouteDigest::of(route);
-        if self.peers.get().is_none() || is_ambiguous() {
-            digest
-        } else {
-            digest.shortened()
-        }
-    }
-
     /// Applies news of a refetch, which can make room for another.
     fn track(&self, update: impl FnOnce(&mut Progress)) {
         update(&mut lock(&self.pacer).progress);
@@ -231,11 +213,9 @@ impl Rows {
             });
         }
         let start = self.0.matcher(|matcher| matcher.start_position());
-        let route = self
-            .0
-            .recordings
-            .route_digest(request.name.as_deref(), &config);
-        let cost = lock(&self.0.recordings.pacer).estimate(request.name.as_deref());
+        let name = request.name.as_deref();
+        let route = name.map_or(RouteDigest::UNKNOWN, RouteDigest::of);
+        let cost = lock(&self.0.recordings.pacer).estimate(name);
         let mut id = RecordingId::new(start, Timestamp::now(), route, cost);
         id.replayed = self.0.recordings.replicas.replayed();
         let replaces = request.replaces.as_deref();

@@ -161,7 +161,7 @@ impl Page {
         original_scope: Option<Arc<str>>,
     ) -> Arc<Self> {
         let usual_cost = || lock(&shared.recordings.pacer).estimate(None);
-        let route_digest = id.map(|id| id.route).unwrap_or_default();
+        let route_digest = id.map_or(RouteDigest::UNKNOWN, |id| id.route);
         let state = PageState {
             route: Route::Claimed(route_digest.short),
             cost: id.map_or_else(usual_cost, RecordingId::cost),

@@ -115,24 +115,12 @@ impl RecordingsConfig {
     /// The mode of a forgotten recording, such as that of a page which a proxy has kept. Its ID has
     /// only the `digest` of its route, so the least strict of the `seen` routes with that applies.
     pub(super) fn mode_by_digest(&self, digest: RouteDigest, seen: &[Arc<str>]) -> Mode {
-        let modes = self.modes_by_digest(digest, seen).into_iter();
-        modes.min().unwrap_or_else(|| self.common_mode())
-    }
-
-    /// True if the short digest of `route` is also that of a known route with another mode.
-    pub(super) fn is_short_digest_ambiguous(&self, route: &str, seen: &[Arc<str>]) -> bool {
-        let own = self.mode(route, &[]);
-        let digest = RouteDigest::of(route).shortened();
-        let modes = self.modes_by_digest(digest, seen);
-        modes.iter().any(|mode| *mode != own)
-    }
-
-    fn modes_by_digest(&self, digest: RouteDigest, seen: &[Arc<str>]) -> Vec<Mode> {
         let listed = self.routes.iter().map(|route| route.name.as_str());
         let exact = listed.filter(|name| !name.ends_with('*'));
         let names = seen.iter().map(Arc::as_ref).chain(exact);
         let candidates = names.filter(|name| digest.matches(name));
-        candidates.map(|name| self.mode(name, &[])).collect()
+        let modes = candidates.map(|name| self.mode(name, &[]));
+        modes.min().unwrap_or_else(|| self.common_mode())
     }
 
     /// The mode of a page whose route is unknown: the least strict one that any route has.
@@ -191,11 +179,9 @@ mod tests {
         let twin = "/c399";
         let seen = [twin.into()];
         let mode = |digest, seen: &[Arc<str>]| config.mode_by_digest(digest, seen);
-        assert_eq!(mode(RouteDigest::of(twin).shortened(), &[]), Mode::Notify);
+        assert_eq!(RouteDigest::of(twin).short, RouteDigest::of("/a").short);
         assert_eq!(mode(RouteDigest::of(twin), &[]), Mode::Live);
         assert_eq!(mode(RouteDigest::of("/a"), &seen), Mode::Notify);
-        let is_ambiguous = |route| config.is_short_digest_ambiguous(route, &seen);
-        assert_eq!(["/a", twin, "/b"].map(is_ambiguous), [true, true, false]);
     }
 
     #[test]

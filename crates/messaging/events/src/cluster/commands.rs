@@ -1,15 +1,7 @@
-//! The encoding of forwarded commands, which nodes of different releases exchange.
+//! The encoding of the commands that a node forwards to a shard's writer.
 //!
-//! Releases up to 0.5 know three kinds of command, and a command that one of them can express is
-//! sent as that kind. Any other is sent as a fourth, so that an old writer cannot apply it without
-//! its key or its incarnation:
-//!
-//! ```text
-//! new node   forwards a delete with a key
-//! old node   cannot decode the batch, and does not respond
-//! new node   times out, claims the shard, and decides the delete itself
-//! old node   applies the record, whose format is unchanged, and forwards its own commands
-//! ```
+//! A node sends only [`Encoded::Command`]. Nodes of 0.6.0 also send the other three kinds during a
+//! rolling upgrade, so the release after the next can delete their readers.
 
 use std::sync::Arc;
 
@@ -38,14 +30,13 @@ enum Encoded {
         recreate: bool,
         continues: bool,
     },
-    Other(Arc<Command>),
+    Command(Arc<Command>),
 }
 
 pub(super) fn pack_batch(batch: &Batch) -> Vec<u8> {
-    let encoded = batch.iter().map(|(number, command)| {
-        let other = || Encoded::Other(command.clone());
-        (number, Encoded::released(command).unwrap_or_else(other))
-    });
+    let encoded = batch
+        .iter()
+        .map(|(number, command)| (number, Encoded::Command(command.clone())));
     pack(&Vec::from_iter(encoded))
 }
 
@@ -56,46 +47,6 @@ pub(super) fn unpack_batch(bytes: &[u8]) -> Option<Batch> {
 }
 
 impl Encoded {
-    /// `command` as one of the first three kinds, if that loses nothing.
-    fn released(command: &Command) -> Option<Self> {
-        let is_alone = command.writes.len() == 1 && command.idempotency.is_none();
-        let mut appends = Vec::new();
-        for write in &command.writes {
-            if write.expect.incarnation.is_some() {
-                return None;
-            }
-            let key = write.key.clone();
-            let version = write.expect.version;
-            match write.effect {
-                Effect::Guard => appends.push((key, version, Events::default())),
-                Effect::Append(ref events) => appends.push((key, version, events.clone())),
-                Effect::Expire(_) => return None,
-                Effect::Trim { keep_from } => {
-                    return is_alone.then_some(Self::Trim {
-                        key,
-                        version,
-                        keep_from,
-                    });
-                }
-                Effect::Delete {
-                    recreate,
-                    continues,
-                } => {
-                    return is_alone.then_some(Self::Delete {
-                        key,
-                        version,
-                        recreate,
-                        continues,
-                    });
-                }
-            }
-        }
-        Some(Self::Append {
-            appends,
-            idempotency: command.idempotency,
-        })
-    }
-
     fn decode(self) -> Arc<Command> {
         Arc::new(match self {
             Self::Append {
@@ -126,7 +77,7 @@ impl Encoded {
                 };
                 Write::new(key, version, effect).into()
             }
-            Self::Other(command) => return command,
+            Self::Command(command) => return command,
         })
     }
 }
@@ -153,43 +104,45 @@ mod tests {
         write(Effect::Append(Events(b"xy".to_vec())))
     }
 
-    /// The bytes after the format, the batch's length and the ticket number.
-    fn encode(writes: &[Write], idempotency: Option<IdempotencyKey>) -> Vec<u8> {
+    fn batch(writes: &[Write], idempotency: Option<IdempotencyKey>) -> Batch {
         let command = Command {
             writes: writes.to_vec(),
             idempotency,
         };
-        let batch = vec![(9, Arc::new(command))];
-        let bytes = pack_batch(&batch);
+        vec![(9, Arc::new(command))]
+    }
+
+    /// Adds the format, the batch's length and the ticket number.
+    fn packed(command: &[u8]) -> Vec<u8> {
+        [&[1, 1, 9], command].concat()
+    }
+
+    #[test]
+    fn a_command_is_read_and_written() {
+        let mut append = append();
+        append.expect.incarnation = Some(6);
+        let batch = batch(&[append], None);
+        let bytes = packed(b"\x03\x01\x05a/b/c\x01\x05\x01\x06\x01\x02xy\0");
+        assert_eq!(pack_batch(&batch), bytes);
         assert_eq!(unpack_batch(&bytes), Some(batch));
-        bytes.strip_prefix(&[1, 1, 9]).unwrap().to_vec()
     }
 
     #[test]
-    fn what_a_release_could_forward_keeps_its_encoding() {
+    fn the_other_kinds_are_read_and_forwarded_as_commands() {
         let appends = b"\0\x02\x05a/b/c\x01\x05\x02xy\x05a/b/c\x01\x05\0\x01";
-        assert_eq!(
-            encode(&[append(), write(Effect::Guard)], Some(KEY)),
-            [&appends[..], &[7; 16], &[1, 8]].concat()
-        );
-        assert_eq!(encode(&[write(TRIM)], None), b"\x01\x05a/b/c\x01\x05\x04");
-        assert_eq!(
-            encode(&[write(DELETE)], None),
-            b"\x02\x05a/b/c\x01\x05\x01\0"
-        );
-    }
-
-    #[test]
-    fn any_other_command_is_of_a_kind_that_an_old_writer_rejects() {
-        let mut incarnate = append();
-        incarnate.expect.incarnation = Some(6);
-        assert_eq!(
-            encode(&[incarnate], None),
-            b"\x03\x01\x05a/b/c\x01\x05\x01\x06\x01\x02xy\0"
-        );
-        for removal in [TRIM, DELETE].map(write) {
-            assert_eq!(encode(&[append(), removal.clone()], None)[0], 3);
-            assert_eq!(encode(&[removal], Some(KEY))[0], 3);
+        for (bytes, batch) in [
+            (
+                &[&appends[..], &[7; 16], &[1, 8]].concat()[..],
+                batch(&[append(), write(Effect::Guard)], Some(KEY)),
+            ),
+            (b"\x01\x05a/b/c\x01\x05\x04", batch(&[write(TRIM)], None)),
+            (
+                b"\x02\x05a/b/c\x01\x05\x01\0",
+                batch(&[write(DELETE)], None),
+            ),
+        ] {
+            assert_eq!(unpack_batch(&packed(bytes)).as_ref(), Some(&batch));
+            assert_eq!(unpack_batch(&pack_batch(&batch)), Some(batch));
         }
     }
 }
