@@ -28,9 +28,8 @@ pub(crate) fn read_without_tenant(call: &Call) -> Result<Option<ScopedKey>, Faul
     })
 }
 
-/// A digest of the request's key, its caller, and the request itself with its `body`. It is for the
-/// routes that ignored the header up to release 0.5.0, so it refuses nothing: any text is a key,
-/// and with another request the same key is a new one.
+/// A digest of the request's key, its caller, and the request itself with its `body`. It refuses
+/// nothing: any text is a key, and with another request the same key is a new one.
 pub(crate) fn read_with_request(call: &Call, body: &[u8]) -> Option<Digest> {
     let field = call.headers().get(KEY).filter(|field| !field.is_empty())?;
     let field = Digest::of(field.as_bytes());

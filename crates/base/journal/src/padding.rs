@@ -1,8 +1,8 @@
 //! Zeros that are written ahead of the records of the active segment.
 //!
 //! A sync that overwrites allocated blocks writes no file metadata, and takes about half as long as
-//! one that grows the file. A segment loses its padding before the next one begins, because
-//! releases up to 0.5 take zeros in an older segment of a journal for damage.
+//! one that grows the file. A segment loses its padding before the next one begins, which
+//! frees that space.
 
 use std::io;
 

@@ -285,8 +285,7 @@ struct Version {
 #[derive(Deserialize)]
 struct Matches {
     matches: Vec<Found>,
-    /// Absent in responses of release 0.1.0.
-    complete: Option<bool>,
+    complete: bool,
 }
 
 #[derive(Deserialize)]
@@ -336,7 +335,7 @@ impl Client {
         });
         Ok(LookupPage {
             matches: matches.collect(),
-            is_complete: complete != Some(false),
+            is_complete: complete,
         })
     }
 

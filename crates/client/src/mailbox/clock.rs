@@ -28,8 +28,7 @@ impl ServerClock {
             response.metadata.get("time").and_then(|it| it.parse().ok())
         };
         Ok(Self {
-            // Release 0.1.0 does not report its time over Mark, and an embedded client has the
-            // server's own clock.
+            // An embedded client has the server's own clock.
             reported: reported.unwrap_or_else(Timestamp::now),
             received: Instant::now(),
         })

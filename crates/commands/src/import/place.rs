@@ -150,7 +150,7 @@ fn refused(item: &Item, error: Error) -> Result<Outcome, Failure> {
 /// The outcome for a file that the server refused, with a remedy for a path collision.
 pub(super) fn refusal_of(path: &DocPath, error: &Error) -> Outcome {
     let mut reason = error.to_string();
-    // A token or an older server that takes only Markdown still imports the notes.
+    // A token that takes only Markdown still imports the notes.
     if error.status() == Some(Status::NotPermitted) || reason.contains("must end in .md") {
         return Outcome::rejected(path.name(), reason);
     }

@@ -29,7 +29,7 @@ pub(crate) struct Envelope<T> {
     pub(crate) node: NodeId,
     /// For a message, how many it has sent. For an entry, the request that awaits replies, or 0.
     pub(crate) n: u64,
-    /// For a message, how many `events` messages preceded it. Earlier releases omit it.
+    /// For a message, how many `events` messages preceded it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) events_sent: Option<u64>,
     pub(crate) body: T,
@@ -51,7 +51,7 @@ pub(crate) enum Entry {
     },
     Disconnect {
         user: String,
-        /// Earlier releases ignore it, and so disconnect the user in every tenant.
+        /// `None` for every tenant.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         tenant: Option<String>,
         target: Target,
@@ -260,7 +260,7 @@ impl EventJson {
             },
             follows: self.follows,
         };
-        // Earlier releases send no position.
+        // Entries that earlier releases stored have no position.
         if event.sender.origin == Origin::Backend {
             event.follow_all_commits();
         }

@@ -61,7 +61,6 @@ impl Config {
             return Ok(());
         }
         io.count_exceeded(Exceeded::Subscriptions);
-        // Released pages read the number from the words "N per connection".
         let detail = format!("at most {max} per connection (`limits.web.watches_per_socket`)");
         let fault = Fault::detailed(Code::SubscriptionLimit, detail);
         Err(fault.member("per_connection", max))

@@ -24,11 +24,9 @@ pub(super) fn examine(around: &Surroundings<'_>, found: &mut Vec<Finding>) {
     let fetch = |path| -> anyhow::Result<Value> {
         Ok(serde_json::from_slice(&health::fetch(admin, path)?.1)?)
     };
-    match fetch("readyz") {
-        Ok(report) => {
+    match fetch("readyz").and_then(|report| Ok((report, fetch("queries")?))) {
+        Ok((report, stats)) => {
             found.extend(judge(&report));
-            // An earlier release has no such report.
-            let stats = fetch("queries").unwrap_or_default();
             let queries = stats["queries"].as_array().into_iter().flatten();
             found.extend(queries.filter_map(judge_query));
         }

@@ -33,8 +33,7 @@ const INCARNATION: Parameter = Parameter::query(
 const IDEMPOTENT: Parameter = Parameter::query(
     "idempotent",
     Shape::Flag,
-    "Require an `Idempotency-Key`. Releases up to 0.5 ignore the key of a trim or a delete, but \
-     reject this parameter.",
+    "Refuse the request unless it has an `Idempotency-Key`.",
 );
 const KEY: Parameter = Parameter::header(
     "Idempotency-Key",

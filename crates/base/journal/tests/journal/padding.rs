@@ -50,7 +50,7 @@ fn a_crash_in_a_padded_segment_keeps_every_commit() {
             let files = segments(&image);
             let is_padded = |bytes: &Vec<u8>| bytes.ends_with(&[0; 200]);
             padded_images += u64::from(files.iter().any(|(_, bytes)| is_padded(bytes)));
-            // Older releases accept zeros only in the newest segment.
+            // Only the newest segment is padded.
             assert!(files.len() < 2 || !is_padded(&files[0].1), "{count}");
             let reopened = open(&image);
             let is_unusable = matches!(reopened.opened, Opened::Unusable { .. });

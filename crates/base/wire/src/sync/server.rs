@@ -23,7 +23,7 @@ pub struct Hello<'a> {
     /// True if the connection's claims come from the application's login cookie.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub login: bool,
-    /// True if `publish` frames can have an `idempotency_key`. Earlier releases ignore that member.
+    /// True if `publish` frames can have an `idempotency_key`. Clients of 0.6.0 look for it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub idempotent_publish: bool,
     /// A text that is equal for the connections of one user, or null for an anonymous one.

@@ -102,7 +102,7 @@ impl WriteOptions {
         self
     }
 
-    /// Makes releases up to 0.5 refuse a trim or a delete, whose key they would ignore.
+    /// Makes the server refuse a trim or a delete whose key a proxy has removed.
     fn require_key(&self, target: Target) -> Target {
         target.with("idempotent", self.idempotency_key.as_ref().map(|_| true))
     }

@@ -19,14 +19,12 @@ impl Cluster {
             return hub.counters().undecodable.add(1);
         };
         let is_own = node == self.node;
-        let missed = match is_own {
-            true => Some(0),
-            false => self.accept(hub, &node, n),
-        };
-        let Some(missed) = missed else { return };
+        if !is_own && !self.accept(hub, &node, n) {
+            return;
+        }
         let has_events = matches!(body, Some(Broadcast::Events { .. }));
         let is_loss = |sent| self.lock().count_events(&node, sent, has_events);
-        if events_sent.map_or(missed > 0, is_loss) {
+        if events_sent.is_some_and(is_loss) {
             hub.report_lost_broadcasts();
         }
         match body {
@@ -71,27 +69,26 @@ impl Cluster {
         }
     }
 
-    /// Records the message `number` of a peer. Returns how many are missing before it, or `None`
-    /// if it is a repeat or out of order.
-    fn accept(&self, hub: &Hub, node: &NodeId, number: u64) -> Option<u64> {
+    /// Records the message `number` of a peer. Returns false if it is a repeat or out of order.
+    fn accept(&self, hub: &Hub, node: &NodeId, number: u64) -> bool {
         let mut state = self.lock();
         let is_new = !state.peers.contains_key(node);
         let peer = state.peers.entry(node.clone()).or_default();
         if number <= peer.received {
-            return None;
+            return false;
         }
         let missed = number - peer.received - 1;
         (peer.received, peer.silent_since) = (number, None);
         if is_new {
             state.expected.remove(node);
             self.send_heartbeat(&mut state);
-            return Some(0);
+            return true;
         }
         if missed > 0 {
             peer.progress = Progress::NeedsSnapshot;
             hub.counters().messages_lost.add(missed);
         }
-        Some(missed)
+        true
     }
 
     /// Applies a message that changes only the cluster's state.

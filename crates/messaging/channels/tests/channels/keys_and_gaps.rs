@@ -114,13 +114,6 @@ fn a_lost_broadcast_is_a_gap_only_if_it_had_events_and_only_without_the_log() {
         send(&nodes, &a, "plain", 3).unwrap();
         assert_eq!(received(), [expected, ""]);
     }
-
-    // An earlier release does not say whether the missing message had events.
-    for number in [7, 8, 10] {
-        let body = r#"{"heartbeat":{"wants":[]}}"#;
-        b.receive(format!(r#"{{"v":1,"node":"x","n":{number},"body":{body}}}"#).as_bytes());
-    }
-    assert_eq!(received(), ["gap hole", ""]);
 }
 
 #[test]
