@@ -116,14 +116,6 @@ class Deployment:
         self.service.start()
         wait_for(lambda: self.run("sudo tidings health").returncode == 0)
 
-    def start_release(self, release: Path) -> None:
-        """Starts an earlier server, on a data directory that it writes itself."""
-        shutil.rmtree(self.data)
-        subprocess.run(["install", release / "tidings", self.binary], check=True)
-        # Version 0.4 lacks this key.
-        with self.edited("tidings.toml", "allow_writes.*", ""):
-            self.start_service()
-
     def stop_service(self) -> None:
         self.service.stop()
 

@@ -1,6 +1,5 @@
 """The setup that `tidings init --site` writes, and the mistakes that `tidings doctor URL` finds."""
 
-import os
 import socket
 import sqlite3
 import tomllib
@@ -263,10 +262,7 @@ def test_doctor_passes_a_login(site: Deployment, application: str) -> None:
 def test_a_page_is_live_until_tidings_is_removed(
     site: Deployment, application: str, tmp_path: Path
 ) -> None:
-    """It is last, because it ends the shared service.
-
-    The upgrade starts from the same build, or from the release (0.4 or later) in `TIDINGS_RELEASE`.
-    """
+    """It is last, because it ends the shared service."""
     browser = chromium.browser(tmp_path, "--ignore-certificate-errors")
     with site.nginx(application), browser as devtools:
         site.follow("tidings doctor --config")
@@ -278,10 +274,7 @@ def test_a_page_is_live_until_tidings_is_removed(
 
         site.kill_service()
         site.postgres.ask("update articles set title = 'Third'")
-        if release := os.environ.get("TIDINGS_RELEASE"):
-            site.start_release(Path(release))
-        else:
-            site.start_service()
+        site.start_service()
         wait_for_text(tab, "Third")
         wait_for_state(tab, "live")
 

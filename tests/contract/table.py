@@ -494,7 +494,7 @@ HOLD_ROWS = [
     Row(
         path="route endHolds",
         prepare=[hold],
-        # Earlier releases ignored the header here, so any text is accepted as a key.
+        # Here, any text is accepted as a key.
         write=Http("DELETE", "/v1/holds/$name", key=f"end {KEY}"),
         observe=[holds],
         once=[],
