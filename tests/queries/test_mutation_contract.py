@@ -107,27 +107,31 @@ def test_a_claim_in_a_topic_is_the_callers_own(app: App, action: str) -> None:
         + mutation("sql", sql("insert into log values (1)"), publish)
         + mutation("any", action, publish)
         + mutation("typed", action, 'params = { "claims.org" = "text?" }', publish)
+        + mutation("ignoring", action, 'ignored_params = ["claims.org"]', publish)
     )
     acme, globex = follow(app, "acme"), follow(app, "globex")
     plain = {"list": "all"}
-    released = plain | {"claims.org": "globex"}
+    repeated = plain | {"claims.org": "globex"}
     forged = plain | {"claims.org": "acme"}
     for name in ["sql", "any", "typed"]:
         for params, claims, expected in [
             (forged, {"org": "globex"}, "bad-parameter"),
-            (forged, {"sub": "eve"}, "not-permitted"),
-            (forged, {}, "not-permitted"),
+            (repeated, {"org": "globex"}, "bad-parameter"),
+            (forged, {"sub": "eve"}, "bad-parameter"),
+            (plain, {"sub": "eve"}, "not-permitted"),
+            (plain, {}, "not-permitted"),
             (plain, {"org": None}, "not-permitted"),
             (plain, {"org": "globex"}, None),
-            (released, {"org": "globex"}, None),
             ({"list": "all&org=acme"}, {"org": "globex"}, None),
             ({"list": "other"}, {"org": "acme&list=all"}, None),
             (plain, {"org": "%61cme"}, None),
         ]:
             assert code(app.mutate(name, params, **claims)) == expected, (name, params, claims)
-        assert received(globex, "globex") == [plain, released]
+        assert received(globex, "globex") == [plain]
+    assert code(app.mutate("ignoring", forged, org="globex")) is None
+    assert received(globex, "globex") == [plain]
     assert received(acme) == []
-    assert (len(app.select("select * from log")), len(Echo.bodies)) == (5, 10)
+    assert (len(app.select("select * from log")), len(Echo.bodies)) == (4, 9)
 
 
 OWN = "id = :id and owner = claims.sub"
