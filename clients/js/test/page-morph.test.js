@@ -274,15 +274,17 @@ describe("the update of a live page", { skip }, () => {
         assert.equal(await page.textContent("body"), "23");
       });
 
-      test("a flash message stays in a kept element that is always rendered", async () => {
-        const html = (flash, count) => `<div id=messages data-keep>${flash}</div><p>${count}</p>`;
-        await load(html("<ul><li>Saved</li></ul>", 1));
-        await show(html("", 2));
-        assert.equal(await page.textContent("main"), "Saved2");
-        await run(() => $("li").remove());
-        await show(html("", 3));
-        assert.equal(await page.textContent("main"), "3");
-      });
+      for (const mark of ["data-keep", "data-turbo-permanent", "hx-preserve"]) {
+        test(`a flash message stays in an element with ${mark} that is always rendered`, async () => {
+          const html = (flash, count) => `<div id=messages ${mark}>${flash}</div><p>${count}</p>`;
+          await load(html("<ul><li>Saved</li></ul>", 1));
+          await show(html("", 2));
+          assert.equal(await page.textContent("main"), "Saved2");
+          await run(() => $("li").remove());
+          await show(html("", 3));
+          assert.equal(await page.textContent("main"), "3");
+        });
+      }
 
       const form = (version, title, other = "") => `<p>${version}</p><form>
         <input type=hidden name=lock_version value=${version}>
