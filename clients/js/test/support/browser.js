@@ -48,6 +48,9 @@ const FLAGS = [
   "--disable-sync",
 ];
 
+/** Fewer processes pass fewer messages. The full browser keeps its processes, as users have it. */
+const SHELL_FLAGS = ["--in-process-gpu", "--enable-features=NetworkServiceInProcess2"];
+
 /** Why the tests in a browser are skipped; false if they are not. */
 export const skip =
   noBinary ||
@@ -77,21 +80,21 @@ export function setVisible(page, isVisible) {
 export async function launch({ quic = false, backForwardCache = false } = {}) {
   if (BROWSER === "firefox") return launchFirefox(EXECUTABLE);
   if (BROWSER === "webkit") return launchWebKit(EXECUTABLE);
-  const args = FLAGS.filter((flag) => !quic || flag !== "--disable-quic");
-  const executablePath = backForwardCache ? EXECUTABLE : HEADLESS_SHELL;
-  return chromium.launch({ ...launchOptions(), executablePath, args });
+  const options = launchOptions(backForwardCache ? EXECUTABLE : HEADLESS_SHELL);
+  const args = options.args.filter((flag) => !quic || flag !== "--disable-quic");
+  return chromium.launch({ ...options, args });
 }
 
 /** Starts a browser whose profile is in a temporary directory. Other contexts store in memory. */
 export function launchOnDisk() {
-  return chromium.launchPersistentContext("", launchOptions());
+  return chromium.launchPersistentContext("", launchOptions(HEADLESS_SHELL));
 }
 
-function launchOptions() {
+function launchOptions(executablePath) {
   const ignoreDefaultArgs = ["--disable-back-forward-cache"];
   return {
-    executablePath: HEADLESS_SHELL,
-    args: FLAGS,
+    executablePath,
+    args: executablePath.endsWith("headless-shell") ? [...FLAGS, ...SHELL_FLAGS] : FLAGS,
     ignoreDefaultArgs,
     // Playwright's handler would keep this process alive past the test runner's deadline.
     handleSIGTERM: false,
