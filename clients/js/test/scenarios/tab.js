@@ -5,6 +5,7 @@ import { isDeepStrictEqual } from "node:util";
 
 import { BROWSER } from "../support/browser.js";
 import { until } from "../support/clock.js";
+import { borrowTab } from "../support/tabs.js";
 import { Application } from "./application.js";
 
 /** A step fires each timer at most once, and lets the network catch up. */
@@ -27,16 +28,16 @@ export async function openTab(browser, t, frontEnd, settings) {
   await frontEnd.prepare?.();
   const app = await new Application(frontEnd).start(settings);
   t.after(() => app.stop());
-  const page = await browser.newPage();
-  t.after(() => page.close());
+  const { page, release } = await borrowTab(browser, app.url);
   const tab = new Tab(page, app);
   page.setDefaultTimeout(HANG_MS);
   await page.clock.install();
-  await page.addInitScript(() => {
+  const observer = await page.addInitScript(() => {
     document.addEventListener("tidings:state", ({ detail }) => {
       globalThis.announced = detail.state;
     });
   });
+  t.after(() => observer.dispose().then(release));
   await page.goto(app.url);
   assert.deepEqual(tab.errors, []);
   await page.getByRole("heading", { name: OLD.heading }).waitFor();

@@ -10,6 +10,7 @@ import { build } from "esbuild";
 import { WebSocketServer } from "ws";
 
 import { until } from "./clock.js";
+import { borrowTab } from "./tabs.js";
 
 const LOADER_PATH = "/_tidings/loader";
 const LOADER = await bundlePage("loader.js");
@@ -202,13 +203,13 @@ export async function openPage(browser, t, render, options = {}) {
   const { path = "/", scripts = {}, hasFakeClock = false, hasLoader = false } = options;
   const tidings = await new ScriptedTidings().start();
   const site = Object.assign(await new Site().start(), { tidings, render, scripts, hasLoader });
-  const page = await browser.newPage();
+  const { page, release } = await borrowTab(browser, site.url);
   const warnings = [];
   const errors = [];
   page.on("console", (message) => message.type() === "warning" && warnings.push(message.text()));
   page.on("pageerror", (error) => errors.push(error.message));
   t.after(async () => {
-    await page.close();
+    await release();
     site.stop();
     tidings.stop();
     assert.deepEqual(errors, []);
