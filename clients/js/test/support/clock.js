@@ -62,8 +62,14 @@ export async function settle() {
 export async function until(condition, what = condition.toString()) {
   // Only a hang reaches it: other tests share the machine.
   const end = performance.now() + 60_000;
-  for (let pauseMs = 2; !(await condition()); pauseMs = Math.min(1.3 * pauseMs, 25)) {
-    if (performance.now() > end) throw new Error(`never happened: ${what}`);
+  for (let pauseMs = 2; ; ) {
+    const start = performance.now();
+    if (await condition()) return;
+    const now = performance.now();
+    if (now > end) throw new Error(`never happened: ${what}`);
     await new Promise((resolve) => setTimeout(resolve, pauseMs));
+    // A look into a browser costs milliseconds of CPU time, so such looks become rarer.
+    const pauseMaxMs = now - start > 1 ? 100 : 25;
+    pauseMs = Math.min(1.3 * pauseMs, pauseMaxMs);
   }
 }
