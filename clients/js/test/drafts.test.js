@@ -34,9 +34,13 @@ import {
 import { INVALID } from "./scenarios/application.js";
 import { LIVE, NEW, OLD, openTab, STALE } from "./scenarios/tab.js";
 import { BROWSER, launch, skip } from "./support/browser.js";
+import { isMatrix } from "./support/matrix.js";
 
 /** Firefox sends focus events to only one window, and a menu closes when another one opens. */
 const FOCUSED_TABS = BROWSER === "firefox" ? 1 : 3;
+
+/** Returns the cases only for `--matrix`. Each repeats another one on a further library. */
+const further = (cases) => (isMatrix ? cases : {});
 
 // Markup
 const NOTES = '<textarea id="notes" name="notes" aria-label="Notes"></textarea>';
@@ -136,18 +140,25 @@ const DRAFTS = {
     begin: [press("Move")],
     end: [press("Undo")],
   },
-  "Superforms, in a form that began empty": {
-    page: superforms,
-    begin: [type("Comment")],
-    kept: { comment: DRAFT },
-    end: [send("Send")],
-  },
-  "Superforms with a validation error": {
-    page: superforms,
-    begin: [type("Notes", "x"), send("Save")],
-    kept: { notes: "x", output: "Too short" },
-    end: [type("Notes"), send("Save")],
-  },
+  ...further({
+    "Superforms, in a form that began empty": {
+      page: superforms,
+      begin: [type("Comment")],
+      kept: { comment: DRAFT },
+      end: [send("Send")],
+    },
+    "Superforms with a validation error": {
+      page: superforms,
+      begin: [type("Notes", "x"), send("Save")],
+      kept: { notes: "x", output: "Too short" },
+      end: [type("Notes"), send("Save")],
+    },
+    "a Vuetify checkbox": {
+      page: vuetify("checkbox"),
+      begin: [press("Done", "checkbox")],
+      end: [send("Save")],
+    },
+  }),
   "a Radix select": {
     page: react("select"),
     begin: pickBob("[role=combobox]"),
@@ -238,11 +249,6 @@ const DRAFTS = {
   "a tag in a Vuetify combobox": {
     page: vuetify("tags"),
     begin: [type("Tags", "urgent"), enter, click("h1")],
-    end: [send("Save")],
-  },
-  "a Vuetify checkbox": {
-    page: vuetify("checkbox"),
-    begin: [press("Done", "checkbox")],
     end: [send("Save")],
   },
   "a Shoelace select": {
@@ -422,14 +428,16 @@ const READING = {
     press("History", "tab"),
     press("Details", "tab"),
   ],
-  "Vuetify: tabs": [vuetify("tabs"), press("History", "tab")],
-  "Vuetify: sorting": [vuetify("table"), click("th:has-text('Name')")],
-  "Vuetify: a pager": [vuetify("table"), press("Next page")],
-  "Vuetify: a page size": [vuetify("table"), click(".v-select"), press("25", "option")],
-  "Vuetify: a search": [vuetify("table"), type("Search", "Bob")],
   "Vuetify: a filter": [vuetify("filter"), ...pickBob(".v-field")],
-  "Vuetify: a closed dialog": [vuetify("dialog"), press("Open"), closeDialog],
-  "Shoelace: a filter": [shoelace(slSelect()), ...pickBob("sl-select")],
+  ...further({
+    "Vuetify: tabs": [vuetify("tabs"), press("History", "tab")],
+    "Vuetify: sorting": [vuetify("table"), click("th:has-text('Name')")],
+    "Vuetify: a pager": [vuetify("table"), press("Next page")],
+    "Vuetify: a page size": [vuetify("table"), click(".v-select"), press("25", "option")],
+    "Vuetify: a search": [vuetify("table"), type("Search", "Bob")],
+    "Vuetify: a closed dialog": [vuetify("dialog"), press("Open"), closeDialog],
+    "Shoelace: a filter": [shoelace(slSelect()), ...pickBob("sl-select")],
+  }),
   "<details>": [markup(DETAILS), click("summary")],
   "a checkbox that filters": [markup(DONE), press("Done", "checkbox")],
   "a form of filters that is sent by GET": [
@@ -529,7 +537,7 @@ describe("the notice beside a dialog", { skip, concurrency: FOCUSED_TABS }, () =
   );
   const dialogs = {
     Radix: react("dialog"),
-    Vuetify: vuetify("dialog"),
+    ...further({ Vuetify: vuetify("dialog") }),
     "a dialog that listens at the window": capturing,
   };
   const dismissals = {
@@ -568,7 +576,9 @@ describe("interactions that only read", { skip, concurrency: FOCUSED_TABS }, () 
 
 describe("reloads", { skip, concurrency: 3 }, () => {
   for (const [entry, pageWith] of Object.entries(RELOADING)) {
-    for (const [name, [widget, ...steps]] of Object.entries(USES)) {
+    // Both ask the same module whether the page is in use.
+    const uses = Object.entries(USES).slice(0, isMatrix || entry === "connectPage" ? undefined : 1);
+    for (const [name, [widget, ...steps]] of uses) {
       test(`${entry}: a reload waits after ${name}`, async (t) => {
         const { tab } = await changeAfter(t, pageWith(widget), steps);
         await tab.keeps(STALE);
@@ -581,11 +591,13 @@ describe("reloads", { skip, concurrency: 3 }, () => {
     });
   }
 
-  test("connectPage: a reload waits for a selected row of Vuetify's table", async (t) => {
-    const page = vuetify("table", { onlyReloads: true });
-    const { tab } = await changeAfter(t, page, [click("tbody input")]);
-    await tab.keeps(STALE);
-  });
+  if (isMatrix) {
+    test("connectPage: a reload waits for a selected row of Vuetify's table", async (t) => {
+      const page = vuetify("table", { onlyReloads: true });
+      const { tab } = await changeAfter(t, page, [click("tbody input")]);
+      await tab.keeps(STALE);
+    });
+  }
 
   test("connectPage: a reload waits for the text of a wizard's earlier step", async (t) => {
     const next =

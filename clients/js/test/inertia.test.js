@@ -9,6 +9,7 @@ import { build } from "esbuild";
 import { launch, skip } from "./support/browser.js";
 import { until } from "./support/clock.js";
 import { InertiaSite } from "./support/inertia-site.js";
+import { isMatrix } from "./support/matrix.js";
 import { ScriptedTidings } from "./support/page-site.js";
 
 const CLIENTS = [
@@ -61,7 +62,7 @@ async function open(t, script) {
   return { page, site, tidings, shows, signal, refetches };
 }
 
-for (const client of CLIENTS) {
+for (const client of isMatrix ? CLIENTS : CLIENTS.slice(0, 1)) {
   describe(client.name, { skip, concurrency: true }, () => {
     let script;
     before(async () => {

@@ -13,18 +13,38 @@ import { GallerySite } from "./gallery/site.js";
 import { launch, skip } from "./support/browser.js";
 import { isMatrix } from "./support/matrix.js";
 
-/** Trix, Tom Select and htmx 2 have the same pages, so these are left to `--matrix`. */
-const FURTHER = /^(Quill|Select2|Choices|htmx 4 (buttons|lazy panel|endless list))$/;
+/**
+ * One page of each kind. `--matrix` adds the others, whose hazards `page-safety`, `page-setup` and
+ * `page-trust` assert in one tab each. A check opens up to five.
+ */
+const BY_DEFAULT = [
+  "a plain form",
+  "a list with ticks",
+  "Trix",
+  "DataTables",
+  "Chart.js in an inline script",
+  "Bootstrap modals",
+  "Alpine with a template",
+  "hydrated React",
+  "jQuery delegation with Turbo",
+  "htmx 2 endless list",
+  "bundled htmx 2 search",
+  "bundled htmx 2 buttons",
+];
 
 const SEEDS = process.env.TIDINGS_GALLERY_SEEDS?.split(",").map(Number);
 
-/** By default: the first write, and the next harmless one without a reader if it stays live. */
+/**
+ * By default: the first write, and the next harmless one without a reader if it stays live.
+ * Only `--matrix` runs two harmless ones.
+ */
 function runsOf({ writes = [], harmless, staysLive, outcomes }) {
   const all = [...writes, ...harmless];
   if (SEEDS) return all.map((write) => ({ write }));
   const runs = [{ write: all[0], clicks: 2, outcomes }];
   const second = harmless.find((write) => write !== all[0]);
-  if (staysLive) runs.push({ write: second, clicks: 1, actions: [] });
+  const needsSecond = isMatrix || !harmless.includes(all[0]);
+  if (staysLive && needsSecond) runs.push({ write: second, clicks: 1, actions: [] });
   return runs;
 }
 
@@ -53,8 +73,8 @@ describe("the gallery", { skip, concurrency: 4 }, () => {
   }
 
   for (const seed of SEEDS ?? [1]) {
-    for (const [name, page] of Object.entries(GALLERY)) {
-      if (FURTHER.test(name) && !isMatrix) continue;
+    for (const name of isMatrix || SEEDS ? Object.keys(GALLERY) : BY_DEFAULT) {
+      const page = GALLERY[name];
       for (const run of runsOf(page)) {
         test(`${name}: ${run.write}, seed ${seed}`, (context) =>
           checkWrite(context, page, run, seed));
