@@ -18,8 +18,11 @@ from waiting import PATIENCE_S, wait_for, wait_or_kill
 FLAVORS = ["mysql", "mariadb"]
 
 SMALL = ["--innodb-buffer-pool-size=32M", "--innodb-flush-method=fsync"]
+# These save about a third of MySQL's CPU time, and no test depends on them.
+FRUGAL = ["--performance-schema=OFF", "--innodb-log-writer-threads=OFF"]
+FRUGAL += ["--innodb-use-native-aio=OFF", "--innodb-doublewrite=OFF"]
 OPTIONS = {
-    "mysql": [*SMALL, "--innodb-redo-log-capacity=8M"],
+    "mysql": [*SMALL, "--innodb-redo-log-capacity=8M", *FRUGAL],
     "mariadb": [*SMALL, "--innodb-log-file-size=8M"],
 }
 # MySQL logs rows by default. The character sets are those of the makers' packages.
