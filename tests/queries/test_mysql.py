@@ -52,10 +52,9 @@ class MysqlSite(Site):
         self.app = app
         app.sql(MARKER)
         app.env["TIDINGS_DATABASE_POLL_INTERVAL"] = poll_interval
+        self.console = add_token(app, "--console")
         self.recorder = Recorder.start(app, "[recordings]\nrefetch_budget = 1000")
         self.statement = self.recorder.statement
-        self.console = add_token(app, "--console")
-        wait_for(lambda: app.http.get("/v1/console/activity", headers=self.console).is_success)
 
     def create(self, schema=TABLES):
         """Creates tables, and returns the function that puts their names into a text."""

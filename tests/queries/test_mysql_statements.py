@@ -11,7 +11,6 @@ from live import only
 from mysql_server import FLAVORS
 from read_counts import assert_no_repairs, reads
 from recorder import Page, Recorder, Socket, add_token
-from waiting import wait_for
 
 pytestmark = only(*FLAVORS)
 
@@ -103,9 +102,8 @@ class Site:
     def __init__(self, app):
         self.app = app
         app.sql(SCHEMA)
-        self.recorder = Recorder.start(app, "[recordings]\nrefetch_budget = 1000\n")
         self.console = add_token(app, "--console")
-        wait_for(lambda: app.http.get("/v1/console/activity", headers=self.console).is_success)
+        self.recorder = Recorder.start(app, "[recordings]\nrefetch_budget = 1000\n")
         self.socket = Socket(app)
         self.views = []
 

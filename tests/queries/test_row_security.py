@@ -115,10 +115,11 @@ def test_every_user_has_the_rows_of_set_role_through_writes_and_policy_changes(a
         for _ in range(count):
             write = random_write(rng)
             app.sql(write)
+            position = app.position()
             for client, its_page in zip(clients, pages, strict=True):
                 results = expected(app, role, client.claims)
-                assert client.settle() == results, (write, client.claims)
-                assert its_page.settle() == results[:1], (write, client.claims)
+                assert client.settle(position=position) == results, (write, client.claims)
+                assert its_page.settle(position=position) == results[:1], (write, client.claims)
 
     compare_through_writes(24)
     for earlier, migration in enumerate(MIGRATIONS):

@@ -110,8 +110,9 @@ def violations(app, cases, clients, foreign, own):
     for write in foreign + own:
         before = reads(app)
         app.sql(write)
+        position = app.position()
         for entry, client in zip(cases, clients, strict=True):
-            if client.settle() != [entry.expected(app)]:
+            if client.settle(position=position) != [entry.expected(app)]:
                 yield f"wrong rows after `{write}`: {entry.sql}"
         if write in foreign and reads(app) > before:
             yield f"{reads(app) - before} reads after `{write}`"

@@ -76,7 +76,9 @@ class App:
         self.expected_warnings = []
         if postgres:
             name = f"test_{uuid.uuid4().hex}"
-            postgres.ask(f"create database {name}")
+            with psycopg.connect(postgres.url, autocommit=True) as admin:
+                # The default strategy also writes every page of the template to the WAL.
+                admin.execute(f"create database {name} strategy file_copy")
             self.database = postgres.url.removesuffix("postgres") + name
         elif mysql:
             self.database_name = mysql.create_database()
@@ -263,12 +265,13 @@ class Client:
         while any(flag != is_lagging for flag in self.lagging.values()):
             self.next("snapshot", "patch", "beat")
 
-    def settle(self, is_reconnecting=False):
+    def settle(self, is_reconnecting=False, position=None):
         """Reads until every query claims to include all commits, and returns their rows.
 
         A server that is slow to reconnect to its database asks subscribers to retry.
+        Many clients can share one `position`, which costs a mutation.
         """
-        position = self.app.position()
+        position = position or self.app.position()
         kinds = ("ack", "error") if is_reconnecting else ("ack",)
 
         def is_settled():
