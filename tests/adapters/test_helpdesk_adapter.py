@@ -14,6 +14,7 @@ from pathlib import Path
 import chromium
 import pytest
 from django_backend import CLIENT_SOURCE, DjangoBackend
+from live import any_database
 from terminal import Terminal
 from waiting import PATIENCE_S, wait_for
 
@@ -153,6 +154,7 @@ def write_at_random(app, seed):
             db.execute(generator.choice(writes))
 
 
+@any_database
 def test_a_form_in_one_tab_updates_the_other_and_keeps_its_input(helpdesk):
     other = helpdesk.open("/")
     other.evaluate("document.forms.new.title.focus()")
@@ -178,6 +180,7 @@ def test_signing_out_ends_the_other_tab(helpdesk):
     wait_for(lambda: "confidential" not in live_text(other), other.text)
 
 
+@any_database
 @pytest.mark.parametrize("is_hanging", [False, True], ids=["down", "hanging"])
 def test_a_page_that_opens_during_an_outage_becomes_live(helpdesk, is_hanging):
     helpdesk.tidings.stop()

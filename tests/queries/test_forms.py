@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 from live import only
+from matrix import further
 from read_counts import assert_no_repairs, reads
 from test_handles import Backend, page, rows
 
@@ -115,7 +116,11 @@ def open_pages(app, queries):
     return client
 
 
-@pytest.mark.parametrize("is_bound", [True, False])
+@pytest.mark.parametrize(
+    ("app", "is_bound"),
+    [("sqlite", True), ("postgres", False), *further(("sqlite", False), ("postgres", True))],
+    indirect=["app"],
+)
 def test_each_text_of_a_form_has_the_rows_of_the_database(app, backend, is_bound):
     rng = random.Random(1)
     conditions = CONDITIONS + (POSTGRES_CONDITIONS if app.is_postgres else SQLITE_CONDITIONS)

@@ -6,7 +6,7 @@ import subprocess
 import sys
 
 import pytest
-from live import DISABLED, bearer, only
+from live import DISABLED, any_database, bearer, only
 from shape_clients import JS
 from waiting import PATIENCE_S, wait_for
 
@@ -289,6 +289,7 @@ def test_an_outdated_query_is_disabled_until_the_schema_matches(app):
     assert app.http.get(readiness).json()["disabled"] == []
 
 
+@any_database
 def test_a_fatal_problem_prevents_the_start_and_all_problems_are_reported(app):
     app.sql(TASKS)
     app.configure(OUTDATED.removesuffix('policy = "true"\n'))

@@ -1,6 +1,6 @@
 """`recording:later/ID`, for a page that has been signalled and does not refetch."""
 
-from live import only
+from live import any_database, only
 from recorder import Page, Socket
 from test_recorded_statements import TEAM, Site, rename
 from test_recording_modes import SESSIONS, is_notified, route, send_report
@@ -18,6 +18,7 @@ def counts(app):
     return [app.metric(f"recordings_{name}") for name in names]
 
 
+@any_database
 def test_each_subscription_gets_the_next_change(app):
     site = Site(app)
     page = site.open(site.statement(TEAM, 1))

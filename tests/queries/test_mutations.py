@@ -5,7 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from threading import Thread
 
-from live import Client, bearer
+from live import Client, any_database, bearer
 from waiting import wait_for
 
 SCHEMA = """
@@ -142,6 +142,7 @@ def test_an_action_gets_the_token_and_the_key(app):
     assert (refused.status_code, code(refused)) == (503, "action-unavailable")
 
 
+@any_database
 def test_a_refused_write_has_its_status_whatever_the_client_accepts(app):
     start(app, '[mutations.down]\naction = "http://127.0.0.1:1/"\npolicy = "true"\n')
     app.expected_warnings.append("a mutation's action failed")

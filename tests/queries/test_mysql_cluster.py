@@ -6,7 +6,7 @@ from contextlib import ExitStack
 import nats_server
 import pytest
 from live import STREAM_STOPPED, App
-from mysql_server import FLAVORS
+from matrix import further
 from recorder import Page, Recorder
 from test_mysql import (
     FAILED_READ,
@@ -82,7 +82,7 @@ def leaders(*nodes):
     return [node for node in nodes if node.metric("database_leader")]
 
 
-@pytest.mark.parametrize("app", FLAVORS, indirect=True)
+@pytest.mark.parametrize("app", ["mysql", *further("mariadb")], indirect=True)
 def test_a_page_is_signalled_whichever_nodes_its_calls_reach(app, start_node):
     log_in(app)
     holder = start_node("holder")

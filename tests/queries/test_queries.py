@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 from httpx_sse import connect_sse
-from live import KEY_IS_SENT, OUTDATED_QUERY, STREAM_STOPPED, Client, seq, token
+from live import KEY_IS_SENT, OUTDATED_QUERY, STREAM_STOPPED, Client, any_database, seq, token
 from waiting import wait_for
 
 SCHEMA = """
@@ -89,6 +89,7 @@ def test_a_cursor_gives_a_delta_after_a_restart_unless_the_query_changed(app):
         assert client.settle() == [[{"id": 1, "rank": rank}, {"id": 2, "rank": 20}]]
 
 
+@any_database
 def test_a_snapshot_is_persistent_if_all_its_source_tables_are(app):
     app.sql("create table members (name text primary key, team integer)")
     queries = """
@@ -146,6 +147,7 @@ def test_a_stream_resumes_from_a_read_but_not_from_before_its_snapshot(app):
     assert op == first_two(opening)[1] == "snapshot"
 
 
+@any_database
 def test_a_slow_reader_skips_to_the_current_rows(app):
     app.expected_warnings.append(KEY_IS_SENT)
     start(app, '[queries.one]\nsql = "select owner, rank from tasks limit 1"\npolicy = "true"')
@@ -228,6 +230,7 @@ def test_values_and_names_are_the_same_in_snapshots_and_patches(app):
     assert json.dumps(app.rows("all")) == json.dumps([row])
 
 
+@any_database
 def test_limits_end_only_the_subscription_that_exceeds_them(app):
     start(app, "[limits.queries]\nresult_rows = 3\nper_user = 2\nper_tenant = 3\n")
     client = Client(app, TOP, "mine", sub="a", tenant=7)

@@ -10,7 +10,7 @@ from itertools import count
 from uuid import uuid4
 
 import pytest
-from live import App, only
+from live import App, any_database, only
 from recorder import Json, Page, Recorder, add_token
 from waiting import wait_for
 
@@ -41,10 +41,9 @@ class Site:
     def __init__(self, app, config="", schema=""):
         self.app = app
         app.sql(SCHEMA + schema)
+        self.console = add_token(app, "--console")
         self.recorder = Recorder.start(app, f"[recordings]\nrefetch_budget = 1000\n{config}")
         self.statement = self.recorder.statement
-        self.console = add_token(app, "--console")
-        wait_for(lambda: app.http.get("/v1/console/activity", headers=self.console).is_success)
         self.route = None
 
     def open(self, *statements, **members):
@@ -227,6 +226,7 @@ def test_ignored_tables_and_columns_do_not_signal(app):
     site.check(filtered, loud="update users set visits = 2")
 
 
+@any_database
 def test_a_reload_of_the_lists_expires_pages(site):
     page = site.open(site.statement(TEAM, 1))
     site.reload('[recordings]\nmax_age = "2h"\nrefetch_budget = 1000')
@@ -283,6 +283,7 @@ def test_what_cannot_be_planned_goes_by_its_tables(site):
     assert site.check(tables=["users"], quiet=[rename(1)], loud="delete from users") == []
 
 
+@any_database
 def test_statements_beyond_the_quota_go_by_their_tables(app):
     site = Site(app, "[limits.queries]\nstatements = 3")
     site.settle()
@@ -378,6 +379,7 @@ def test_only_the_renewal_of_a_better_auth_session_is_ignored(app):
     site.check(statement, quiet=[renewal], loud="update session set team = 2")
 
 
+@any_database
 def test_the_console_lists_a_part_under_its_own_name(site):
     recording_id = site.recorder.record(site.statement(f"{TEAM} and random() > 0", 1, part="a.b:0"))
     Page(site.app, f"{recording_id}/a.b:0")

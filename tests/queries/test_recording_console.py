@@ -4,7 +4,7 @@ import json
 import re
 import tomllib
 
-from live import only
+from live import any_database, only
 from recorder import Page, Recorder, Socket, add_token
 from waiting import wait_for
 
@@ -31,9 +31,8 @@ class Console:
     def __init__(self, app, settings=""):
         self.app = app
         app.sql(SCHEMA)
-        self.recorder = Recorder.start(app, f"[recordings]\n{settings}")
         self.headers = add_token(app, "--console")
-        wait_for(lambda: self.get("activity").is_success)
+        self.recorder = Recorder.start(app, f"[recordings]\n{settings}")
 
     def get(self, kind, **params):
         return self.app.http.get(f"/v1/console/{kind}", params=params, headers=self.headers)
@@ -88,6 +87,7 @@ def series(app, name):
     return {label: int(value) for label, value in samples if value != "0"}
 
 
+@any_database
 def test_refetches_are_counted_by_column_and_the_line_for_a_noisy_one_silences_it(app):
     console = Console(app, 'ignore = ["hidden"]')
     recorder = console.recorder
@@ -128,6 +128,7 @@ def test_refetches_are_counted_by_column_and_the_line_for_a_noisy_one_silences_i
     assert page.reasons() == []
 
 
+@any_database
 def test_a_route_that_wakes_itself_is_named_and_rests_once_its_column_is_ignored(app):
     console = Console(app)
     pages = [console.follow(console.recorder.statement(USER, 1))]
@@ -325,6 +326,7 @@ def test_check_names_the_section_that_needs_a_database(app):
     assert app.run("check", "--database", app.database)[0] == 0
 
 
+@any_database
 def test_delays_by_the_budget_and_cache_hits_have_advice(app):
     console = Console(app, "refetch_budget = 0.5")
     console.follow(console.recorder.statement(TASKS, 2))

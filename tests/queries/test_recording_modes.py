@@ -3,7 +3,7 @@
 import tomllib
 
 import pytest
-from live import only
+from live import any_database, only
 from recorder import Page
 from test_recorded_statements import TEAM, Site, rename
 from test_refetches import COUNT_VISIT, LOG_VISIT, RENAME, SAVE_USER, report
@@ -126,6 +126,7 @@ def test_a_forgotten_recording_has_the_mode_of_its_route(app):
     assert [page.mode() for page in pages] == ["notify", "notify", "live"]
 
 
+@any_database
 def test_a_route_follows_further_tables(app):
     site = Site(app)
     earlier = view(site)

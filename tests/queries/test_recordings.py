@@ -12,7 +12,7 @@ from itertools import count
 from pathlib import Path
 
 import pytest
-from live import STREAM_STOPPED, only
+from live import STREAM_STOPPED, any_database, only
 from recorder import Page, Recorder, Socket
 from waiting import wait_for
 
@@ -30,12 +30,18 @@ COUNTED = "select count(*) from tasks where team = ? and title = 'B'"
 FORMS = [BY_KEY, BY_TEAM, JOINED, COUNTED]
 OTHER_TASKS = range(100, 3000)
 NUMBERS = count()
+# Only Postgres has a setting for old values.
+with_and_without_old_values = pytest.mark.parametrize(
+    ("app", "has_old_values"),
+    [("sqlite", False), ("postgres", False), ("postgres", True)],
+    indirect=["app"],
+)
 
 
 def start(app, config=CONFIG, has_old_values=False):
     """Starts a server that follows both tables."""
     app.sql(SCHEMA)
-    if has_old_values and app.is_postgres:
+    if has_old_values:
         app.sql("alter table tasks replica identity full; alter table teams replica identity full")
     recorder = Recorder.start(app, config)
     settle(recorder)
@@ -132,7 +138,7 @@ def test_no_value_or_id_reaches_a_frame_the_log_or_the_metrics(app):
         assert re.findall(f".*(?:secret-|{recording_id}).*", text) == []
 
 
-@pytest.mark.parametrize("has_old_values", [False, True])
+@with_and_without_old_values
 @pytest.mark.parametrize("is_followed", [False, True])
 def test_a_write_between_the_read_and_the_subscription_signals(app, has_old_values, is_followed):
     recorder = start(app, has_old_values=has_old_values)
@@ -163,7 +169,7 @@ def test_a_write_between_the_read_and_the_subscription_signals(app, has_old_valu
         app.sql(separator.join(script).format(id=number))
         recorder.put(recording_id, statement)
         reason = Page(app, recording_id, socket).reason()
-        is_exact = has_old_values and app.is_postgres and not is_followed
+        is_exact = has_old_values and not is_followed
         assert reason in (["changed"] if is_exact else ["changed", "unsure"]), (sql, script)
 
 
@@ -176,10 +182,10 @@ def test_a_subscription_waits_for_its_statements(app, recorder):
 
 
 @pytest.mark.parametrize("sql", [BY_KEY, BY_TEAM, JOINED])
-@pytest.mark.parametrize("has_old_values", [False, True])
+@with_and_without_old_values
 def test_a_page_comes_to_rest_under_writes_to_other_rows(app, sql, has_old_values):
     recorder = start(app, has_old_values=has_old_values)
-    is_exact = sql == BY_KEY or has_old_values and app.is_postgres
+    is_exact = sql == BY_KEY or has_old_values
     with constant_writes(app):
         settle(recorder)
         pages = []
@@ -211,6 +217,7 @@ def test_a_view_without_a_subscriber_runs_no_statement(app, cluster):
     assert "unwatched" in log.read_text()[len(before) :]
 
 
+@any_database
 def test_a_part_has_its_own_statements_and_the_common_ones(app, recorder):
     recording_id = recorder.record(
         recorder.statement(BY_KEY, 1, part="tasks.get/1"),
@@ -228,6 +235,7 @@ def test_a_part_has_its_own_statements_and_the_common_ones(app, recorder):
     assert [second.reason(), bare.reason()] == ["changed"] * 2
 
 
+@any_database
 def test_each_subscriber_gets_the_last_item_once(app, recorder):
     recording_id = recorder.record(recorder.statement(BY_KEY, 1))
     pages = [Page(app, recording_id) for _ in range(2)]
@@ -268,6 +276,7 @@ def test_a_table_that_the_request_wrote_makes_its_page_unsure(app, recorder):
     assert page.reason() == "changed"
 
 
+@any_database
 def test_the_shorter_max_age_ends_a_page(app):
     app.sql(SCHEMA)
     recorder = Recorder.start(app, CONFIG)
@@ -307,6 +316,7 @@ def test_a_change_without_row_events_signals(app, recorder, change, is_in_window
     (page or Page(app, recording_id)).reason()
 
 
+@any_database
 def test_signals_wait_for_the_budget(app):
     recorder = start(app, "[recordings]\nrefetch_budget = 0.01")
     socket = Socket(app)
@@ -341,6 +351,7 @@ def test_a_sign_out_and_another_result_pass_a_crowd_of_their_route(app):
     assert sum(len(page.reasons()) for page in crowd) < 50
 
 
+@any_database
 def test_the_limit_drops_recordings_without_a_subscriber_first(app):
     app.sql(SCHEMA)
     recorder = Recorder.start(app, CONFIG + "[limits.queries]\nrecordings = 2")
@@ -356,6 +367,7 @@ def test_the_limit_drops_recordings_without_a_subscriber_first(app):
     assert [kept.last_reason(), added.last_reason()] == ["changed"] * 2
 
 
+@any_database
 def test_a_page_cannot_fill_the_limit_with_parts(app, recorder):
     recording_id = recorder.record()
     sockets = [Socket(app) for _ in range(4)]
@@ -366,6 +378,7 @@ def test_a_page_cannot_fill_the_limit_with_parts(app, recorder):
     sockets[0].subscribe(f"recording:{recorder.record()}/more")
 
 
+@any_database
 def test_a_reload_that_turns_recordings_off_ends_their_pages(app, recorder):
     page = recorder.view(BY_KEY, 1)
     app.configure("")

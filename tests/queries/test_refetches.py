@@ -3,7 +3,7 @@
 import random
 
 import pytest
-from live import only
+from live import any_database, only
 from recorder import Page
 from test_mysql import MysqlSite
 from test_recorded_statements import NOT_FOLLOWED, NUMBERS, Site, assert_finding
@@ -148,6 +148,7 @@ def test_a_column_that_each_update_sets_is_part_of_the_echo(app):
     assert second.page.reason() == "changed"
 
 
+@any_database
 def test_an_echo_is_shown_after_a_delay(site):
     def has_expired_for_echo():
         [tab] = open_tabs(site, 1, max_age_s=1)
@@ -276,6 +277,7 @@ def test_an_echo_is_recognised_in_a_join_with_a_polled_table(app):
     assert tabs[0].page.reason()
 
 
+@any_database
 def test_a_signal_permits_its_refetch_to_bypass_caches(site):
     def may_bypass(**body):
         body = {"name": site.route, "refetch": True, **body}
@@ -294,10 +296,12 @@ def test_a_signal_permits_its_refetch_to_bypass_caches(site):
     assert not all(may_bypass(replaces=recording_id) for _ in range(20))
 
 
+@any_database
 def test_a_refetch_that_a_cache_has_answered_is_repeated(site):
     assert site.open(site.statement(USER, 1), refetch=True, cache_hits=1).reason() == "unsure"
 
 
+@any_database
 def test_an_expired_value_causes_one_refetch(site):
     def refetch(**members):
         recording_id = site.recorder.post(refetch=True, **members)
@@ -311,6 +315,7 @@ def test_an_expired_value_causes_one_refetch(site):
     assert page.reasons() == []
 
 
+@any_database
 def test_a_warning_of_the_recorder_reaches_the_console(site):
     site.app.expected_warnings.append(NOT_FOLLOWED)
     site.open(warnings=["a \x1bhook is missing; upgrade the driver"])

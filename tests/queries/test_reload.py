@@ -7,7 +7,7 @@ import signal
 import subprocess
 
 from channel_member import Member, emit
-from live import Client, only
+from live import Client, any_database, only
 from waiting import wait_for
 
 SCHEMA = """
@@ -81,6 +81,7 @@ def test_a_stream_learns_why_it_is_closed(app):
     assert (closing["reason"], closing["cause"]["code"]) == ("failed", "database-unavailable")
 
 
+@any_database
 def test_an_invalid_file_changes_nothing(app):
     config = query("tasks") + channel("room", more='records = ["tasks"]')
     start(app, config)

@@ -4,7 +4,7 @@ from concurrent.futures import ThreadPoolExecutor, as_completed
 from itertools import islice
 
 import pytest
-from live import Client, only
+from live import Client, any_database, only
 from read_counts import assert_no_repairs, reads
 from shape_clients import Log
 from waiting import PATIENCE_S, wait_for
@@ -167,6 +167,7 @@ def test_reads_for_a_caller_who_has_left_are_dropped(app):
     assert reads(app) <= len(TASKS) / 2
 
 
+@any_database
 def test_a_shape_that_nobody_polls_is_read_when_it_is_requested(app):
     start(app)
     shapes = [Log(app, where=f"title like '%task {task}'") for task in TASKS]

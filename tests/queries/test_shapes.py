@@ -8,7 +8,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from live import App, token
+from live import App, any_database, token
 from shape_clients import Log, Node, events
 from waiting import PATIENCE_S, wait_for
 
@@ -480,6 +480,7 @@ def test_limits_and_drain(app):
     assert app.process.wait(PATIENCE_S) == 0
 
 
+@any_database
 def test_check_reports_invalid_policies(app):
     app.sql(
         SCHEMA + "create table log (line text); create table t (id integer primary key, a text)"

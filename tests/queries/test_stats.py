@@ -2,7 +2,7 @@
 
 import re
 
-from live import Client, only
+from live import Client, any_database, only
 from read_counts import reads
 from shape_clients import Log
 from test_handles import Backend
@@ -93,6 +93,7 @@ def test_a_missing_index_is_found_from_the_log_and_ranks_first(app):
     assert "987654" not in app.log() + get_stats(app).text
 
 
+@any_database
 def test_a_table_whose_commits_hit_all_results_is_named(app):
     start(app)
     names = ["titles", "board", "flagged", "gated"]

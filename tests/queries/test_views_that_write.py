@@ -5,12 +5,13 @@ import tomllib
 
 import pytest
 from live import only
+from matrix import further
 from recorder import Page, Socket
 from test_mysql import MysqlSite
 from test_refetches import Tab, report, start_polling
 from waiting import wait_for
 
-DATABASES = ["sqlite", "postgres", "mysql", "mariadb"]
+DATABASES = ["sqlite", "postgres", "mariadb", *further("mysql")]
 RECORDINGS = "[recordings]\nrefetch_budget = 1000\n"
 GALLERY = """
 create table albums (id int primary key, title text);

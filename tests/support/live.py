@@ -13,6 +13,7 @@ import uuid
 import httpx
 import psycopg
 import pytest
+from matrix import further
 from server_log import REPAIR, assert_quiet
 from waiting import PATIENCE_S, wait_for, wait_or_kill
 from websockets.sync.client import connect
@@ -53,6 +54,10 @@ def token(**claims):
 def only(*databases):
     """Runs a test on these databases."""
     return pytest.mark.parametrize("app", databases, indirect=True)
+
+
+# For a test whose subject does not depend on the database, such as HTTP, a token or a limit.
+any_database = only("sqlite", *further("postgres"))
 
 
 def seq(cursor):
