@@ -56,7 +56,8 @@ pub(crate) enum Command {
     Dev(Box<DevArgs>),
     /// Run the server (the default without arguments).
     Serve(Box<ServeArgs>),
-    /// Apply changed declarations, `[live]` and `[recordings]` to the server on this machine.
+    /// Apply changed declarations, webhooks, Pusher applications, `[live]` and `[recordings]` to
+    /// the server on this machine.
     Reload(ReloadArgs),
     /// Run the server as a reverse proxy that holds streams open for a backend.
     Proxy(Box<ProxyArgs>),

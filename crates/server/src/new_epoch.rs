@@ -10,8 +10,8 @@ use crate::engine;
 /// Arguments of `tidings new-epoch`.
 #[derive(Args, Debug)]
 pub(crate) struct NewEpochArgs {
-    /// Also invalidate the event log's cursors that the backup contains. Use it if a node has
-    /// accepted events since the restore.
+    /// Also invalidate the event log's cursors that the restored backup of NATS contains. Use it
+    /// if a node has accepted events since the restore.
     #[arg(long)]
     all_cursors: bool,
     #[command(flatten)]

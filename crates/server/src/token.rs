@@ -38,7 +38,7 @@ enum Action {
     },
     /// Revoke a token. The paths that it could read stay protected.
     Revoke {
-        /// Token label.
+        /// The token's ID, as `token list` prints it.
         #[arg(value_name = "ID")]
         label: String,
     },
@@ -60,6 +60,7 @@ struct AddArgs {
     read: Vec<String>,
     /// Paths that the token can publish, append to and archive. /.channels/NAME is a channel, with
     /// all its topics, and /.pusher/NAME is a Pusher application, with all its channels.
+    /// Held streams are below /.holds/, and aggregates below /.events/.
     #[arg(long, value_name = "GLOB")]
     publish: Vec<String>,
     /// Create a token for `tidings relay`. It can read all documents and the hashes of all tokens,
@@ -77,7 +78,7 @@ struct AddArgs {
     /// declared channel and the event log. Only for an operator.
     #[arg(long)]
     console: bool,
-    /// Expiry: 90m, 12h, 30d, 4w, or a timestamp such as 2027-01-01T00:00:00Z.
+    /// Expiry: 90m, 12h, 30d, 4w, or a timestamp such as 2030-01-01T00:00:00Z.
     #[arg(long, value_name = "WHEN", value_parser = parse_expiry)]
     expires: Option<Expiry>,
     /// Name of the token in logs and commands [default: generated].

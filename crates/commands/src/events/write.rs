@@ -22,10 +22,10 @@ struct Target {
         help = "The aggregate, such as acme/orders/42"
     )]
     name: String,
-    /// Fail unless the aggregate is at this version; 0 means that it does not exist.
+    /// Fail unless the aggregate is at this version. For an append, 0 requires a new aggregate.
     #[arg(long, value_name = "VERSION")]
     expect: Option<u64>,
-    /// Fail unless the aggregate is in this incarnation, which --json prints.
+    /// Fail unless the aggregate is in this incarnation, as `events read --json` prints it.
     #[arg(long, value_name = "N")]
     incarnation: Option<u64>,
     /// Repeating the command with the same key does not write again. A key that ends in a colon

@@ -36,7 +36,7 @@ pub(crate) struct GrantArgs {
     #[arg(value_name = "CHANNEL")]
     channel: String,
     /// When the URL and its streams expire: 90m, 12h, 30d, 4w, or a timestamp such as
-    /// 2027-01-01T00:00:00Z.
+    /// 2030-01-01T00:00:00Z.
     #[arg(long, value_name = "WHEN", value_parser = parse_expiry, default_value = "1h")]
     expires: Expiry,
     /// Bind the URL to this session cookie value. By default, anyone with the URL can use it.
