@@ -131,7 +131,7 @@ describe("query keys with a real server", { skip: noBinary }, () => {
     const path = join(server.data, "../app.db");
     database = instrument(new Database(path, { timeout: 60_000 }));
     writer = new Database(path, { timeout: 60_000 });
-    site.respond = liveHandler(handle);
+    site.respond = liveHandler(handle, { postReads: ["/trpc/*"] });
     // The first recording of a table is `unsure`, since the table was not yet captured.
     start();
     const first = mount(plain(0));

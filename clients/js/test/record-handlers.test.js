@@ -117,7 +117,9 @@ describe("the Node recorder", { skip: noBinary }, () => {
     });
 
     test("keeps its arguments, and can return immutable headers", async () => {
-      const handler = liveHandler((_request, key) => fetch(`data:,${read(key)}`));
+      const handler = liveHandler((_request, key) => fetch(`data:,${read(key)}`), {
+        postReads: ["/"],
+      });
       const response = await handler(recorded("/", { method: "POST" }), "second");
       assert.equal(await response.clone().text(), "second");
       assert.equal(response.headers.get("Vary"), "Tidings-Record, Tidings-Refetch");
@@ -518,7 +520,7 @@ describe("the Node recorder", { skip: noBinary }, () => {
       });
     });
     const url = await serve(t, server);
-    liveServer();
+    liveServer({ postReads: ["/query"] });
     liveServer();
     const { starts } = proxy;
     const body = "x".repeat(1_000_000);

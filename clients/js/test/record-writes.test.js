@@ -22,6 +22,8 @@ import {
 } from "../dist/record.js";
 import { listen } from "./support/recorder-proxy.js";
 
+process.env.TIDINGS_POST_READS = "*";
+
 const POST = { method: "POST", body: "{}" };
 
 const wrote = (response) => response.headers.get("Tidings-Wrote");
@@ -107,6 +109,21 @@ describe("with a driver", () => {
       assert.equal(wrote(handler(post())), expected);
     }
     database.exec("rollback");
+  });
+
+  test("no path reveals whether it wrote unless it is listed", async (t) => {
+    delete process.env.TIDINGS_POST_READS;
+    t.after(() => {
+      process.env.TIDINGS_POST_READS = "*";
+    });
+    const app = express().use(liveMiddleware({ pages: true }));
+    app.post("/forgot", (_request, response) => response.json(save()));
+    const url = `${await serve(t, app)}/forgot`;
+    const handler = liveHandler(() => Response.json(save()));
+    for (const headers of [{}, { "Tidings-Record": "1" }]) {
+      assert.equal(wrote(await fetch(url, { ...POST, headers })), null);
+      assert.equal(wrote(await handler(post("/forgot", headers))), null);
+    }
   });
 
   test("the outermost wrapper decides", () => {

@@ -66,7 +66,17 @@ function runUnrecorded(work: () => unknown, request: Request, options: RecordOpt
   seen.add(request);
   const { routes = wholeServer().routes, postReads = wholeServer().postReads } = options;
   const isListed = mayReportWrites(request.url, { routes, postReads });
-  return isListed ? watchWrites(work, request) : work();
+  return isListed ? watchWrites(work, request) : watchCookies(work, request);
+}
+
+function watchCookies(work: () => unknown, request: Request): unknown {
+  const note = (response: unknown): unknown => {
+    if (isResponse(response)) noteWrittenCookies(request, response.headers);
+    return response;
+  };
+  const result = work();
+  const isAsync = typeof Object(result).then === "function";
+  return isAsync ? Promise.resolve(result).then(note) : note(result);
 }
 
 function watchWrites(work: () => unknown, request: Request): unknown {

@@ -104,6 +104,7 @@ export function recordNode(work: () => unknown, args: unknown[], options: Wrappe
   if (hasWritingMethod(request) && !(isInternal && currentScope())) {
     const isListed = mayReportWrites(request.originalUrl ?? request.url ?? "/", options);
     if (isListed) return watchWrites(work, request, response);
+    beforeHeaders(response, (_status, headers) => noteWrittenCookies(request, headers));
   }
   if (isInternal) return work();
   // The socket can still have the context of an earlier request.

@@ -6,7 +6,10 @@ import { listedPaths } from "../settings.js";
 export interface Paths {
   /** Records only these paths, in which `*` matches any text. By default `TIDINGS_ROUTES`. */
   routes?: readonly string[] | undefined;
-  /** Records a `POST` only on these paths. By default `TIDINGS_POST_READS`, or else on all. */
+  /**
+   * Records a `POST`, and reports whether a request wrote, only on these paths. By default
+   * `TIDINGS_POST_READS`, or else on none.
+   */
   postReads?: readonly string[] | undefined;
 }
 
@@ -24,7 +27,7 @@ export function excludingSetting(
   target: string,
   { routes = listedPaths("TIDINGS_ROUTES"), postReads = listedPaths("TIDINGS_POST_READS") }: Paths,
 ): Setting | undefined {
-  if (method === "POST" && !isListed(target, postReads)) return "post_reads";
+  if (method === "POST" && !isListed(target, postReads ?? [])) return "post_reads";
   return isListed(target, routes) ? undefined : "routes";
 }
 
