@@ -266,21 +266,23 @@ def test_the_current_time_advances_with_refresh_and_is_otherwise_reported(app, l
 
 
 @only("sqlite")
-def test_code_that_runs_when_an_instance_is_loaded_is_reported(app, live, caplog, monkeypatch):
+def test_code_that_runs_when_an_instance_is_loaded_is_refused(app, live, monkeypatch):
     def hide(instance, **_):
         instance.title = ""
 
     live(issues.all())
-    assert not caplog.text
     models.signals.post_init.connect(hide, Issue)
-    live(issues.all())
-    assert "stored values of Issue, even one that a post_init receiver" in caplog.text
+    with pytest.raises(tidings.UnsupportedQuery, match="of Issue, even one that a post_init"):
+        live(issues.all())
     models.signals.post_init.disconnect(hide, Issue)
-    monkeypatch.setattr(Issue, "from_db", Issue.from_db)
-    live(issues.values("id"))
-    assert "from_db" not in caplog.text
-    live(issues.all())
-    assert "Issue.from_db" in caplog.text
+    related = issues.select_related("assignee").defer("assignee__password")
+    for queryset, model in [(related, Person), (issues.all(), Issue)]:
+        monkeypatch.setattr(model, "from_db", model.from_db)
+        message = rf"{model.__name__}\.from_db .*allow_load_hooks"
+        with pytest.raises(tidings.UnsupportedQuery, match=message):
+            live(queryset)
+        assert live(queryset, allow_load_hooks=True)["rows"]
+        assert live(queryset.values("id"))["rows"]
 
 
 class Reversed(models.TextField):

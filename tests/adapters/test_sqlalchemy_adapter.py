@@ -306,18 +306,18 @@ def test_the_current_time_advances_with_refresh(app, live):
 
 
 @only("sqlite")
-def test_code_that_runs_when_an_entity_is_loaded_is_reported(app, live, caplog):
-    def hide(issue, _context):
-        issue.title = ""
+def test_code_that_runs_when_an_entity_is_loaded_is_refused(app, live):
+    def hide(*_):
+        pass
 
     entities = select(Issue).options(orm.load_only(Issue.title))
     live(entities)
-    assert not caplog.text
-    event.listen(Issue, "load", hide)
-    try:
-        live(ids)
-        assert not caplog.text
-        live(entities)
-    finally:
-        event.remove(Issue, "load", hide)
-    assert "stored values of Issue" in caplog.text
+    for target, name in [(Issue, "load"), (orm.Session, "loaded_as_persistent")]:
+        event.listen(target, name, hide)
+        try:
+            live(ids)
+            with pytest.raises(tidings.UnsupportedQuery, match=f"`{name}` .*allow_load_hooks"):
+                live(entities)
+            assert live(entities, allow_load_hooks=True)["rows"]
+        finally:
+            event.remove(target, name, hide)

@@ -47,6 +47,8 @@ const WITHHOLDERS = {
       return result;
     }
   },
+  counted: (result) => (result?.length > 1_000 ? [] : result),
+  searched: (result) => (JSON.stringify(result).includes("secret") ? [] : result),
   cloned: (result) => structuredClone(result),
   serialised: (result) => JSON.parse(JSON.stringify(result)),
 };
@@ -69,7 +71,8 @@ async function checkWithholders(database) {
     const typed = makeTypedQueryFactory(statement.sql)();
     for (const [call, client, query = call()] of [
       [() => extended.user.findMany(NOBODY), extended],
-      [() => extended.user.findFirst(NOBODY), extended],
+      // One row has no length.
+      ...(name === "counted" ? [] : [[() => extended.user.findFirst(NOBODY), extended]]),
       [() => extended.user.findMany(), db],
       [() => redirected.user.findMany(NOBODY), redirected],
       [() => extended.$queryRaw(statement), db],
@@ -101,7 +104,7 @@ async function checkHarmlessExtensions(t, database) {
   const kept = [];
   const logged = extend(db, async ({ args, query }) => {
     const result = await query(args);
-    kept.push([result, result?.length, result?.count, JSON.stringify(result)]);
+    kept.push(result);
     return result;
   });
   const omitting = extend(logged, ({ args, query }) => query({ ...args, omit: { name: true } }));
@@ -117,7 +120,7 @@ async function checkHarmlessExtensions(t, database) {
   }
   const users = await db.user.findMany();
   await live(logged.user.findMany(), { user });
-  assert.deepEqual([[...kept.at(-1)[0]], kept.at(-1)[3]], [users, JSON.stringify(users)]);
+  assert.deepEqual([[...kept.at(-1)], JSON.stringify(kept.at(-1))], [users, JSON.stringify(users)]);
 
   const limited = db.$extends({
     query: { $queryRaw: ({ args, query }) => query(sql`${args} limit 1`) },
@@ -145,6 +148,21 @@ async function checkHarmlessExtensions(t, database) {
   }
   const vouched = await live(audited.user.findMany(), { user, readOnlyExtensions: true });
   assert.deepEqual([vouched.stale, rowsOf(vouched)], [undefined, users]);
+}
+
+async function checkHiddenKey(database) {
+  const { db, live } = prismaSuite(database);
+  const id = 987_654_321;
+  await database.execute("insert into issues (id, title, votes) values ($1, 'invited', 0)", [id]);
+  const where = { title: "invited" };
+  for (const args of [
+    { where, select: { title: true } },
+    { where, omit: { id: true } },
+  ]) {
+    const query = await live(db.issue.findMany(args), { user });
+    assert.deepEqual([query.stale, rowsOf(query)], [undefined, await db.issue.findMany(args)]);
+    assert.doesNotMatch(JSON.stringify(query), new RegExp(id));
+  }
 }
 
 /** Prisma merges the `findUnique` calls of one tick into a single statement. */
@@ -273,6 +291,8 @@ for (const [engine, skip] of Object.entries({
       checkWithholders(database));
     test("a Prisma extension that changes the arguments or logs is accepted", (t) =>
       checkHarmlessExtensions(t, database));
+    test("a primary key that Prisma reads, but does not return, is not sent", () =>
+      checkHiddenKey(database));
     test("concurrent calls of findUnique keep their own rows, and a raw write is not run", () =>
       checkUniqueRows(database));
     test("the current time advances with refresh, and is reported once", (t) =>

@@ -68,7 +68,8 @@ describe("SQLite", { skip: noBinary }, () => {
       for (const index in rows) rows[index] = {};
       return rows;
     };
-    for (const change of [reverse, hide]) {
+    const truncate = (rows) => Object.assign(rows, { length: 1 });
+    for (const change of [reverse, hide, truncate]) {
       const plugin = {
         transformQuery: ({ node }) => node,
         transformResult: ({ result }) => ({ ...result, rows: change(result.rows) }),

@@ -136,6 +136,10 @@ async function ignoresRows(plugin: KyselyPlugin, { queryId }: CompiledQuery): Pr
       isRead = true;
       return Reflect.get(target, key);
     },
+    set(target, key, value) {
+      isRead = true;
+      return Reflect.set(target, key, value);
+    },
     ownKeys(target) {
       isRead = true;
       return Reflect.ownKeys(target);

@@ -3,11 +3,12 @@
  *
  * The page's later rows pass through no extension, and the first rows do not show what one does:
  * `if (user.role === "admin") delete user.email` leaves most of them alone. The extensions
- * therefore get a sealed result, which throws if a row is read or written, and must return that
- * same object. It never looks empty, because extensions tend to return early from an empty one.
+ * therefore get a sealed result, which throws if its rows, their number or their JSON is read, or
+ * if it is written. They must return that same object.
  *
  *     return query({ ...args, where })                                 accepted
- *     const rows = await query(args); log(rows.length); return rows    accepted
+ *     const rows = await query(args); log(elapsed()); return rows      accepted
+ *     const rows = await query(args); check(rows.length); return rows  refused
  *     return (await query(args)).map(withoutPassword)                  refused
  *
  * A refused query runs again without the seal, and the page gets those rows as stale.
@@ -169,9 +170,8 @@ class Seal {
     };
     const handler: ProxyHandler<object> = {
       get(target, key) {
-        if (key === "toJSON") return () => result;
-        if (key === "length" && isList && !sealed.isOpen) return result.length || 1;
-        if (reachesRows(key) || (sealed.isOpen && !isObject)) guard();
+        if (key === "toJSON" && sealed.isOpen) return () => result;
+        if (key === "toJSON" || reachesRows(key) || (sealed.isOpen && !isObject)) guard();
         return Reflect.get(target, key);
       },
       has(target, key) {

@@ -40,6 +40,8 @@ const SCALARS: Record<string, Decoder> = {
 /** The names of Prisma's columns, as in `_sum$votes` and `_aggr_count_issues`. */
 const AGGREGATE = /^(_avg|_count|_max|_min|_sum)[$.](.+)$/;
 const RELATION_COUNT = /^_aggr_count_(.+)$/;
+/** An item of a select list, such as `"public"."Issue"."id"`, with the column's name. */
+const PLAIN_COLUMN = /^(?:["`][^"`]+["`]\.)+["`]([^"`]+)["`](?:::text)?(?: AS ["`][^"`]+["`])?$/;
 
 /** What a column of the statement holds. */
 interface Output {
@@ -79,9 +81,10 @@ export async function liveModel(
     const { client, request } = executed;
     const params = dialect === "sqlite" ? statement.args : postgresArgs(statement);
     const connection = connectionOf(dialect, statement, execute);
+    const sql = withoutHiddenKey(client, request, fields, statement.sql);
     let posted: Posted;
     try {
-      posted = await postFrom(connection, statement.sql, params, options);
+      posted = await postFrom(connection, sql, params, options);
     } catch (error) {
       if (!canFallBack(error, options)) throw error;
       // A Prisma query runs only once, so this run must read the rows.
@@ -89,7 +92,7 @@ export async function liveModel(
       return execute(statement);
     }
     const outputs = posted.columns.map(({ name }) => outputOf(client, request, fields, name));
-    checkHiddenColumns(request, outputs);
+    checkHiddenColumns(outputs);
     live = withMapping(posted, rowDecoder(client, outputs, posted.columns));
     return driverResult(posted, outputs);
   });
@@ -99,10 +102,27 @@ export async function liveModel(
   throw unsupported("Prisma or an extension changes its rows after reading them", USE_SQL);
 }
 
-/** Prisma adds the fields of `cursor` and `distinct` to its SQL, and the page receives all columns. */
-function checkHiddenColumns({ args }: Request, outputs: Output[]): void {
+/**
+ * Prisma also reads the primary key if the query leaves it out, and the page receives all columns.
+ * Without that column, the server identifies each row by a keyed digest.
+ */
+function withoutHiddenKey(client: Client, request: Request, fields: Field[], sql: string): string {
+  const { action, args } = request;
+  const [, list, rest] = /^SELECT (.*?)( FROM .*)$/s.exec(sql) ?? [];
+  // For `cursor` and `distinct`, Prisma can need the fields that it adds.
+  if (!list || !action.startsWith("find") || args?.cursor || args?.distinct) return sql;
+  const isShown = (item: string) => {
+    const [, column] = PLAIN_COLUMN.exec(item) ?? [];
+    const field = fields.find(({ name, dbName }) => (dbName ?? name) === column);
+    return !field || isSelected(client, request, field);
+  };
+  return `SELECT ${list.split(", ").filter(isShown).join(", ")}${rest}`;
+}
+
+/** Refuses any other column that Prisma adds to its SQL. */
+function checkHiddenColumns(outputs: Output[]): void {
   const hidden = outputs.find(({ path }) => !path)?.field.name;
-  if (hidden && (args?.cursor || args?.distinct)) {
+  if (hidden) {
     throw unsupported(`Prisma also reads \`${hidden}\`, which the page would receive`, "select it");
   }
 }
@@ -150,7 +170,6 @@ function rowDecoder(client: Client, outputs: Output[], columns: readonly Column[
   return { object };
 }
 
-/** Prisma also reads the primary key if the query leaves it out. */
 function isSelected(client: Client, { model = "", args }: Request, { name }: Field): boolean {
   if (args?.select) return args.select[name] === true;
   const omitted = client._globalOmit?.[model.replace(/^./, (letter) => letter.toLowerCase())];

@@ -19,7 +19,7 @@ from ..recording.manual import record
 from .columns import decoder
 from .middleware import LiveMiddleware
 from .pagination import with_full_page, with_orphans
-from .rows import check_queryset, describe, read
+from .rows import check_load_hooks, check_queryset, describe, read
 from .script import script_tag
 from .visit import exempt, follow, is_refetch
 
@@ -31,6 +31,7 @@ def live(
     *,
     client: Client | None = None,
     allow_uncommitted: bool = False,
+    allow_load_hooks: bool = False,
     **options: Unpack[LiveOptions],
 ) -> dict[str, Any]:
     """Returns the JSON that a page passes to `useQuery`.
@@ -43,7 +44,7 @@ def live(
     check_options(options)
     check_queryset(queryset)
     while True:
-        statement = _compile(with_full_page(queryset))
+        statement = _compile(with_full_page(queryset), allow_load_hooks)
         with suppress(IncompleteStateError):
             query = statement.post(client, allow_uncommitted, options)
             break
@@ -57,7 +58,7 @@ def _encode(value: object) -> object:
     return DjangoJSONEncoder().default(value) if encoded is None else encoded
 
 
-def _compile(queryset: Any) -> Statement:
+def _compile(queryset: Any, allow_load_hooks: bool) -> Statement:
     compiler = queryset.query.clone().get_compiler(using=queryset.db)
     connection = compiler.connection
     try:
@@ -72,6 +73,8 @@ def _compile(queryset: Any) -> Statement:
         columns, layout = describe(queryset, compiler)
         _refuse_hidden_columns(compiler, [name for name, _ in columns], len(paths(layout)))
         outputs = [Output(name, partial(decoder, column, connection)) for name, column in columns]
+    if not allow_load_hooks:
+        check_load_hooks(queryset, compiler)
     sql, params, state = _apply_wrappers(connection, sql, params)
     if connection.vendor == "sqlite":
         sql, params = from_sqlite(sql, params)

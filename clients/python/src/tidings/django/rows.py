@@ -10,7 +10,7 @@ from django.db.models import query as querysets
 
 from ..errors import UnsupportedQuery
 from ..orm.layout import Layout, Record
-from ..orm.load_hooks import warn_of_load_hook
+from ..orm.load_hooks import load_hook_refusal
 
 # Django has composite keys since 5.2. Nothing is an instance of an empty tuple.
 _COMPOSITE_KEY: Any = getattr(orm_expressions, "ColPairs", ())
@@ -84,6 +84,16 @@ def describe(queryset: Any, compiler: Any) -> tuple[list[tuple[str, Any]], Layou
     return columns, layout
 
 
+def check_load_hooks(queryset: Any, compiler: Any) -> None:
+    """Refuses instances whose model, or a related one, runs code when they are loaded."""
+    pending = [compiler.klass_info] if queryset._iterable_class is querysets.ModelIterable else []
+    while pending:
+        info = pending.pop()
+        if hook := _load_hook(info["model"]):
+            raise load_hook_refusal(info["model"], hook, "`.values()`")
+        pending += info.get("related_klass_infos", [])
+
+
 def read(queryset: Any) -> list[list[object]]:
     """Runs the query, and returns the converted values of its columns."""
     compiler = queryset.query.clone().get_compiler(using=queryset.db)
@@ -120,8 +130,6 @@ def _instance(
             f"the page would receive `{prefix}password`; list the fields that it can see with "
             "`.values()` or `.only()`"
         )
-    if hook := _load_hook(info["model"]):
-        warn_of_load_hook(info["model"], hook)
     for related in info.get("related_klass_infos", []):
         name = _attribute(related)
         fields = _instance(related, expressions, selected, names, f"{prefix}{name}__")

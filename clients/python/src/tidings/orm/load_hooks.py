@@ -1,15 +1,12 @@
-"""Reports a model whose own code can change an instance, which the page's rows bypass."""
+"""Refuses a model whose own code can change an instance, which the page's rows bypass."""
 
-import logging
-from functools import cache
+from ..errors import UnsupportedQuery
 
 
-@cache
-def warn_of_load_hook(model: type, hook: str) -> None:
-    """Only warns, because most such code keeps the values, as when it tracks changes."""
-    logging.getLogger("tidings").warning(
-        "the page receives the stored values of %s, even one that %s would change or hide; "
-        "select the page's fields by name",
-        model.__name__,
-        hook,
+def load_hook_refusal(model: type, hook: str, alternative: str) -> UnsupportedQuery:
+    """`alternative` shows how to select fields in place of instances."""
+    return UnsupportedQuery(
+        f"the page would receive the stored values of {model.__name__}, even one that {hook} "
+        f"changes or hides; select the page's fields with {alternative} or, if that code hides "
+        "nothing, pass `allow_load_hooks=True`"
     )

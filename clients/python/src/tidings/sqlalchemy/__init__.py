@@ -16,7 +16,7 @@ from ..orm.connection import IncompleteStateError
 from ..orm.layout import Record
 from ..orm.statement import Statement
 from .capture import capture
-from .columns import outputs
+from .columns import check_load_hooks, outputs
 from .parameters import positional
 
 __all__ = ["live", "live_async"]
@@ -28,6 +28,7 @@ def live(
     *,
     client: Client | None = None,
     allow_uncommitted: bool = False,
+    allow_load_hooks: bool = False,
     **options: Unpack[LiveOptions],
 ) -> dict[str, Any]:
     """Returns the JSON that a page passes to `useQuery`. `bind` is a session, connection or engine.
@@ -40,7 +41,7 @@ def live(
     """
     check_options(options)
     while True:
-        compiled = _compile(bind, statement)
+        compiled = _compile(bind, statement, allow_load_hooks)
         with suppress(IncompleteStateError):
             query = compiled.post(client, allow_uncommitted, options)
             break
@@ -53,6 +54,7 @@ async def live_async(
     *,
     client: AsyncClient | Client | None = None,
     allow_uncommitted: bool = False,
+    allow_load_hooks: bool = False,
     **options: Unpack[LiveOptions],
 ) -> dict[str, Any]:
     """Like `live`, for an `AsyncSession` or `AsyncConnection`."""
@@ -60,7 +62,7 @@ async def live_async(
     if not hasattr(bind, "run_sync"):
         raise TypeError(f"expected an AsyncSession or AsyncConnection, found {type(bind).__name__}")
     while True:
-        compiled: Statement = await bind.run_sync(_compile, statement)
+        compiled: Statement = await bind.run_sync(_compile, statement, allow_load_hooks)
         with suppress(IncompleteStateError):
             if isinstance(client, AsyncClient):
                 query = await compiled.post_async(client, allow_uncommitted, options)
@@ -99,10 +101,10 @@ def _encode(value: Any) -> object:
     return value.isoformat() if isinstance(value, date | time) else str(value)
 
 
-def _compile(bind: Any, statement: Any) -> Statement:
+def _compile(bind: Any, statement: Any, allow_load_hooks: bool) -> Statement:
     if isinstance(bind, Engine):
         with bind.connect() as connection:
-            return _compile(connection, statement)
+            return _compile(connection, statement, allow_load_hooks)
     if not isinstance(bind, Session | scoped_session | Connection):
         raise TypeError(
             f"expected a Session, Connection or Engine, found {type(bind).__name__}; with asyncio, "
@@ -116,5 +118,7 @@ def _compile(bind: Any, statement: Any) -> Statement:
     execution = capture(bind, statement)
     sql, params = positional(execution.compiled.dialect, execution.sql, execution.params)
     columns = outputs(execution.compiled, is_session=not isinstance(bind, Connection))
+    if not allow_load_hooks and not isinstance(bind, Connection):
+        check_load_hooks(execution.compiled, bind() if isinstance(bind, scoped_session) else bind)
     layout = Record({column.name: index for index, column in enumerate(columns)})
     return Statement(sql, params, execution.connection, columns, layout)

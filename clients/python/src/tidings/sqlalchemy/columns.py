@@ -11,7 +11,7 @@ from sqlalchemy.orm import Bundle
 from ..errors import UnsupportedQuery
 from ..orm import decoders
 from ..orm.decoders import Decoder
-from ..orm.load_hooks import warn_of_load_hook
+from ..orm.load_hooks import load_hook_refusal
 from ..orm.statement import Output
 from ..transport import Json
 
@@ -42,6 +42,23 @@ def outputs(compiled: Any, is_session: bool) -> list[Output]:
     ]
 
 
+def check_load_hooks(compiled: Any, session: Any) -> None:
+    """Refuses an entity whose mapper or session runs code when it is loaded."""
+    for entity in getattr(compiled.compile_state, "_entities", []):
+        if not hasattr(entity, "path"):
+            continue
+        mapper = entity.mapper
+        hooks = {
+            "its reconstructor": [mapper._reconstructor],
+            "a `load` listener": mapper.class_manager.dispatch.load,
+            "a `loaded_as_persistent` listener": session.dispatch.loaded_as_persistent,
+        }
+        for hook, listeners in hooks.items():
+            # SQLAlchemy wraps a listener, and has some of its own.
+            if any(listener and _is_application_code(listener) for listener in listeners):
+                raise load_hook_refusal(mapper.class_, hook, "`select(Issue.id, Issue.title)`")
+
+
 def _attribute_names(state: Any, columns: list[Any]) -> list[str]:
     """Finds the attribute of the selected entity into which each column is loaded."""
     entity, *others = state._entities
@@ -64,10 +81,6 @@ def _attribute_names(state: Any, columns: list[Any]) -> list[str]:
     for name in names:
         if name.startswith("_"):
             raise UnsupportedQuery(f"the page would receive the private {name}; `defer()` it")
-    for listener in [mapper._reconstructor, *mapper.class_manager.dispatch.load]:
-        # SQLAlchemy wraps a listener, and has some of its own.
-        if listener and _is_application_code(listener):
-            warn_of_load_hook(mapper.class_, "its reconstructor or `load` listener")
     return names
 
 
