@@ -196,7 +196,8 @@ test("a write can expect an incarnation, and a projection reports what it missed
   }
   assert.equal((await log.readAll(name).next()).value.incarnation, 2);
 
-  for (const warnOmitted of [undefined, false]) {
+  await assert.rejects(log.project(name, { signal }).next(), { code: "events-omitted" });
+  for (const warnOmitted of [true, false]) {
     const { value } = await log.project(name, { signal, warnOmitted }).next();
     assert.deepEqual(value.omitted, [{ name, incarnation: 1, from: 1, to: 1 }]);
     assert.equal(warn.mock.callCount(), 1);

@@ -285,7 +285,8 @@ def two_projectors_apply_once(trial: Trial) -> None:
     checkpoint = ""
     applied: list[str] = []
     workers = [
-        trial.connect().call(lambda client: client.events.project(trial.name)) for _ in range(2)
+        trial.connect().call(lambda client: client.events.project(trial.name, warn_omitted=False))
+        for _ in range(2)
     ]
 
     def apply_next_steps() -> list[list[str]]:

@@ -65,24 +65,28 @@ def test_a_cached_aggregate_that_outlives_its_events_is_not_taken_for_the_curren
             app.repository.get(aggregate.id)
 
 
-def test_readers_of_notifications_report_events_that_were_deleted(recorder, caplog):
+def test_readers_of_notifications_report_events_that_were_deleted(recorder):
     recorder.insert_events([stored("gone", 1), stored("gone", 2), stored("kept", 1)])
     name = recorder.store.name("events", "gone")
     recorder.store.log.delete(name)
     recorder.max_notification_id()
-    assert caplog.text == ""
-    assert [it.originator_id for it in recorder.select_notifications(None, 10)] == ["kept"]
-    assert f"versions 1 to 2 of {name}" in caplog.text
-
-    class StrictRecorder(TidingsProcessRecorder):
-        def on_omitted(self, omitted):
-            raise LookupError(*omitted)
-
-    with StrictRecorder(recorder.store).subscribe() as subscription:
+    missed = f"versions 1 to 2 of {name}"
+    with pytest.raises(OperationalError, match=missed):
+        recorder.select_notifications(None, 10)
+    with recorder.subscribe() as subscription:
         for _ in range(2):
-            with pytest.raises(LookupError) as raised:
+            with pytest.raises(OperationalError, match=missed):
                 next(subscription)
-            assert raised.value.args == (Omitted(name, 1, 1, 2),)
+
+    reported = []
+
+    class LenientRecorder(TidingsProcessRecorder):
+        def on_omitted(self, omitted):
+            reported.extend(omitted)
+
+    notifications = LenientRecorder(recorder.store).select_notifications(None, 10)
+    assert [it.originator_id for it in notifications] == ["kept"]
+    assert reported == [Omitted(name, 1, 1, 2)]
 
 
 def test_two_workers_process_each_notification_once(store):

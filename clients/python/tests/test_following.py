@@ -72,7 +72,9 @@ def test_a_projection_reports_what_was_removed_ahead_of_it(server, caplog):
     stored = log.append(name, [EVENT]).cursor
     log.append_atomically([Append(name, [EVENT])] * 9)
     log.trim(name, 10)
-    with log.project("removed;op=write", stored) as projection:
+    with pytest.raises(tidings.EventsOmitted, match="versions 2 to 9 of removed/a/1"):
+        next(log.project("removed;op=write", stored))
+    with log.project("removed;op=write", stored, warn_omitted=True) as projection:
         first = next(projection)
         assert (first.previous, first.omitted) == (stored, [Omitted(name, 1, 2, 9)])
         assert [entry.version for entry in first.entries] == [10]

@@ -56,6 +56,8 @@ function commit(step: Step<OrderEvent>): boolean {
 async function follow(): Promise<void> {
   const steps = log.project(ORDERS, {
     checkpoint: loadCheckpoint.get()?.position as string | null | undefined,
+    // The events of a deleted order are omitted, and the table needs none of them.
+    warnOmitted: false,
     onInterrupted: (error) => console.warn(`The projector is reconnecting: ${error.message}`),
   });
   for await (const step of steps) {

@@ -9,6 +9,7 @@ export type ClientErrorCode =
   | "connection-failed" // a connection could not be opened, or ended; it is tried again
   | "connection-lost" // no answer came; the server may or may not have acted
   | "dial-failed" // the token or the address could not be had; it is tried again
+  | "events-omitted" // a projection has reached events that were trimmed or deleted
   | "protocol-version" // the server speaks another version of the sync protocol
   | "queue-full" // too much is waiting already; nothing was sent
   | "refused" // the server closed the connection for good without a reason of its own

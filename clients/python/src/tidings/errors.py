@@ -32,6 +32,10 @@ class AggregateRecreated(TidingsError):
     """The aggregate was deleted and created again between two pages of a read."""
 
 
+class EventsOmitted(TidingsError):
+    """A projection has reached events that were trimmed or deleted."""
+
+
 class StreamCancelled(TidingsError):
     """Someone else closed the finite stream, so its producer should stop."""
 

@@ -252,13 +252,14 @@ class AsyncEventLog:
         *,
         types: Sequence[str] = (),
         on_interrupt: OnInterrupt | None = None,
-        warn_omitted: bool = True,
+        warn_omitted: bool | None = None,
     ) -> AsyncSubscription[Step]:
         """Follows `scope`, with events, after `checkpoint` or from the beginning.
 
         Unless the scope has `op`, the entries are its writes, trims and deletes. Errors are handled
         as in `watch`. `CursorInvalid` means that the log was replaced: rebuild the read model.
-        A step with `omitted` versions logs a warning, unless `warn_omitted` is false.
+        `omitted` versions raise `EventsOmitted`. To continue past them, set `warn_omitted` to true
+        for a warning, or to false.
         """
 
         async def read_log(shard_scope: str, cursor: str) -> LogPage:

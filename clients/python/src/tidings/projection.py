@@ -9,6 +9,7 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 
+from .errors import EventsOmitted
 from .messages import LogEntry, LogPage, Omitted
 from .position import covers, fit_to_shards, split_position
 from .streams import ShardStreams
@@ -34,18 +35,12 @@ class Step:
     omitted: list[Omitted] = field(default_factory=list)
 
 
-def warn_of_omitted(omitted: Sequence[Omitted], fix: str) -> None:
-    """Logs that a reader has missed the `omitted` versions, which must not be empty."""
+def describe_omitted(omitted: Sequence[Omitted]) -> str:
+    """Says that a reader has missed the `omitted` versions, which must not be empty."""
     first = omitted[0]
     versions = f"versions {first.from_version} to {first.to_version}"
-    logging.getLogger("tidings").warning(
-        "a projection missed events that were trimmed or deleted, such as %s of %s "
-        "(%d ranges in all); %s",
-        "expired changes" if first.expired else versions,
-        first.name,
-        len(omitted),
-        fix,
-    )
+    missed = f"{'expired changes' if first.expired else versions} of {first.name}"
+    return f"a projection missed events that were trimmed or deleted, such as {missed}"
 
 
 class Projection(Subscription[Step]):
@@ -60,7 +55,7 @@ class AsyncProjection(AsyncSubscription[Step]):
         streams: ShardStreams,
         read_log: Callable[[str, str], Awaitable[LogPage]],
         checkpoint: str | None,
-        warn_omitted: bool,
+        warn_omitted: bool | None,
     ) -> None:
         super().__init__(streams, lambda _shard, _item: None)
         self._read_log = read_log
@@ -93,6 +88,12 @@ class AsyncProjection(AsyncSubscription[Step]):
     async def _read(self) -> Step | None:
         shard = self._behind[0]
         page = await self._read_log(self._streams.subscribers[shard].scope, self._cursors[shard])
+        if page.omitted and self._warn_omitted is not False:
+            fix = "handle `step.omitted`, and pass `warn_omitted=False`"
+            message = f"{describe_omitted(page.omitted)}; {fix}"
+            if not self._warn_omitted:
+                raise EventsOmitted(message)
+            logging.getLogger("tidings").warning(message)
         self._cursors[shard] = page.cursor
         self._behind.popleft()
         if page.next is not None:
@@ -102,8 +103,6 @@ class AsyncProjection(AsyncSubscription[Step]):
         is_caught_up = not self._behind
         if not (page.entries or page.omitted or (is_caught_up and not self._has_caught_up)):
             return None
-        if page.omitted and self._warn_omitted:
-            warn_of_omitted(page.omitted, "handle `step.omitted`, and pass `warn_omitted=False`")
         step = Step(page.entries, self.position, is_caught_up, self._previous, page.omitted)
         self._has_caught_up = is_caught_up
         self._previous = step.checkpoint

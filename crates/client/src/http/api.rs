@@ -92,6 +92,9 @@ pub enum ApiError {
     /// The server ended a stream for this reason, such as `draining` or `too-slow`.
     #[error("the server closed the stream: {0}")]
     Closed(String),
+    /// A projection has reached versions that were trimmed or deleted. These are the first.
+    #[error("{}", super::events::describe_omitted(.0))]
+    Omitted(wire::events::Omitted),
     /// An [MCP](super::mcp) request failed with this JSON-RPC error object.
     #[error("{}", .0["message"].as_str().unwrap_or_default())]
     Rpc(Value),
@@ -133,7 +136,7 @@ impl ApiError {
     /// True if the same call may succeed later.
     pub fn is_transient(&self) -> bool {
         match self {
-            Self::Request(_) | Self::Malformed(_) | Self::Rpc(_) => false,
+            Self::Request(_) | Self::Malformed(_) | Self::Omitted(_) | Self::Rpc(_) => false,
             Self::Closed(code) | Self::Rejected { code, .. } if code == "log-damaged" => false,
             Self::Closed(reason) => reason != "finished",
             Self::Transport(_) | Self::Disconnected => true,

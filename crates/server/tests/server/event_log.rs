@@ -148,6 +148,9 @@ async fn late_writes_spare_a_recreated_aggregate_and_late_readers_learn_what_the
     let conflict = log.append_with(CART, &events, &stale).await.unwrap_err();
     assert_eq!(conflict.integer("current_incarnation"), Some(2));
     let mut projection = log.project("a;op=write", Position::default());
+    let error = projection.next().await.unwrap_err().to_string();
+    assert!(error.contains("versions 1 to 2 of `a/carts/1`"), "{error}");
+    let mut projection = projection.warn_omitted(false);
     let first = projection.next().await.unwrap();
     assert_eq!(
         (&first.previous, first.entries.len()),

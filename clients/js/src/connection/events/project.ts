@@ -5,7 +5,7 @@
  */
 
 import { isCovered } from "../cursor.js";
-import type { TidingsError } from "../errors.js";
+import { TidingsError } from "../errors.js";
 import { isTransient } from "./error.js";
 import type { LogHttp } from "./http.js";
 import type { AnyEvent, LogEntry, LogPage, Omitted, Position, ReadLogOptions } from "./types.js";
@@ -20,7 +20,10 @@ export interface ProjectOptions {
   signal?: AbortSignal | undefined;
   /** Reports a transient failure. The projection retries, and misses nothing. */
   onInterrupted?: ((error: TidingsError) => void) | undefined;
-  /** A step with `omitted` versions logs a warning. Set this to false if you handle them. */
+  /**
+   * Continues past `omitted` versions, with a warning if this is true. If it is unset, they end the
+   * projection with `events-omitted`.
+   */
   warnOmitted?: boolean | undefined;
 }
 
@@ -97,7 +100,7 @@ export async function* project<E extends AnyEvent>(
         if (next !== undefined) behind = scopes.map((_, at) => (shard + 1 + at) % scopes.length);
         const isCaughtUp = behind.length === 0;
         if (entries.length > 0 || omitted.length > 0 || (isCaughtUp && !hasCaughtUp)) {
-          if (options.warnOmitted !== false) warnOf(omitted);
+          if (omitted[0]) reportOmitted(omitted[0], options.warnOmitted);
           const step = { entries, omitted, previous, checkpoint: cursors.join(","), isCaughtUp };
           previous = step.checkpoint;
           hasCaughtUp = isCaughtUp;
@@ -124,13 +127,12 @@ export async function* project<E extends AnyEvent>(
   }
 }
 
-function warnOf(omitted: readonly Omitted[]): void {
-  const [first] = omitted;
-  if (!first) return;
+function reportOmitted(first: Omitted, warnOmitted: boolean | undefined): void {
+  if (warnOmitted === false) return;
   const missed = first.expired ? "expired changes" : `versions ${first.from} to ${first.to}`;
-  console.warn(
-    "Tidings: a projection missed events that were trimmed or deleted, such as " +
-      `${missed} of ${first.name} (${omitted.length} ranges in all); ` +
-      "handle `step.omitted`, and pass `warnOmitted: false`",
-  );
+  const message =
+    `a projection missed events that were trimmed or deleted, such as ${missed} of ` +
+    `${first.name}; handle \`step.omitted\`, and pass \`warnOmitted: false\``;
+  if (!warnOmitted) throw new TidingsError("events-omitted", message);
+  console.warn(`Tidings: ${message}`);
 }

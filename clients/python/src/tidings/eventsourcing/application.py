@@ -5,13 +5,19 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import Any
 
-from eventsourcing.persistence import ApplicationRecorder, Notification, StoredEvent, Subscription
+from eventsourcing.persistence import (
+    ApplicationRecorder,
+    Notification,
+    OperationalError,
+    StoredEvent,
+    Subscription,
+)
 
 from ..errors import CursorInvalid
 from ..event_log import PAGE_LEN
 from ..messages import LogEntry, Omitted
 from ..position import split_cursor
-from ..projection import warn_of_omitted
+from ..projection import describe_omitted
 from .aggregates import TidingsAggregateRecorder
 from .encoding import to_notification
 from .store import Store, persistence_errors, retry
@@ -33,10 +39,11 @@ class TidingsApplicationRecorder(TidingsAggregateRecorder, ApplicationRecorder):
     def on_omitted(self, omitted: Sequence[Omitted]) -> None:
         """Called when a reader of notifications passes events that were trimmed or deleted.
 
-        It logs a warning. Override it to handle them, or raise to keep the reader from continuing.
+        It raises, which keeps the reader from continuing. Override it to handle them.
         The versions are those of the log. The same ones can be reported more than once.
         """
-        warn_of_omitted(omitted, "override `on_omitted` of the application recorder to handle them")
+        fix = "override `on_omitted` of the application recorder to handle them"
+        raise OperationalError(f"{describe_omitted(omitted)}; {fix}")
 
     def select_notifications(
         self,

@@ -27,6 +27,7 @@ mod writes;
 
 pub use messages::{AggregatePage, Append, Appended, AppendedAtomically, Notification};
 pub use position::Position;
+pub(super) use project::describe_omitted;
 pub use project::{Projection, Step};
 pub use requests::{EventLog, ListOptions, LogOptions, ReadOptions};
 pub use watch::{EventWatch, WatchUpdate};

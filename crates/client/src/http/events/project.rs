@@ -24,15 +24,21 @@ pub struct Projection {
     checkpoint: Position,
     /// The checkpoint of the last step. `checkpoint` also moves past pages that make no step.
     previous: Position,
-    warns_of_omitted: bool,
-    /// Whether a page has shown if the server reports omitted versions.
-    has_checked_server: bool,
+    on_omitted: OnOmitted,
     watch: Option<EventWatch>,
     /// The shards that may have changes after the checkpoint.
     behind: VecDeque<usize>,
     /// Whether the last step was caught up.
     has_caught_up: bool,
     backoff: Backoff,
+}
+
+/// What a projection does at versions that were removed before it could read them.
+#[derive(Clone, Copy, Debug)]
+enum OnOmitted {
+    Fail,
+    Warn,
+    Continue,
 }
 
 /// Changes to apply together.
@@ -66,8 +72,7 @@ impl EventLog {
             scope: format!("{scope}{ops}"),
             previous: checkpoint.clone(),
             checkpoint,
-            warns_of_omitted: true,
-            has_checked_server: false,
+            on_omitted: OnOmitted::Fail,
             watch: None,
             behind: VecDeque::new(),
             has_caught_up: false,
@@ -77,10 +82,15 @@ impl EventLog {
 }
 
 impl Projection {
-    /// Whether each step with [`omitted`](Step::omitted) versions logs a warning, as by default.
+    /// Continues past [`omitted`](Step::omitted) versions, with or without a warning in the log.
+    /// By default, they fail the projection with [`ApiError::Omitted`].
     #[must_use]
     pub const fn warn_omitted(mut self, is_enabled: bool) -> Self {
-        self.warns_of_omitted = is_enabled;
+        self.on_omitted = if is_enabled {
+            OnOmitted::Warn
+        } else {
+            OnOmitted::Continue
+        };
         self
     }
 
@@ -128,16 +138,14 @@ impl Projection {
         };
         let scope = &watch.scopes[shard];
         let since = self.checkpoint.0[shard].as_ref();
-        let page = if self.has_checked_server {
-            self.log.read_log(scope, since).await?
-        } else {
-            let (page, reports_omitted) = self.log.read_log_checked(scope, since).await?;
-            if !reports_omitted {
-                warn!("this server does not report events that a projection misses; upgrade it");
+        let page = self.log.read_log(scope, since).await?;
+        if let Some(first) = page.omitted.first() {
+            match self.on_omitted {
+                OnOmitted::Fail => return Err(ApiError::Omitted(first.clone())),
+                OnOmitted::Warn => warn!("{}", describe_omitted(first)),
+                OnOmitted::Continue => {}
             }
-            self.has_checked_server = true;
-            page
-        };
+        }
         self.checkpoint.0[shard] = Some(page.cursor);
         self.behind.pop_front();
         if page.next.is_some() {
@@ -155,20 +163,6 @@ impl Projection {
     }
 
     fn step(&mut self, entries: Vec<LogEntry>, omitted: Vec<Omitted>) -> Step {
-        if let Some(first) = omitted.first()
-            && self.warns_of_omitted
-        {
-            let missed = match first.expired {
-                true => "expired changes".to_owned(),
-                false => format!("versions {} to {}", first.from, first.to),
-            };
-            warn!(
-                ranges = omitted.len(),
-                "a projection missed events that were trimmed or deleted, such as {missed} of \
-                 `{}`; handle `Step::omitted`, and call `warn_omitted(false)`",
-                first.name
-            );
-        }
         Step {
             entries,
             omitted,
@@ -177,4 +171,17 @@ impl Projection {
             is_caught_up: self.has_caught_up,
         }
     }
+}
+
+pub(crate) fn describe_omitted(omitted: &Omitted) -> String {
+    let missed = if omitted.expired {
+        "expired changes".to_owned()
+    } else {
+        format!("versions {} to {}", omitted.from, omitted.to)
+    };
+    format!(
+        "a projection missed events that were trimmed or deleted, such as {missed} of `{}`; \
+         handle `Step::omitted`, and call `warn_omitted(false)`",
+        omitted.name
+    )
 }

@@ -2,8 +2,7 @@
 
 use bytes::Bytes;
 use hyper::{Method, Request};
-use serde::Deserialize;
-use serde::de::{DeserializeOwned, IgnoredAny};
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use wire::Cursor;
 use wire::events::{ListPage, LogPage};
@@ -125,22 +124,6 @@ impl EventLog {
             .send(Method::POST, Target("/v1/event-log/compact".into()))
             .await?;
         Ok(serde_json::from_value(result["freed_bytes"].take())?)
-    }
-
-    /// Like [`read_log`](Self::read_log). Also returns false if the server does not fill `omitted`.
-    pub(super) async fn read_log_checked(
-        &self,
-        scope: &str,
-        since: Option<&Cursor>,
-    ) -> Result<(LogPage, bool), ApiError> {
-        #[derive(Deserialize)]
-        struct Members {
-            omitted: Option<IgnoredAny>,
-        }
-        let target = Target::log(scope).with("since", since);
-        let body = self.fetch(Method::GET, target).await?;
-        let members: Members = serde_json::from_slice(&body)?;
-        Ok((serde_json::from_slice(&body)?, members.omitted.is_some()))
     }
 
     async fn send<T: DeserializeOwned>(
