@@ -439,8 +439,7 @@ impl Database for Postgres {
     }
 
     async fn warnings(&self) -> Result<Vec<String>, Error> {
-        let mut warnings = setup::access_method_warnings(&self.control).await?;
-        warnings.extend(publication::identity_warnings(&self.control).await?);
+        let mut warnings = publication::identity_warnings(&self.control).await?;
         if self.has_default_time_zone {
             warnings.extend(setup::time_zone_warning(&self.control).await?);
         }

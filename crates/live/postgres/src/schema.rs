@@ -197,13 +197,18 @@ pub(crate) fn revisions(definitions: &[Row]) -> BTreeMap<String, String> {
     definitions.iter().map(entry).collect()
 }
 
+/// True if an extension stores the table's rows. Logical decoding is certain to see only the heap.
+const HAS_OTHER_STORAGE: &str = "relam <> (select oid from pg_am where amname = 'heap')";
+
 /// Lists relations without locking them. Its rows also serve as a fingerprint of the schema.
 pub(crate) fn relations(names: Value) -> Statement {
     let sql = format!(
         "{SELECTED} select c.oid, nspname, relname, pg_table_is_visible(c.oid),
             case when exists (select from pg_trigger join pg_proc p on p.oid = tgfoid
                 where tgrelid = c.oid and proname = 'citus_truncate_trigger')
-                then 'distributed' else relkind::text end,
+                then 'distributed'
+                when relkind = 'r' and {HAS_OTHER_STORAGE} then 'other storage'
+                else relkind::text end,
             relpersistence = 'p', {HAS_IDENTITY}, {DEFINITION},
             (select (indkey::int2[])[:indnkeyatts - 1] from pg_index
              where indrelid = c.oid and indisprimary and indimmediate and indisvalid
@@ -392,6 +397,9 @@ fn relation(row: &Row, columns: &[Row], view: Option<&str>) -> Relation {
         "distributed" => Some(format!(
             "{name} is distributed by Citus, so its changes are in the logs of other nodes; use a \
              local table"
+        )),
+        "other storage" => Some(format!(
+            "{name} has an access method whose changes may not be replicated; use a heap table"
         )),
         "r" if !is_logged => Some(format!(
             "{name} is unlogged; run: ALTER TABLE {name} SET LOGGED;"

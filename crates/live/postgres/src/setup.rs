@@ -140,25 +140,6 @@ pub(crate) async fn time_zone_warning(pool: &Pool) -> Result<Option<String>, Err
     }))
 }
 
-/// Logical decoding is certain to see only the rows that Postgres stores itself.
-pub(crate) async fn access_method_warnings(pool: &Pool) -> Result<Vec<String>, Error> {
-    if pool.options.capture == CaptureMode::Poll {
-        return Ok(Vec::new());
-    }
-    let sql = "select amname, min(relname::text) from pg_class join pg_am a on a.oid = relam
-        where relkind = 'r' and amname <> 'heap' group by amname";
-    let [rows] = pool.read([statement(sql, &[])]).await?;
-    let warnings = rows.iter().map(|row| {
-        format!(
-            "changes to tables with the access method {}, such as {}, may not be replicated; \
-             use only heap tables in live queries",
-            row.text(0),
-            row.text(1)
-        )
-    });
-    Ok(warnings.collect())
-}
-
 /// Fails as [`install`] would, but changes nothing.
 pub(crate) async fn check(
     pool: &Pool,

@@ -33,6 +33,8 @@ async fn types_keys_and_problems() {
         create table keyless (a int);
         create table deferred (a int primary key deferrable);
         create unlogged table unlogged (a int primary key);
+        create access method other type table handler heap_tableam_handler;
+        create table columnar (a int primary key) using other;
         create materialized view stored as select 1 as a;
         create table whole (a int); alter table whole replica identity full;
         create table computed (a int, b int generated always as (a) stored);
@@ -46,7 +48,7 @@ async fn types_keys_and_problems() {
     );
     cluster.sql(&format!("create table typed ({})", columns.join(",")));
     let names = [
-        "keyed", "keyless", "deferred", "unlogged", "whole", "computed",
+        "keyed", "keyless", "deferred", "unlogged", "columnar", "whole", "computed",
     ];
     let stream = Follower::start(&db, &names).await;
     let catalog = &stream.capture.catalog;
@@ -70,7 +72,7 @@ async fn types_keys_and_problems() {
         ["random", "lookup", "to_char"].map(|it| catalog.volatile_functions.contains(it));
     assert_eq!(volatile, [true, true, false]);
     assert_eq!(table("keyed").key, [1, 0]);
-    for name in ["keyless", "deferred", "unlogged", "stored"] {
+    for name in ["keyless", "deferred", "unlogged", "columnar", "stored"] {
         assert_mentions(table(name).problem.as_ref().unwrap(), name);
     }
     for name in names {
