@@ -88,15 +88,20 @@ def test_verifying_the_issuer_of_a_version_1_certificate_fails_with_advice(plain
     assert not is_listening(proxy)
 
 
-def test_an_unescaped_password_in_clear_text_works_with_a_warning(plain, secure):
+@pytest.mark.parametrize("mode", ["disable", "prefer"])
+def test_an_unescaped_password_is_sent_in_clear_text_only_if_tls_is_disabled(plain, secure, mode):
     rules = Path(secure.folder, "data/pg_hba.conf")
     only_plain = "hostssl all slash all reject\nhost all slash all password\n"
     rules.write_text(only_plain + rules.read_text())
     configure(secure, "ssl", "on")
-    proxy = plain(HOLDS_NOTIFY_URL=f"postgres://slash:a/b@127.0.0.1:{secure.port}/postgres")
-    proxy.expected_warnings.append("clear-text password")
-    assert_delivers(proxy, secure)
-    logs(proxy, "clear-text password")
+    url = f"postgres://slash:a/b@127.0.0.1:{secure.port}/postgres?sslmode={mode}"
+    proxy = plain(HOLDS_NOTIFY_URL=url)
+    if mode == "disable":
+        assert_delivers(proxy, secure)
+    else:
+        proxy.expected_warnings.append("clear-text password")
+        logs(proxy, "allow this with `sslmode=disable`")
+        assert not is_listening(proxy)
 
 
 def test_a_channel_with_capitals_receives_both_spellings(plain, secure):

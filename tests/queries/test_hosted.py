@@ -272,8 +272,14 @@ def test_the_default_root_and_the_common_name_verify_a_server(small_app, small_s
 
     small_app.env["HOME"] = str(small_app.folder)
     assert not connects("a.db.example", "verify-ca")
-    (small_app.folder / ".postgresql").mkdir()
-    shutil.copy(Path(small_server.folder, "root.crt"), small_app.folder / ".postgresql")
+    assert connects("a.db.example", "require")
+    root = small_app.folder / ".postgresql/root.crt"
+    root.parent.mkdir()
+    stranger = "openssl req -new -x509 -nodes -subj /CN=stranger -newkey ed25519 -keyout /dev/null"
+    subprocess.run([*stranger.split(), "-out", root], check=True, capture_output=True)
+    assert not connects("a.db.example", "require")
+    shutil.copy(Path(small_server.folder, "root.crt"), root)
+    assert connects("other.example", "require")
     assert connects("other.example", "verify-ca")
     assert connects("a.DB.example", "verify-full")
     for host in ["db.example", "a.b.db.example", "a.other.example", "127.0.0.1"]:

@@ -52,11 +52,10 @@ impl Server {
     /// Parses a libpq connection string. The error does not quote it.
     pub fn parse(text: &str) -> Result<Self, String> {
         let parse = |text: &str| Address::parse(text, |name| std::env::var(name).ok());
-        let mut address = parse(text).or_else(|error| {
+        let address = parse(text).or_else(|error| {
             let escaped = escape_credentials(text).and_then(|text| parse(&text).ok());
             escaped.ok_or(error)
         })?;
-        address.allows_cleartext = true;
         Ok(Self(address))
     }
 

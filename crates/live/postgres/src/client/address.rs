@@ -87,14 +87,12 @@ type Parameters = BTreeMap<String, String>;
 #[derive(Clone)]
 pub(crate) struct Address {
     pub(crate) hosts: Vec<Host>,
-    /// If true, a request for a clear-text password without TLS is a warning instead of an error.
-    pub(crate) allows_cleartext: bool,
     /// The time zone in which SQL is evaluated.
     pub(crate) time_zone: String,
     /// True once a pool has connected, which shows that the settings are right. Clones share it.
     pub(crate) has_connected: Arc<AtomicBool>,
     /// Where libpq looks for root certificates if `sslrootcert` is not set.
-    pub(crate) default_root: Option<PathBuf>,
+    default_root: Option<PathBuf>,
     parameters: Parameters,
 }
 
@@ -134,7 +132,6 @@ impl Address {
         }
         let address = Self {
             hosts: hosts(&parameters)?,
-            allows_cleartext: false,
             time_zone: "UTC".to_owned(),
             has_connected: Arc::default(),
             default_root: environment("HOME")
@@ -198,6 +195,14 @@ impl Address {
             (None, _) => "prefer",
         }
     }
+
+    /// The root certificates in the home directory, if they exist and TLS is mandatory. Otherwise
+    /// an impostor could simply decline TLS, so verifying it would gain nothing.
+    pub(crate) fn default_root(&self) -> Option<&Path> {
+        let is_mandatory = matches!(self.sslmode(), "require" | "verify-ca" | "verify-full");
+        let root = self.default_root.as_deref()?;
+        (is_mandatory && root.exists()).then_some(root)
+    }
 }
 
 /// What a connection string takes from the process that reads it.
@@ -216,9 +221,8 @@ impl Inherited {
         let Ok(mut address) = Address::parse(url, |name| std::env::var(name).ok()) else {
             return Self::default();
         };
-        if address.sslmode().starts_with("verify")
-            && address.get("sslrootcert").is_none()
-            && let Some(root) = address.default_root.take().filter(|path| path.exists())
+        if address.get("sslrootcert").is_none()
+            && let Some(root) = address.default_root().map(Path::to_owned)
         {
             address.set("sslrootcert", &root.to_string_lossy());
         }

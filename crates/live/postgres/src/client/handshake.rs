@@ -2,7 +2,6 @@
 
 use std::io;
 use std::path::Path;
-use std::sync::Once;
 
 use bytes::BytesMut;
 use database::Error;
@@ -89,7 +88,11 @@ impl Handshake<'_> {
         match self.start(wants_tls).await {
             // `pg_hba.conf` may accept the other kind of connection.
             Err(first) if first.code == "28000" && matches!(mode, "allow" | "prefer") => {
-                self.start(!wants_tls).await.or(Err(first))
+                match self.start(!wants_tls).await {
+                    // Otherwise `pg_hba.conf` has accepted it, and its failure is the one to fix.
+                    Err(second) if mode == "allow" || second.code == first.code => Err(first),
+                    result => result,
+                }
             }
             result => result,
         }
@@ -220,17 +223,13 @@ impl Handshake<'_> {
     }
 
     fn check_cleartext(&self) -> Result<(), Failure> {
-        const ADVICE: &str = "the server asks for a clear-text password without TLS; enable TLS, \
-            or allow this with `sslmode=disable`";
-        static WARNING: Once = Once::new();
         if self.is_private || self.address.sslmode() == "disable" {
             return Ok(());
         }
-        if !self.address.allows_cleartext {
-            return Err(setup(ADVICE));
-        }
-        WARNING.call_once(|| tracing::warn!("Postgres: {ADVICE}"));
-        Ok(())
+        Err(setup(
+            "the server asks for a clear-text password without TLS; enable TLS, or allow this \
+             with `sslmode=disable`",
+        ))
     }
 }
 
@@ -247,23 +246,11 @@ async fn challenge(connection: &mut Connection) -> Result<(u32, Vec<u8>), Failur
 
 /// Runs for each connection, so that renewed certificates take effect.
 fn load_tls(address: &Address, port: u16) -> Result<Tls, Failure> {
-    static WARNING: Once = Once::new();
-    let default_root = address.default_root.as_deref().filter(|path| path.exists());
+    let default_root = address.default_root();
     let mut tls = match address.get("sslrootcert") {
-        None if !address.sslmode().starts_with("verify") => {
-            if let Some(path) = default_root {
-                WARNING.call_once(|| {
-                    tracing::warn!(
-                        "unlike psql, Tidings does not verify the certificate of Postgres with {} \
-                         in this `sslmode`; set `sslmode=verify-full` or `verify-ca`",
-                        path.display()
-                    );
-                });
-            }
-            Tls::default()
-        }
         None => match default_root.map(Tls::with_roots) {
             Some(Ok(tls)) => tls.or_system_roots(port),
+            None if !address.sslmode().starts_with("verify") => Tls::default(),
             _ => Tls::with_system_roots(port),
         },
         Some("system") => Tls::with_system_roots(port),
