@@ -44,7 +44,7 @@ impl Place {
         }))
     }
 
-    /// Warns that the files will be rewritten and, on a terminal, asks for confirmation.
+    /// Warns that the files will be rewritten, and requires a confirmation.
     pub(super) fn confirm(&self, is_confirmed: bool) -> Result<(), Failure> {
         say!(
             "warning: {} is a data directory. Importing in place moves each Markdown file into \
@@ -53,8 +53,11 @@ impl Place {
              another directory and run `tidings import DIR /` or `tidings import --watch DIR`.",
             printable(&self.root.to_string_lossy())
         );
-        if is_confirmed || !io::stdin().is_terminal() || !io::stderr().is_terminal() {
+        if is_confirmed {
             return Ok(());
+        }
+        if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
+            return Err(Failure::usage("no file was changed").fix("to rewrite them, pass --yes"));
         }
         stderr::write(format_args!("Rewrite these files? [y/N] "));
         let mut reply = String::new();

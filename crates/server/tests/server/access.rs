@@ -139,7 +139,11 @@ fn an_unreadable_lost_and_found_directory_is_ignored() {
         }
         import.uid(NOBODY);
     }
-    let output = import.arg("import").arg(&data).output().unwrap();
+    let output = import
+        .args(["import", "--yes"])
+        .arg(&data)
+        .output()
+        .unwrap();
     fs::remove_dir(data.join("lost+found")).unwrap();
     assert!(
         output.status.success() && data.join("a.md").is_symlink(),

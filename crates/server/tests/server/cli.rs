@@ -387,11 +387,14 @@ fn files_that_lie_in_the_tree_by_hand_become_documents_in_place() {
     server.publish("/notes/tea.md", "tea");
     let data = server.path("data");
     fs::write(data.join("notes/hand.md"), "by hand").unwrap();
-    let busy = server.run(&["import", "data"]);
+    let unconfirmed = server.run(&["import", "data"]);
+    assert_eq!(code(&unconfirmed), 2);
+    assert!(stderr(&unconfirmed).contains("--yes"), "{unconfirmed:?}");
+    let busy = server.run(&["import", "data", "--yes"]);
     assert_eq!(code(&busy), 1);
     assert!(stderr(&busy).contains("in use by process"), "{busy:?}");
     server.process.stop();
-    let import = server.run(&["import", "data/notes"]);
+    let import = server.run(&["import", "data/notes", "--yes"]);
     assert!(import.status.success(), "{import:?}");
     assert!(stderr(&import).contains("1 imported"), "{import:?}");
     server.process.restart();

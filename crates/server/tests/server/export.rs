@@ -37,7 +37,7 @@ fn files_imported_in_place_are_exported_unchanged_and_nothing_is_overwritten() {
     for (name, text) in FILES {
         fs::write(data.join(name), text).unwrap();
     }
-    run(&["import", "data"], 0, "symbolic link");
+    run(&["import", "data", "--yes"], 0, "symbolic link");
     server.restart();
 
     run(&["export", "out"], 0, "3 exported");

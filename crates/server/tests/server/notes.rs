@@ -197,7 +197,7 @@ fn notes_in_a_data_directory_are_explained_and_every_skipped_one_is_named() {
     assert!(!setup.dir.path().join("notes/a.md").is_symlink());
 
     setup.shell("ln -s c.txt notes/link.md");
-    let output = setup.run("import notes", 0);
+    let output = setup.run("import notes --yes", 0);
     assert_contains(
         &output,
         &["1 imported", "versions/b.md", "link.md", "(1 .txt)"],
@@ -353,7 +353,7 @@ fn every_kind_of_import_warns_of_invalid_front_matter() {
     setup.expect("/a.md=Heading /m/a.md=Heading");
     setup.server.stop();
     setup.shell("cp notes/a.md data/extra.md");
-    assert_contains(&setup.run("import data", 0), &[warning, "1 imported"]);
+    assert_contains(&setup.run("import data --yes", 0), &[warning, "1 imported"]);
 }
 
 #[test]

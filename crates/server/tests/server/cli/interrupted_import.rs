@@ -20,7 +20,7 @@ fn write_notes(server: &Server, folder: &str, count: usize) {
 /// Starts an import, and waits for the outcome of its first file.
 fn start_import(server: &Server, folder: &str) -> Child {
     let mut import = server
-        .command(&["import", folder, "--json"])
+        .command(&["import", folder, "--yes", "--json"])
         .spawn()
         .unwrap();
     import
@@ -53,7 +53,7 @@ fn an_interrupted_import_prints_its_totals_and_a_second_run_finishes_it() {
         );
         assert!(report.contains("run the same command again"), "{report}");
 
-        let second = server.run(&["import", folder]);
+        let second = server.run(&["import", folder, "--yes"]);
         assert_eq!(code(&second), 0, "{}", stderr(&second));
         assert!(!stderr(&second).contains(": 0 imported"));
     }
