@@ -31,10 +31,10 @@ def start(app, config):
     app.start(config)
 
 
-def reload(app, config):
+def reload(app, config, status=0):
     app.configure(config)
     code, output = app.run("reload", "--admin", app.admin)
-    assert code == 0, output
+    assert code == status, output
     return output.replace("\t", " ").splitlines()
 
 
@@ -195,10 +195,10 @@ def test_other_keys_are_named_until_a_restart(app):
     config = query("tasks") + channel("first", more="history = 5\npresence = true")
     config += '[serve]\norigins = ["https://app.example"]\n[live]\ntables = ["labels"]\n'
     app.expected_warnings.append("restart the server to apply")
-    warning = "warning: restart the server to apply serve.origins, channels.first.history"
-    assert reload(app, config) == ["added channels.first", "added live.tables", warning]
-    assert reload(app, config + f'secret = "{"s" * 32}"') == ["added live.secret", warning]
-    assert reload(app, config + f'secret = "{"t" * 32}"') == ["changed live.secret", warning]
+    error = "tidings: restart the server to apply serve.origins, channels.first.history"
+    assert reload(app, config, 1) == ["added channels.first", "added live.tables", error]
+    assert reload(app, config + f'secret = "{"s" * 32}"', 1) == ["added live.secret", error]
+    assert reload(app, config + f'secret = "{"t" * 32}"', 1) == ["changed live.secret", error]
 
     sql_token = app.run("token", "add", "--label", "backend", "--sql")[1].split()[0]
     body = {"sql": "select id from labels", "params": [], "public": True}

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::time::Duration;
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 use clap::Args;
 use client::Trust;
 use client::http::HttpUrl;
@@ -50,15 +50,15 @@ pub(crate) struct ReloadReport {
 }
 
 impl ReloadReport {
-    /// What remains for the operator to do.
+    /// The instruction to restart, if the running server still differs from the file.
+    pub(crate) fn restart_notice(&self) -> Option<String> {
+        let keys = self.needs_restart.join(", ");
+        (!keys.is_empty()).then(|| format!("restart the server to apply {keys}"))
+    }
+
+    /// What else remains for the operator to do.
     pub(crate) fn warnings(&self) -> Vec<String> {
         let mut warnings = self.declaration_warnings.clone();
-        if !self.needs_restart.is_empty() {
-            warnings.push(format!(
-                "restart the server to apply {}",
-                self.needs_restart.join(", ")
-            ));
-        }
         if let count @ 1.. = self.differing_nodes {
             warnings.push(format!(
                 "other nodes with different declarations: {count}; reload each with this file"
@@ -68,7 +68,7 @@ impl ReloadReport {
     }
 }
 
-/// Prints what has changed, or fails with the problems.
+/// Prints what has changed. Fails unless the whole file is in effect.
 pub(crate) fn run(args: &ReloadArgs) -> anyhow::Result<()> {
     let flags = [Flag::new("--admin", "serve.admin", args.admin.as_deref())];
     let settings = Settings::load(&args.files, &flags, std::env::vars_os())?;
@@ -89,7 +89,11 @@ pub(crate) fn run(args: &ReloadArgs) -> anyhow::Result<()> {
     for (name, verb) in &report.changes {
         writeln!(io::stdout(), "{verb}\t{}", printable(name))?;
     }
-    Ok(())
+    // A script must not take a replaced secret or a withdrawn rule of retention for applied.
+    match report.restart_notice() {
+        Some(notice) => bail!("{}", printable(&notice)),
+        None => Ok(()),
+    }
 }
 
 async fn request(url: &HttpUrl) -> anyhow::Result<ReloadReport> {

@@ -319,7 +319,7 @@ fn log(report: &ReloadReport) {
     } else if report.problems.is_empty() {
         info!("reloaded the configuration: no declaration has changed");
     }
-    for warning in report.warnings() {
+    for warning in report.warnings().into_iter().chain(report.restart_notice()) {
         warn!("{warning}");
     }
 }
