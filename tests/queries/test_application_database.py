@@ -308,7 +308,13 @@ def test_an_empty_file_does_not_hide_the_database(tmp_path):
     create(tmp_path, {"app.db": "", "instance/app.db": None})
     result = tidings(tmp_path, "sql", "--database", "sqlite:///app.db", "select * from notes")
     assert result.returncode == 0
-    assert 'using "instance/app.db", but the URL can also mean "app.db"' in result.stderr
+
+
+def test_a_url_that_can_mean_two_databases_is_refused(tmp_path):
+    create(tmp_path, {"dev.db": None, "prisma/dev.db": None})
+    result = tidings(tmp_path, "sql", "--database", "file:dev.db", "select * from notes")
+    assert result.returncode == 2
+    assert 'can mean "dev.db" or "prisma/dev.db"' in result.stderr
 
 
 def test_the_env_file_can_be_at_the_root_of_the_repository(tmp_path):

@@ -158,6 +158,8 @@ pub(crate) struct Settings {
     pub(crate) holds: Holds,
     pub(crate) webhooks: BTreeMap<String, webhooks::WebhookTable>,
     pub(crate) pusher: pusher::PusherTables,
+    /// The `TIDINGS_` variables that name no section.
+    sectionless_variables: Vec<String>,
     /// The keys that somebody set, by their full names.
     pub(crate) configured: BTreeSet<String>,
     /// Their values, which a reload compares. Any of them may be confidential.
@@ -242,6 +244,7 @@ impl Default for Settings {
             holds: Holds::default(),
             webhooks: BTreeMap::new(),
             pusher: pusher::PusherTables::default(),
+            sectionless_variables: Vec::new(),
             configured: BTreeSet::new(),
             values: BTreeMap::new(),
             locations: Locations::default(),
@@ -306,6 +309,7 @@ impl Settings {
                 self.set(key, value, flag)?;
             }
         }
+        self.check_sectionless_variables()?;
         self.adopt_database_urls()?;
         self.expand_embedded_paths();
         self.check().map_err(|error| self.locate_invalid(error))?;

@@ -375,6 +375,7 @@ pub(crate) fn check_settings(settings: &Settings) -> anyhow::Result<()> {
     log::filter(&settings.log)?;
     settings.check_webhooks(None)?;
     settings.pusher_apps()?;
+    holds::read_grip_key(settings)?;
     Issuer::open(&settings.jwt, settings.split_claims).map(drop)
 }
 

@@ -85,7 +85,7 @@ pub fn find_databases() -> Vec<FoundDatabase> {
     };
     let mut found = Vec::new();
     for (origin, url) in named {
-        let url = url.map(|url| normalize_url(&url));
+        let url = url.and_then(|url| normalize_url(&url));
         if !url.as_ref().is_ok_and(|url| is_known(&found, url)) {
             found.push(FoundDatabase { origin, url });
         }
@@ -152,7 +152,7 @@ impl EnvFile {
         let url = url_in(&variables, &mut doubts);
         let directory = fs::canonicalize(path.with_file_name(".")).ok();
         if directory != fs::canonicalize(".").ok()
-            && let Some(url) = url.as_ref().map(|(_, url)| normalize_url(url))
+            && let Some(Ok(url)) = url.as_ref().map(|(_, url)| normalize_url(url))
             && let Some(file) = url.strip_prefix("sqlite:")
             && !file.starts_with(['/', '~'])
         {

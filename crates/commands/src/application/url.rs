@@ -8,7 +8,7 @@
 //! ```
 //!
 //! Frameworks disagree about SQLite's paths, so the first reading whose file exists is taken.
-//! An empty file comes last, and a choice between files is reported.
+//! An empty file comes last, and a URL that can mean two databases is refused.
 //! The parameters of other databases are left to their clients.
 
 use std::fs;
@@ -16,7 +16,6 @@ use std::path::{Path, PathBuf};
 
 use percent_encoding::percent_decode_str;
 
-use crate::stderr::say;
 use crate::value;
 
 /// The names of Postgres in dj-database-url, django-environ, Doctrine and Laravel.
@@ -33,26 +32,26 @@ const POSTGRES_ALIASES: &[&str] = &[
 const PROJECT_DIR: &str = "/%kernel.project_dir%/";
 
 /// Returns `url` as Tidings writes it. What is not recognised is returned without its quotes.
-pub fn normalize_url(url: &str) -> String {
+pub fn normalize_url(url: &str) -> Result<String, String> {
     let is_file = |path: &str| Path::new(&value::path(path)).is_file();
     if is_file(url) {
-        return url.to_owned();
+        return Ok(url.to_owned());
     }
     let url = unquote(url);
     let url = url.strip_prefix("jdbc:").unwrap_or(url);
     let Some((scheme, rest)) = url.split_once(':') else {
-        return url.to_owned();
+        return Ok(url.to_owned());
     };
     // SQLAlchemy adds the driver, as in `postgresql+psycopg`.
     let (dialect, _driver) = scheme.split_once('+').unwrap_or((scheme, ""));
-    match &*dialect.to_ascii_lowercase() {
+    Ok(match &*dialect.to_ascii_lowercase() {
         dialect @ ("postgres" | "postgresql") => format!("{dialect}:{rest}"),
         alias if POSTGRES_ALIASES.contains(&alias) => format!("postgres:{rest}"),
         dialect @ ("sqlite" | "sqlite3" | "spatialite" | "file") => {
-            format!("sqlite:{}", sqlite_path(dialect, rest, is_file))
+            format!("sqlite:{}", sqlite_path(dialect, rest, is_file)?)
         }
         _ => url.to_owned(),
-    }
+    })
 }
 
 /// Removes what a copy from a file leaves around a value. Docker's `--env-file` keeps quotes.
@@ -63,11 +62,15 @@ fn unquote(text: &str) -> &str {
 }
 
 /// The path that the text after the scheme means. It is empty for a database in memory.
-fn sqlite_path(dialect: &str, rest: &str, is_file: impl Fn(&str) -> bool) -> String {
+fn sqlite_path(
+    dialect: &str,
+    rest: &str,
+    is_file: impl Fn(&str) -> bool,
+) -> Result<String, String> {
     let literal = rest.strip_prefix("//").unwrap_or(rest);
     let (path, parameters) = literal.split_once('?').unwrap_or((literal, ""));
     if path.ends_with(":memory:") || parameters.split('&').any(|pair| pair == "mode=memory") {
-        return String::new();
+        return Ok(String::new());
     }
     let path = path.strip_prefix(PROJECT_DIR).unwrap_or(path);
     let decoded = percent_decode_str(path).decode_utf8_lossy();
@@ -85,13 +88,18 @@ fn sqlite_path(dialect: &str, rest: &str, is_file: impl Fn(&str) -> bool) -> Str
         }
     }
     readings.retain(|path| is_file(path));
-    readings.sort_by_key(|path| fs::metadata(path).is_ok_and(|file| file.len() == 0));
+    let is_empty = |path: &String| fs::metadata(path).is_ok_and(|file| file.len() == 0);
+    readings.sort_by_key(is_empty);
     readings.dedup_by_key(|path| fs::canonicalize(path).ok());
-    if let [chosen, other, ..] = readings.as_slice() {
-        say!("warning: using {chosen:?}, but the URL can also mean {other:?}; pass sqlite:PATH");
+    if let [first, second, ..] = readings.as_slice()
+        && !is_empty(second)
+    {
+        return Err(format!(
+            "the database's URL can mean {first:?} or {second:?}; write one as sqlite:PATH"
+        ));
     }
     let existing = readings.first();
     // Only one slash may follow the scheme, because two would be removed as those of a URL.
     let components = Path::new(existing.map_or(path, String::as_str)).components();
-    PathBuf::from_iter(components).display().to_string()
+    Ok(PathBuf::from_iter(components).display().to_string())
 }

@@ -154,6 +154,15 @@ impl Key {
         plain.unwrap_or_else(|| line.to_owned())
     }
 
+    /// True for a path such as `$HOME/data`, which would name a directory called `$HOME`.
+    pub(super) fn is_unexpanded_path(&self, plain: &str) -> bool {
+        let is_path = matches!(
+            self.kind,
+            Kind::OptionalPath(_) | Kind::Path(_) | Kind::Root(_)
+        );
+        is_path && plain.starts_with('$')
+    }
+
     /// Why an accepted value may not do what its author expects.
     pub(super) fn warning(&self, typed: &str, plain: &str) -> Option<String> {
         let has_line_ending = plain.ends_with(['\r', '\n']);
@@ -166,12 +175,6 @@ impl Key {
                 if has_line_ending || plain.starts_with('~') =>
             {
                 Some(format!("is used literally, as the path {plain:?}"))
-            }
-            Kind::OptionalPath(_) | Kind::Path(_) | Kind::Root(_) if plain.starts_with('$') => {
-                Some(format!(
-                    "is used literally, as the path {plain:?}; variables are not expanded, but \
-                     `~/` is the home directory"
-                ))
             }
             Kind::OptionalPath(_) | Kind::Path(_) | Kind::Root(_)
                 if plain.contains(char::is_control) =>

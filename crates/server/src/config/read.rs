@@ -148,14 +148,34 @@ impl Settings {
                 None if keys::is_in_a_section(&name) => {
                     return Err(ConfigError::unknown_variable(&name));
                 }
-                None => {
-                    if let Some(meant) = suggest::variable_with_section(&name) {
-                        say!("warning: {name} is ignored; did you mean {meant}?");
-                    }
-                }
+                None => self.sectionless_variables.push(name),
             }
         }
         Ok(())
+    }
+
+    /// Reports the variables such as `TIDINGS_DATA` whose key nothing else has set. Ignoring one
+    /// for the data directory or for access could store data outside its volume, or admit callers.
+    pub(super) fn check_sectionless_variables(&self) -> Result<(), ConfigError> {
+        let mut problems = Vec::new();
+        for name in &self.sectionless_variables {
+            let Some(key) = suggest::key_of_sectionless(name) else {
+                continue;
+            };
+            let (setting, meant) = (key.full_name(), key.variable());
+            if self.configured.contains(&setting) {
+                continue;
+            }
+            if setting == "serve.data" || setting.starts_with("auth.") {
+                problems.push(format!("unknown variable {name}; did you mean {meant}?"));
+            } else {
+                say!("warning: {name} is ignored; did you mean {meant}?");
+            }
+        }
+        if problems.is_empty() {
+            return Ok(());
+        }
+        Err(ConfigError::Problems(problems))
     }
 
     fn set_channel_variable(&mut self, name: &str, value: &OsStr) -> Result<(), ConfigError> {
@@ -178,6 +198,14 @@ impl Settings {
         location: &str,
     ) -> Result<(), ConfigError> {
         let plain = key.normalise(typed);
+        if key.is_unexpanded_path(&plain) {
+            return Err(ConfigError::Problems(vec![format!(
+                "{location}: {}: variables are not expanded in the path {plain:?}; set {} instead, \
+                 or write \"./{plain}\" for a directory of that name",
+                key.full_name(),
+                key.variable(),
+            )]));
+        }
         key.set(self, &plain)
             .ok_or_else(|| key.refuse(typed, location))?;
         if let Some(warning) = key.warning(typed, &plain) {
@@ -202,7 +230,9 @@ impl Settings {
         }
         let urls = [&mut self.database_url, &mut self.replication_url];
         for url in urls.into_iter().flatten().chain(&mut self.replicas) {
-            if let Some(normal) = Secret::shared(&application::normalize_url(url.as_str())) {
+            let normal = application::normalize_url(url.as_str())
+                .map_err(|problem| ConfigError::Problems(vec![problem]))?;
+            if let Some(normal) = Secret::shared(&normal) {
                 *url = normal;
             }
         }

@@ -58,12 +58,12 @@ pub(super) fn variable(unknown: &str) -> String {
     synonym(section, name).map_or_else(closest, Key::variable)
 }
 
-/// The variable that is meant by one without its section, such as `TIDINGS_DATA`.
-pub(super) fn variable_with_section(unknown: &str) -> Option<String> {
+/// The key that is meant by a variable without its section, such as `TIDINGS_DATA`.
+pub(super) fn key_of_sectionless(unknown: &str) -> Option<&'static Key> {
     let name = unknown.strip_prefix("TIDINGS_")?.to_lowercase();
     // `TIDINGS_URL` and `TIDINGS_TOKEN` belong to the client commands.
     let named = || keys::all().find(|key| key.name == name && name != "url" && name != "token");
-    synonym("", &name).or_else(named).map(Key::variable)
+    synonym("", &name).or_else(named)
 }
 
 /// The key for a name that other servers use.

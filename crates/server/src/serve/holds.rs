@@ -85,8 +85,7 @@ pub(super) fn front(
     let proxy = Arc::new(proxy.context("[proxy]")?);
     let metrics = registry.sub_registry_with_prefix("tidings_proxy");
     metrics.register_collector(Box::new(ProxyMetrics(proxy.clone())));
-    let signer = own.grip_key.as_ref();
-    let signer = signer.map(|key| Signer::new(&own.grip_issuer, &grip_key::load(key.as_str())));
+    let signer = read_grip_key(settings)?.map(|key| Signer::new(&own.grip_issuer, &key));
     Ok(Some(Front {
         addr: own.listen,
         certificate: own.tls.then(|| sources.certificate.clone()),
@@ -95,6 +94,13 @@ pub(super) fn front(
         signer: signer.transpose()?.map(Arc::new),
         signed_urls: own.signed_urls()?,
     }))
+}
+
+/// The bytes of `proxy.grip_key`, if it is set.
+pub(super) fn read_grip_key(settings: &Settings) -> anyhow::Result<Option<Vec<u8>>> {
+    let key = settings.front.grip_key.as_ref();
+    let key = key.map(|key| grip_key::decode(key.as_str()));
+    key.transpose().context("proxy.grip_key")
 }
 
 /// Sends out what waited for too long, until `over` is cancelled; then all that waits, which

@@ -109,24 +109,41 @@ fn settings_that_cannot_work_as_meant_pass_with_a_warning() {
             ":1: limits.memory_bytes is only",
         ),
         ("limits.memory_bytes = 0", ""),
-        ("serve.data = '$HOME/a'", "variables are not expanded"),
         (r#"serve.data = "C:\temp""#, "use single quotes"),
     ] {
         assert_warns(&check(text, None), expected);
     }
     for (name, expected) in [
-        ("TIDINGS_DATA", "did you mean TIDINGS_SERVE_DATA?"),
         ("TIDINGS_HTTP", "did you mean TIDINGS_SERVE_HTTP?"),
         ("TIDINGS_PORT", "did you mean TIDINGS_SERVE_HTTP?"),
-        (
-            "TIDINGS_JWT_SECRET",
-            "did you mean TIDINGS_AUTH_JWT_SECRET?",
-        ),
         ("TIDINGS_URL", ""),
         ("TIDINGS_TOKEN", ""),
     ] {
         assert_warns(&check("", Some((name, "1"))), expected);
     }
+}
+
+#[test]
+fn a_slip_that_would_misplace_data_or_weaken_a_check_is_refused() {
+    let dir = tempfile::tempdir().unwrap();
+    let check = |text: &str, variable: Option<&str>| {
+        fs::write(dir.path().join("tidings.toml"), text).unwrap();
+        let variable = variable.map(|name| (name, "a"));
+        run_with(dir.path(), &["serve", "--check"], variable)
+    };
+    for (text, variable, expected) in [
+        ("serve.data = '$HOME/a'", None, "set TIDINGS_SERVE_DATA"),
+        ("proxy.grip_key = 'file:absent'", None, "cannot read its"),
+        ("", Some("TIDINGS_DATA"), "mean TIDINGS_SERVE_DATA?"),
+        ("", Some("TIDINGS_ISSUER"), "mean TIDINGS_AUTH_ISSUER?"),
+    ] {
+        let output = check(text, variable);
+        assert!(
+            said(&output).contains(expected) && !output.status.success(),
+            "{output:?}"
+        );
+    }
+    assert_warns(&check("serve.data = './$HOME'", Some("TIDINGS_DATA")), "");
 }
 
 #[test]

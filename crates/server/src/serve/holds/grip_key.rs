@@ -4,16 +4,8 @@ use anyhow::Context;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 
-/// Returns the bytes of the key. A value that cannot be decoded is used as written, with a warning.
-/// Blocks on the disk.
-pub(super) fn load(text: &str) -> Vec<u8> {
-    decode(text).unwrap_or_else(|error| {
-        tracing::warn!("proxy.grip_key is used as written: {error:#}");
-        text.into()
-    })
-}
-
-fn decode(text: &str) -> anyhow::Result<Vec<u8>> {
+/// Returns the bytes of the key. Blocks on the disk.
+pub(super) fn decode(text: &str) -> anyhow::Result<Vec<u8>> {
     let key = match text.split_once(':') {
         Some(("base64", encoded)) => {
             let decoded = STANDARD_NO_PAD.decode(encoded.trim().trim_end_matches('='));
@@ -45,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn prefixes_are_decoded_and_anything_else_is_literal() {
+    fn prefixes_are_decoded_and_never_become_part_of_the_key() {
         let dir = tempfile::tempdir().unwrap();
         let file = |name: &str, contents: &str| {
             std::fs::write(dir.path().join(name), contents).unwrap();
@@ -53,16 +45,17 @@ mod tests {
         };
         let hex = file("hex", "\u{feff}00Ff\r\n6b65\r\n");
         for text in ["base64:AP9rZQ==", "base64:AP9rZQ", &hex] {
-            assert_eq!(load(text), b"\0\xffke", "{text}");
+            assert_eq!(decode(text).unwrap(), b"\0\xffke", "{text}");
         }
         let files = [
             file("odd", "abc"),
             file("empty", ""),
             file("pem", "-----BEGIN"),
         ];
-        let others = ["a:b", "base64:", "base64:!", "file:"].map(String::from);
+        let others = ["base64:", "base64:!", "file:"].map(String::from);
         for text in files.iter().chain(&others) {
-            assert_eq!(load(text), text.as_bytes());
+            assert!(decode(text).is_err(), "{text}");
         }
+        assert_eq!(decode("a:b").unwrap(), b"a:b");
     }
 }
