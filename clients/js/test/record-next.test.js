@@ -78,6 +78,7 @@ describe("Next.js", { skip }, () => {
       TIDINGS_PUBLIC_URL: proxy.tidings.url,
       NEXT_PUBLIC_TIDINGS_URL: proxy.tidings.url,
       TIDINGS_TIMEOUT_S: "60",
+      TIDINGS_POST_READS: "/form",
     });
     await app.build();
     assert.equal(proxy.starts, 0);
