@@ -88,7 +88,7 @@ try {
     ${workload("tracker.sql")}`);
   for (const text of ["numbered", "varied"]) {
     if (text === "varied") await varyText(database);
-    const options = { url, public: true, schema: "tracker", key: ["id"] };
+    const options = { url, public: true, schema: "tracker", key: ["id"], connection: {} };
     const { handle } = await live({ sql: BOARD, params: [] }, options);
     const floor = (await bytesOf(browser, url, handle, false)) / 1024;
     const value = (await bytesOf(browser, url, handle, true)) / 1024;

@@ -28,7 +28,8 @@ const samples = [];
 for (let project = 1_000; project < 1_000 + 2 * count; project++) {
   const session = { user: project, project };
   const teammate = { user: project + 200, project };
-  const body = JSON.stringify({ ...board(session).toSQL(), user: project, schema: ["public"] });
+  const options = { user: project, schema: ["public"], connection: {} };
+  const body = JSON.stringify({ ...board(session).toSQL(), ...options });
   const { sql: text, params: values } = board(session).toSQL();
   // Each measurement finds the rows in the cache of Postgres.
   await board(session);

@@ -277,7 +277,7 @@ def test_raw_sql(app, live, rows_of):
     client = live.keywords["client"]
     length = "length($2::bytea)" if app.is_postgres else "length($2)"
     sql = f"select name, {length} as n from person where id + 9007199254740992 = $1"
-    query = client.live(sql, [2**53 + 1, b"\0\xff"], public=True)
+    query = client.live(sql, [2**53 + 1, b"\0\xff"], public=True, connection={})
     assert rows_of(query) == [{"name": "ann", "n": 2}]
     for options, message in [
         ({}, "not signed in"),

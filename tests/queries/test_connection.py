@@ -186,6 +186,46 @@ def test_another_database_is_refused(app, caplog):
         assert ids(rows(live(backend, connection, IDS))) == [1, 2]
 
 
+@only("postgres")
+def test_the_connection_must_be_described_and_its_settings_reproducible(app, caplog):
+    app.sql("""create table files (id int primary key, data bytea, size float8, due date);
+        insert into files values (1, 'a', 0.1::float8 + 0.2, '2026-02-01')""")
+    backend = start(app)
+    files = "select id from files"
+    assert '`"connection": {}`' in refusal(backend.post(files, connection=None))
+    for setting, condition, is_reproduced in [
+        ("datestyle = 'ISO, DMY'", "due = '01/02/2026'", True),
+        ("datestyle = German", "due::text = '01.02.2026'", False),
+        ("bytea_output = escape", "data = 'a'", True),
+        ("bytea_output = escape", "data::text = 'a'", False),
+        ("extra_float_digits = 0", "size > 0", True),
+        ("extra_float_digits = 0", "size::text = '0.3'", False),
+        ("intervalstyle = iso_8601", "(id * interval '1 day')::text = 'P1D'", False),
+        ("transform_null_equals = on", "not (due = null)", False),
+    ]:
+        with connect(app.database) as connection:
+            connection.exec_driver_sql(f"set {setting}")
+            query = live(backend, connection, f"{files} where {condition}")
+        expected = {"id": 1} if is_reproduced else {"value": {"id": 1}}
+        assert rows(query) == [expected], (setting, condition)
+        assert is_reproduced or f"its `{setting.split()[0]}` is" in caplog.text
+
+
+def test_a_temporary_table_that_hides_a_table_stops_updates(app, caplog):
+    tidings.live.warn_once.cache_clear()
+    app.sql(NOTES)
+    backend = start(app)
+    with connect(app.database) as connection:
+        connection.exec_driver_sql("create temp table drafts (id int)")
+        connection.commit()
+        assert_same_rows(backend, connection, IDS, [1, 2])
+        connection.exec_driver_sql("create temp table notes as select 7 as id")
+        connection.commit()
+        query = live(backend, connection, IDS)
+    assert (query["stale"], rows(query)) == (True, [{"value": {"id": 7}}])
+    assert "temporary table `notes` hides" in caplog.text
+
+
 @only("sqlite")
 def test_another_local_time_is_refused_where_it_is_used(app, caplog):
     app.sql(

@@ -28,6 +28,8 @@ class Backend:
 
     def post(self, sql, *params, bearer=None, **options):
         body = {"sql": sql, "params": params, "user": "ann"} | options
+        if self.app.is_postgres:
+            body.setdefault("connection", {})
         headers = {"Authorization": f"Bearer {bearer or self.token}"}
         return self.app.http.post("/v1/live", json=body, headers=headers)
 

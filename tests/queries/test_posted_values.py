@@ -17,17 +17,19 @@ def test_a_string_that_nothing_types_is_text(app):
     app.sql(SCHEMA)
     sql = "select concat(name, $1, id) as a, json_build_object($2, id, $3, $4) as b from project"
     with serve(app) as client:
-        query = client.live(f"{sql} where $5 is null", ["-", "id", "c", "7", None], user=7)
+        query = client.live(
+            f"{sql} where $5 is null", ["-", "id", "c", "7", None], user=7, connection={}
+        )
         app.sql("update project set name = 'cup'")
         await_rows(app, query, [{"a": "cup-1", "b": {"id": 1, "c": "7"}}])
         with pytest.raises(tidings.ApiError, match=r"parameter \$4; cast"):
-            client.live(sql, ["-", "id", "c", 7], user=7)
+            client.live(sql, ["-", "id", "c", 7], user=7, connection={})
 
 
 def test_columns_that_look_secret_are_sent_with_one_warning(app, caplog):
     def warnings(sql):
         caplog.clear()
-        assert client.live(sql, user=7)["rows"]
+        assert client.live(sql, user=7, connection={})["rows"]
         return [message.partition(", which may be secret")[0] for message in caplog.messages]
 
     tidings.live.warn_once.cache_clear()
@@ -38,7 +40,7 @@ def test_columns_that_look_secret_are_sent_with_one_warning(app, caplog):
         assert warnings("select * from project") == []
         long = f"select * from project\n where name <> '{'x' * 500}'"
         assert warnings(long) and caplog.messages[0].endswith("x" * 83 + "...")
-        client.live(long, user=7, name="/projects")
+        client.live(long, user=7, connection={}, name="/projects")
         assert caplog.messages[1].endswith(", in: /projects")
         assert warnings("select id, name from project where api_key is null") == []
         assert warnings("select id, webhook_secret as project_webhook_secret from project") == []

@@ -201,7 +201,7 @@ def test_other_keys_are_named_until_a_restart(app):
     assert reload(app, config + f'secret = "{"t" * 32}"', 1) == ["changed live.secret", error]
 
     sql_token = app.run("token", "add", "--label", "backend", "--sql")[1].split()[0]
-    body = {"sql": "select id from labels", "params": [], "public": True}
+    body = {"sql": "select id from labels", "params": [], "public": True, "connection": {}}
     response = app.http.post(
         "/v1/live", json=body, headers={"Authorization": f"Bearer {sql_token}"}
     )

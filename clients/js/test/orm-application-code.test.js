@@ -222,7 +222,7 @@ function clockCases(database) {
       (id, options) => {
         // A warning is logged once for each text.
         const text = `select id from issues where big <= $1 and id = $2 -- ${database.isPostgres}`;
-        return liveSql({ text, values: [Date.now(), id] }, options);
+        return liveSql({ text, values: [Date.now(), id] }, { ...options, connection: {} });
       },
       (id) => database.execute("update issues set big = $1 where id = $2", [Date.now(), id]),
     ],
@@ -301,15 +301,15 @@ for (const [engine, skip] of Object.entries({
     test("a column that looks secret is reported once", async (t) => {
       const warn = t.mock.method(console, "warn", () => {});
       const text = `select title as "apiKey" from issues as on_${engine}`;
-      const post = () => liveSql({ text }, { user });
+      const post = () => liveSql({ text }, { user, connection: {} });
       await post();
       await post();
       assert.equal(warn.mock.callCount(), 1);
       assert.match(warn.mock.calls[0].arguments[0], /receives `apiKey`, which may be secret/);
       const long = { text: `${text}\n where title <> '${"x".repeat(500)}'` };
-      await liveSql(long, { user });
+      await liveSql(long, { user, connection: {} });
       assert.match(warn.mock.calls[1].arguments[0], /, in: select .{113}…$/);
-      await liveSql(long, { user, name: `/${engine}` });
+      await liveSql(long, { user, connection: {}, name: `/${engine}` });
       assert.ok(warn.mock.calls[2].arguments[0].endsWith(`, in: /${engine}`));
     });
   });

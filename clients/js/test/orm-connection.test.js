@@ -79,6 +79,14 @@ describe("SQLite", { skip: noBinary }, () => {
     }
   });
 
+  test("a temporary table that hides the statement's gives its own rows as stale", async (t) => {
+    const { file, users } = connect(t);
+    file.exec("create temp table other (id)");
+    assert.ok(!(await live(users, { user })).stale);
+    file.exec("create temp table users as select 77 as id");
+    await assertStale(t, users, /temporary table `users`/);
+  });
+
   test("a copy with the same name gives its own rows as stale", async (t) => {
     const folder = mkdtempSync(join(tmpdir(), "tidings-copy-"));
     t.after(() => rmSync(folder, { recursive: true }));
@@ -110,5 +118,16 @@ describe("Postgres", { skip: noBinary || noPostgres }, () => {
     await assertSameRows(notes, [{ id: 3 }]);
     const users = db.selectFrom("users").select("id");
     await assert.rejects(live(users, { user }), /"member" cannot read users/);
+  });
+
+  test("a temporary table or a setting that Tidings cannot reproduce gives stale rows", async (t) => {
+    const { pool, db } = connect(t);
+    const users = db.selectFrom("users").select("id as on_postgres");
+    await pool.query("create temp table other (id int)");
+    assert.ok(!(await live(users, { user })).stale);
+    await pool.query("set datestyle = German");
+    await assertStale(t, users, /SET datestyle = 'ISO, MDY'/);
+    await pool.query("reset datestyle; create temp table users as select 77 as id");
+    await assertStale(t, users, /temporary table `users`/);
   });
 });

@@ -94,7 +94,7 @@ async function checkSuite(t, database, suite) {
     lists.push(observe(observable));
   }
   assert.deepEqual(snapshots, []);
-  if (suite.live !== live) await checkFallback(t, suite, expected);
+  if (!suite.lacksOrm) await checkFallback(t, suite, expected);
   for (let round = 0; round < ROUNDS; round++) {
     await database.write(6);
     for (const [index, build] of suite.queries.entries()) {
@@ -244,10 +244,10 @@ describe("SQLite", { skip: noBinary }, () => {
   for (const transport of ["socket", "sse"]) {
     test(`${transport}: an invalid handle is renewed, and another user's is refused`, async (t) => {
       const store = openStore(t, { transport });
-      const renew = t.mock.fn(() => live(USERS, { user }));
-      const first = await live(USERS, { user });
+      const renew = t.mock.fn(() => live(USERS, { user, connection: {} }));
+      const first = await live(USERS, { user, connection: {} });
       const own = observe(store.query({ ...first, handle: first.handle.slice(0, -8) }, { renew }));
-      const other = observe(store.query(await live(USERS, { user: "bob" })));
+      const other = observe(store.query(await live(USERS, { user: "bob", connection: {} })));
       await until(() => other.get().status === "failed" && renew.mock.callCount() === 1);
       assert.deepEqual([other.get().error.code, other.get().rows], ["not-permitted", []]);
       await renew.mock.calls[0].result;

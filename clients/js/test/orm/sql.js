@@ -44,7 +44,8 @@ export function sqlSuite({ isPostgres, execute }) {
     [undefined, /not a statement/],
   ];
   return {
-    live,
+    live: (statement, options) => live(statement, { ...options, connection: {} }),
+    lacksOrm: true,
     queries: combine(shapes, FILTERS),
     refused,
     run: ({ sql, params }) => execute(sql, params),
@@ -54,5 +55,5 @@ export function sqlSuite({ isPostgres, execute }) {
 /** The sample of the manual. */
 export function sqlSample(user) {
   const sql = "select id, title from issues where author_id = $1 order by id desc limit 50";
-  return live({ sql, params: [user.id] }, { user: user.id });
+  return live({ sql, params: [user.id] }, { user: user.id, connection: {} });
 }

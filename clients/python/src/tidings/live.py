@@ -33,7 +33,10 @@ class LiveOptions(TypedDict, total=False):
     fixed_time: bool
     """Whether a parameter that is the current time keeps its value despite `refresh`."""
     connection: Mapping[str, object]
-    """The state of the application's connection. The ORM adapters read it themselves."""
+    """The state of the application's connection, which the ORM adapters read themselves.
+
+    Plain SQL on Postgres requires it. `{}` reads with the role and settings of Tidings.
+    """
     schema: str | Sequence[str]
     """Postgres: the search path."""
     role: str

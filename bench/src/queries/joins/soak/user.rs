@@ -82,9 +82,12 @@ async fn sign_in(soak: &Soak, user: u32) -> anyhow::Result<(ResumingSocket, Vec<
     for view in &views {
         let mut since = None;
         if is_posted {
-            let body = json!({"sql": view.sql, "params": view.params, "user": user}).to_string();
+            let body =
+                json!({"sql": view.sql, "params": view.params, "user": user, "connection": {}});
             let request = Request::post("/").header("content-type", "application/json");
-            let posting = soak.http.call("/v1/live", request, body, RESPONSE_LEN_MAX);
+            let posting = soak
+                .http
+                .call("/v1/live", request, body.to_string(), RESPONSE_LEN_MAX);
             let snapshot: Value = serde_json::from_slice(&posting.await?)?;
             let member = |name: &str| snapshot[name].as_str().context("incomplete response");
             view.scope.replace(format!("live:{}", member("handle")?));

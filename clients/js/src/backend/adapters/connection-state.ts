@@ -23,12 +23,17 @@ export const POSTGRES_STATE = `select current_database()::text as database,
      then extract(epoch from pg_postmaster_start_time()) end)
    from pg_database where datname = current_database()) as id`;
 
+const POSTGRES_TEMPORARY = `select relname from pg_class where pg_my_temp_schema() <> 0
+  and relnamespace = pg_my_temp_schema() and relkind in ('p', 'r', 'v')`;
+
 /** `replaced` lists the built-in functions that the application has registered again. */
 const SQLITE_STATE = `select file,
   datetime('2026-01-01', 'localtime') || ' ' || datetime('2026-07-01', 'localtime') as localtime,
   iif('a' like 'A' and not '\u00e4' like '\u00c4', 'default', 'changed') as matching,
   (select group_concat(name) from (select name from pragma_function_list
-     group by name having min(builtin) < max(builtin))) as replaced
+     group by name having min(builtin) < max(builtin))) as replaced,
+  (select cast(json_group_array(name) as text) from sqlite_temp_master
+     where type in ('table', 'view')) as temps
   from pragma_database_list where name = 'main'`;
 
 const SQLITE_CALL = /'[^']*'|"[^"]*"|\b(\w+(?=\s*\()|(?:glob|like)\b)/g;
@@ -37,12 +42,14 @@ export async function inspectPostgres(run: Run): Promise<Inspection> {
   const names = [...settingNames].map((name) => `'${name}'`);
   const [row = {}] = await run(`${POSTGRES_STATE},
     (select coalesce(json_object_agg(name, current_setting(name, true)), '{}')::text
-     from unnest(array[${names}]::text[]) as name) as settings`);
+     from unnest(array[${names}]::text[]) as name) as settings,
+    to_json(array(${POSTGRES_TEMPORARY}))::text as temps`);
   const state = {
     id: String(row.id),
     role: String(row.role),
     search_path: JSON.parse(String(row.path)),
     settings: JSON.parse(String(row.settings)),
+    temporary_tables: JSON.parse(String(row.temps)),
   };
   return { database: String(row.database), timeZone: String(row.zone), state };
 }
@@ -64,7 +71,11 @@ export async function inspectSqlite(run: Run, sql: string): Promise<Inspection> 
     throw ofUpdates(error);
   }
   const path = String(row.file);
-  const state = { id: fileId(path), settings: { localtime: String(row.localtime) } };
+  const state = {
+    id: fileId(path),
+    settings: { localtime: String(row.localtime) },
+    temporary_tables: JSON.parse(String(row.temps)),
+  };
   return { database: path.split(/[/\\]/).at(-1), state };
 }
 

@@ -50,7 +50,8 @@ export async function postFrom(
 }
 
 /** The server's refusals of a connection whose state it cannot reproduce. */
-const UNREPRODUCIBLE = /the statement uses the local time|of the search path has operators/;
+const UNREPRODUCIBLE =
+  /the statement uses the local time|of the search path has operators|cannot reproduce the connection/;
 
 function explain(error: unknown, { database }: Inspection): unknown {
   if (error instanceof Error && UNREPRODUCIBLE.test(error.message)) return ofUpdates(error);

@@ -33,7 +33,10 @@ interface Settings extends ServerOptions {
   /** The role and claims for Postgres row-level security. */
   role?: string;
   claims?: Readonly<Record<string, unknown>>;
-  /** The state of the application's connection. The ORM adapters read it themselves. */
+  /**
+   * The state of the application's connection, which the ORM adapters read themselves. Plain SQL
+   * on Postgres requires it. `{}` reads with the role and settings of Tidings.
+   */
   connection?: ConnectionState | undefined;
   /** From `tidings token add --sql`. The default is `TIDINGS_TOKEN`. */
   token?: string | undefined;
@@ -44,6 +47,7 @@ export interface ConnectionState {
   readonly role?: string;
   readonly search_path?: readonly string[];
   readonly settings?: Readonly<Record<string, string | null>>;
+  readonly temporary_tables?: readonly string[];
 }
 
 export interface Column {

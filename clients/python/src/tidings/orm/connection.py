@@ -25,6 +25,11 @@ SELECT current_database()::text, current_setting('TimeZone'), current_schemas(fa
 _SQLITE_LOCAL_TIME = """
 SELECT datetime('2026-01-01', 'localtime') || ' ' || datetime('2026-07-01', 'localtime')
 """
+_POSTGRES_TEMPORARY = """
+SELECT relname::text FROM pg_class
+WHERE pg_my_temp_schema() <> 0 AND relnamespace = pg_my_temp_schema() AND relkind IN ('p', 'r', 'v')
+"""
+_SQLITE_TEMPORARY = "SELECT name FROM sqlite_temp_master WHERE type IN ('table', 'view')"
 _MISSING_SETTINGS = re.compile(r"`connection\.settings` lacks: ([\w$., ]+)")
 # Postgres cannot list an application's own settings, so the server names those that it needs.
 _setting_names: set[str] = set()
@@ -87,6 +92,8 @@ def inspect_connection(vendor: str, connection: Any, sql: str) -> ConnectionStat
             return _postgres_state(cursor, sorted(_setting_names))
         _refuse_python_functions(cursor, sql)
         path, description = _sqlite_state(cursor)
+        cursor.execute(_SQLITE_TEMPORARY)
+        description |= _temporary_tables([name for (name,) in cursor.fetchall()])
     return ConnectionState(Path(path).name or ":memory:", _has_write_lock(connection), description)
 
 
@@ -156,12 +163,12 @@ def _sqlite_state(cursor: Any) -> tuple[str, Json]:
 
 def _postgres_state(cursor: Any, names: list[str]) -> ConnectionState:
     columns = [_POSTGRES_STATE, *(f"current_setting('{name}', true)" for name in names)]
-    cursor.execute(", ".join(columns))
-    database, time_zone, schemas, role, is_assumed, claims, has_written, database_id, *values = (
-        cursor.fetchone()
-    )
+    cursor.execute(", ".join([*columns, f"ARRAY({_POSTGRES_TEMPORARY})"]))
+    *row, temporary = cursor.fetchone()
+    database, time_zone, schemas, role, is_assumed, claims, has_written, database_id, *values = row
     settings = dict(zip(names, values, strict=True))
     description = {"id": database_id, "role": role, "search_path": schemas, "settings": settings}
+    description |= _temporary_tables(temporary)
     # An empty list would select the server's own search path.
     options = LiveOptions(schema=schemas or ["pg_catalog"])
     if is_assumed:
@@ -169,6 +176,10 @@ def _postgres_state(cursor: Any, names: list[str]) -> ConnectionState:
     if claims:
         options["claims"] = json.loads(claims)
     return ConnectionState(database, has_written, description, time_zone, options)
+
+
+def _temporary_tables(names: list[str]) -> Json:
+    return {"temporary_tables": names} if names else {}
 
 
 def _python_functions(cursor: Any) -> set[str]:

@@ -27,6 +27,7 @@ _TRAILING_COMMENT = re.compile(r" ?/\*[^*]*\*/;?$")
 # The refusals of a connection that Tidings cannot reproduce. The ORM's own rows are still right.
 _UNREPRODUCIBLE = re.compile(
     "although both are named|the statement uses the local time|of the search path has operators"
+    "|cannot reproduce the connection"
 )
 
 # No adapter refuses this column, so decoding it raises only the refusals that need no server.

@@ -9,11 +9,16 @@
 //! | `role` | Its privileges are checked. If row policies apply to it, reads assume it |
 //! | settings that policies and functions read | Reads adopt them, and they distinguish results |
 //! | SQLite's local time | Another one is refused, if the statement uses it |
+//! | settings such as `DateStyle` | Another value is refused, if it can affect the statement |
+//! | `temporary_tables` | One with the name of a table of the statement is refused |
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use database::{Catalog, Dialect, LOCAL_TIME_SETTING, MYSQL_SETTINGS, SHARED_SETTINGS, Session};
+use database::{
+    COMPARED_SETTINGS, Catalog, Dialect, LOCAL_TIME_SETTING, MYSQL_SETTINGS, SHARED_SETTINGS,
+    Session,
+};
 use matcher::Query;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -21,13 +26,14 @@ use serde_json::{Map, Value as Json};
 use source::{Code, Fault};
 use sql::{SQLITE_TIME_FUNCTIONS, Settings};
 
+use super::compared_settings::find_conflict;
 use crate::shared::Shared;
 
 const CLAIMS_SETTING: &str = "request.jwt.claims";
 const DATE_STYLE: &str = "datestyle";
 
 /// The state of the connection on which the application would have run the statement.
-#[derive(Debug, Default, Deserialize, JsonSchema)]
+#[derive(Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
 #[schemars(rename = "LiveConnection")]
 pub(super) struct Connection {
     /// Identifies the database. A statement for another one is refused.
@@ -39,6 +45,9 @@ pub(super) struct Connection {
     /// Settings by their lower-case names, with null for one that is not set.
     #[serde(default)]
     settings: BTreeMap<String, Option<String>>,
+    /// The names of its temporary tables and views.
+    #[serde(default)]
+    temporary_tables: Vec<String>,
 }
 
 /// What a plan depends on of a [`Connection`].
@@ -52,6 +61,20 @@ pub(crate) struct SharedState {
 }
 
 impl Connection {
+    /// Decides about a request without a connection. On Postgres, the application's role, search
+    /// path and settings can select other rows than ours.
+    pub(super) fn check_omitted(dialect: Dialect) -> Result<(), Fault> {
+        match dialect {
+            Dialect::Mysql | Dialect::Sqlite => Ok(()),
+            Dialect::Postgres => Err(refusal(
+                "`connection` is required on Postgres; send the `role`, `search_path` and \
+                 `settings` of the application's connection, as docs/protocol/live.md describes, \
+                 or `\"connection\": {}` to read with the role, search path and settings of Tidings"
+                    .to_owned(),
+            )),
+        }
+    }
+
     /// Returns the catalog of our database, if the connection leads to it.
     pub(super) async fn catalog(&self, shared: &Arc<Shared>) -> Result<Arc<Catalog>, Fault> {
         let current = || Ok::<_, Fault>(shared.stream()?.schema.capture.catalog.clone());
@@ -87,7 +110,7 @@ impl Connection {
         let state = SharedState::new(self.role.clone(), search_path, &self.settings, catalog);
         if state.is_some() {
             let names = SHARED_SETTINGS.iter().map(|(name, _)| *name);
-            self.require(names.chain([CLAIMS_SETTING]))?;
+            self.require(names.chain(COMPARED_SETTINGS).chain([CLAIMS_SETTING]))?;
         }
         Ok(state)
     }
@@ -130,8 +153,31 @@ impl Connection {
         Ok(settings.collect())
     }
 
+    /// Fails if `query` can have other rows there, because of state that our reads cannot adopt.
+    pub(super) fn check_reproducible(
+        &self,
+        query: &Query,
+        sql: &str,
+        params: &[Json],
+    ) -> Result<(), Fault> {
+        let is_read = |name: &&String| query.plan.audit.names.contains(&name.to_lowercase());
+        if let Some(name) = self.temporary_tables.iter().find(is_read) {
+            return Err(refusal(format!(
+                "Tidings cannot reproduce the connection: its temporary table `{name}` hides one \
+                 that the statement reads; give the temporary table another name"
+            )));
+        }
+        if let Some((name, value, own)) = find_conflict(&self.settings, query, sql) {
+            return Err(refusal(format!(
+                "Tidings cannot reproduce the connection: its `{name}` is `{value}`, which can \
+                 change the statement's rows; run `SET {name} = '{own}'` on it"
+            )));
+        }
+        self.check_local_time(query, params)
+    }
+
     /// Fails if `query` converts to or from a local time that is not the application's.
-    pub(super) fn check_local_time(&self, query: &Query, params: &[Json]) -> Result<(), Fault> {
+    fn check_local_time(&self, query: &Query, params: &[Json]) -> Result<(), Fault> {
         let stated = self
             .settings
             .get(LOCAL_TIME_SETTING)

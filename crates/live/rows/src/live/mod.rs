@@ -12,6 +12,7 @@
 
 pub(crate) mod cache;
 mod clock;
+mod compared_settings;
 pub(crate) mod connection;
 mod form;
 pub(crate) mod handle;

@@ -52,7 +52,7 @@ pub struct LiveRequest {
     refresh: Option<Duration>,
     /// Whether a parameter that is the current time keeps its value despite `refresh`.
     fixed_time: Option<bool>,
-    /// The state of the application's connection.
+    /// The state of the application's connection. Postgres requires it; `{}` stands for ours.
     connection: Option<Connection>,
     /// Postgres: the schemas in which to find tables. One schema can be a string.
     #[serde(default, deserialize_with = "one_or_many")]
@@ -204,7 +204,13 @@ impl Rows {
     ) -> Result<(Statement, Grant, Filled, Vec<String>), Fault> {
         let has_own_claims = request.claims.is_some();
         let is_fixed = request.fixed_time;
-        let connection = request.connection.take();
+        if request.connection.is_none() {
+            Connection::check_omitted(self.0.dialect()?)?;
+        }
+        // An empty one stands for our own.
+        let connection = request
+            .connection
+            .take_if(|stated| *stated != Connection::default());
         let mut state = None;
         if let Some(connection) = &connection {
             state = connection.shared_state(&*connection.catalog(&self.0).await?)?;
@@ -228,7 +234,7 @@ impl Rows {
         }
         grant.tables = plan::resolution(&planned.query);
         if let Some(connection) = &connection {
-            connection.check_local_time(&planned.query, &grant.params)?;
+            connection.check_reproducible(&planned.query, &statement.sql, &grant.params)?;
             if planned.statement.connection.is_some() {
                 grant.settings = Some(connection.caller_settings(&planned.query, has_own_claims)?);
             }

@@ -77,7 +77,7 @@ impl Viewer {
 
     /// Posts a statement as a backend does, and starts from the rows of the response.
     fn of_handle(user: &str, node: &ServerProcess, token: &str) -> Self {
-        let body = json!({ "sql": POSTED, "user": user }).to_string();
+        let body = json!({ "sql": POSTED, "user": user, "connection": {} }).to_string();
         let (status, body) = node.web("POST", "/v1/live", token, &body).unwrap();
         assert_eq!(status, 200, "{body}");
         let mut response: Value = serde_json::from_str(&body).unwrap();
@@ -282,7 +282,8 @@ fn no_row_is_delivered_after_row_security_is_enabled() {
     let _leader = start_leader(&cluster);
     let node = cluster.node_with("follower", &[], &[]);
     node.expect_warnings(&["a posted statement no longer fits"]);
-    let body = json!({ "sql": "select id from notes", "public": true }).to_string();
+    let body = json!({ "sql": "select id from notes", "public": true, "connection": {} });
+    let body = body.to_string();
     let (_, body) = node.web("POST", "/v1/live", &token, &body).unwrap();
     let response: Value = serde_json::from_str(&body).unwrap();
     let scope = format!("live:{}", response["handle"].as_str().unwrap());
