@@ -172,7 +172,8 @@ def test_openapi_and_mcp_describe_what_the_caller_may_use(tracker):
     rows = board["responses"]["200"]["content"][JSON]["schema"]["properties"]["rows"]
     assert rows["items"]["properties"]["row"]["properties"]["status"]["enum"] == STATUS["enum"]
     edit = paths["/v1/mutations/edit"]["post"]
-    assert [parameter["name"] for parameter in edit["parameters"]] == ["Idempotency-Key"]
+    headers = [parameter["name"] for parameter in edit["parameters"]]
+    assert headers == ["Idempotency-Key", "Tidings-First-Sent"]
 
     request = {"jsonrpc": "2.0", "id": 1, "method": "tools/list"}
     headers = user | {"Accept": f"{JSON}, text/event-stream"}

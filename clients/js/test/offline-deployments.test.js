@@ -154,6 +154,57 @@ for (const [serverDays, deviceDays, failed] of [
   });
 }
 
+test("a write that was first sent before the page had connected expires too", async () => {
+  const app = new Application({ kind: "offline", credential: "function" });
+  const { server, browser } = app;
+  const tab = app.open();
+  app.mutate(tab);
+  while (server.effects.length === 0) {
+    await browser.advance(1);
+    silence(server);
+    const isWrite = server.requests.some(({ method }) => method === "POST");
+    server.deliver(() => (isWrite ? "unanswered" : "ok"));
+  }
+  // The device's clock loses 40 days.
+  server.aheadMs += 40 * DAY_MS;
+  const next = app.reload(tab);
+  await app.run(1_000);
+  const [{ error, params }] = next.client.queue().get().failed;
+  assert.deepEqual([error.code, params.tag], ["write-expired", "write1"]);
+});
+
+test("each attempt names the server's time before the first, whatever the device's", async (t) => {
+  const { app, tab, server } = await start(t);
+  app.browser.wallAheadMs += 3 * DAY_MS;
+  app.mutate(tab);
+  const times = [];
+  while (times.length < 2) {
+    await app.browser.advance(100);
+    const write = server.requests.find(({ method }) => method === "POST");
+    if (write) times.push([Number(write.headers.get("Tidings-First-Sent")), server.now]);
+    server.deliver(() => (write ? "unanswered" : "ok"));
+  }
+  const [[first, arrivedAt], [second]] = times;
+  assert.ok(first <= arrivedAt && first > arrivedAt - DAY_MS, String(times));
+  assert.equal(second, first);
+});
+
+test("a write that has expired after a long time offline is kept for 30 days more", async (t) => {
+  const { app, tab, server } = await start(t);
+  server.isReachable = false;
+  app.mutate(tab);
+  await app.run(100);
+  server.aheadMs += 40 * DAY_MS;
+  app.browser.wallAheadMs += 40 * DAY_MS;
+  server.isReachable = true;
+  let page = tab;
+  for (const _ of ["fails", "stays"]) {
+    page = app.reload(page);
+    await app.run(1_000);
+    assert.equal(page.client.queue().get().failed[0]?.error.code, "write-expired");
+  }
+});
+
 test("a store with a committed write and the server's times is restored", async () => {
   const fixture = new URL("fixtures/offline-key-value-committed.json", import.meta.url);
   const app = new Application({ kind: "offline", credential: "function" });
@@ -162,4 +213,17 @@ test("a store with a committed write and the server's times is restored", async 
   await app.browser.advance(0);
   assert.deepEqual([app.view(tab), app.view(tab, "changing")], ["stale 1", "stale 1 2"]);
   assert.equal(tab.client.queue().get().pending.length, 1);
+});
+
+test("a stored write with a cookie still names its user after a reload", async () => {
+  const fixture = new URL("fixtures/offline-key-value-cookie.json", import.meta.url);
+  const app = new Application({ kind: "offline", credential: "cookie" });
+  app.browser.items = new Map(Object.entries(JSON.parse(await readFile(fixture, "utf8"))));
+  app.open();
+  const findWrite = () => app.server.requests.find(({ method }) => method === "POST");
+  for (let round = 0; round < 100 && !findWrite(); round++) {
+    app.server.deliver();
+    await app.browser.advance(10);
+  }
+  assert.equal(findWrite().headers.get("Tidings-User"), "ann");
 });

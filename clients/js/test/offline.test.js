@@ -275,6 +275,8 @@ describe("in Chromium", { skip }, () => {
       // The server's clock moves too. A page on another origin must be able to read it.
       const { fetch } = globalThis;
       globalThis.fetch = async (url, init) => {
+        // The real server has not moved, and would refuse that time.
+        init.headers.delete("Tidings-First-Sent");
         const response = await fetch(url, init);
         const serverMs = Date.parse(response.headers.get("Date")) + aheadMs;
         return new Response(response.body, { headers: { Date: new Date(serverMs).toISOString() } });

@@ -42,8 +42,10 @@ const WRITERS = {
 async function attempt(write, responses) {
   const clock = new FakeClock();
   const keys = [];
-  const fetch = async (_url, { headers }) =>
-    responses[keys.push(headers.get("Idempotency-Key")) - 1]();
+  const fetch = async (_url, { method, headers }) =>
+    method === "POST"
+      ? responses[keys.push(headers.get("Idempotency-Key")) - 1]()
+      : Response.json({ anonymous: true });
   const outcome = write({ url: "http://server.test", clock, fetch, onError() {} }).then(
     ({ cursor }) => cursor,
     ({ code }) => code,

@@ -262,13 +262,16 @@ test("a store with a remembered claim is restored for its tenant alone", async (
   await site.hasSaved("globex:b", "acme:a");
 });
 
-test("an option that contradicts the server gets one warning", async (t) => {
-  const warn = t.mock.method(console, "warn", () => {});
-  const site = new Site(t, true);
-  await site.start(ACME, { tenantClaim: "org" });
-  await site.start(ACME, { tenantClaim: "team" });
-  await site.start(ACME, { tenantClaim: "team" });
-  await site.shows("acme");
-  assert.equal(warn.mock.callCount(), 1);
-  assert.match(warn.mock.calls[0].arguments[0], /`tenantClaim` is "team".* is "org"/);
-});
+for (const isOfflineStore of [false, true]) {
+  const kind = isOfflineStore ? "an offline store" : "a store";
+  test(`${kind} whose option contradicts the server neither reads nor writes`, async (t) => {
+    const site = new Site(t, isOfflineStore);
+    await site.start(ACME, { tenantClaim: "team" });
+    assert.match(site.tasks.get().error.message, /`tenantClaim` is "team".* is "org"/);
+    assert.deepEqual(site.tasks.get().rows, []);
+    await site.add("a");
+    assert.deepEqual(site.saved, []);
+    await site.start(ACME, { tenantClaim: "org" });
+    await site.hasSaved(...(isOfflineStore ? ["acme:a"] : []));
+  });
+}

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http_body_util::{BodyExt, Full, Limited};
-use hyper::header::{AUTHORIZATION, CONTENT_TYPE, COOKIE, HeaderMap, HeaderValue};
+use hyper::header::{AUTHORIZATION, CONTENT_TYPE, COOKIE, HeaderMap, HeaderName, HeaderValue};
 use hyper::{Method, Request, StatusCode, Uri};
 use proxy::{error_chain, http_client};
 use rows::{Mutated, MutationRequest};
@@ -26,6 +26,10 @@ use crate::idempotency_key::{self, KEY};
 const BODY_BYTES_MAX: usize = 4 << 20;
 const ACTION_TIMEOUT: Duration = Duration::from_secs(30);
 
+const FIRST_SENT: HeaderName = HeaderName::from_static("tidings-first-sent");
+/// A key is kept for 7 days. The difference allows for the clocks of other nodes and the database.
+const RETRY_AGE_MAX: Duration = Duration::from_hours(6 * 24);
+
 pub(crate) const ROUTES: &[Route] = &[Route {
     method: Method::POST,
     template: "/v1/mutations/{name}",
@@ -39,6 +43,11 @@ pub(crate) const ROUTES: &[Route] = &[Route {
             "Unique key for this write. A retry within 7 days does not write again.",
         )
         .shaped(idempotency_key::KEY_SHAPE),
+        Parameter::header(
+            "Tidings-First-Sent",
+            "The server's time before the first attempt with this key, in Unix milliseconds. An \
+             attempt over 6 days later is refused.",
+        ),
     ],
     body: Some(Content::of::<Parameters>()),
     answers: &[Reply {
@@ -62,6 +71,7 @@ pub(crate) const ROUTES: &[Route] = &[Route {
         Code::ResultTooLarge,
         Code::StorageFull,
         Code::TooLarge,
+        Code::WriteExpired,
     ],
     handler: |call| Box::pin(serve(call)),
     ..Route::BLANK
@@ -108,6 +118,7 @@ async fn mutate(mut call: Call) -> Result<Answer, Fault> {
             Fault::detailed(Code::BadBody, format!("expected a JSON object: {error}"))
         })?,
     };
+    check_retry_age(&call)?;
     let key = idempotency_key::read_without_tenant(&call)?;
     let request = MutationRequest {
         name: call.param("name").to_owned(),
@@ -138,6 +149,22 @@ async fn mutate(mut call: Call) -> Result<Answer, Fault> {
         call.context.metrics.replayed.inc();
     }
     Ok(idempotency_key::mark_replayed(response, mutated.is_repeated).into())
+}
+
+/// Fails if the key of a repeated write can have expired, so that it would be applied again.
+fn check_retry_age(call: &Call) -> Result<(), Fault> {
+    let Some(value) = call.headers().get(FIRST_SENT) else {
+        return Ok(());
+    };
+    let Ok(Ok(first_sent_ms)) = value.to_str().map(str::parse::<i64>) else {
+        let detail = "`Tidings-First-Sent` must be a time in Unix milliseconds";
+        return Err(Fault::detailed(Code::BadParameter, detail));
+    };
+    let age_ms = call.context.now().as_millisecond().abs_diff(first_sent_ms);
+    if Duration::from_millis(age_ms) > RETRY_AGE_MAX {
+        return Err(Code::WriteExpired.into());
+    }
+    Ok(())
 }
 
 fn forwarded_headers(call: &Call) -> HeaderMap {

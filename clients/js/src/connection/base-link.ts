@@ -216,6 +216,7 @@ export class BaseLink {
       if (claim) this.owner.adoptTenantClaim(claim);
       this.owner.check(user);
     }
+    if (this.owner.conflict) throw this.owner.conflict;
     if (init.signal?.aborted) throw init.signal.reason;
     return sendRequest(this.endpoint, path, init, token);
   }
@@ -251,6 +252,9 @@ export class BaseLink {
 
   /** Receives each `not-permitted` error. */
   protected handleNotPermitted?(): void;
+
+  /** Why a connection that a cookie has authenticated must not continue, if so. */
+  protected refuseCookie?(): TidingsError | undefined;
 
   /** Delays a dial, once the token source has returned. */
   protected beforeDial?(): Promise<void>;
@@ -404,8 +408,11 @@ export class BaseLink {
   #handleHello(generation: number, hello: HelloFrame, now: number): void {
     const isFirst = this.#connection.phase === "greeting";
     this.owner.adoptTenantClaim(hello.tenantClaim);
+    if (this.owner.conflict) return this.#end(this.owner.conflict);
     if (generation !== this.#connection.generation) return;
     if (isFirst && !this.session.token && this.#greetedUser === this.owner.current) {
+      const refusal = hello.user !== undefined && this.refuseCookie?.();
+      if (refusal) return this.#end(refusal);
       this.login.handleHello(hello);
       if (generation !== this.#connection.generation) return;
       // The cookie may be another user's.

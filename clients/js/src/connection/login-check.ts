@@ -136,6 +136,7 @@ export class LoginCheck {
     const error = new TidingsError("signed-out", "the cookie no longer has a user", details);
     this.#cookie = "none";
     this.#isMissed = true;
+    this.#link.owner.loseCookie();
     this.#onLoss(error, this.#isRequired);
   }
 

@@ -14,9 +14,10 @@
 import { createAbortController } from "./abort.js";
 import type { Random } from "./backoff.js";
 import type { Clock } from "./clock.js";
-import { closedError, userChanged } from "./errors.js";
+import { closedError, type TidingsError, userChanged } from "./errors.js";
+import { ANONYMOUS } from "./expected-user.js";
 import { Session, type SessionHooks } from "./session.js";
-import { Renewals, warnOfOtherClaim } from "./tenant-claim.js";
+import { claimConflict, Renewals } from "./tenant-claim.js";
 import { DEFAULT_TENANT_CLAIM, principalOf, type TokenSource } from "./token.js";
 
 /** One user's time with the client. A user who returns gets a new one. */
@@ -44,11 +45,14 @@ export class Owner {
   readonly #claimOption: string | undefined;
   /** The server's `auth.tenant_claim`. Undefined until the server has responded. */
   reportedClaim: string | undefined;
+  /** Set if the option `tenantClaim` contradicts the server. Nothing is sent from then on. */
+  conflict: TidingsError | undefined;
   readonly #renewals = new Renewals();
   readonly #hooks: OwnerHooks;
   #current = createAbortController();
   #name: string | undefined;
   #cookieName: string | undefined;
+  #isCookieLost = false;
   #tokenUser: User | undefined;
   #isClosed = false;
 
@@ -73,6 +77,17 @@ export class Owner {
     return this.#name;
   }
 
+  /** The server's name for the current user, if a cookie has authenticated their connection. */
+  get cookieName(): string | undefined {
+    return this.#cookieName;
+  }
+
+  /** The callers as whom a write that begins now may be made. A token names its user by itself. */
+  get expectedNames(): string[] {
+    if (!this.#cookieName || this.session.token) return [];
+    return this.#isCookieLost ? [this.#cookieName, ANONYMOUS] : [this.#cookieName];
+  }
+
   /** Whose token the session has. After `replace`, that is the previous user for a while. */
   get tokenUser(): User | undefined {
     return this.#tokenUser;
@@ -90,7 +105,7 @@ export class Owner {
     if (claim === this.reportedClaim || claim === DEFAULT_TENANT_CLAIM) return;
     this.reportedClaim = claim;
     if (this.#claimOption) {
-      if (this.#claimOption !== claim) warnOfOtherClaim(this.#claimOption, claim);
+      if (this.#claimOption !== claim) this.conflict = claimConflict(this.#claimOption, claim);
     } else if (this.#name) {
       this.#name = principalOf(this.#renewals.latest, claim);
       const hasToken = this.#tokenUser === this.#current;
@@ -137,6 +152,12 @@ export class Owner {
   identifyCookie(name: string): void {
     if ((this.#cookieName ?? name) !== name) this.#change(this.#name, true);
     this.#cookieName = name;
+    this.#isCookieLost = false;
+  }
+
+  /** The cookie no longer has a user. The page continues as a guest, until its user returns. */
+  loseCookie(): void {
+    this.#isCookieLost = true;
   }
 
   close(): void {

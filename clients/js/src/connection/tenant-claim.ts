@@ -8,7 +8,7 @@
  */
 
 import { equal } from "./equal.js";
-import { temporary } from "./errors.js";
+import { badRequest, type TidingsError, temporary } from "./errors.js";
 import { readBody } from "./response.js";
 import { DEFAULT_TENANT_CLAIM, lastingClaimsOf, principalOf } from "./token.js";
 import { readWhoami } from "./whoami.js";
@@ -52,13 +52,9 @@ export async function readTenantClaim(
     : (readWhoami(body).tenantClaim ?? DEFAULT_TENANT_CLAIM);
 }
 
-/** An offline store has several connections, which would each warn. */
-let lastWarning: string | undefined;
-
-export function warnOfOtherClaim(option: string, reported: string): void {
-  const warning =
-    `Tidings: the option \`tenantClaim\` is "${option}", but the server's \`auth.tenant_claim\` ` +
-    `is "${reported}", so a change of tenant can go unnoticed; remove the option`;
-  if (warning !== lastWarning) console.warn(warning);
-  lastWarning = warning;
+/** With another claim than the server's, a change of tenant would pass for a renewal. */
+export function claimConflict(option: string, reported: string): TidingsError {
+  const fix = "remove the option, or set it to that claim";
+  const cause = `the option \`tenantClaim\` is "${option}", but the server's is "${reported}"`;
+  return badRequest(`${cause}; ${fix}`, { fix });
 }

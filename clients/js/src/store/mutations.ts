@@ -3,6 +3,7 @@
 import type { Cursor } from "../connection/cursor.js";
 import { after } from "../connection/deadline.js";
 import { badRequest } from "../connection/errors.js";
+import { expectedUserHeader } from "../connection/expected-user.js";
 import { jsonOf } from "../connection/limits.js";
 import { randomId } from "../connection/random-id.js";
 import { type Requester, request } from "../connection/request.js";
@@ -85,8 +86,13 @@ export class Mutations {
 
   /** Shows a write, and sends it after all earlier ones. */
   protected enqueue(name: string, body: string, write: Write): Promise<MutationResult> {
+    const { link } = this.#host;
+    const names = link.owner.expectedNames;
     return this.#schedule(write, async (signal) => {
-      const result = await postMutation(this.#host.link, name, body, randomId(), signal);
+      // The server may have named the user while the write was waiting.
+      const expected = expectedUserHeader(names.length > 0 ? names : link.owner.expectedNames);
+      const headers = { "Idempotency-Key": randomId(), ...expected };
+      const result = await postMutation(link, name, body, headers, signal);
       this.confirm(write, result);
       return result;
     });
@@ -148,12 +154,12 @@ export class Mutations {
   }
 }
 
-/** Calls a mutation with the idempotency key `key`. Rejects if `signal` has aborted meanwhile. */
+/** Calls a mutation. `headers` has its idempotency key. Rejects if `signal` aborts meanwhile. */
 export async function postMutation(
   link: Requester,
   name: string,
   body: string,
-  key: string,
+  headers: Record<string, string>,
   signal: AbortSignal,
   retriesMax?: number,
 ): Promise<MutationResult> {
@@ -163,7 +169,7 @@ export async function postMutation(
     signal,
     {
       method: "POST",
-      headers: { "Content-Type": "application/json", "Idempotency-Key": key },
+      headers: { "Content-Type": "application/json", ...headers },
       body,
     },
     retriesMax,

@@ -292,9 +292,15 @@ codes! {
     UriTooLong "uri-too-long" URI_TOO_LONG
         "the request URI is too long"
         "shorten the path or the query string";
+    UserChanged "user-changed" CONFLICT
+        "the caller is not the user who began this request"
+        "sign in again as that user, in the same tenant, and repeat it";
     VersionConflict "version-conflict" CONFLICT
         "the aggregate is not at the expected version"
         "read the new events and retry with the current version";
+    WriteExpired "write-expired" GONE
+        "the write was first sent so long ago that its Idempotency-Key may have expired"
+        "check whether it has taken effect, and otherwise send it with a new key";
 }
 
 impl Code {

@@ -33,6 +33,7 @@ pub mod websocket;
 mod client;
 mod context;
 mod deployment;
+mod expected_user;
 mod grammar;
 mod guard;
 mod pipe;

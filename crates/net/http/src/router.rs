@@ -26,7 +26,7 @@ use crate::query::{self, Query};
 use crate::refusal::Refusal;
 use crate::request_body::RequestBody;
 use crate::route::Route;
-use crate::{login, oauth, origin, principal};
+use crate::{expected_user, login, oauth, origin, principal};
 
 /// The metrics label of requests that match no route.
 const NO_ROUTE: &str = "none";
@@ -206,6 +206,7 @@ async fn answer<S: Routed>(
     if principal.token.is_none() && !route.is_probe && !is_anonymous {
         login::authenticate(&context, &head, peer.client, &mut principal).await?;
     }
+    expected_user::check(&context, &head.headers, &principal)?;
     principal.address = Some(peer.client);
     let call = Call {
         admitted,

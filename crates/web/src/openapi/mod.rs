@@ -75,6 +75,7 @@ pub(crate) const COMMON_ERRORS: &[Code] = &[
     Code::Unauthorized,
     Code::UnknownParameter,
     Code::UriTooLong,
+    Code::UserChanged,
 ];
 
 /// Omits the routes that declare no responses, which another specification describes.

@@ -17,6 +17,7 @@ import type { Clock } from "../clock.js";
 import { parse as parseCursor, type Cursor } from "../cursor.js";
 import type { TidingsError } from "../errors.js";
 import { EventStreamParser, type StreamEvent } from "./event-stream.js";
+import { expectedUserHeader } from "../expected-user.js";
 import { decode, fieldsOf, isFields, known, parseJson, readError } from "../frames.js";
 import { OWN_STREAM, POSITION_ID } from "../frames.js";
 import type { ClientFrame, ErrorFrame, Fields } from "../frames.js";
@@ -51,6 +52,8 @@ export class StreamTransport implements Transport {
   #isOver = false;
   /** True if a token in a cookie authenticates the streams. Only a greeting notices its loss. */
   #hasCookieToken = false;
+  /** The cookie's user at the greeting. Events are published only as that user, as on a socket. */
+  #expectedNames: string[] = [];
 
   constructor(base: URL, send: typeof fetch, clock: Clock, events: TransportEvents) {
     this.#base = base;
@@ -140,6 +143,7 @@ export class StreamTransport implements Transport {
     const body = isJson ? await readBody(answer) : void answer.body?.cancel().catch(() => {});
     const caller = readWhoami(body);
     this.#hasCookieToken = !this.#token && caller.cookie === "token";
+    this.#expectedNames = caller.user ? [caller.user] : [];
     const timeMs = timeOf(answer);
     this.#emit(known({ t: "hello", v: PROTOCOL_VERSION, ...caller, timeMs }));
   }
@@ -148,7 +152,11 @@ export class StreamTransport implements Transport {
     const { id, event, data, client, exclude, idempotency_key: key } = frame;
     const answer = await this.#request(`channels/${frame.channel}`, {
       method: "POST",
-      headers: { "Content-Type": "application/json", ...(key && { "Idempotency-Key": key }) },
+      headers: {
+        "Content-Type": "application/json",
+        ...(key && { "Idempotency-Key": key }),
+        ...expectedUserHeader(this.#token ? [] : this.#expectedNames),
+      },
       body: JSON.stringify({ event, data, client, exclude }),
     });
     if (!answer) return;

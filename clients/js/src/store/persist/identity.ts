@@ -55,6 +55,15 @@ export class Identity {
     return this.#formerUser !== undefined;
   }
 
+  /** False if only a cookie can authenticate the user. */
+  get hasToken(): boolean {
+    return this.#hasToken;
+  }
+
+  get hasUserOf(): boolean {
+    return !this.#tenants;
+  }
+
   /** The tenant claim has become known, so the latest token may turn out to be another user's. */
   recheck(): void {
     this.#latest?.then((token) => this.#check(token)).catch(() => {});
@@ -103,6 +112,7 @@ export class Identity {
 
   /** Moves the writes that were stored without a tenant. One that names no claims is this user's. */
   async adoptWrites(storage: Storage): Promise<void> {
+    if (this.hasUserOf && !this.#hasToken) return this.#adoptUnnamedWrites(storage);
     const tenants = this.#tenants;
     const ownUser = this.#user;
     const formerUser = tenants?.isTaken(this.#formerUser) ? ownUser : (this.#formerUser ?? ownUser);
@@ -111,6 +121,16 @@ export class Identity {
       const isInherited = write.user === formerUser && !write.usersByClaim;
       const user = isInherited ? ownUser : tenants.userOf(write);
       if (user === write.user) continue;
+      await storage.saveWrite({ ...write, user, version: write.version + 1 });
+    }
+  }
+
+  /** Takes over the writes that were stored before the application passed `userOf` for its cookie. */
+  async #adoptUnnamedWrites(storage: Storage): Promise<void> {
+    const user = this.#user;
+    if (!user) return;
+    for (const write of (await storage.readWrites()) ?? []) {
+      if (write.user || write.author) continue;
       await storage.saveWrite({ ...write, user, version: write.version + 1 });
     }
   }

@@ -21,6 +21,7 @@ import {
   RETENTION_MS,
   type Result,
   type Storage,
+  type StoredCookieUser,
   type StoredTenants,
   type StoredWrite,
 } from "./storage.js";
@@ -70,7 +71,10 @@ export class IndexedDbStorage implements Storage {
       const oldest = this.#guard.clock.wall() - RETENTION_MS;
       const isOther = (await resultOf(tx.objectStore("meta").get("user"))) !== user || isSignOut;
       const unused = isOther ? undefined : IDBKeyRange.upperBound(oldest);
-      if (isOther) tx.objectStore("meta").put(user, "user");
+      if (isOther) {
+        tx.objectStore("meta").put(user, "user");
+        tx.objectStore("meta").delete("cookieUser");
+      }
       for (const key of await resultOf(tx.objectStore("queries").index("at").getAllKeys(unused))) {
         deleteResult(tx, key as QueryKey);
       }
@@ -88,6 +92,13 @@ export class IndexedDbStorage implements Storage {
       if (stored?.claim === tenants.claim) return stored;
       tx.objectStore("meta").put(tenants, "tenants");
       return tenants;
+    });
+  }
+
+  saveCookieUser(cookieUser: StoredCookieUser): Promise<unknown> {
+    return this.#run(ROWS, async (tx) => {
+      const user = await resultOf(tx.objectStore("meta").get("user"));
+      if (user === cookieUser.user) tx.objectStore("meta").put(cookieUser, "cookieUser");
     });
   }
 

@@ -23,6 +23,7 @@ import {
   RETENTION_MS,
   type Result,
   type Storage,
+  type StoredCookieUser,
   type StoredTenants,
   type StoredWrite,
 } from "./storage.js";
@@ -89,7 +90,10 @@ class KeyValueStorage implements Storage {
     return this.#run(async () => {
       const oldest = this.#guard.clock.wall() - RETENTION_MS;
       // This comes first, so that the previous user is not assumed after a crash.
-      if ((await this.#get("user")) !== user) await this.#set("user", user);
+      if ((await this.#get("user")) !== user) {
+        await this.#set("user", user);
+        await this.#remove("cookieUser");
+      }
       this.#hasStoredUser = true;
       for (const id of await this.#list("write/")) {
         const write = await this.#getWrite(id);
@@ -110,6 +114,12 @@ class KeyValueStorage implements Storage {
       if (stored?.claim === tenants.claim) return stored;
       await this.#set("tenants", tenants);
       return tenants;
+    });
+  }
+
+  saveCookieUser(cookieUser: StoredCookieUser): Promise<unknown> {
+    return this.#run(async () => {
+      if ((await this.#get("user")) === cookieUser.user) await this.#set("cookieUser", cookieUser);
     });
   }
 

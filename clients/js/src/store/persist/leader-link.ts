@@ -1,7 +1,9 @@
 /** The connection of the leading tab. It lasts no longer than one user, whom `Identity` checks. */
 
+import type { TidingsError } from "../../connection/errors.js";
 import { Link, type LinkOptions } from "../../connection/link.js";
 import { loadSse } from "../chunks/load.js";
+import { userOfRequired } from "./cookie-user.js";
 import type { Identity } from "./identity.js";
 
 export class LeaderLink extends Link {
@@ -18,6 +20,10 @@ export class LeaderLink extends Link {
   }
 
   protected override handleUserChange(): void {}
+
+  protected override refuseCookie(): TidingsError | undefined {
+    return this.#identity.hasUserOf ? undefined : userOfRequired();
+  }
 
   /** A socket takes the current cookies, and sends the waiting events as soon as it is live. */
   protected override beforeDial(): Promise<void> {

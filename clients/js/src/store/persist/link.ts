@@ -26,6 +26,7 @@ import { readTenantClaim } from "../../connection/tenant-claim.js";
 import { principalOf, type TokenSource } from "../../connection/token.js";
 import { loadSse } from "../chunks/load.js";
 import { equal } from "../rows.js";
+import { CookieUser } from "./cookie-user.js";
 import { Guard } from "./guard.js";
 import { Identity } from "./identity.js";
 import { IndexedDbStorage } from "./indexed-db.js";
@@ -53,6 +54,7 @@ export class OfflineLink extends Link {
   readonly name: string;
   readonly storage: Storage;
   readonly shapes: Shapes;
+  readonly cookieUser: CookieUser;
   readonly #followers = new Set<Follower>();
   readonly #tenants: Tenants;
   identity: Identity;
@@ -106,6 +108,7 @@ export class OfflineLink extends Link {
     if (storage && typeof storage !== "function")
       throw badRequest("wrap storage in keyValueStorage()");
     this.storage = storage?.(this.name, guard) ?? new IndexedDbStorage(this.name, guard);
+    this.cookieUser = new CookieUser(this.storage);
     const isPage = typeof document !== "undefined";
     if (isPage && typeof BroadcastChannel !== "undefined") {
       this.#channel = new BroadcastChannel(this.name);
@@ -336,7 +339,8 @@ export class OfflineLink extends Link {
     signal.throwIfAborted();
     // The relay listens before the outbox is read, so that no change to it is missed.
     const relay = new Relay(this, user, signal);
-    await Promise.all([this.storage.setUser(user), this.outbox.open(relay)]);
+    const loading = this.identity.hasUserOf && this.cookieUser.load();
+    await Promise.all([loading, this.storage.setUser(user), this.outbox.open(relay)]);
     signal.throwIfAborted();
     if (this.identity.isKnown) void this.storage.setUserUnknown(false);
     channel?.postMessage(user);
@@ -345,6 +349,17 @@ export class OfflineLink extends Link {
     // A listener may have changed the user again.
     if (!signal.aborted) relay.tabs.start();
     return relay;
+  }
+
+  async #verifyCookie(name: string | undefined): Promise<void> {
+    const relay = this.#relay;
+    try {
+      await this.identity.verify();
+    } catch {
+      // The user has changed, or is unknown.
+      return;
+    }
+    if (name && relay && relay === this.#relay) this.cookieUser.adopt(relay.user, name);
   }
 
   handleStatus(status: Status): void {
@@ -360,7 +375,7 @@ export class OfflineLink extends Link {
     const old = this.#status;
     if (equal(old, status)) return;
     // A socket has the cookies of the moment when it opened. No rows arrive before it is live.
-    this.identity.verify().catch(() => {});
+    void this.#verifyCookie(status.cookieName);
     // The server has accepted this user, so the previous one's calls have nothing to wait for.
     if (phase === "live") this.outbox.rejectOthers();
     this.#status = status;

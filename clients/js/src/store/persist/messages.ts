@@ -19,6 +19,8 @@ export interface Status {
   readonly update?: string | undefined;
   /** The server's `auth.tenant_claim`, once it has responded. */
   readonly tenantClaim?: string | undefined;
+  /** The server's name for the user, if a cookie authenticates the connection. */
+  readonly cookieName?: string | undefined;
 }
 
 type Request = Omit<Follower, "take" | "takeRows">;

@@ -22,7 +22,7 @@ import type { Identity } from "./identity.js";
 import { copyJson, type Message } from "./messages.js";
 import { fromPlain } from "./plain-error.js";
 import type { Relay } from "./relay.js";
-import { Sender, type TenantCheck } from "./sender.js";
+import { Sender, type UserCheck } from "./sender.js";
 import type { StoredWrite } from "./storage.js";
 
 export const PENDING_MAX = 5_000;
@@ -53,9 +53,9 @@ export interface MutationQueue {
 }
 
 /** The store's link. */
-interface OutboxLink extends Device, TenantCheck {
+interface OutboxLink extends Device, UserCheck {
   readonly serverClock: ServerClock;
-  readonly identity: Pick<Identity, "usersByClaim">;
+  readonly identity: Pick<Identity, "hasToken" | "hasUserOf" | "usersByClaim" | "verify">;
   /** Resolves when the user is known, and rejects if they have changed or there is no token. */
   open(): Promise<Relay>;
 }
@@ -279,11 +279,13 @@ export class Outbox extends ConfirmingMutations {
     const usersByClaim = await identity.usersByClaim();
     if (!this.#entries.has(call.id)) throw userChanged();
     entry.user = user;
+    const hasCookie = identity.hasUserOf && !identity.hasToken;
     // Edits may contain values that cannot be cloned, such as the proxies of reactive stores.
     const write = copyJson<StoredWrite>("local", {
       ...call,
       user,
       usersByClaim,
+      author: hasCookie ? this.#link.cookieUser.nameOf(user) : undefined,
       order,
       version: 0,
       edits,

@@ -241,14 +241,15 @@ export class Relay {
     if (!this.link) return;
     const { phase, lastError, owner } = this.link;
     const error = lastError && toPlain(lastError);
-    const status = { phase, error, update: this.#update, tenantClaim: owner.reportedClaim };
+    const { reportedClaim: tenantClaim, cookieName } = owner;
+    const status = { phase, error, update: this.#update, tenantClaim, cookieName };
     const { build, term } = this.tabs;
     this.broadcast({ t: "leader", build, term, status, serverTime: this.#owner.serverClock.now() });
   }
 
   /** `from` is the sending tab, or undefined for this one. */
   handleMessage(message: Message, from?: string): void {
-    if (message.t === "leader" && from) this.#owner.serverClock.set(message.serverTime);
+    if (message.t === "leader" && from) this.#owner.serverClock.set(message.serverTime, true);
     if (message.t === "ping") this.#announce();
     else if (message.t === "leader") this.#owner.handleStatus(message.status);
     else if (message.t === "join") this.#serve(message, from as string);

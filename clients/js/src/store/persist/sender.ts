@@ -5,19 +5,24 @@
  * be repeated safely. Any other failure pauses the queue at that write. Every attempt carries the
  * write's ID as its idempotency key, so attempts by several tabs apply it once.
  *
- * The server forgets a key by its own clock, so a repeat first asks for that clock's time. The
- * device's clock counts only for a write that was stored before the page had heard the server's.
+ * The server forgets a key by its own clock. That clock's time is therefore stored before the first
+ * attempt and sent with each one, and the server refuses an attempt whose key can have expired.
+ * Release 0.6.0 of the server does not, so a repeat also asks for the time and checks that here.
  */
 
 import { delayAfter, directedDelay } from "../../connection/backoff.js";
 import { REQUEST_TIMEOUT_MS, withDeadline } from "../../connection/deadline.js";
 import { TidingsError, temporary } from "../../connection/errors.js";
+import { ANONYMOUS, expectedUserHeader } from "../../connection/expected-user.js";
 import type { Link } from "../../connection/link.js";
 import type { Requester } from "../../connection/request.js";
-import { retryAfterMs } from "../../connection/response.js";
+import { readBody, readRefusal, retryAfterMs } from "../../connection/response.js";
+import { errorOf } from "../../connection/subscription.js";
 import { readTenantClaim } from "../../connection/tenant-claim.js";
-import { timeOf } from "../../connection/whoami.js";
+import { readWhoami, timeOf } from "../../connection/whoami.js";
 import { type MutationResult, postMutation } from "../mutations.js";
+import { type CookieUser, userOfRequired } from "./cookie-user.js";
+import type { Identity } from "./identity.js";
 import { toPlain } from "./plain-error.js";
 import type { Relay } from "./relay.js";
 import type { StoredWrite } from "./storage.js";
@@ -35,7 +40,15 @@ interface Outbox {
   remove(id: string, result: MutationResult): Promise<void>;
 }
 
-export interface TenantCheck {
+/** What `whoami` reports: the server's time, and its name for the user. */
+interface Caller {
+  readonly timeMs?: number | undefined;
+  readonly name?: string | undefined;
+}
+
+export interface UserCheck {
+  readonly identity: Pick<Identity, "hasToken" | "hasUserOf" | "verify">;
+  readonly cookieUser: CookieUser;
   /** The user of a write that is not for the tenant of `token`. May ask the server. */
   otherUserOf(
     write: StoredWrite,
@@ -47,7 +60,7 @@ export interface TenantCheck {
 export class Sender {
   readonly #outbox: Outbox;
   readonly #relay: Relay;
-  readonly #tenantCheck: TenantCheck;
+  readonly #userCheck: UserCheck;
   #isRunning = false;
   /** True if a pass was requested during the running one. */
   #isDue = false;
@@ -58,10 +71,10 @@ export class Sender {
   /** True during a pause that the server asked for, which is not cut short. */
   #isDirected = false;
 
-  constructor(outbox: Outbox, relay: Relay, tenantCheck: TenantCheck) {
+  constructor(outbox: Outbox, relay: Relay, userCheck: UserCheck) {
     this.#outbox = outbox;
     this.#relay = relay;
-    this.#tenantCheck = tenantCheck;
+    this.#userCheck = userCheck;
   }
 
   /** Starts a pass, also if the queue is paused. */
@@ -90,32 +103,47 @@ export class Sender {
 
   /** Returns false if the pass must stop. */
   async #send(write: StoredWrite, link: Link, signal: AbortSignal): Promise<boolean> {
-    const { id, serverQueuedAt, serverSentAt } = write;
-    let serverNow: number | undefined;
-    // A first attempt is always safe, so it waits for the server's time only to avoid a failure.
-    if (serverSentAt || (serverQueuedAt && isExpired(write, link.clock.wall()))) {
+    const { id, user } = write;
+    const { identity, cookieUser } = this.#userCheck;
+    const lacksAuthor = identity.hasUserOf && !identity.hasToken && !write.author;
+    const isFirst = write.sentAt === undefined && !isExpired(write, link.clock.wall());
+    let caller: Caller = {};
+    if (!isFirst || !link.serverClock.lowerBound() || (lacksAuthor && !cookieUser.nameOf(user))) {
+      let outage: Response | undefined;
       try {
-        serverNow = await readServerTime(link, signal);
+        caller = await readCaller(link, signal, (response) => (outage = response));
+        await identity.verify();
       } catch (error) {
-        return !signal.aborted && this.#handleFailure(write, error as TidingsError, link);
+        return !signal.aborted && this.#handleFailure(write, error as TidingsError, link, outage);
       }
       // It may have been discarded meanwhile.
       if (this.#outbox.head?.id !== id) return true;
     }
     const now = link.clock.wall();
-    if (isExpired(write, now, serverNow)) {
+    if (isExpired(write, now, caller.timeMs)) {
       const error = { code: "write-expired", message: "the write is over 6 days old" };
-      await this.#outbox.change(id, { failed: true, error });
+      await this.#outbox.change(id, { failed: true, failedAt: now, error });
       return true;
     }
-    const estimate = link.serverClock.now();
+    if (lacksAuthor && caller.name && !cookieUser.nameOf(user)) cookieUser.adopt(user, caller.name);
     const sentAt = write.sentAt ?? now;
-    if (write.sentAt === undefined || (estimate && !serverSentAt)) {
-      const elapsedMs = Math.max(0, now - sentAt);
-      await this.#outbox.change(id, { sentAt, serverSentAt: estimate && estimate - elapsedMs });
-    }
+    const serverNow = link.serverClock.lowerBound();
+    const attempt = {
+      sentAt,
+      serverSentAt: write.serverSentAt ?? (serverNow && serverNow - Math.max(0, now - sentAt)),
+      author: lacksAuthor ? cookieUser.nameOf(user) : write.author,
+    };
+    if (!isRecorded(attempt, write)) await this.#outbox.change(id, attempt);
     const { head } = this.#outbox;
     return head?.id !== id || head.sentAt !== sentAt || this.#post(head, link, signal);
+  }
+
+  #headersOf({ id, author = ANONYMOUS, serverSentAt }: StoredWrite): Record<string, string> {
+    return {
+      "Idempotency-Key": id,
+      ...(serverSentAt && { "Tidings-First-Sent": String(Math.floor(serverSentAt)) }),
+      ...expectedUserHeader(this.#userCheck.identity.hasToken ? [] : [author]),
+    };
   }
 
   async #post(write: StoredWrite, link: Link, signal: AbortSignal): Promise<boolean> {
@@ -133,12 +161,12 @@ export class Sender {
       if (write.usersByClaim) {
         const token = await link.owner.tokenFor(link.owner.current);
         const askClaim = () => requireTenantClaim(requester, signal);
-        const user = await this.#tenantCheck.otherUserOf(write, token, askClaim);
+        const user = await this.#userCheck.otherUserOf(write, token, askClaim);
         // The token is the one that is out of place, so the user is about to change.
         if (user === write.user) return false;
         if (user) return this.#outbox.change(id, { user }).then(() => true);
       }
-      const result = await postMutation(requester, name, body, id, signal, 0);
+      const result = await postMutation(requester, name, body, this.#headersOf(write), signal, 0);
       this.#failures = 0;
       this.#outbox.remove(id, result);
       return true;
@@ -149,14 +177,20 @@ export class Sender {
 
   async #handleFailure(
     write: StoredWrite,
-    error: TidingsError,
+    cause: TidingsError,
     link: Link,
     response?: Response,
   ): Promise<boolean> {
     const isDenied = response?.status === 401;
-    const isFailed = !!response && !isDenied && !error.retry;
+    // The write waits until its user has signed in again.
+    const isOtherUser = cause.code === "user-changed";
+    const lacksUserOf = isOtherUser && !this.#userCheck.identity.hasUserOf;
+    const error = lacksUserOf ? userOfRequired() : cause;
+    const isFailed = !!response && !isDenied && !isOtherUser && !error.retry;
     if (isFailed || error.code !== write.error?.code) {
-      await this.#outbox.change(write.id, { failed: isFailed, error: toPlain(error) });
+      if (lacksUserOf) link.report(error);
+      const failedAt = isFailed ? link.clock.wall() : undefined;
+      await this.#outbox.change(write.id, { failed: isFailed, failedAt, error: toPlain(error) });
     }
     if (isFailed) return true;
     // After a 401, the queue waits for a new token, or until the next renewal is due.
@@ -176,6 +210,10 @@ export class Sender {
     });
     return false;
   }
+}
+
+function isRecorded(changes: Partial<StoredWrite>, write: StoredWrite): boolean {
+  return Object.entries(changes).every(([name, value]) => Reflect.get(write, name) === value);
 }
 
 /** Measures each of the write's times with the server's clock, if both ends are known by that. */
@@ -198,15 +236,23 @@ async function requireTenantClaim(link: Requester, signal: AbortSignal): Promise
   return claim;
 }
 
-/** Undefined if the response has no time. Rejects if there is no response. */
-async function readServerTime(link: Link, signal: AbortSignal): Promise<number | undefined> {
-  const timeMs = await askWhoami(link, signal, async (attemptSignal) => {
+/** Rejects during an outage. The response of a proxy or a service worker reports nothing. */
+async function readCaller(
+  link: Link,
+  signal: AbortSignal,
+  onOutage: (response: Response) => void,
+): Promise<Caller> {
+  const caller = await askWhoami(link, signal, async (attemptSignal): Promise<Caller> => {
     const response = await link.request("whoami", { signal: attemptSignal });
-    await response.arrayBuffer();
-    return timeOf(response);
+    if (response.status >= 500 || response.status === 429) {
+      onOutage(response);
+      throw errorOf(await readRefusal(response));
+    }
+    const { cookie, user } = readWhoami(await readBody(response));
+    return cookie || response.status === 401 ? { timeMs: timeOf(response), name: user } : {};
   });
-  link.serverClock.set(timeMs);
-  return timeMs;
+  link.serverClock.set(caller.timeMs);
+  return caller;
 }
 
 async function askWhoami<T>(

@@ -48,6 +48,8 @@ export interface StoredWrite {
   readonly user: string;
   /** Only if it was made before the tenant claim was known. */
   readonly usersByClaim?: UsersByClaim | undefined;
+  /** The server's name for that user, if a cookie authenticates them and the name is known. */
+  readonly author?: string | undefined;
   /** Its place in the queue. */
   readonly order: number;
   /** Increases with each change, so that an outdated copy never replaces a newer one. */
@@ -60,7 +62,7 @@ export interface StoredWrite {
   readonly queuedAt: number;
   /** The time of the first attempt. From then on the write may have committed. */
   readonly sentAt?: number;
-  /** The same two times by the server's clock, if that was known. */
+  /** The same two times by the server's clock, if that was known. The second is never too late. */
   readonly serverQueuedAt?: number | undefined;
   readonly serverSentAt?: number | undefined;
   /** The build of the page that made the edits. */
@@ -68,6 +70,8 @@ export interface StoredWrite {
   /** Set once it has committed and left the queue. `at` is by the device's clock. */
   readonly committed?: { readonly cursor: Cursor | null; readonly at: number };
   readonly failed?: boolean;
+  /** When it last failed, by the device's clock. */
+  readonly failedAt?: number | undefined;
   /** Why the last attempt failed. */
   readonly error?: PlainError | undefined;
   /** True if it could not be stored, and exists only in the memory of open tabs. */
@@ -83,6 +87,12 @@ export interface StoredTenants {
   readonly user?: string;
 }
 
+/** The server's name for a user whom a cookie authenticates. */
+export interface StoredCookieUser {
+  readonly user: string;
+  readonly name: string;
+}
+
 /** The single values in a storage. */
 export interface Meta {
   /** The user whose rows are stored. */
@@ -90,6 +100,8 @@ export interface Meta {
   /** Set from a change of token until a token names a user, who may or may not be `user`. */
   userUnknown: true;
   tenants: StoredTenants;
+  /** It is deleted when `user` changes. */
+  cookieUser: StoredCookieUser;
 }
 
 export type QueryKey = [user: string, scope: string];
@@ -110,6 +122,7 @@ export interface Storage {
   setUser(user: string, isSignOut?: boolean): Promise<void>;
   /** Returns what is stored afterwards. Another tab's value with the same claim stays. */
   saveTenants(tenants: StoredTenants): Promise<StoredTenants | undefined>;
+  saveCookieUser(cookieUser: StoredCookieUser): Promise<unknown>;
   /** The scopes of the stored results. */
   listResults(user: string): Promise<string[] | undefined>;
   readResult(key: QueryKey): Promise<Result | undefined>;
@@ -157,7 +170,7 @@ export function isObsolete(
   oldest: number,
   isSignOut?: boolean,
 ): boolean | undefined {
-  const isOld = write.queuedAt < oldest;
+  const isOld = Math.max(write.queuedAt, write.failedAt ?? 0) < oldest;
   return write.user === user ? isOld && write.failed : isOld || isSignOut || !!write.committed;
 }
 
