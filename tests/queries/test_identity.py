@@ -196,9 +196,13 @@ def test_a_handle_is_bound_to_the_tenant_that_it_names(app, action):
     assert page(app, shared, sub=2, org=3).next("ack")
     assert page(app, shared, sub=2, org=4).next("error")["code"] == "not-permitted"
 
-    app.expected_warnings.append("a handle that names none")
-    assert page(app, backend.live(sql, user=1), sub=1, org="c").next("ack")
-    assert "a handle that names none" in app.log()
+    unbound = backend.live(sql, user=1)
+    assert "pass `tenant`" in page(app, unbound, sub=1, org="c").next("error")["detail"]
+    client = page(app, unbound, sub=1)
+    client.next("ack")
+    client.send(t="token", token=token(sub=1, org="c"))
+    assert client.next("error")["code"] == "not-permitted"
+    assert page(app, backend.live(sql, user=None, public=True), sub=1, org="c").next("ack")
 
 
 @only("sqlite")

@@ -1,6 +1,6 @@
 //! Subscriptions to `live:HANDLE`.
 
-use std::sync::{Arc, Once};
+use std::sync::Arc;
 
 use auth::{Caller, Claims, Identity};
 use feed::{Outlet, Token};
@@ -91,8 +91,6 @@ fn for_page(mut fault: Fault) -> Fault {
 }
 
 fn check_audience(audience: &Identity, claims: &Claims) -> Result<(), Fault> {
-    static WARNING: Once = Once::new();
-
     let refuse = |detail: &'static str| Err(Fault::detailed(Code::NotPermitted, detail));
     let caller = claims.identity();
     if audience.subject.is_some() && claims.id("sub").is_none() {
@@ -109,15 +107,11 @@ fn check_audience(audience: &Identity, claims: &Claims) -> Result<(), Fault> {
              `auth.tenant_claim` names",
         ),
         (Some(bound), Some(own)) if bound != own => refuse("the handle is bound to another tenant"),
-        (None, Some(_)) if audience.subject.is_some() => {
-            WARNING.call_once(|| {
-                tracing::warn!(
-                    "a caller with a tenant used a handle that names none, so the same user ID of \
-                     any tenant can use it; pass `tenant` to `live()` or POST /v1/live"
-                );
-            });
-            Ok(())
-        }
+        // The same user ID can be someone else's in another tenant.
+        (None, Some(_)) if audience.subject.is_some() => refuse(
+            "this connection has a tenant, but the handle names none; pass `tenant` to `live()` \
+             or POST /v1/live",
+        ),
         _ => Ok(()),
     }
 }
