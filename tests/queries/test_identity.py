@@ -115,16 +115,15 @@ def test_each_caller_has_its_own_keys_for_publications_and_appends(app, action, 
 
 
 @only("sqlite")
-def test_a_replay_for_other_claims_has_no_records_and_names_the_setting(app, action):
+def test_a_key_that_other_claims_have_used_is_refused_and_names_the_setting(app, action):
     del app.env["TIDINGS_AUTH_TENANT_CLAIM"]
     app.start()
     first = app.mutate("add", ITEM, "k", sub="1", org="a").json()
     retry = app.mutate("add", ITEM, "k", sub="1", org="a", unused=1).json()
     assert retry["records"] == first["records"] != {}
-    app.expected_warnings.append("set `auth.tenant_claim`")
-    other = app.mutate("add", ITEM, "k", sub="1", org="b").json()
-    assert (other["records"], other["records_omitted"]) == ({}, True)
-    assert "set `auth.tenant_claim`" in app.log()
+    error = app.mutate("add", ITEM, "k", sub="1", org="b").json()["error"]
+    assert error["code"] == "idempotency-key-reused"
+    assert "set `auth.tenant_claim`" in error["detail"]
 
 
 @only("sqlite")

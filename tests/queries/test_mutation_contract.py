@@ -364,7 +364,6 @@ def test_the_interface_has_defaults_and_ignored_parameters(app: App, action: str
 def test_a_stored_response_is_withheld_from_other_claims(app: App, action: str) -> None:
     app.sql(SCHEMA)
     app.start(CHANNEL + MARK + mutation("act", action))
-    app.expected_warnings.append("set `auth.tenant_claim`")
     renewal = {"exp": 2**33, "iat": 5, "jti": "new"}
     for number, (first, retry, is_shown) in enumerate(
         [
@@ -377,22 +376,25 @@ def test_a_stored_response_is_withheld_from_other_claims(app: App, action: str) 
         ]
     ):
         assert not is_replayed(app.mutate("act", {"secret": 1}, f"k{number}", **first))
-        assert is_replayed(response := app.mutate("act", {"secret": 1}, f"k{number}", **retry))
+        response = app.mutate("act", {"secret": 1}, f"k{number}", **retry)
         assert ("secret" in response.text) == is_shown, number
-        assert response.json().get("result_omitted", False) != is_shown
+        assert code(response) == (None if is_shown else "idempotency-key-reused"), number
+    assert len(Echo.bodies) == number + 1
     # A retry publishes only the events that its write had.
     deploy(app, CHANNEL + MARK + mutation("act", action, PUBLISH))
-    globex = follow(app, "globex")
-    assert is_replayed(app.mutate("act", {"secret": 1}, "k0", sub="ann", org="globex"))
-    assert received(globex, "globex") == []
+    acme, globex = follow(app), follow(app, "globex")
+    assert is_replayed(app.mutate("act", {"secret": 1}, "k0", **ANN))
+    assert not app.mutate("act", {"secret": 1}, "k0", sub="ann", org="globex").is_success
+    assert received(acme) == received(globex, "globex") == []
 
 
 @only("sqlite")
 def test_stored_receipts_are_replayed_after_a_deployment(app: App, action: str) -> None:
     app.sql(SCHEMA + RECEIPTS.read_text())
     app.start(deployments(action)[2])
-    app.expected_warnings.append("set `auth.tenant_claim`")
-    assert is_replayed(app.mutate("sql", {"id": 3, "rank": 1.5}, "released", **ANN))
+    # This receipt has one digest of all inputs, which a deployment changes as other claims do.
+    released = app.mutate("sql", {"id": 3, "rank": 1.5}, "released", **ANN)
+    assert code(released) == "idempotency-key-reused"
     assert app.mutate("sql", {"id": 4, "rank": 1}, "sql", **ANN).json()["records"]["tasks"]
     assert app.mutate("typed", {"id": 4, "rank": 1}, "typed", **ANN).json()["result"]
     assert (len(app.select("select * from tasks")), Echo.bodies) == (2, [])

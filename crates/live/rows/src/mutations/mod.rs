@@ -74,16 +74,13 @@ pub struct Mutated {
     /// The changed records, by entity.
     #[serde(default)]
     pub records: BTreeMap<String, Vec<KeyedRow>>,
-    /// True if `records` is empty because the rows exceeded `limits.queries.result_bytes`, or a
-    /// retry has other claims. The write has committed.
+    /// True if `records` is empty because the rows exceeded `limits.queries.result_bytes`. The
+    /// write has committed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub records_omitted: bool,
     /// The JSON response of an action.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub result: Option<Box<RawValue>>,
-    /// True if an action's response is withheld, because this retry has other claims.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub result_omitted: bool,
     /// True if an earlier request with the same key made the write.
     #[serde(skip)]
     pub is_repeated: bool,
@@ -177,12 +174,7 @@ impl Rows {
             let repeated_after = is_repeated.then(|| fingerprint.age_of_events(&response));
             publish(channels, events, claim, repeated_after, &self.0.quota).await;
         }
-        let mutated = if is_repeated {
-            receipt::replay(&request, Some(&fingerprint), &response)?
-        } else {
-            serde_json::from_str(&response).map_err(|_| Code::Internal)?
-        };
-        self.with_cursor(mutated).await
+        self.respond(&response, is_repeated).await
     }
 
     /// Fails with `fault`, unless `request` is the retry of a write that an earlier deployment has
@@ -198,11 +190,15 @@ impl Rows {
         }
         let found = receipt::find_resent(request, &*self.0.database).await;
         let found = found.map_err(|error| failed(&self.0, &request.name, mutation, &error))?;
-        let replayed = receipt::replay(request, None, &found.ok_or(fault)?.response)?;
-        self.with_cursor(replayed).await
+        let response = found.ok_or(fault)?.response;
+        receipt::check_caller(request, None, &response)?;
+        self.respond(&response, true).await
     }
 
-    async fn with_cursor(&self, mutated: Mutated) -> Result<Mutated, Fault> {
+    /// Adds a cursor to the stored `response`.
+    async fn respond(&self, response: &str, is_repeated: bool) -> Result<Mutated, Fault> {
+        let mut mutated: Mutated = serde_json::from_str(response).map_err(|_| Code::Internal)?;
+        mutated.is_repeated = is_repeated;
         let seq = self.0.sync().await.ok();
         let stream = self.0.stream()?;
         let cursor = seq.map(|seq| format!("{}:{seq}", stream.database));
@@ -219,6 +215,7 @@ fn response_of(
     match written {
         Written::Applied(response) => Ok((response, false)),
         Written::Repeated(first) if fingerprint.matches(request, &first) => {
+            receipt::check_caller(request, Some(fingerprint), &first.response)?;
             Ok((first.response, true))
         }
         Written::Repeated(_) => Err(Code::IdempotencyKeyReused.into()),
@@ -368,7 +365,6 @@ impl Call<'_> {
             .and_then(|it| serde_json::from_str(it.get()).ok());
         let response = self.fingerprint.encode(&Mutated {
             result,
-            result_omitted: false,
             ..reported.unwrap_or_default()
         });
         if self.key.is_some() {

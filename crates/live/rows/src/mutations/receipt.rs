@@ -7,14 +7,13 @@
 //! ```text
 //! parameters   claims                          response
 //! {"id": 7}    sub 1, org a, a later `exp`     the stored one, whatever is declared by now
-//! {"id": 7}    sub 1, org b                    the stored one, without records and result
+//! {"id": 7}    sub 1, org b                    idempotency-key-reused
 //! {"id": 8}    any                             idempotency-key-reused
 //! ```
 //!
-//! In doubt, data is withheld. Nothing is ever written twice.
+//! In doubt, the request is refused. Nothing is ever written twice.
 
 use std::collections::BTreeSet;
-use std::sync::Once;
 use std::time::{Duration, SystemTime};
 
 use auth::Claims;
@@ -89,8 +88,7 @@ impl FirstCall {
 pub(super) struct Fingerprint {
     /// Covers the converted parameters, so that a retry may send `7` in place of `"7"`.
     pub(super) request: String,
-    /// Covers the claims that the SQL uses. A renewed token can change them, so a retry with
-    /// other values is still a retry.
+    /// Covers the values that the SQL receives, and so the claims that it uses.
     inputs: String,
     call: FirstCall,
 }
@@ -200,39 +198,26 @@ pub(super) async fn find_resent(
     Ok(receipt.filter(|receipt| is_resent(request, receipt)))
 }
 
-/// The stored `response`, for the retry `request`. It lacks the records and an action's result if
-/// the write had other claims, because this caller may then belong to a tenant that
-/// `auth.tenant_claim` does not reveal.
-pub(super) fn replay(
+/// Fails if the write with the stored `response` had other claims than `request`. This caller may
+/// then belong to a tenant that `auth.tenant_claim` does not reveal, whose write was never made.
+pub(super) fn check_caller(
     request: &MutationRequest,
     fingerprint: Option<&Fingerprint>,
     response: &str,
-) -> Result<Mutated, Fault> {
-    static WARNING: Once = Once::new();
-
-    let is_for_caller = Stored::parse(response).is_some_and(|stored| {
-        let inputs = fingerprint.map(|fingerprint| &fingerprint.inputs);
-        let has_same_inputs = stored.inputs.is_none() || stored.inputs.as_ref() == inputs;
-        match stored.call {
-            Some(call) => call.has_claims(&request.claims) || !call.is_action && has_same_inputs,
-            None => has_same_inputs,
+) -> Result<(), Fault> {
+    let is_for_caller = Stored::parse(response).is_some_and(|stored| match stored.call {
+        Some(call) => call.has_claims(&request.claims),
+        None => {
+            let inputs = fingerprint.map(|fingerprint| &fingerprint.inputs);
+            stored.inputs.is_none() || stored.inputs.as_ref() == inputs
         }
     });
-    let mut replayed: Mutated = serde_json::from_str(response).map_err(|_| Code::Internal)?;
-    replayed.is_repeated = true;
-    if !is_for_caller {
-        WARNING.call_once(|| {
-            tracing::warn!(
-                name = request.name,
-                "a user repeated an idempotency key with other claims, and nothing was written; if \
-                 a claim names the tenant, set `auth.tenant_claim` to it"
-            );
-        });
-        replayed.records_omitted |= !replayed.records.is_empty();
-        replayed.records.clear();
-        replayed.result_omitted = replayed.result.take().is_some();
+    if is_for_caller {
+        return Ok(());
     }
-    Ok(replayed)
+    let detail = "a call with other claims has used this key, so this one wrote nothing; if a \
+        claim names the tenant, set `auth.tenant_claim` to it";
+    Err(Fault::detailed(Code::IdempotencyKeyReused, detail))
 }
 
 fn is_resent(request: &MutationRequest, receipt: &Receipt) -> bool {
