@@ -24,7 +24,7 @@ class Task(models.Model):
 
 QUERY = """
 [queries.by_state]
-sql = "select * from todo_task where done = :done order by title"
+sql = "select id, title, done from todo_task where done = :done order by title"
 policy = "true"
 """
 
@@ -86,7 +86,7 @@ class Project:
         self.run(tidings, "init", "--database", self.database)
         self.append("tidings.toml", QUERY)
         ports = [f"--{name}=127.0.0.1:0" for name in ("http", "mark", "admin")]
-        page = self.listen(r"(http://\S+/queries)\n", tidings, "serve", *ports)
+        page = self.listen(r"(http://\S+/queries)\n", tidings, "serve", "--dev", *ports)
         devtools = chromium.browser(self.folder)
         return chromium.Tab(self.cleanup.enter_context(devtools), page)
 

@@ -76,7 +76,6 @@ insert into notes (id, name, author, size{rank_column})
 select cast(random() as text), :name, claims.sub, :size{rank_value} where :size > 0'''
 policy = "claims.sub != null"
 publish = [{{ channel = "room?id={{name}}", event = "said" }}]
-require_rows = true
 {rank_default}
 
 [mutations.strict]

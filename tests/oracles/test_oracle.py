@@ -7,7 +7,7 @@ import sqlite3
 from concurrent.futures import ThreadPoolExecutor
 
 import psycopg
-from live import KEY_IS_SENT, STREAM_STOPPED, Client
+from live import STREAM_STOPPED, Client
 
 SEED = int(os.environ.get("TIDINGS_TEST_SEED", "1"))
 SCHEMA = """
@@ -51,7 +51,8 @@ COMPLEX = [
     "where t.team = :team and POLICY order by 1, 2 limit 9",
     "select t.id from tasks t left join members m on m.team = t.team "
     "where m.name is null and POLICY order by 1",
-    "select * from open_tasks t where POLICY order by rank, id limit 4 offset 1",
+    "select id, team, owner, rank from open_tasks t "
+    "where POLICY order by rank, id limit 4 offset 1",
     "select distinct owner from tasks t where rank = 3 and POLICY order by 1",
     "select rank + 1 as n from tasks t where team = 0 and POLICY "
     "union all select rank from tasks t where team = :team and POLICY order by 1",
@@ -130,8 +131,6 @@ def start(app, rng):
     for n, (sql, policy) in enumerate(queries):
         declared = sql.replace("POLICY", "true").replace("TIE", "")
         config += f"[queries.q{n}]\nsql = {json.dumps(declared)}\npolicy = {json.dumps(policy)}\n"
-    # Some of the queries omit their key on purpose.
-    app.expected_warnings.append(KEY_IS_SENT)
     app.start(config)
     plans = [query["plan"] for query in app.http.get("/v1/queries").json()["queries"]]
     assert plans.count("incremental") >= 8

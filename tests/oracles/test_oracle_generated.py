@@ -8,7 +8,7 @@ import sqlite3
 from dataclasses import dataclass, replace
 
 import psycopg
-from live import KEY_IS_SENT, OUTDATED_QUERY
+from live import OUTDATED_QUERY
 from psycopg.types.string import TextLoader
 from query_cases import (
     FAILED,
@@ -31,7 +31,7 @@ create table team (id integer primary key, docs integer, label text not null);
 create table members (id integer primary key, team integer, login text not null);
 create view recent as {VIEW};
 create table migrations (id integer primary key);
-create view schema_version as select 1 as version_0;
+create view schema_version as select 0 as version;
 """
 TABLES = {
     "docs": {"id": int, "team": int, "score": int, "label": str},
@@ -237,18 +237,14 @@ class Generator:
             first = Source(name, self.rng.choice(RELATION_NAMES), columns)
         columns = self.output_columns() | ({"items": list} if form == "json" else {})
         if form == "star":
-            tables, scope = self.joins(first, 1)
-            star = self.rng.choice(["*", f"{self.rng.choice(scope).alias}.*"])
-            if "using" in tables and not self.is_postgres:
-                # SQLite versions differ on whether `t.*` has the merged column of a RIGHT JOIN.
-                star = "*"
-            sql += f"select {star} from {tables} where {self.condition(scope, 2)} and POLICY"
-        else:
-            sql += self.select(first, columns, 2 if form == "plain" else 1, is_outermost=True)
+            # Only a subquery can have `*`.
+            star = self.rng.choice(["*", f"{first.alias}.*"])
+            first = replace(first, relation=f"(select {star} from {first})")
+        sql += self.select(first, columns, 2 if form == "plain" else 1, is_outermost=True)
         if form == "union":
             operator = self.rng.choice(["union", "union all"])
             sql += f" {operator} {self.select(first, columns, 0, is_outermost=True)}"
-        if form not in ("star", "json"):
+        if form != "json":
             sql += " order by 1, 2 desc, 3" + self.rng.choice(["", " limit 4"])
         policy, meaning = (
             template.format(
@@ -309,9 +305,10 @@ def write(app, rng, table):
 def migrate(app, script, version):
     """Returns once the server has planned its queries for the new schema."""
     begin = "begin" if app.is_postgres else "begin immediate"
+    kind = "text" if version % 2 else "int"
     app.sql(f"""{begin}; {script}; drop view schema_version;
-                create view schema_version as select 1 as version_{version}; commit""")
-    wait_for(lambda: f"version_{version}" in app.http.get("/v1/queries").text)
+                create view schema_version as select cast(0 as {kind}) as version; commit""")
+    wait_for(lambda: f'"name":"version","type":"{kind}"' in app.http.get("/v1/queries").text)
     # A migration need not advance the position that subscribers wait for, but a write does.
     app.sql(f"insert into migrations values ({version})")
 
@@ -356,9 +353,9 @@ def test_generated_queries_equal_the_database_through_writes_and_migrations(app)
     for table in [*TABLES] * 12:
         write(app, rng, table)
     cases = generate(app, rng)
-    declared = [*cases, Case("select * from schema_version left join migrations on true")]
+    declared = [*cases, Case("select version, id from schema_version left join migrations on true")]
     app.env["TIDINGS_DATABASE_VALUES"] = "json"
-    app.expected_warnings += [KEY_IS_SENT, "would follow a column that a migration moves"]
+    app.expected_warnings.append("would follow a column that a migration moves")
     app.start(declare(declared))
     subscribers = [Subscriber(app, cases, sub=user, teams=[1, 2]) for user in ["ann", "bob"]]
     failures = {}

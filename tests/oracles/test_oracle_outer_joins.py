@@ -3,7 +3,6 @@
 import os
 import random
 
-from live import KEY_IS_SENT
 from query_cases import Case, assert_live
 from read_counts import assert_no_repairs
 
@@ -62,7 +61,6 @@ def test_results_equal_the_database_after_every_commit(app):
     for _ in range(200):
         app.sql(write(rng))
     app.env["TIDINGS_LIMITS_WEB_WATCHES_PER_SOCKET"] = "1000"
-    app.expected_warnings.append(KEY_IS_SENT)
     cases = [query(rng) for _ in range(60)]
     subscriber = assert_live(app, cases, [write(rng) for _ in range(60)])
     assert sum(len(states) > 1 for states in subscriber.states.values()) > len(cases) / 2

@@ -16,7 +16,7 @@ from contextlib import closing
 from dataclasses import dataclass
 
 import pytest
-from live import KEY_IS_SENT, Client, seq
+from live import Client, seq
 from query_cases import Case, declare
 from read_counts import assert_no_repairs
 from sparse_queries import KEYS, USERS, Data, Generator, on_wire, tables_in
@@ -89,7 +89,6 @@ class Oracle:
             app.sql("pragma synchronous = off")
         declared, self.subscriptions = generate(app, self.data)
         app.env["TIDINGS_LIMITS_WEB_WATCHES_PER_SOCKET"] = "1000"
-        app.expected_warnings.append(KEY_IS_SENT)
         app.start(declare(declared) + TICKS)
         self.clients = {}
         for user in USERS:

@@ -162,7 +162,7 @@ class Site:
             file.write(f"""connections = 2\n{database}
                 settings = {{ "{PREFIX}plan" = "", "{PREFIX}level" = "" }}""")
         self.backend = Backend(self.app)
-        self.app.expected_warnings += ["cannot rule out", "bypasses the row-level security"]
+        self.app.expected_warnings.append("cannot rule out")
         self.app.start()
 
     def is_refused(self, caller: int, number: int) -> bool:
@@ -242,7 +242,11 @@ def mutation(site: Site, caller: int, number: int) -> str:
         ),
         f"update t{number} set org = org where {site.conditions[number]} returning id",
     ]
-    return f'[mutations.m{caller}]\nsql = {json.dumps(statements)}\npolicy = "true"\n'
+    return f"""[mutations.m{caller}]
+        sql = {json.dumps(statements)}
+        policy = "true"
+        require_rows = false
+        bypass_row_security = true\n"""
 
 
 @pytest.fixture

@@ -404,7 +404,7 @@ POSTGRES = {
         update tasks set code = repeat('a', 5000)""",
     ),
     "a whole-row reference": Rule(
-        f"select t.id, to_jsonb(l) as label, row_to_json(t.*) as task {LABELLED} order by 1",
+        f"select t.id, l::text as label, json_build_array(t.*) as task {LABELLED} order by 1",
         OTHER_LABEL,
         """update labels set unused = 1 where id = 1
         update tasks set unused = 1 where id = 1""",

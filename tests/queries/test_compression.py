@@ -12,7 +12,7 @@ pytestmark = only("sqlite")
 
 CONFIG = """
 [queries.board]
-sql = "select * from issues order by id"
+sql = "select id, title, status, assignee, comments from issues order by id"
 policy = "true"
 """
 WORDS = ["fix", "add", "crash", "login", "slow", "page", "export", "search", "filter", "button"]

@@ -453,27 +453,11 @@ def test_a_handle_survives_a_rebuilt_table_but_not_a_new_schema_of_the_same_name
 
 
 @only("postgres")
-def test_bypassing_row_security_is_reported_unless_it_is_intended(app, role):
+def test_a_partition_has_the_row_security_of_its_parent(app):
     app.sql("""create table parts (id int primary key) partition by range (id);
         create table part partition of parts default;
         alter table parts enable row level security""")
-    declarations = f"""
-        [entities.notes]
-        shape = "true"
-        [queries.notes]
-        sql = "{IDS}"
-        policy = "true"
-        [mutations.remove]
-        sql = "delete from notes"
-        policy = "true"
-        """
-    app.configure(declarations)
-    code, output = app.run("check")
-    assert code == 0, output
-    for subject in ["shape `notes`", "query `notes`", "mutation `remove`"]:
-        assert f"{subject} bypasses the row-level security" in output
-    backend = start(app, declarations, 'bypass_row_security = ["notes"]')
-    assert "row-level security" in refusal(backend.post("select id from part"))
+    assert "row-level security" in refusal(start(app).post("select id from part"))
 
 
 @only("postgres")

@@ -19,7 +19,7 @@ CONFIG = """
 [live]
 tables = ["*"]
 [queries.notes]
-sql = "select * from notes order by id"
+sql = "select id, n from notes order by id"
 policy = "true"
 [queries.private]
 sql = "select id from notes"
@@ -30,7 +30,7 @@ shape = "true"
 sql = "insert into notes (id) values (:id)"
 policy = "true"
 """
-NOTES = "select * from notes order by id"
+NOTES = "select id, n from notes order by id"
 EMIT = """select oid::regprocedure::text as name from pg_proc
     where proname = 'pg_logical_emit_message' and proargtypes[2] = 'text'::regtype"""
 

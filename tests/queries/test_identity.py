@@ -18,10 +18,10 @@ per_user = 1
 [limits.channels]
 topics_per_user = 1
 [queries.items]
-sql = "select * from carts order by org, owner, item"
+sql = "select org, owner, item from carts order by org, owner, item"
 policy = "true"
 [mutations.add]
-sql = "insert into carts values (claims.org, claims.sub, :item) returning *"
+sql = "insert into carts values (claims.org, claims.sub, :item) returning org, owner, item"
 policy = "claims.sub != null"
 [mutations.renew]
 action = "{action}"

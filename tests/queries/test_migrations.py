@@ -116,7 +116,8 @@ def test_300_statements_wait_for_their_plans_while_other_pages_continue(
 @pytest.mark.parametrize("kind", ["posted", "declared"])
 def test_no_write_is_lost_in_a_series_of_migrations(app: App, kind: str) -> None:
     app.sql(SCHEMA)
-    window = "select * from orders where customer = 1 order by id"
+    columns = "*" if kind == "posted" else "id, customer, total"
+    window = f"select {columns} from orders where customer = 1 order by id"
     pages = Pages(app, [NOTES, TAGS, ORDERS, window], kind)
     with (
         writing(app, "insert into notes values ({}, 'during')"),

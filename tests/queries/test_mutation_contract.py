@@ -195,15 +195,18 @@ create policy unclaimed on guarded using (id = 0) with check (true);
 """
 
 
-def test_require_rows_rejects_a_write_without_a_row_and_all_its_effects(app: App) -> None:
+def test_a_write_without_a_row_is_rejected_with_all_its_effects(app: App) -> None:
     cases = CONDITIONAL + (POSTGRES_CONDITIONAL if app.is_postgres else SQLITE_CONDITIONAL)
     app.sql(SCHEMA + (POSTGRES_TRIGGERS if app.is_postgres else SQLITE_TRIGGERS))
     declared = [
-        mutation(f"m{number}", sql(*statements), "require_rows = true", PUBLISH)
+        mutation(f"m{number}", sql(*statements), "bypass_row_security = true", PUBLISH)
         for number, statements in enumerate(cases)
     ]
-    app.start(CHANNEL + MARK + "".join(declared))
+    optional = mutation("optional", sql(FINISH), "require_rows = false", PUBLISH)
+    app.start(CHANNEL + MARK + optional + "".join(declared))
     client = follow(app)
+    assert app.mutate("optional", {"id": 2}, **ANN).json()["records"] == {}
+    assert received(client) == [{"id": 2}]
 
     def tables() -> list[list[Json]]:
         return [app.select(f"select * from {table} order by 1") for table in ["tasks", "log"]]
@@ -231,31 +234,10 @@ def test_required_rows_count_although_they_are_too_large_to_return(app: App) -> 
     app.sql(SCHEMA + f"update tasks set title = '{'x' * 300_000}'")
     statements = sql("select title from tasks", f"{FINISH} returning id, title")
     limit = "[limits.queries]\nresult_bytes = 10000\n"
-    app.start(limit + mutation("finish", statements, "require_rows = true"))
+    app.start(limit + mutation("finish", statements))
     assert app.mutate("finish", {"id": 1}, **ANN).json()["records_omitted"]
     rejected = app.mutate("finish", {"id": 2}, **ANN).json()["error"]
     assert rejected["detail"] == "statement 2 changed no row, so nothing was written"
-
-
-@only("sqlite")
-def test_check_warns_of_events_without_a_write(app: App) -> None:
-    app.sql(SCHEMA + SQLITE_TRIGGERS)
-    warned = [[sql(*statements), PUBLISH] for statements in CONDITIONAL + SQLITE_CONDITIONAL]
-    upsert = "insert into tasks (id) values (:id) on conflict (id) do update set done = 1"
-    quiet = [
-        [sql(FINISH)],
-        [sql(FINISH), PUBLISH, "require_rows = true"],
-        [sql(FINISH), PUBLISH, "require_rows = false"],
-        [sql(LOG, upsert), PUBLISH],
-        [sql(LOG), PUBLISH.replace("={", "=t-{")],
-        [sql(f"insert into log values ((select id from tasks where {OWN}))"), PUBLISH],
-    ]
-    declared = [mutation(f"m{number}", *lines) for number, lines in enumerate(warned + quiet)]
-    app.configure(CHANNEL + MARK + "".join(declared))
-    status, output = app.run("check")
-    named = [line.split("`")[1] for line in output.splitlines() if "`require_rows = true`" in line]
-    assert (status, set(named)) == (0, {f"m{number}" for number in range(len(warned))}), output
-    assert "the same topic for everyone: `t-{claims.org}` is not one claim" in output
 
 
 @only("postgres")
@@ -265,13 +247,15 @@ def test_a_bad_declaration_names_its_key_and_the_fix(app: App, action: str) -> N
     cases = [
         ([action, "require_rows = true"], "require_rows: an action has no rows"),
         ([sql("select 1"), "require_rows = true"], "require_rows: only the rows of INSERT"),
-        ([sql(f"(with a as ({LOG}) select 1)"), "require_rows = true"], "sql: for `require_rows`"),
+        ([sql(f"(with a as ({LOG}) select 1)")], "sql: for `require_rows`"),
         ([sql(LOG), "defaults = { di = 1 }"], "defaults: unknown parameter `di`; expected id"),
         ([sql(LOG), 'defaults = { id = "x" }'], "defaults: `id` must be an integer"),
         ([set_mood, 'defaults = { mood = "x" }'], "defaults: `mood` must be one of: calm"),
         ([sql(LOG), 'ignored_params = ["id"]'], "ignored_params: `id` is still a parameter"),
         ([action, "defaults = { a = 1 }", 'ignored_params = "a"'], "ignored_params: `a` also has"),
         ([sql(LOG), PUBLISH.replace("={", "={id}-{")], "publish: `{id}-{claims.org}` is not one"),
+        ([sql(LOG), PUBLISH.replace("={", "=t-{")], "publish: `t-{claims.org}` is not one claim"),
+        ([sql(LOG), PUBLISH.replace("=all", "=t-{id}")], "publish: `t-{id}` is not one parameter"),
         ([sql("insert into log values (:claims.org)")], "sql: "),
     ]
     declared = [mutation(f"m{number}", *lines) for number, (lines, _) in enumerate(cases)]

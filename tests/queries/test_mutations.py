@@ -28,6 +28,7 @@ publish = [{ channel = "board?team={team}", event = "voted" }]
 [mutations.renew]
 sql = ["delete from tasks", "insert into tasks (id, secret) values (:id, :secret) returning secret"]
 policy = "claims.admin"
+allow_columns = ["secret"]
 [channels.board]
 params = { team = "int" }
 policy = "claims.sub != null"
@@ -40,7 +41,6 @@ VOTE = {"n": 1, "team": 1}
 
 def start(app, extra=""):
     app.sql(SCHEMA)
-    app.expected_warnings.append("the mutation `renew` sends each row's primary key")
     app.start(CONFIG + extra)
 
 
@@ -66,7 +66,9 @@ def test_a_mutation_is_atomic_and_returns_only_exposed_columns(app):
         "task": [(["1"], {"id": 1, "team": 1, "votes": 1})],
     }
     renewed = app.mutate("renew", {"id": 2, "secret": "'); --"}, admin=True)
-    assert records(renewed) == {"task": [(["1"], None), (["2"], {"secret": "'); --"})]}
+    deleted, (key, row) = records(renewed)["task"]
+    assert (deleted, row) == ((["1"], None), {"secret": "'); --"})
+    assert key != ["2"], "RETURNING omits the key"
 
 
 def test_a_mutation_with_too_many_records_commits_once_without_them(app):
@@ -77,10 +79,10 @@ sql = [
   "update tasks set votes = votes + :n where id = 1",
 ]
 policy = "true"
+allow_columns = ["secret"]
 [limits.queries]
 result_bytes = 10000
 """
-    app.expected_warnings.append("the mutation `bulk` sends each row's primary key")
     start(app, config)
     # Team 2 has many rows, and team 3 has one large row.
     values = ", ".join(f"({number}, 2, 0, '')" for number in range(3, 2000))

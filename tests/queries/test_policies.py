@@ -4,7 +4,7 @@ import itertools
 import json
 import random
 
-from live import KEY_IS_SENT, Client, bearer, only
+from live import Client, bearer, only
 
 NOTES = """
 create table notes (id integer primary key, owner text, team integer);
@@ -178,7 +178,7 @@ def test_a_claim_is_not_read_as_another_identity(app):
     assert results == [[2], 403, [1, 2, 3]]
 
 
-def test_a_key_that_is_not_selected_can_be_hidden(app):
+def test_a_key_that_is_not_selected_is_hidden(app):
     app.sql("""create table sessions (token text primary key, who text);
         insert into sessions values ('secret-1', 'ada')""")
     config = query("who", "select who from sessions order by who", "true")
@@ -189,14 +189,16 @@ columns = ["who"]
 sql = "update sessions set who = :who"
 policy = "true"
 """
-    app.expected_warnings.append(KEY_IS_SENT)
     app.start(config)
-    assert "the query `who` sends each row's primary key" in app.log()
-    assert "the mutation `rename` sends" in app.run("check")[1]
-    assert "secret-1" in app.get("who").text
+    first = app.get("who").json()["rows"]
+    assert "secret" not in json.dumps(first)
+    app.stop()
+    app.start()
+    assert app.get("who").json()["rows"][0]["key"] == first[0]["key"]
     app.stop()
     app.env["TIDINGS_DATABASE_KEY_SECRET"] = "0123456789abcdef" * 4
     app.start()
+    assert app.get("who").json()["rows"][0]["key"] != first[0]["key"]
     client = Client(app, "who")
     client.settle()
     [record] = app.mutate("rename", {"who": "bob"}).json()["records"]["sessions"]
@@ -204,7 +206,6 @@ policy = "true"
     assert client.settle() == [[{"who": "bob"}, {"who": "eve"}]]
     assert client.entries["query:who"][0][0] == record["key"]
     assert "secret" not in json.dumps(client.entries) + app.get("who").text
-    assert "primary key" not in app.log()
 
 
 @only("sqlite")

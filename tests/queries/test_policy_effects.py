@@ -3,7 +3,7 @@
 import json
 
 import pytest
-from live import DISABLED, OUTDATED_QUERY, Client, only, seq
+from live import OUTDATED_QUERY, Client, only, seq
 from query_cases import CLAIMS, FAILED, Case, Subscriber, assert_live, declare
 from shape_clients import Log
 from test_row_security import role  # noqa: F401
@@ -129,25 +129,6 @@ def test_declarations_of_version_0_1_work_with_a_warning(app):
     status, output = app.run("check")
     assert status == 0
     assert all(warning in output and warning in app.log() for warning in warnings), output
-
-
-@only("sqlite")
-def test_the_first_start_after_version_0_1_fails_if_a_query_is_refused(app):
-    app.sql(FOLDERS)
-    app.start(declare([Case("select 1 as one")]))
-    app.stop()
-    app.configure(declare([Case("select date('now') as today")]))
-    # Version 0.1 wrote no such file.
-    [key] = app.folder.rglob("live-secret")
-    hidden = key.rename(key.with_name("hidden"))
-    status, output = app.run(
-        "serve", "--http=127.0.0.1:0", "--mark=127.0.0.1:0", "--admin=127.0.0.1:0"
-    )
-    assert status != 0
-    assert "reads the clock" in output
-    hidden.rename(key)
-    app.expected_warnings.append(DISABLED)
-    app.start()
 
 
 def create_issues(app):

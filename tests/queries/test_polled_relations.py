@@ -78,12 +78,12 @@ def test_queries_with_refresh_follow_every_kind_of_relation(app):
         create user mapping for current_user server here options (user '{app.db.info.user}');
         create foreign table far (id int) server here options (table_name 'remote')""")
     statements = {
-        "summary": "select * from summary order by team",
-        "outer": "select * from outer_summary order by team",
+        "summary": "select team, total from summary order by team",
+        "outer": "select team, total from outer_summary order by team",
         "largest": "select largest()",
         "labelled": LABELLED,
-        "drafts": "select * from drafts",
-        "far": "select * from far",
+        "drafts": "select id from drafts",
+        "far": "select id from far",
     }
     queries = "".join(query(name, sql, "1s") for name, sql in statements.items())
     backend = start(app, ALL_TABLES + queries)

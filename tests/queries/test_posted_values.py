@@ -1,4 +1,6 @@
-"""Parameters that nothing types, and the warning about secret columns, for every client."""
+"""Parameters that nothing types, secret columns and the server's warnings, for every client."""
+
+import time
 
 import pytest
 import tidings
@@ -26,27 +28,33 @@ def test_a_string_that_nothing_types_is_text(app):
             client.live(sql, ["-", "id", "c", 7], user=7, connection={})
 
 
-def test_columns_that_look_secret_are_sent_with_one_warning(app, caplog):
-    def warnings(sql):
-        caplog.clear()
-        assert client.live(sql, user=7, connection={})["rows"]
-        return [message.partition(", which may be secret")[0] for message in caplog.messages]
+def test_columns_that_look_secret_are_refused(app):
+    app.sql(SCHEMA)
+    refusals = {
+        "select * from project": "`api_key`, `pingKey`",
+        "select id, api_key as code from project": "`api_key`",
+    }
+    if app.is_postgres:
+        refusals["select json_agg(p) as a from project p"] = "`api_key`, `pingKey`"
+    with serve(app, 'allow_columns = ["Webhook_Secret"]') as client:
+        for sql, names in refusals.items():
+            with pytest.raises(tidings.ApiError, match=f"send {names}, which may be secret"):
+                client.live(sql, user=7, connection={})
+        for sql in [
+            "select id, sort_key, token_type, token_count from project where api_key is null",
+            "select id, has_secret, webhook_secret as project_webhook_secret from project",
+        ]:
+            assert client.live(sql, user=7, connection={})["rows"]
 
+
+@only("sqlite")
+def test_a_warning_is_logged_once_with_its_statement(app, caplog):
     tidings.live.warn_once.cache_clear()
     app.sql(SCHEMA)
-    nested = "json_build_array" if app.is_postgres else "json_array"
-    with serve(app, 'accept_secret_columns = ["Webhook_Secret"]') as client:
-        assert warnings("select * from project") == ["the page receives `api_key`, `pingKey`"]
-        assert warnings("select * from project") == []
-        long = f"select * from project\n where name <> '{'x' * 500}'"
-        assert warnings(long) and caplog.messages[0].endswith("x" * 83 + "...")
-        client.live(long, user=7, connection={}, name="/projects")
-        assert caplog.messages[1].endswith(", in: /projects")
-        assert warnings("select id, name from project where api_key is null") == []
-        assert warnings("select id, webhook_secret as project_webhook_secret from project") == []
-        for sql in [
-            "select api_key from project",
-            "select id, api_key as code from project",
-            f"select {nested}(id, api_key) as a from project",
-        ]:
-            assert warnings(sql) == ["the page receives `api_key`"], sql
+    sql = f"select id from project\n where id < ? and name <> '{'x' * 500}'"
+    with serve(app) as client:
+        for name in [None, None, "/projects"]:
+            client.live(sql, [int(time.time())], user=7, name=name)
+    unnamed, named = caplog.messages
+    assert "stays fixed" in unnamed and unnamed.endswith("x" * 60 + "...")
+    assert named.endswith(", in: /projects")

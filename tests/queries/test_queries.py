@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 from httpx_sse import connect_sse
-from live import KEY_IS_SENT, OUTDATED_QUERY, STREAM_STOPPED, Client, any_database, seq, token
+from live import OUTDATED_QUERY, STREAM_STOPPED, Client, any_database, seq, token
 from waiting import wait_for
 
 SCHEMA = """
@@ -23,7 +23,7 @@ max_limit = 100
 sql = "select count(*) as n from tasks where team = :team"
 policy = "claims.teams contains params.team"
 [queries.mine]
-sql = "select * from tasks"
+sql = "select id, team, owner, rank from tasks"
 policy = "claims.sub != null and owner = claims.sub"
 [queries.find]
 sql = "select id from tasks where id = any(:ids) and (:owner is null or owner = :owner)"
@@ -149,7 +149,6 @@ def test_a_stream_resumes_from_a_read_but_not_from_before_its_snapshot(app):
 
 @any_database
 def test_a_slow_reader_skips_to_the_current_rows(app):
-    app.expected_warnings.append(KEY_IS_SENT)
     start(app, '[queries.one]\nsql = "select owner, rank from tasks limit 1"\npolicy = "true"')
     fast, headers = Client(app, "one"), {"Accept": "application/x-ndjson"}
     with app.http.stream("GET", "/v1/watch?scope=query:one", headers=headers) as slow:
@@ -212,7 +211,8 @@ def test_values_and_names_are_the_same_in_snapshots_and_patches(app):
     )
     app.sql(f"""create table "Order Items" ("select" text primary key, "naïve" bigint, j json,
                 b {blob}, f double precision, __proto__ boolean)""")
-    app.start("""[queries.all]\nsql = 'select * from "Order Items"'\npolicy = "true"\n""")
+    sql = 'select "select", "naïve", j, b, f, __proto__ from "Order Items"'
+    app.start(f"[queries.all]\nsql = '{sql}'\npolicy = 'true'\n")
     client, big = Client(app, "all"), 2**53 + 1
     client.settle()
     app.sql(f"""insert into "Order Items" values ('"\n', {big}, '[1,\n2]', {data}, {huge}, true)""")

@@ -84,6 +84,7 @@ def test_a_stream_learns_why_it_is_closed(app):
 @any_database
 def test_an_invalid_file_changes_nothing(app):
     config = query("tasks") + channel("room", more='records = ["tasks"]')
+    config += '[entities.tasks]\ncolumns = ["id", "owner"]\n'
     start(app, config)
     member = Member(app, "room")
     assert member.join() == "ack"
@@ -175,7 +176,7 @@ def test_events_from_a_time_without_history_are_a_gap(app):
 @only("sqlite")
 def test_a_column_that_an_entity_has_lost_is_not_replayed(app):
     room = channel("room", more='records = ["tasks"]\nhistory = 10')
-    start(app, room)
+    start(app, room + '[entities.tasks]\nallow_columns = ["secret"]')
     member = Member(app, "room")
     assert member.join() == "ack"
     cursors = dict(member.cursors)
@@ -242,7 +243,7 @@ def test_dev_follows_the_file_and_the_schema(app):
     assert app.run("query", "get", "--sql", "select id from labels")[0] == 0
 
     app.expected_warnings.append("reload failed")
-    path.write_text(text + '[queries.notes]\nsql = "select * from notes"\npolicy = "true"')
+    path.write_text(text + '[queries.notes]\nsql = "select id from notes"\npolicy = "true"')
     wait_for(lambda: "reload failed" in app.log())
     app.sql("create table notes (id integer primary key)")
     wait_for(lambda: "notes" in types.read_text())

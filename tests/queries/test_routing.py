@@ -4,7 +4,7 @@ import re
 from dataclasses import astuple
 
 import pytest
-from live import KEY_IS_SENT, Client, only, seq
+from live import Client, only, seq
 from query_cases import Case, assert_none, declare
 from read_counts import assert_no_repairs, counters, reads
 from routing_rules import COMMON, LABELLED, POSTGRES, SQLITE, TABLES, Rule
@@ -83,7 +83,6 @@ def test_each_rule_follows_relevant_writes_and_ignores_the_others(app):
         Case(rule.sql, {"team": 1} if ":team" in rule.sql else {}, rule.policy, rule.reference)
         for rule in rules
     ]
-    app.expected_warnings.append(KEY_IS_SENT)
     app.start(declare(cases))
     failures = [
         f"{name}: {violation}"

@@ -6,7 +6,7 @@ import random
 import uuid
 
 import pytest
-from live import KEY_IS_SENT, OUTDATED_QUERY, Client, only
+from live import OUTDATED_QUERY, Client, only
 from test_handles import Backend, page, rows
 
 pytestmark = only("postgres")
@@ -164,7 +164,7 @@ def test_no_plan_or_setting_passes_to_the_next_caller(app, role):
         insert into notes values (1, 1, 'ann'), (2, 1, 'bob')""")
     sql = "select owner, team from notes order by id"
     everything = f'[queries.everything]\nsql = "{sql}"\npolicy = "true"\n'
-    app.expected_warnings += [KEY_IS_SENT, "`everything` bypasses the row-level security"]
+    everything += "bypass_row_security = true\n"
     start(app, declare("notes", sql, role) + "reads = []\n" + everything)
     clients = [Client(app, "notes", sub=user) for user in ("ann", "bob")]
     for team in range(8):

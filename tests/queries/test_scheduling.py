@@ -22,7 +22,7 @@ CONFIG = """
 sql = "select count(*) as total from notes where task = :id"
 policy = "true"
 [queries.all_notes]
-sql = "select * from notes"
+sql = "select id, task from notes"
 policy = "true"
 [queries.title]
 sql = "select upper(title) as title from tasks where id = :id"

@@ -59,10 +59,10 @@ HIDDEN_READS = {
     "select id ### team as n from docs order by id": "add_heads",
     "select cast(d as int) as n from docs d order by id": "readers",
     "select total(team) from docs": "add_heads",
-    "select * from sizes order by id": "headcount",
+    "select id, headcount from sizes order by id": "headcount",
     "select wrapper(team) from docs order by id": "headcount",
-    "select * from rows from (headcount(1)) as t(n)": "headcount",
-    "select * from crosstab('select login, id, team from members order by 1, 2') "
+    "select n from rows from (headcount(1)) as t(n)": "headcount",
+    "select login, a, b from crosstab('select login, id, team from members order by 1, 2') "
     "as t(login text, a int, b int)": "crosstab",
 }
 
@@ -355,8 +355,8 @@ def rare_syntax(app):
                 expressions.append(expression)
         queries = [
             "select id, team, n from docs, rows from (abs(team)) as t(n)",
-            "select id, team, (json_each_text(json_build_object('a', title))).* from docs",
-            "select * from "
+            "select id, team, (json_each_text(json_build_object('a', title))).value from docs",
+            "select id, team from "
             "(select id, team from docs order by team fetch first 1 rows with ties) t",
             "with recursive t as (select id, team from docs union all select id, team from t) "
             "cycle id set is_cycle using path select id, team from t",
@@ -364,7 +364,7 @@ def rare_syntax(app):
     else:
         expressions.append("title not glob 't*'")
         queries = [
-            "with t as materialized (select id, team from docs) select * from t",
+            "with t as materialized (select id, team from docs) select id, team from t",
             "select docs.id, team, boss from docs cross join teams on teams.id = team",
         ]
     return queries + [f"select id, team, {expression} as n from docs" for expression in expressions]
@@ -375,7 +375,9 @@ def test_rare_syntax_is_live_in_queries_and_views(app):
     cases = []
     for number, sql in enumerate(rare_syntax(app)):
         app.sql(f"create view rare{number} as {sql}")
-        view = f"select * from rare{number}"
+        described = app.db.execute(f"select * from rare{number}").description
+        columns = ", ".join(f'"{name}"' for name, *_ in described)
+        view = f"select {columns} from rare{number}"
         cases += [
             Case(
                 f"{sql} where team = :team /* :a */ and ':b' <> '' order by 1", {"team": 1}, policy
@@ -415,7 +417,8 @@ def test_ordinary_and_repeated_names_work_with_a_row_policy(app):
         "select top, id from docs where true",
         "select id member from docs where true",
         "select id, id, team as id from docs where true",
-        "select * from docs join teams on teams.id = team where due is null",
+        "select docs.id, title, teams.id, boss from docs join teams on teams.id = team "
+        "where due is null",
         *(
             f"select {alias}.id from docs {alias} where true"
             for alias in ["settings", "open", "format", "output", "top", "member", "sample"]

@@ -4,7 +4,7 @@ import re
 import uuid
 
 import pytest
-from live import KEY_IS_SENT, Client, only
+from live import Client, only
 from query_cases import Case, assert_none, declare
 from read_counts import assert_no_repairs, counters, reads
 from test_handles import Backend, page
@@ -123,7 +123,6 @@ def violations(app, cases, clients, foreign, own):
 
 
 def assert_routed(app, cases, foreign, own):
-    app.expected_warnings.append(KEY_IS_SENT)
     app.start(declare(cases))
     clients = [Client(app, entry.target(number)) for number, entry in enumerate(cases)]
     assert_none(list(violations(app, cases, clients, foreign, own)))

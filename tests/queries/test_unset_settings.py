@@ -6,7 +6,7 @@ from contextlib import ExitStack
 
 import psycopg
 import pytest
-from live import DISABLED, App, Client, only
+from live import App, Client, only
 from pgbouncer import pgbouncer_url
 from ports import free_port
 from shape_clients import Log
@@ -93,25 +93,14 @@ def test_a_function_whose_setting_grants_nothing_is_served_with_a_warning(app, r
     assert "`app.who`" in app.log()
 
 
-def test_a_setting_that_can_grant_stops_a_rollout_but_not_a_restart(app, role):
+def test_a_setting_that_can_grant_prevents_every_start(app, role):
+    start(app)
+    app.stop()
     config, names = declare(app, role, GRANTING)
     app.configure(config)
     code, output = app.run(*SERVE)
     assert code != 0
     assert set(re.findall(r"queries\.(\w+)\.\w+: .*`app.who`", output)) == names
-
-    start(app)
-    app.stop()
-    app.expected_warnings.append(DISABLED)
-    app.start(config)
-    assert {app.get(name, sub="a").status_code for name in names} == {500}
-    app.stop()
-    # Version 0.3 left the file empty, and 0.2 had none.
-    [marker] = app.folder.rglob("settings-checked")
-    marker.write_text("")
-    assert app.run(*SERVE)[0] != 0
-    marker.unlink()
-    assert app.run(*SERVE)[0] != 0
 
 
 @pytest.mark.parametrize("pool_mode", [None, "transaction"])
@@ -344,6 +333,7 @@ def test_a_policy_without_a_role_does_not_see_what_another_caller_has_left(
     config = f"""{declare_policies(app, role, ["true"])}
         [entities.notes]
         shape = "id = 1 or has_org()"
+        bypass_row_security = true
         [channels.staff]
         policy = "exists (select 1 from notes where has_org())"
         [mutations.notify]
@@ -351,7 +341,7 @@ def test_a_policy_without_a_role_does_not_see_what_another_caller_has_left(
         policy = "exists (select 1 from notes where has_org())"
         """
     app.expected_warnings.append("`request.jwt.claim.org`")
-    start(app, config, 'connections = 1\nbypass_row_security = ["notes"]')
+    start(app, config, "connections = 1")
     assert app.rows("t0", sub="bob", org="b")
     shape = Log(app, {"sub": "ann"}, table="notes")
     assert shape.ids() == [1]
@@ -379,7 +369,7 @@ def test_a_direct_address_that_cannot_read_is_not_needed_where_a_pooler_will_do(
             connection = stack.enter_context(psycopg.connect(app.database))
             connection.execute("set local request.jwt.claim.org = 'a'")
     request.addfinalizer(app.stop)
-    start(app, config, 'connections = 1\nbypass_row_security = ["notes"]')
+    start(app, config, "connections = 1")
     assert ids(app.rows("t0", sub="bob", org="b")) == [2]
     assert app.mutate("notify", {}, sub="ann").status_code == 403
     assert app.rows("t0", sub="ann") == []

@@ -3,7 +3,7 @@
 import json
 
 from jsonschema import Draft202012Validator
-from live import KEY_IS_SENT, only
+from live import only
 from query_cases import Case, Subscriber, assert_live, assert_none, declare, describe, type_errors
 
 # A column's type, a value as Postgres reads it, and that value as it is sent.
@@ -45,7 +45,6 @@ def differences(source, row, expected):
 def assert_values(app, table, write):
     """After `write`, each case has its list of values in the column `c`."""
     cases = [case for case, _ in table]
-    app.expected_warnings.append(KEY_IS_SENT)
     app.start(declare(cases))
     subscriber = Subscriber(app, cases)
     subscriber.results()
@@ -69,8 +68,11 @@ def test_arrays_and_timestamps_can_be_sent_as_json(app):
     expected = {f"c{number}": value for number, (*_, value) in enumerate(POSTGRES_VALUES)}
     app.sql(f"""create type mood as enum ('glad'); create table t (id int primary key, {columns});
                 insert into t values (1, {literals})""")
-    cases = [Case("select * from t"), Case("select * from t where abs(id) > 0 order by id")]
-    insert = json.dumps(f"insert into t values (2, {literals}) returning *")
+    names = ", ".join(["id", *expected])
+    cases = [
+        Case(f"select {names} from t{rest}") for rest in ["", " where abs(id) > 0 order by id"]
+    ]
+    insert = json.dumps(f"insert into t values (2, {literals}) returning {names}")
     app.env["TIDINGS_DATABASE_VALUES"] = "json"
     app.start(f'{declare(cases)}[mutations.add]\nsql = {insert}\npolicy = "true"')
     subscriber = Subscriber(app, cases)
@@ -343,7 +345,6 @@ def test_columns_are_described_as_narrowly_as_sql_allows(app):
         schemas += [("mood", "glad", "gald"), ("tags", ["a"], [1])]
     statements = [*nullable, *(f"select {expression} as c from t" for expression, *_ in schemas)]
     app.env["TIDINGS_DATABASE_VALUES"] = "json"
-    app.expected_warnings.append(KEY_IS_SENT)
     app.start(declare(map(Case, statements)))
     queries = describe(app)
     failures = []

@@ -23,7 +23,6 @@ SECRET = "a secret that signs the tokens of these tests"
 TLS = httpx.create_ssl_context()
 # Warnings that several tests provoke.
 STREAM_STOPPED = "the database change stream stopped"
-KEY_IS_SENT = "sends each row's primary key"
 DISABLED = "disabled: tidings.toml"
 OUTDATED_QUERY = ["disabled until it fits the database again", "could not run the query"]
 LOG_LEVELS = ["warn", "info", "debug", "trace"]

@@ -298,19 +298,21 @@ for (const [engine, skip] of Object.entries({
     test("the current time advances with refresh, and is reported once", (t) =>
       checkClock(t, database));
     test("the samples of the manual are live", (t) => checkSamples(t, database));
-    test("a column that looks secret is reported once", async (t) => {
+    test("a column that looks secret is refused", () => {
+      const text = `select upper(title) as "apiKey" from issues`;
+      const posted = liveSql({ text }, { user, connection: {} });
+      return assert.rejects(posted, /send `apiKey`, which may be secret/);
+    });
+    test("a warning names its statement", async (t) => {
       const warn = t.mock.method(console, "warn", () => {});
-      const text = `select title as "apiKey" from issues as on_${engine}`;
-      const post = () => liveSql({ text }, { user, connection: {} });
-      await post();
-      await post();
-      assert.equal(warn.mock.callCount(), 1);
-      assert.match(warn.mock.calls[0].arguments[0], /receives `apiKey`, which may be secret/);
-      const long = { text: `${text}\n where title <> '${"x".repeat(500)}'` };
+      const now = engine === "SQLite" ? "?" : "cast($1 as bigint)";
+      const text = `select title from issues as on_${engine}
+        where votes < ${now} and title <> '${"x".repeat(500)}'`;
+      const long = { text, values: [Math.floor(Date.now() / 1000)] };
       await liveSql(long, { user, connection: {} });
-      assert.match(warn.mock.calls[1].arguments[0], /, in: select .{113}…$/);
+      assert.match(warn.mock.calls[0].arguments[0], /, in: select .{113}…$/);
       await liveSql(long, { user, connection: {}, name: `/${engine}` });
-      assert.ok(warn.mock.calls[2].arguments[0].endsWith(`, in: /${engine}`));
+      assert.ok(warn.mock.calls[1].arguments[0].endsWith(`, in: /${engine}`));
     });
   });
 }

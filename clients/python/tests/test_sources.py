@@ -33,7 +33,11 @@ find = {{ sql = "select id from tasks where title = :title and id = any(:ids)", 
 
 [mutations]
 add = {{ sql = "insert into tasks (title, rank) values (:title, :rank)", policy = "true" }}
-move = {{ sql = "update tasks set rank = rank + :by where id = :id", policy = "true" }}
+
+[mutations.move]
+sql = "update tasks set rank = rank + :by where id = :id"
+policy = "true"
+require_rows = false
 
 [entities.task]
 table = "tasks"

@@ -385,12 +385,12 @@ impl Settings {
                 .key_secret
                 .as_ref()
                 .map(|secret| rows::KeySecret::new(secret.as_str())),
+            is_clustered: self.bus.is_enabled(),
             values: self.database_values,
             live_tables: self.live.tables.clone(),
             accepts_other_databases: self.live.accepts_other_databases,
-            accepted_secret_columns: self.live.accepted_secret_columns.clone(),
+            live_allowed_columns: self.live.allowed_columns.clone(),
             settings: self.row_security.settings()?,
-            bypass_row_security: self.row_security.bypassed_tables.clone(),
             handle_keys: self.live.keys(self.bus.is_enabled())?,
             recordings: self.recordings(),
             ..self.queries.config.clone()

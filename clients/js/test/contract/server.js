@@ -30,7 +30,6 @@ policy = "claims.sub != null"
 [mutations.rename]
 sql = "update notes set text = :text where topic = :topic"
 policy = "claims.sub != null"
-require_rows = true
 [channels.chat]
 params = { topic = "string" }
 policy = "claims.sub != null"

@@ -19,7 +19,7 @@ jwt_secret = "${SECRET}"
 [database]
 url = "sqlite:tasks.db"
 [queries.tasks]
-sql = "select * from tasks order by id"
+sql = "select id, team, owner, likes from tasks order by id"
 policy = "true"
 [queries.team]
 sql = "select id, likes from tasks where team = :team order by id"

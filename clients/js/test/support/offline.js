@@ -46,18 +46,22 @@ policy = "true"
 [mutations.rename]
 sql = ["update notes set title = :title where id = :id and owner = claims.sub"]
 policy = "true"
+require_rows = false
 [mutations.remove]
 sql = ["delete from notes where id = :id and owner = claims.sub"]
 policy = "true"
+require_rows = false
 [mutations.vote]
 sql = ["update notes set votes = votes + :by where id = :id and owner = claims.sub"]
 policy = "true"
+require_rows = false
 [mutations.append]
 sql = [
   "insert into log (owner, tag) values (claims.sub, :tag)",
   "update notes set votes = votes + 1 where owner = claims.sub",
 ]
 policy = "true"
+require_rows = false
 [channels.chat]
 params = { owner = "string" }
 policy = "true"

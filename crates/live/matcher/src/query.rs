@@ -53,6 +53,8 @@ pub struct Query {
 pub enum QueryKind {
     /// `[queries.NAME]` in the configuration.
     Declared,
+    /// The same, with a policy that holds only in development mode.
+    DevOnly,
     /// A developer has typed it. It is usable only in development mode.
     AdHoc,
     /// The records or a policy of a channel.
@@ -179,7 +181,7 @@ impl Query {
     pub fn is_usable(&self, claims: &Claims, access: &Access) -> bool {
         let is_exposed = match self.kind {
             QueryKind::Declared => true,
-            QueryKind::AdHoc => access.grants.is_dev(),
+            QueryKind::AdHoc | QueryKind::DevOnly => access.grants.is_dev(),
             QueryKind::Channel | QueryKind::Posted | QueryKind::Shape(_) => false,
         };
         is_exposed && self.plan.callers.admits(claims, None)

@@ -13,6 +13,9 @@ use sql::{Params, Values};
 
 use crate::live::handle::HandleKey;
 
+/// The policy of a query that admits everyone in development mode, and otherwise nobody.
+pub const DEV_POLICY: &str = "development_mode";
+
 /// Everything that is declared, by name.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
@@ -25,9 +28,12 @@ pub struct Config {
     pub mutations: BTreeMap<String, MutationSpec>,
     /// Every channel.
     pub channels: BTreeMap<String, ChannelSpec>,
-    /// Hides the primary keys that are not among a row's columns.
+    /// Hides the primary keys that are not among a row's columns. By default, a generated one does.
     #[serde(skip)]
     pub key_secret: Option<KeySecret>,
+    /// True if other nodes must send the same keys, so that a generated secret will not do.
+    #[serde(skip)]
+    pub is_clustered: bool,
     /// The form of arrays, timestamps and SQLite's computed values.
     #[serde(skip)]
     pub values: Values,
@@ -37,15 +43,12 @@ pub struct Config {
     /// True if a posted statement can come from a connection to another database.
     #[serde(skip)]
     pub accepts_other_databases: bool,
-    /// The columns that posted statements send without a warning, although they look secret.
+    /// The columns that posted statements can send, although they look secret.
     #[serde(skip)]
-    pub accepted_secret_columns: Vec<String>,
+    pub live_allowed_columns: Vec<String>,
     /// The claim that fills each Postgres setting, as `claims.NAME`, or nothing to leave it unset.
     #[serde(skip)]
     pub settings: BTreeMap<String, String>,
-    /// The tables whose row policies declarations are meant to bypass, as in `live_tables`.
-    #[serde(skip)]
-    pub bypass_row_security: Vec<String>,
     /// The keys that open handles. The first seals new ones.
     #[serde(skip)]
     pub handle_keys: Vec<HandleKey>,
@@ -127,6 +130,12 @@ pub struct EntitySpec {
     pub persist: bool,
     /// Who can read which rows as a shape. Without it, the entity has no shapes.
     pub shape: Option<String>,
+    /// True if its shapes and channels are meant to ignore the row policies of its table.
+    #[serde(default)]
+    pub bypass_row_security: bool,
+    /// The columns that its shapes and channels can send, although they look secret.
+    #[serde(default)]
+    pub allow_columns: Vec<String>,
 }
 
 /// A live query.
@@ -149,6 +158,12 @@ pub struct QuerySpec {
     pub refresh: Option<Duration>,
     /// The Postgres role to read as, under row-level security. It makes `policy` optional.
     pub row_security: Option<String>,
+    /// True if it is meant to ignore the row policies of its tables.
+    #[serde(default)]
+    pub bypass_row_security: bool,
+    /// The columns that it can send, although they look secret.
+    #[serde(default)]
+    pub allow_columns: Vec<String>,
     /// The tables that its functions read.
     #[serde(default, deserialize_with = "one_or_many")]
     pub reads: Option<Vec<String>>,
@@ -177,8 +192,14 @@ pub struct MutationSpec {
     /// Events to publish after the commit.
     #[serde(default)]
     pub publish: Vec<PublishSpec>,
-    /// True if the transaction is rejected unless each of its writes affects a row.
+    /// Unless it is false, the transaction is rejected if one of its writes affects no row.
     pub require_rows: Option<bool>,
+    /// True if it is meant to ignore the row policies of its tables.
+    #[serde(default)]
+    pub bypass_row_security: bool,
+    /// The columns that it can return, although they look secret.
+    #[serde(default)]
+    pub allow_columns: Vec<String>,
     /// The values of the parameters that a call omits.
     #[serde(default, deserialize_with = "defaults")]
     pub defaults: Params,

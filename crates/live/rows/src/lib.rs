@@ -33,6 +33,7 @@ mod reload;
 mod resume;
 mod schema;
 mod scope;
+mod secret_columns;
 mod service;
 mod shape;
 mod shared;
@@ -41,8 +42,8 @@ mod sleep;
 mod subscribe;
 
 pub use config::{
-    ChannelSpec, Config, EntitySpec, Mode, MutationSpec, PublishSpec, QuerySpec, RecordingsConfig,
-    RouteConfig,
+    ChannelSpec, Config, DEV_POLICY, EntitySpec, Mode, MutationSpec, PublishSpec, QuerySpec,
+    RecordingsConfig, RouteConfig,
 };
 pub use diagnosis::explain::{Explanation, MissingIndex};
 pub use diagnosis::inspect::{Declarations, QueryReport};
@@ -63,6 +64,7 @@ pub use recordings::request::{
 };
 pub use reload::ReloadError;
 pub use schema::{Needs, Problem, RecordColumn, RecordTypes, Schema};
+pub use secret_columns::looks_secret;
 pub use service::{QueryResult, Rows};
 pub use shape::{LiveRows, Select, ShapeTable};
 pub use sql::Values;

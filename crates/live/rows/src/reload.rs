@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use crate::capture::CaptureGuard;
 use crate::config::{Config, QuerySpec};
 use crate::fault::interrupted;
-use crate::live::tables;
+use crate::live::plan::check_allowed;
 use crate::manifest::QueryInfo;
 use crate::schema::Problem;
 use crate::service::Rows;
@@ -134,15 +134,8 @@ async fn prepare(
 
 fn apply(shared: &Shared, config: Config, stream: Arc<Stream>) {
     let posted = shared.plans(|plans, _| Vec::from_iter(plans.posted.queries().cloned()));
-    let is_disallowed = |query: &&Arc<Query>| {
-        !query.is_recorded()
-            && tables::check(
-                &config.live_tables,
-                &query.plan.source_tables,
-                &query.catalog,
-            )
-            .is_err()
-    };
+    let is_disallowed =
+        |query: &&Arc<Query>| !query.is_recorded() && check_allowed(&config, query).is_err();
     let disallowed: HashSet<_> = posted
         .iter()
         .filter(is_disallowed)

@@ -5,6 +5,7 @@ mod names;
 mod needs;
 mod pins;
 mod records;
+mod refusals;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -19,7 +20,7 @@ pub(crate) use self::pins::Pins;
 pub use self::records::{RecordColumn, RecordTypes};
 use crate::config::Config;
 use crate::live::tables;
-use crate::mutations::{Mutation, Publication};
+use crate::mutations::Mutation;
 use crate::shape::ShapeEntity;
 
 /// Every declaration that could be planned, and what is wrong with the others.
@@ -27,7 +28,7 @@ use crate::shape::ShapeEntity;
 pub struct Schema {
     /// The declarations that cannot be used.
     pub problems: Vec<Problem>,
-    /// Declarations that work, but may disclose more than their author meant to.
+    /// What works, but should be written differently.
     pub warnings: Vec<String>,
     /// What the change stream must cover.
     pub capture: Capture,
@@ -57,15 +58,8 @@ pub struct Problem {
     pub key: &'static str,
     /// The cause and the fix.
     pub message: String,
-    /// True if no change to the database can correct it.
+    /// True if it prevents a start, because the declaration is unsafe or wrong for any schema.
     pub is_fatal: bool,
-}
-
-impl Problem {
-    /// True if a function reads a setting whose absence may grant rows.
-    pub fn is_unset_setting(&self) -> bool {
-        self.message.contains(sql::UNSET_SETTING_REFUSAL)
-    }
 }
 
 impl fmt::Display for Problem {
@@ -79,29 +73,6 @@ impl fmt::Display for Problem {
 }
 
 impl Schema {
-    /// Further warnings for `tidings check`. The server does not log them, because they also apply
-    /// to declarations that work as intended.
-    pub fn advice(&self) -> impl Iterator<Item = String> {
-        let mutations = self.mutations.iter();
-        let unchecked = mutations.filter(|(_, mutation)| mutation.may_publish_without_writing());
-        let unchecked = unchecked.map(|(name, _)| {
-            format!(
-                "the mutation `{name}` publishes its events even if a statement changes no row; \
-                 set `require_rows = true` to reject such a call, or `false` if that is intended"
-            )
-        });
-        let unfilled = self.mutations.iter().flat_map(|(name, mutation)| {
-            let warnings = mutation
-                .publish
-                .iter()
-                .flat_map(Publication::unfilled_claims);
-            warnings.map(move |warning| {
-                format!("the mutation `{name}` publishes to the same topic for everyone: {warning}")
-            })
-        });
-        unchecked.chain(unfilled)
-    }
-
     /// What the stream covers once statements have used every table that they can.
     pub fn possible_capture(&self) -> Capture {
         self.capture_with(&self.listed_tables.keys().copied().collect())
@@ -226,28 +197,6 @@ impl Schema {
         self.problems
             .iter()
             .any(|it| it.section == section && it.name == name)
-    }
-
-    /// Warns if a declaration reads or writes these tables without their row policies.
-    fn warn_of_bypass(
-        &mut self,
-        subject: &str,
-        ids: impl Iterator<Item = TableId>,
-        config: &Config,
-    ) {
-        let catalog = &self.capture.catalog;
-        let intended = tables::allowed(&config.bypass_row_security, catalog);
-        let mut tables = ids
-            .filter(|id| !intended.contains(id))
-            .map(|id| &catalog.tables[id]);
-        if let Some(table) = tables.find(|table| table.has_row_security) {
-            self.warnings.push(format!(
-                "{subject} bypasses the row-level security of `{}`, which applies only to a query \
-                 with `row_security`; if its own policy is enough, list the table in \
-                 `database.bypass_row_security`",
-                table.name
-            ));
-        }
     }
 
     fn declared(&self, entity: &str) -> Option<TableId> {

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use auth::Claims;
 use bytes::Bytes;
 use database::{Capture, Database, Error, ResumeStore};
-use matcher::{Caller, Limits, Matcher, MemoryBudget, OutputGuard, Query};
+use matcher::{Caller, Limits, Matcher, MemoryBudget, OutputGuard, Query, QueryKind};
 use prometheus_client::registry::Registry;
 use source::{Access, Code, Fault};
 use tokio::task::JoinSet;
@@ -69,7 +69,8 @@ impl Rows {
             .matcher(|matcher| matcher.limit_memory(Box::new(budget)));
     }
 
-    /// Sets the key of handles for as long as the configuration has none.
+    /// Sets the key of handles and of hidden primary keys, for as long as the configuration has
+    /// none. Call it before [`run`](Self::run).
     pub fn set_default_key(&self, key: HandleKey) {
         self.0.default_key.get_or_init(|| key);
     }
@@ -226,6 +227,10 @@ impl Rows {
         let schema = &self.0.stream()?.schema;
         let query = match schema.queries.get(&scope.name) {
             Some(query) if query.is_usable(claims, access) => query,
+            Some(query) if matches!(query.kind, QueryKind::DevOnly) => {
+                let detail = "its `policy` admits callers only in development mode";
+                return Err(Fault::detailed(Code::NotPermitted, detail));
+            }
             None if schema.is_broken("queries", &scope.name) => {
                 return Err(Code::QueryFailed.into());
             }

@@ -82,7 +82,7 @@ pub(crate) struct Shared {
     pub(crate) planning: Turns,
     /// Ends the stream, so that a new one reads every result again.
     pub(crate) restart: Notify,
-    /// For handles, unless the configuration has a key.
+    /// For handles and hidden primary keys, unless the configuration has secrets for them.
     pub(crate) default_key: OnceLock<HandleKey>,
     pub(crate) limits: Limits,
     pub(crate) metrics: Arc<Metrics>,
@@ -161,10 +161,14 @@ impl Shared {
         config: &Config,
         earlier: Option<&Schema>,
     ) -> Result<Schema, Error> {
+        let mut config = config.clone();
+        if config.key_secret.is_none() && !config.is_clustered {
+            config.key_secret = self.default_key.get().map(|key| key.digests.clone());
+        }
         Schema::plan(
             &*self.database,
             catalog,
-            config,
+            &config,
             &self.limits,
             Some(&self.pins),
             earlier,

@@ -7,7 +7,8 @@ pub enum PlanError {
     /// live. The message names the fix.
     #[error("{1}")]
     Invalid(&'static str, String),
-    /// The value of this configuration key is wrong whatever the schema.
+    /// The value of this configuration key is wrong whatever the schema, or unsafe. It prevents a
+    /// start.
     #[error("{1}")]
     Malformed(&'static str, String),
     /// A posted statement reads this table, which is not among those that it may read.

@@ -11,8 +11,10 @@ use self::writes::Writes;
 use crate::bind::{Target, bind};
 use crate::clause::at;
 use crate::error::PlanError;
+use crate::exposure::Exposure;
 use crate::input::{BindError, Inputs, Params, Source, Template};
 use crate::output::OutputColumn;
+use crate::parse;
 use crate::planner::{Planner, Prepared};
 use crate::policy::CallerPolicy;
 use crate::text::Text;
@@ -28,6 +30,8 @@ pub struct MutationPlan {
     pub guard: Option<Template>,
     /// The statements.
     pub steps: Vec<Step>,
+    /// The tables and views that they read or write, apart from those of functions and triggers.
+    pub tables: BTreeSet<TableId>,
     /// See [`QueryPlan::resolved_names`](crate::QueryPlan::resolved_names).
     pub resolved_names: BTreeSet<String>,
     /// The forms that work, but should be written differently.
@@ -75,8 +79,6 @@ pub struct Step {
     pub returning: Option<Returning>,
     /// True if it has an INSERT, UPDATE, DELETE or MERGE.
     pub is_write: bool,
-    /// True if one of those can succeed without affecting a row.
-    pub is_conditional: bool,
 }
 
 /// Rows that consist of `columns` and then the primary key.
@@ -90,6 +92,8 @@ pub struct Returning {
     pub is_delete: bool,
     /// True if RETURNING or the entity's columns leave out a part of the key.
     pub is_key_hidden: bool,
+    /// What the caller's records disclose.
+    pub exposure: Exposure,
 }
 
 impl Planner<'_> {
@@ -112,6 +116,7 @@ impl Planner<'_> {
             declared.map_err(|message| PlanError::Malformed("params", message))?;
         }
         let mut steps = Vec::new();
+        let mut tables = BTreeSet::new();
         for sql in statements {
             let mut text = self.text(sql)?;
             let target = self.add_returning(&mut text, exposed)?;
@@ -124,22 +129,9 @@ impl Planner<'_> {
             {
                 return Err(format!("{}; write it in another form", unresolved.message).into());
             }
-            let mut columns = self.output_columns(&prepared)?;
-            let returning = target.map(|(table, is_delete)| {
-                columns.truncate(columns.len() - self.catalog.tables[table].key.len());
-                let stored = &self.catalog.tables[table];
-                let is_visible = |key: &usize| {
-                    let is_exposed = exposed.get(&table).is_none_or(|all| all.contains(key));
-                    let name = &stored.columns[*key].name;
-                    columns.iter().any(|column| column.name == *name) && (is_exposed || !is_delete)
-                };
-                Returning {
-                    is_key_hidden: !stored.key.iter().all(is_visible),
-                    table,
-                    columns,
-                    is_delete,
-                }
-            });
+            tables.extend(self.used_tables(sql, &prepared));
+            let returning = target.map(|target| self.returning(&prepared, target, exposed));
+            let returning = returning.transpose()?;
             let writes = Writes::find(&prepared.text);
             let template = if counts_rows {
                 self.counted_template(&prepared, &writes).await?
@@ -150,7 +142,6 @@ impl Planner<'_> {
                 template,
                 returning,
                 is_write: !writes.is_empty(),
-                is_conditional: writes.has_condition(),
             });
         }
         let (callers, guard) = self
@@ -162,9 +153,54 @@ impl Planner<'_> {
             callers,
             guard,
             steps,
+            tables,
             resolved_names: self.resolved_names,
             warnings: self.warnings,
         })
+    }
+
+    /// The records of a statement that has had its `table`'s key added to RETURNING.
+    fn returning(
+        &self,
+        prepared: &Prepared,
+        (table, is_delete): (TableId, bool),
+        exposed: &BTreeMap<TableId, Vec<usize>>,
+    ) -> Result<Returning, PlanError> {
+        let stored = &self.catalog.tables[table];
+        let mut columns = self.output_columns(prepared)?;
+        columns.truncate(columns.len() - stored.key.len());
+        let is_visible = |key: &usize| {
+            let is_exposed = exposed.get(&table).is_none_or(|all| all.contains(key));
+            let name = &stored.columns[*key].name;
+            columns.iter().any(|column| column.name == *name) && (is_exposed || !is_delete)
+        };
+        let is_key_hidden = !stored.key.iter().all(is_visible);
+        // Of a deleted record, the caller receives only the key.
+        let exposure = match is_delete && is_key_hidden {
+            true => Exposure::default(),
+            false => Exposure::find(prepared, &columns),
+        };
+        Ok(Returning {
+            table,
+            columns,
+            is_delete,
+            is_key_hidden,
+            exposure,
+        })
+    }
+
+    /// Where the binder has not understood `sql`, as in MERGE, any word can name a table.
+    fn used_tables(&self, sql: &str, prepared: &Prepared) -> Vec<TableId> {
+        let occurrences = prepared.tree.occurrences.iter();
+        let mut used = Vec::from_iter(occurrences.filter_map(|occurrence| occurrence.table));
+        if prepared.tree.unresolved.is_some() {
+            let mut names = BTreeSet::new();
+            parse::names(self.catalog, sql, &mut names);
+            let tables = &self.catalog.tables;
+            let is_named = |id: &TableId| names.contains(&tables[*id].name.to_ascii_lowercase());
+            used.extend((0..tables.len()).filter(is_named));
+        }
+        used
     }
 
     async fn counted_template(
@@ -220,7 +256,7 @@ impl Planner<'_> {
             occurrence,
             assigned,
             is_delete,
-            has_returning,
+            returned,
         }) = tree.root.target
         else {
             return Ok(None);
@@ -233,6 +269,7 @@ impl Planner<'_> {
             return Ok(None);
         };
         let table = &self.catalog.tables[id];
+        let has_returning = !returned.is_empty() || tree.root.is_open;
         let columns: BTreeSet<&usize> = match exposed.get(&id) {
             _ if has_returning => BTreeSet::new(),
             Some(columns) if !is_delete => columns.iter().collect(),

@@ -10,6 +10,7 @@ use database::{Dialect, TableId};
 use crate::audit::Audit;
 use crate::bind::Tree;
 use crate::error::{PlanError, optional};
+use crate::exposure::Exposure;
 use crate::gate::Gate;
 use crate::input::{Inputs, Source, Template};
 use crate::origin::{self, Origin};
@@ -19,6 +20,7 @@ use crate::policy::CallerPolicy;
 use crate::recorded::RecordedPlan;
 use crate::routing::ReadPlan;
 use crate::scan::Scan;
+use crate::text::Text;
 use crate::window::WindowPlan;
 use crate::{clause, infer, key};
 
@@ -43,6 +45,8 @@ pub struct QueryPlan {
     pub record_table: Option<TableId>,
     /// Where the rows contain columns of tables.
     pub origins: Vec<Origin>,
+    /// What the rows disclose. It is empty for a recorded statement, whose rows nobody receives.
+    pub exposure: Exposure,
     /// The tables that the SQL reads, without those that only the policy reads.
     pub source_tables: Vec<TableId>,
     /// The qualified names of the tables that a posted statement names without their schema, and of
@@ -104,6 +108,7 @@ impl Planner<'_> {
         let source_tables = source_tables(&declared.tree, &audit);
         let columns = self.output_columns(restricted.as_ref().unwrap_or(&declared))?;
         let origins = origin::find(&declared.tree, &columns, self.catalog);
+        let exposure = self.exposure(&declared, &columns);
         // A shape's filter has no condition that can fail.
         let can_deny_rows = restricted.is_some() && self.options.audit.is_none();
         let can_have_gate = restricted.is_some() && self.options.recorded.is_none();
@@ -122,6 +127,7 @@ impl Planner<'_> {
             key: Vec::new(),
             record_table: None,
             origins,
+            exposure,
             source_tables,
             resolved_objects: std::mem::take(&mut self.resolved_objects),
             resolved_overloads: std::mem::take(&mut self.resolved_overloads),
@@ -140,24 +146,43 @@ impl Planner<'_> {
             plan.policy_first = optional(policy_first)?.flatten();
         }
         if plan.audit.fallback.is_none() {
-            let root = prepared.tree.root.select.as_ref();
-            let windowed = root
-                .filter(|_| plan.window.is_ok())
-                .map(|select| select.from[0]);
-            let read = self.read_plan(&prepared, &plan.audit, windowed, is_scan);
-            plan.read = read.await?.into();
-            if let Some(text) =
-                unrestricted.filter(|_| windowed.is_none() && !self.inputs.has_caller_session())
-            {
-                plan.gate =
-                    optional(Box::pin(self.gate(text, &prepared, &plan.audit, is_scan)).await)?;
-            }
+            self.route(&mut plan, &prepared, unrestricted, is_scan)
+                .await?;
         }
         let read = Arc::make_mut(&mut plan.read);
         read.select = plan.select.clone();
         read.width = plan.columns.len() + plan.hidden.len();
         plan.recorded = self.recorded_plan(&plan, &prepared);
         Ok(plan)
+    }
+
+    /// Narrows the changes that affect `plan`. `unrestricted` is its text without the policy.
+    async fn route(
+        &mut self,
+        plan: &mut QueryPlan,
+        prepared: &Prepared,
+        unrestricted: Option<Text>,
+        is_scan: bool,
+    ) -> Result<(), PlanError> {
+        let root = prepared.tree.root.select.as_ref();
+        let windowed = root
+            .filter(|_| plan.window.is_ok())
+            .map(|select| select.from[0]);
+        let read = self.read_plan(prepared, &plan.audit, windowed, is_scan);
+        plan.read = read.await?.into();
+        if let Some(text) =
+            unrestricted.filter(|_| windowed.is_none() && !self.inputs.has_caller_session())
+        {
+            plan.gate = optional(Box::pin(self.gate(text, prepared, &plan.audit, is_scan)).await)?;
+        }
+        Ok(())
+    }
+
+    fn exposure(&self, declared: &Prepared, columns: &[OutputColumn]) -> Exposure {
+        match self.options.recorded {
+            Some(_) => Exposure::default(),
+            None => Exposure::find(declared, columns),
+        }
     }
 
     /// Prepares the statement as its author wrote it.

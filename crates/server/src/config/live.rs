@@ -22,9 +22,9 @@ pub(super) const KEYS: &[Key] = &[
     ),
     key(
         "live",
-        "accept_secret_columns",
-        Kind::List(|settings| &mut settings.live.accepted_secret_columns),
-        "Secret-looking columns that cause no warning.",
+        "allow_columns",
+        Kind::List(|settings| &mut settings.live.allowed_columns),
+        "The columns that statements can send, although their names look secret.",
     ),
     key(
         "live",
@@ -44,7 +44,7 @@ pub(super) const KEYS: &[Key] = &[
 pub(crate) struct LiveSettings {
     pub(super) tables: Vec<String>,
     pub(super) accepts_other_databases: bool,
-    pub(super) accepted_secret_columns: Vec<String>,
+    pub(super) allowed_columns: Vec<String>,
     secret: Option<Secret>,
     previous_secret: Option<Secret>,
 }

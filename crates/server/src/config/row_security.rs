@@ -7,7 +7,6 @@ use super::ConfigError;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RowSecurity {
     pub(super) settings: BTreeMap<String, String>,
-    pub(super) bypassed_tables: Vec<String>,
 }
 
 impl RowSecurity {

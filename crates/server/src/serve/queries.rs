@@ -11,7 +11,7 @@ use anyhow::Context;
 use bus::Bus;
 use database::Error;
 use prometheus_client::registry::Registry;
-use rows::{HandleKey, Problem, Rows};
+use rows::{HandleKey, Rows};
 use sqlite::ResumeFile;
 
 use super::startup::DatabaseState;
@@ -25,24 +25,6 @@ const START_WAIT: Duration = Duration::from_secs(5);
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
 const KEY_FILE: &str = "live-secret";
-
-/// Marks a data directory whose server has passed the check of settings. Version 0.3 left it empty.
-const SETTINGS_CHECKED_FILE: &str = "settings-checked";
-
-/// The contents of that file. Raise it when the check refuses more.
-const SETTINGS_CHECK_VERSION: &[u8] = b"2";
-
-/// True if the release that this server replaces may have served the refused declaration. It must
-/// not start without it, or a rollout would take the outage for a success. A node with an empty
-/// data directory, as under Kubernetes, can replace any release.
-pub(super) fn is_caused_by_upgrade(settings: &Settings, problem: &Problem) -> bool {
-    let directory = settings.private_dir();
-    let has = |name: &str| directory.join(name).exists();
-    let checked = std::fs::read(directory.join(SETTINGS_CHECKED_FILE)).unwrap_or_default();
-    // Version 0.1 wrote no key.
-    has(ResumeFile::NAME) && !has(KEY_FILE)
-        || checked != SETTINGS_CHECK_VERSION && problem.is_unset_setting()
-}
 
 /// Follows the database until the process ends. Fails if the first attempt does, unless the
 /// database was unreachable.
@@ -83,9 +65,6 @@ pub(super) async fn start(
         &mut mutex::lock(registry),
     );
     rows.set_default_key(default_key(&settings.private_dir())?);
-    if checked.is_some() {
-        mark_settings_checked(settings);
-    }
     if let Some(bus) = bus {
         super::recordings::share(&rows, bus).await?;
     }
@@ -113,14 +92,6 @@ pub(super) async fn start(
         }
     }
     Ok(Some(rows))
-}
-
-/// Without the file, the next start only repeats a check.
-fn mark_settings_checked(settings: &Settings) {
-    let marker = settings.private_dir().join(SETTINGS_CHECKED_FILE);
-    if std::fs::read(&marker).unwrap_or_default() != SETTINGS_CHECK_VERSION {
-        drop(std::fs::write(marker, SETTINGS_CHECK_VERSION));
-    }
 }
 
 async fn log_findings(checked: &Checked, settings: &Settings) -> anyhow::Result<()> {
@@ -156,7 +127,8 @@ async fn report_until_followed(rows: Rows, settings: Settings) {
     }
 }
 
-/// The key of handles while `live.secret` is not set. Losing it only makes pages renew theirs.
+/// Stands in for `live.secret` and `database.key_secret`. Losing it only makes pages renew their
+/// handles, and read the rows with hidden keys again.
 fn default_key(directory: &Path) -> anyhow::Result<HandleKey> {
     let path = directory.join(KEY_FILE);
     let stored = std::fs::read_to_string(&path).unwrap_or_default();

@@ -13,7 +13,7 @@ use prometheus_client::registry::Registry;
 use storage::Lock;
 
 use super::access::Access;
-use super::{check_files, documents, make_free, queries, start_admin};
+use super::{check_files, documents, make_free, start_admin};
 use crate::admin::Status;
 use crate::config::{DatabaseUrl, Settings};
 use crate::engine::Checked;
@@ -83,11 +83,7 @@ pub(super) async fn prepare(
         waiting: None,
     };
     let take_over = mode == Mode::TakeOver;
-    let plan = || {
-        Checked::plan(settings, move |problem| {
-            take_over || problem.is_fatal || queries::is_caused_by_upgrade(settings, problem)
-        })
-    };
+    let plan = || Checked::plan(settings, move |problem| take_over || problem.is_fatal);
     let planned = match mode == Mode::Service && !settings.database_required {
         true => Box::pin(plan()).await,
         false => startup.reach("database", plan).await,

@@ -216,7 +216,9 @@ fn name_of(query: &Query) -> String {
     match query.kind {
         QueryKind::Shape(_) => shape_name(&query.record_type),
         QueryKind::Posted => query.name.chars().take(POSTED_NAME_LEN).collect(),
-        QueryKind::Declared | QueryKind::AdHoc | QueryKind::Channel => query.name.clone(),
+        QueryKind::Declared | QueryKind::DevOnly | QueryKind::AdHoc | QueryKind::Channel => {
+            query.name.clone()
+        }
     }
 }
 

@@ -20,7 +20,6 @@ mod packing;
 pub(crate) mod plan;
 pub(crate) mod post;
 pub(crate) mod recorded;
-mod secret_columns;
 pub(crate) mod subscribe;
 pub(crate) mod tables;
 pub(crate) mod turns;

@@ -20,9 +20,10 @@ use super::cache::Planned;
 use super::handle::Statement;
 use super::{recorded, tables};
 use crate::capture::covers;
-use crate::config::QuerySpec;
+use crate::config::{Config, QuerySpec};
 use crate::fault;
 use crate::schema::definition_digest;
+use crate::secret_columns::SecretColumns;
 use crate::shared::Shared;
 
 enum Failure {
@@ -364,14 +365,25 @@ pub(super) async fn plan_for_connection(
     }
 }
 
+/// Refuses a statement that reads a table or sends a column which `[live]` does not allow.
+pub(crate) fn check_allowed(config: &Config, query: &Query) -> Result<(), Fault> {
+    let plan = &query.plan;
+    tables::check(&config.live_tables, &plan.source_tables, &query.catalog)?;
+    let Some(found) = SecretColumns::find(&plan.exposure.names, &config.live_allowed_columns)
+    else {
+        return Ok(());
+    };
+    let detail = format!(
+        "{found}; select only the columns that the user may see, or add {} to [live]",
+        found.line()
+    );
+    Err(Fault::detailed(Code::BadBody, detail))
+}
+
 /// Refuses a statement unless all that it reads is known and allowed.
 fn check(shared: &Shared, statement: &Statement, query: &Query) -> Result<(), Fault> {
     let plan = &query.plan;
-    tables::check(
-        &shared.config.borrow().live_tables,
-        &plan.source_tables,
-        &query.catalog,
-    )?;
+    check_allowed(&shared.config.borrow(), query)?;
     let stated_role = statement
         .connection
         .as_ref()

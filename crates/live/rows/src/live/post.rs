@@ -15,7 +15,7 @@ use sql::{Form, ParamClass};
 use super::connection::Connection;
 use super::form::Filled;
 use super::handle::{Grant, HANDLE_LEN_MAX, HandleKey, Statement};
-use super::{clock, plan, secret_columns};
+use super::{clock, plan};
 use crate::config::{interval, one_or_many};
 use crate::manifest::type_name;
 use crate::service::{QueryResult, Rows};
@@ -220,13 +220,9 @@ impl Rows {
         }
         let (mut statement, mut grant) = request.split(expires, issuer);
         statement.connection = state;
-        let (filled, mut warnings) =
+        let (filled, warnings) =
             clock::planned(&self.0, &mut statement, &mut grant.params, is_fixed, now).await?;
         let planned = &filled.planned;
-        warnings.extend(secret_columns::warning(
-            &planned.query,
-            &self.0.config.borrow().accepted_secret_columns,
-        ));
         // Otherwise a backend that forgot the role would take every row for the user's.
         if has_own_claims && !planned.query.plan.inputs.has_caller_session() {
             let detail = "`claims` are for row-level security, and need a `role`";

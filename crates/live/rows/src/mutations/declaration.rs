@@ -18,40 +18,48 @@ pub(crate) struct Mutation {
     pub(crate) defaults: Params,
     pub(crate) ignored_params: Vec<String>,
     pub(crate) publish: Vec<Publication>,
-    /// `None` if the declaration does not say.
+    /// `None` if the declaration does not say, which requires them.
     require_rows: Option<bool>,
 }
 
 impl Mutation {
-    /// Combines the `plan` of its SQL and its policy with the rest of `spec`.
+    /// Combines the `plan` of its SQL and its policy with the rest of `spec`. Fails with every error.
     pub(crate) fn new(
         spec: &MutationSpec,
         mut plan: MutationPlan,
         channels: &BTreeMap<String, ChannelSpec>,
-    ) -> Result<Self, PlanError> {
+    ) -> Result<Self, Vec<PlanError>> {
+        let mut errors = Vec::new();
         let mut publish = Vec::new();
         for entry in &spec.publish {
-            let publication = Publication::parse(entry, channels)
-                .map_err(|message| PlanError::Malformed("publish", message))?;
-            for name in publication.params() {
-                plan.inputs.require(name);
+            match Publication::parse(entry, channels) {
+                Ok(publication) => publish.push(publication),
+                Err(message) => errors.push(PlanError::Malformed("publish", message)),
             }
-            publish.push(publication);
         }
+        for name in publish.iter().flat_map(Publication::params) {
+            plan.inputs.require(name);
+        }
+        let action = spec.action.as_deref().map(action_url).transpose();
         let mutation = Self {
             plan,
             description: spec.description.clone(),
-            action: spec.action.as_deref().map(action_url).transpose()?,
+            action: action.clone().unwrap_or_default(),
             accepts_any_params: spec.action.is_some() && spec.params.is_none(),
             defaults: spec.defaults.clone(),
             ignored_params: spec.ignored_params.clone().unwrap_or_default(),
             publish,
             require_rows: spec.require_rows,
         };
-        mutation.check_require_rows()?;
-        mutation.check_ignored_params()?;
-        mutation.check_defaults()?;
-        Ok(mutation)
+        // An invalid entry of `publish` may be all that uses a parameter with a default.
+        let has_all_params = errors.is_empty();
+        errors.extend(action.err());
+        errors.extend(mutation.check_require_rows().err());
+        match mutation.check_ignored_params() {
+            Ok(()) if has_all_params => errors.extend(mutation.check_defaults().err()),
+            checked => errors.extend(checked.err()),
+        }
+        errors.is_empty().then_some(mutation).ok_or(errors)
     }
 
     fn check_require_rows(&self) -> Result<(), PlanError> {
@@ -96,18 +104,10 @@ impl Mutation {
         Ok(())
     }
 
-    /// True if a write may affect no row while its events are published, and the declaration does
-    /// not say whether that is intended.
-    pub(crate) fn may_publish_without_writing(&self) -> bool {
-        self.require_rows.is_none()
-            && !self.publish.is_empty()
-            && self.plan.steps.iter().any(|step| step.is_conditional)
-    }
-
     /// The indexes of the statements that must affect a row.
     pub(crate) fn required_statements(&self) -> Vec<usize> {
         let steps = self.plan.steps.iter().enumerate();
-        let required = steps.filter(|(_, step)| step.is_write && self.require_rows == Some(true));
+        let required = steps.filter(|(_, step)| step.is_write && self.require_rows != Some(false));
         required.map(|(index, _)| index).collect()
     }
 

@@ -24,11 +24,11 @@ use source::{Access, BoxFuture, Code, Fault, RETRY_SOON};
 use sql::Params;
 
 pub(crate) use self::declaration::Mutation;
-pub(crate) use self::topic::Publication;
 use crate::fault;
 use crate::mutations::outbox::Claim;
 use crate::mutations::publish::{Events, publish, reports_gaps};
 use crate::mutations::receipt::Fingerprint;
+use crate::mutations::topic::Publication;
 use crate::schema::Schema;
 use crate::service::Rows;
 use crate::shared::Shared;
@@ -484,15 +484,12 @@ fn records(
         let Some(returning) = &step.returning else {
             continue;
         };
-        let width =
-            returning.columns.len() + schema.capture.catalog.tables[returning.table].key.len();
         let entity = schema.entity(returning.table);
         let key_secret = schema
             .key_secret
             .as_ref()
             .filter(|_| returning.is_key_hidden);
-        // The width differs if `RETURNING *` meets a schema change that is not yet planned for.
-        for row in rows.iter().filter(|it| it.len() == width) {
+        for row in &rows {
             let (mut json, key) = (Vec::new(), key_parts(&row[returning.columns.len()..]));
             let key = key_secret
                 .map(|secret| secret.hide(&entity, &key))

@@ -88,14 +88,6 @@ impl Publication {
         })
     }
 
-    /// A warning for each literal value that looks as if a claim would fill it.
-    pub(crate) fn unfilled_claims(&self) -> impl Iterator<Item = String> {
-        self.values.iter().filter_map(|(_, value)| match value {
-            Value::Literal(text) => mentions_claim(text).then(|| not_one_claim(text)),
-            Value::Param(_) | Value::Claim { .. } => None,
-        })
-    }
-
     /// The topic for one call. Fails unless it is a topic of `hub`.
     pub(crate) fn topic(
         &self,
@@ -140,7 +132,12 @@ impl Value {
                 name: name.to_owned(),
                 path,
             }),
-            Some(_) if mentions_claim(text) => Err(not_one_claim(text)),
+            _ if mentions_claim(text) => Err(not_one_claim(text)),
+            // As a literal, `team-{id}` would send everyone's events to one topic.
+            _ if name.unwrap_or(text).contains(['{', '}']) => Err(format!(
+                "`{text}` is not one parameter; write the whole value as `{{NAME}}`, and give the \
+                 channel a parameter for each other part"
+            )),
             Some(name) => Ok(Self::Param(name.to_owned())),
             None => Ok(Self::Literal(text.to_owned())),
         }
@@ -179,7 +176,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_placeholder_that_mentions_a_claim_is_never_a_parameter() {
+    fn a_placeholder_is_the_whole_value_and_a_claim_is_never_a_parameter() {
         for (text, expected) in [
             ("{claims.org}", &["org"][..]),
             ("{ Claims.org-id }", &["org-id"]),
@@ -199,11 +196,12 @@ mod tests {
             "{claims.}",
             "{claims[org]}",
             "{claims['org'}",
+            "t-{claims.org}",
+            "{claims.org",
+            "t-{id}",
+            "{team}-{id}",
         ] {
             assert!(Value::parse(text).is_err(), "{text}");
-        }
-        for text in ["t-{claims.org}", "{claims.org"] {
-            assert_eq!(Value::parse(text), Ok(Value::Literal(text.to_owned())));
         }
         for name in ["claims", "claims_id"] {
             let parsed = Value::parse(&format!("{{{name}}}"));

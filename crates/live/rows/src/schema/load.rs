@@ -8,13 +8,13 @@ use std::time::Duration;
 use database::identity::Digest;
 use database::{Capture, Catalog, Database, Error, TableId, quote};
 use matcher::{KeySecret, Limits, Query, QueryKind, RecordOrigin};
-use sql::{Encoding, Options, PlanError, Planner, QueryPlan};
+use sql::{Encoding, MutationPlan, Options, PlanError, Planner, QueryPlan};
 use tokio::time::{Instant, sleep};
 use wire::is_channel_name;
 
 use super::names::names;
-use super::{Pins, Problem, Schema, listed_tables};
-use crate::config::{ChannelSpec, Config, EntitySpec, MutationSpec, QuerySpec};
+use super::{Pins, Problem, Schema, listed_tables, refusals};
+use crate::config::{ChannelSpec, Config, DEV_POLICY, EntitySpec, MutationSpec, QuerySpec};
 use crate::live::tables;
 use crate::mutations::Mutation;
 use crate::shape::ShapeEntity;
@@ -88,23 +88,21 @@ impl Schema {
             limits,
             pins,
             earlier,
+            refusals: Vec::new(),
         };
         for (name, spec) in &config.entities {
             let result = loader.entity(name, spec).await;
             loader.report("entities", name, result)?;
         }
         for (name, spec) in &config.queries {
-            let kind = if spec.is_ad_hoc {
-                QueryKind::AdHoc
-            } else {
-                QueryKind::Declared
-            };
-            let result = loader.query(name, spec, kind).await;
-            loader.report("queries", name, check_name(name).and(result))?;
+            loader.refusals.extend(check_name(name).err());
+            let result = loader.query(name, spec, kind_of(spec)).await;
+            loader.report("queries", name, result)?;
         }
         for (name, spec) in &config.mutations {
+            loader.refusals.extend(check_name(name).err());
             let result = loader.mutation(name, spec).await;
-            loader.report("mutations", name, check_name(name).and(result))?;
+            loader.report("mutations", name, result)?;
         }
         for (name, spec) in &config.channels {
             loader.channel_queries(name, spec).await?;
@@ -130,29 +128,34 @@ struct Loader<'a> {
     limits: &'a Limits,
     pins: Option<&'a Pins>,
     earlier: Option<&'a Schema>,
+    /// The errors of the current declaration that do not end its planning. Any one disables it.
+    refusals: Vec<PlanError>,
 }
 
 impl Loader<'_> {
+    /// Records every error of the current declaration.
     fn report(
         &mut self,
         section: &'static str,
         name: &str,
         result: Result<(), PlanError>,
     ) -> Result<(), Error> {
-        let is_fatal = matches!(result, Err(PlanError::Malformed(..)));
-        match result {
-            Ok(()) => {}
-            Err(PlanError::Database(Error::Locked)) => self.schema.locked += 1,
-            Err(PlanError::Database(error)) => return Err(error),
-            Err(PlanError::NotAllowed(_)) => unreachable!("a declared query may read any table"),
-            Err(PlanError::Invalid(key, message) | PlanError::Malformed(key, message)) => {
-                self.schema.problems.push(Problem {
-                    section,
-                    name: name.to_owned(),
-                    key,
-                    message,
-                    is_fatal,
-                });
+        let refused = std::mem::take(&mut self.refusals);
+        for error in result.err().into_iter().chain(refused) {
+            let is_malformed = matches!(error, PlanError::Malformed(..));
+            match error {
+                PlanError::Database(Error::Locked) => self.schema.locked += 1,
+                PlanError::Database(error) => return Err(error),
+                PlanError::NotAllowed(_) => unreachable!("a declared query may read any table"),
+                PlanError::Invalid(key, message) | PlanError::Malformed(key, message) => {
+                    self.schema.problems.push(Problem {
+                        section,
+                        name: name.to_owned(),
+                        key,
+                        is_fatal: is_malformed || message.contains(sql::UNSET_SETTING_REFUSAL),
+                        message,
+                    });
+                }
             }
         }
         Ok(())
@@ -188,11 +191,15 @@ impl Loader<'_> {
             let planned =
                 ShapeEntity::plan(name, policy, table, catalog, self.database, self.limits);
             let shape = planned.await.map_err(|error| error.at("shape"))?;
+            let refused = refusals::of_entity("shape", name, Some(spec), &shape.plan, catalog);
+            self.refusals.extend(refused);
             let subject = format!("the shape `{name}`");
             let texts = [spec.table.as_deref().unwrap_or(name), policy.as_str()];
             let followed = self.follow(&subject, &texts, &shape.plan).await;
             followed.map_err(|error| error.at("shape"))?;
-            self.schema.shapes.push(Arc::new(shape));
+            if self.refusals.is_empty() {
+                self.schema.shapes.push(Arc::new(shape));
+            }
         }
         Ok(())
     }
@@ -204,33 +211,25 @@ impl Loader<'_> {
         kind: QueryKind,
     ) -> Result<(), PlanError> {
         let catalog = self.schema.capture.catalog.clone();
-        let planner = Planner::new(
-            self.database,
-            &catalog,
-            spec.max_limit.unwrap_or(self.limits.result_rows),
-        );
-        let options = Options {
-            values: self.config.values,
-            follows_clock: spec.refresh.is_some(),
-            lacks_refresh_key: matches!(kind, QueryKind::Channel),
-            capture: self.limits.database.capture,
-            reads: spec.reads.as_deref(),
-            types: spec.types.as_ref(),
-            settings: Some(&self.config.settings),
-            role: spec.row_security.as_deref(),
-            ..Options::default()
+        let default = || spec.row_security.as_deref().map(default_policy);
+        let policy = match kind {
+            QueryKind::DevOnly => Ok("true"),
+            _ => policy(spec.policy.as_deref().or_else(default)),
         };
-        let default = || options.role.map(default_policy);
-        let policy = policy(spec.policy.as_deref().or_else(default))?;
-        let plan = match self.earlier.and_then(|schema| schema.queries.get(name)) {
-            Some(earlier) if earlier.survives(&self.schema.capture) => earlier.plan.clone(),
-            _ => {
-                let planner = planner.with(options);
-                planner
-                    .query(&spec.sql, policy, spec.key.as_deref())
-                    .await?
-            }
+        let has_policy = policy != Ok("true");
+        let planned = match self.earlier.and_then(|schema| schema.queries.get(name)) {
+            Some(earlier) if earlier.survives(&self.schema.capture) => Ok(earlier.plan.clone()),
+            _ => async { self.plan_query(spec, &kind, policy?).await }.await,
         };
+        // A faulty policy must not hide the refusals of the SQL.
+        if has_policy
+            && planned.as_ref().is_err_and(is_authors_error)
+            && let Ok(plan) = self.plan_query(spec, &kind, "true").await
+        {
+            self.check_query(spec, &kind, &plan);
+        }
+        let plan = planned?;
+        self.check_query(spec, &kind, &plan);
         let record_type = plan
             .record_table
             .map_or_else(|| format!("query:{name}"), |it| self.schema.entity(it));
@@ -240,9 +239,6 @@ impl Loader<'_> {
         let is_persistent = self.is_persistent(&plan);
         let is_key_hidden = plan.is_key_hidden();
         let key_secret = self.config.key_secret.clone().filter(|_| is_key_hidden);
-        if is_key_hidden && !spec.is_ad_hoc {
-            self.warn_of_key(&subject);
-        }
         let definition = definition_digest(spec, &record_type, &plan, key_secret.as_ref());
         let meaning = QuerySpec {
             description: None,
@@ -260,8 +256,46 @@ impl Loader<'_> {
             origins: RecordOrigin::all(&plan, &catalog, |id| self.schema.entity(id)),
             ..Query::new(name.to_owned(), kind, record_type, plan, catalog)
         };
-        self.schema.queries.insert(name.to_owned(), Arc::new(query));
+        if self.refusals.is_empty() {
+            self.schema.queries.insert(name.to_owned(), Arc::new(query));
+        }
         Ok(())
+    }
+
+    async fn plan_query(
+        &self,
+        spec: &QuerySpec,
+        kind: &QueryKind,
+        policy: &str,
+    ) -> Result<QueryPlan, PlanError> {
+        let planner = Planner::new(
+            self.database,
+            &self.schema.capture.catalog,
+            spec.max_limit.unwrap_or(self.limits.result_rows),
+        );
+        let options = Options {
+            values: self.config.values,
+            follows_clock: spec.refresh.is_some(),
+            lacks_refresh_key: matches!(kind, QueryKind::Channel),
+            capture: self.limits.database.capture,
+            reads: spec.reads.as_deref(),
+            types: spec.types.as_ref(),
+            settings: Some(&self.config.settings),
+            role: spec.row_security.as_deref(),
+            ..Options::default()
+        };
+        let planner = planner.with(options);
+        Box::pin(planner.query(&spec.sql, policy, spec.key.as_deref())).await
+    }
+
+    fn check_query(&mut self, spec: &QuerySpec, kind: &QueryKind, plan: &QueryPlan) {
+        if matches!(kind, QueryKind::Declared | QueryKind::DevOnly) {
+            let refused = refusals::of_query(spec, plan, &self.schema.capture.catalog);
+            self.refusals.extend(refused);
+        }
+        if plan.is_key_hidden() && !spec.is_ad_hoc {
+            self.require_key_secret();
+        }
     }
 
     /// Reports a plan's `warnings`, and checks its `names` against the pins of these `texts`.
@@ -296,10 +330,6 @@ impl Loader<'_> {
             .capture
             .names
             .extend(plan.audit.names.iter().cloned());
-        if plan.inputs.role().is_none() {
-            let ids = plan.source_tables.iter().copied();
-            self.schema.warn_of_bypass(subject, ids, self.config);
-        }
         if let Some(reason) = &plan.audit.fallback {
             tracing::info!("{subject} is read again after every change to its tables: {reason}");
         }
@@ -317,12 +347,9 @@ impl Loader<'_> {
         Ok(())
     }
 
-    fn warn_of_key(&mut self, subject: &str) {
-        if self.config.key_secret.is_none() {
-            self.schema.warnings.push(format!(
-                "{subject} sends each row's primary key, although it is not among the columns; add \
-                 it to them or, if it is confidential, set `database.key_secret`"
-            ));
+    fn require_key_secret(&mut self) {
+        if self.config.is_clustered && self.config.key_secret.is_none() {
+            self.refusals.push(refusals::of_hidden_key());
         }
     }
 
@@ -420,8 +447,17 @@ impl Loader<'_> {
             policy: Some("true".to_owned()),
             ..QuerySpec::default()
         };
-        self.query(&format!("{channel}/{entity}"), &spec, QueryKind::Channel)
-            .await
+        let name = format!("{channel}/{entity}");
+        self.query(&name, &spec, QueryKind::Channel).await?;
+        if let Some(query) = self.schema.queries.get(&name) {
+            let spec = self.config.entities.get(entity);
+            let refused = refusals::of_entity("records", entity, spec, &query.plan, &query.catalog);
+            self.refusals.extend(refused);
+        }
+        if !self.refusals.is_empty() {
+            self.schema.queries.remove(&name);
+        }
+        Ok(())
     }
 
     async fn mutation(&mut self, name: &str, spec: &MutationSpec) -> Result<(), PlanError> {
@@ -437,6 +473,36 @@ impl Loader<'_> {
                     .at("params"),
             );
         }
+        let policy = policy(spec.policy.as_deref());
+        let planned = async { self.plan_mutation(spec, policy?).await }.await;
+        // A faulty policy must not hide the refusals of the SQL.
+        if planned.as_ref().is_err_and(is_authors_error)
+            && let Ok(plan) = self.plan_mutation(spec, "true").await
+        {
+            self.check_mutation(spec, &plan);
+        }
+        let plan = planned?;
+        self.check_mutation(spec, &plan);
+        let subject = format!("the mutation `{name}`");
+        let texts = Vec::from_iter(spec.policy.as_deref());
+        self.review(&subject, &texts, &plan.resolved_names, &plan.warnings)
+            .await?;
+        match Mutation::new(spec, plan, &self.config.channels) {
+            Ok(mutation) if self.refusals.is_empty() => {
+                let mutations = &mut self.schema.mutations;
+                mutations.insert(name.to_owned(), Arc::new(mutation));
+            }
+            Ok(_) => {}
+            Err(errors) => self.refusals.extend(errors),
+        }
+        Ok(())
+    }
+
+    async fn plan_mutation(
+        &self,
+        spec: &MutationSpec,
+        policy: &str,
+    ) -> Result<MutationPlan, PlanError> {
         let planner = Planner::new(
             self.database,
             &self.schema.capture.catalog,
@@ -447,32 +513,33 @@ impl Loader<'_> {
             params: spec.params.as_ref(),
             ..Options::default()
         };
-        let plan = planner
-            .with(options)
-            .mutation(
-                statements,
-                policy(spec.policy.as_deref())?,
-                &self.schema.exposed,
-                spec.require_rows == Some(true),
-            )
-            .await?;
-        let subject = format!("the mutation `{name}`");
-        let texts = Vec::from_iter(spec.policy.as_deref());
-        self.review(&subject, &texts, &plan.resolved_names, &plan.warnings)
-            .await?;
+        let planner = planner.with(options);
+        let statements = spec.sql.as_deref().unwrap_or_default();
+        let counts_rows = spec.require_rows != Some(false);
+        Box::pin(planner.mutation(statements, policy, &self.schema.exposed, counts_rows)).await
+    }
+
+    fn check_mutation(&mut self, spec: &MutationSpec, plan: &MutationPlan) {
+        let refused = refusals::of_mutation(spec, plan, &self.schema.capture.catalog);
+        self.refusals.extend(refused);
         let mut returned = plan.steps.iter().flat_map(|step| &step.returning);
         if returned.any(|returning| returning.is_key_hidden) {
-            self.warn_of_key(&subject);
+            self.require_key_secret();
         }
-        let written = plan.steps.iter().flat_map(|step| &step.returning);
-        let ids = written.map(|returning| returning.table);
-        self.schema.warn_of_bypass(&subject, ids, self.config);
-        let mutation = Mutation::new(spec, plan, &self.config.channels)?;
-        self.schema
-            .mutations
-            .insert(name.to_owned(), Arc::new(mutation));
-        Ok(())
     }
+}
+
+fn kind_of(spec: &QuerySpec) -> QueryKind {
+    match spec.policy.as_deref() {
+        _ if spec.is_ad_hoc => QueryKind::AdHoc,
+        Some(policy) if policy.trim() == DEV_POLICY => QueryKind::DevOnly,
+        _ => QueryKind::Declared,
+    }
+}
+
+/// True if the database has responded, so that the rest of the declaration can still be checked.
+const fn is_authors_error(error: &PlanError) -> bool {
+    !matches!(error, PlanError::Database(_))
 }
 
 fn check_name(name: &str) -> Result<(), PlanError> {

@@ -87,6 +87,7 @@ impl Binder<'_> {
         let node = self.node(Op::Name, Vec::new(), ty, sql);
         if let Some((_, id)) = found {
             self.tree.wildcards.insert(node.address(), id);
+            self.tree.whole_rows.insert(node.address(), id);
         }
         node
     }

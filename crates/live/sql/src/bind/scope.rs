@@ -90,7 +90,12 @@ impl Binder<'_> {
                 self.whole_row(id);
                 ty.or_null_if(self.tree.occurrences[id].is_optional)
             }
-            Found::Row(id) => self.whole_row(id),
+            Found::Row(id) => {
+                let ty = self.whole_row(id);
+                let row = self.node(Op::Name, Vec::new(), ty, sql);
+                self.tree.whole_rows.insert(row.address(), id);
+                return row;
+            }
         };
         self.node(Op::Name, Vec::new(), ty, sql)
     }

@@ -20,7 +20,7 @@ use crate::value_type::ValueType;
 pub(super) struct Projection {
     pub(super) fields: Vec<Field>,
     pub(super) is_open: bool,
-    exprs: Vec<Arc<Expr>>,
+    pub(super) exprs: Vec<Arc<Expr>>,
     /// The positions of the items whose names ORDER BY does not see.
     unreferable: Vec<usize>,
 }
@@ -230,7 +230,9 @@ impl Binder<'_> {
                 return;
             }
             let name = self.field(sources[0]).name.clone();
-            projection.push(name.clone(), self.merged_column(&sources, name));
+            let item = self.merged_column(&sources, name.clone());
+            self.tree.expanded.insert(item.address());
+            projection.push(name, item);
         }
     }
 

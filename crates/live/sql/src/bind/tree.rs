@@ -25,6 +25,10 @@ pub(crate) struct Tree {
     pub(crate) exprs: Vec<Arc<Expr>>,
     /// What each `table.*` in an expression stands for, by the expression's address.
     pub(crate) wildcards: BTreeMap<usize, OccurrenceId>,
+    /// The same, and also for a table's bare name as a value.
+    pub(crate) whole_rows: BTreeMap<usize, OccurrenceId>,
+    /// The addresses of the items that a `*` in a select list or a RETURNING clause stands for.
+    pub(crate) expanded: BTreeSet<usize>,
     /// The columns of tables and views that it names.
     pub(crate) columns: BTreeSet<(TableId, usize)>,
     /// True if it has names that may stand for any column, such as those of a function's rows.
@@ -186,7 +190,8 @@ pub(crate) struct Target {
     /// The columns that it assigns by name.
     pub(crate) assigned: Vec<usize>,
     pub(crate) is_delete: bool,
-    pub(crate) has_returning: bool,
+    /// The items of its RETURNING clause.
+    pub(crate) returned: Vec<Arc<Expr>>,
 }
 
 #[derive(Debug)]

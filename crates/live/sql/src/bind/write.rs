@@ -144,12 +144,11 @@ impl Binder<'_> {
                 .retain(|sources| Some(sources[0].occurrence) == target),
         }
         let projection = self.projection(items.unwrap_or_default());
-        let has_returning = items.is_some();
         let describe = |occurrence| Target {
             occurrence,
             assigned,
             is_delete,
-            has_returning,
+            returned: projection.exprs,
         };
         Query {
             fields: projection.fields,

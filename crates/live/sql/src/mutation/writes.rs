@@ -26,9 +26,6 @@ const OTHER_VERBS: &str = "select|values|table|call";
 /// The tokens that the name of a CTE follows.
 const BEFORE_CTE_NAME: &str = "with|recursive|,";
 
-/// The keywords with which an INSERT can end up without a row.
-const INSERT_CONDITIONS: &str = "except|from|having|ignore|intersect|limit|nothing|where";
-
 /// The INSERT, UPDATE, DELETE and MERGE clauses of one statement.
 pub(super) struct Writes<'a> {
     text: &'a Text,
@@ -56,16 +53,6 @@ impl<'a> Writes<'a> {
 
     pub(super) fn is_empty(&self) -> bool {
         self.verbs().next().is_none()
-    }
-
-    /// True if one of them can succeed without affecting a row, as far as its SQL shows.
-    pub(super) fn has_condition(&self) -> bool {
-        self.verbs().any(|verb| {
-            let is_certain = self.text.is(verb, "insert|replace")
-                && self.has_keyword(verb, "values|select")
-                && !self.has_keyword(verb, INSERT_CONDITIONS);
-            !is_certain
-        })
     }
 
     /// A statement with the same effect, which returns or changes a row only if each write affects

@@ -278,6 +278,7 @@ impl Planner<'_> {
             key: Vec::new(),
             record_table: None,
             origins: Vec::new(),
+            exposure: Default::default(),
             source_tables: Vec::from_iter(audit.tables.iter().copied()),
             resolved_objects: BTreeSet::new(),
             resolved_overloads: BTreeSet::new(),

@@ -94,11 +94,10 @@ pub(super) async fn run(args: &InitArgs) -> anyhow::Result<()> {
     match queries.first() {
         None => say!("It declares no queries yet; its comments say why, and how to add one."),
         Some(first) => say!(
-            "These queries are public until you change their `policy`: {}\n\n\
+            "These queries work only in development mode until you change their `policy`: {}\n\n\
              Start the server, then watch a query in another terminal:\n\n  \
-             tidings {}{}\n  tidings query watch {first}\n",
+             tidings dev{}\n  tidings query watch {first}\n",
             queries.join(", "),
-            if must_poll { "dev" } else { "serve" },
             if file == DEFAULT_FILE {
                 String::new()
             } else {
@@ -120,7 +119,7 @@ fn password_warning(url: DatabaseUrl<'_>) -> Option<String> {
         .then(|| format!("the password was not saved; set {variable} or TIDINGS_DATABASE_URL"))
 }
 
-/// Names the tables that got no query because a public one would bypass their row policies.
+/// Names the tables that got no query because one without a role would bypass their row policies.
 fn row_security_warning(catalog: &Catalog) -> Option<String> {
     let tables = catalog.tables.iter();
     let restricted = tables.filter(|table| table.is_visible && table.has_row_security);

@@ -5,6 +5,7 @@ use std::fmt;
 
 use commands::terminal::printable;
 use database::{Catalog, Dialect, Table, quote};
+use rows::{DEV_POLICY, looks_secret};
 use toml::Value;
 
 /// Prefixes of the tables that frameworks, job queues and migration tools own.
@@ -21,9 +22,8 @@ const SECRET_PARTS: &str = "accesskey apikey backupcode cookie credential encryp
 const SECRET_WORDS: &str = "cvv digest hash jwt otp pass pin pw pwd salt ssn totp";
 
 const QUERIES: &str = r#"
-# Each query below is PUBLIC: `policy = "true"` lets anyone who can connect read its rows.
-# By default, only this machine can connect. Before you change that, delete the queries and
-# columns that you do not need, and give each query a policy:
+# Each query below works only in development mode, as under `tidings dev`. Before you deploy,
+# delete the queries and columns that you do not need, and give each query a policy:
 #
 # [auth]
 # jwks = "https://login.example/.well-known/jwks.json"
@@ -129,7 +129,7 @@ impl fmt::Display for Template {
             }
             writeln!(
                 f,
-                "sql = {}\npolicy = \"true\" # public",
+                "sql = {}\npolicy = \"{DEV_POLICY}\"",
                 Value::from(&**sql)
             )?;
         }
@@ -181,7 +181,11 @@ fn query(table: &Table) -> Query {
     }
 }
 
+/// Omitting a column costs little, so this suspects more names than a query is refused for.
 fn is_secret(name: &str) -> bool {
+    if looks_secret(name) {
+        return true;
+    }
     let name = name.to_lowercase();
     let words: Vec<_> = name.split(|it: char| !it.is_alphabetic()).collect();
     let joined = words.concat();

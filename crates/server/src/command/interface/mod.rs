@@ -121,8 +121,7 @@ async fn load(flags: &DatabaseFlags, diagnose: bool) -> anyhow::Result<(Interfac
     }
     if diagnose && let Some(checked) = &checked {
         checked.diagnose().await?;
-        let warnings = checked.warnings().await?;
-        for warning in warnings.into_iter().chain(checked.schema.advice()) {
+        for warning in checked.warnings().await? {
             say!("warning: {}", printable(&warning));
         }
     }

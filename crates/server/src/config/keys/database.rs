@@ -120,13 +120,6 @@ pub(super) const KEYS: &[Key] = &[
     ),
     key(
         "database",
-        "bypass_row_security",
-        Kind::List(|settings| &mut settings.row_security.bypassed_tables),
-        "Postgres: the tables whose row policies declarations can bypass without a warning, \
-         written as in `live.tables`.",
-    ),
-    key(
-        "database",
         "values",
         Kind::Values(|s| &mut s.database_values),
         "With `json`, Postgres arrays are sent as JSON arrays, Postgres timestamps as RFC 3339, \
@@ -136,7 +129,8 @@ pub(super) const KEYS: &[Key] = &[
         "database",
         "key_secret",
         Kind::Secret(|s| &mut s.key_secret),
-        "If set, a primary key that is not among a row's columns is sent as a keyed digest.",
+        "Keys the digest that is sent in place of a primary key which is not among a row's \
+         columns. A cluster that sends one must share it; a single server generates its own.",
     ),
     key(
         "database",

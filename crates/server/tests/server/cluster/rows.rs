@@ -314,9 +314,9 @@ fn an_action_runs_once_for_a_key_that_two_nodes_receive() {
 #[test]
 fn no_node_reads_a_result_again_for_the_migration_of_another_table() {
     testkit::needs!("nats", "postgres");
-    let orders = "[queries.orders]\nsql = \"select * from orders\"\npolicy = \"true\"\n";
+    let orders = "[queries.orders]\nsql = \"select id, c from orders\"\npolicy = \"true\"\n";
     let (postgres, cluster) = start(orders);
-    postgres.sql("create table orders (id int primary key); insert into orders values (1)");
+    postgres.sql("create table orders (id int primary key, c int); insert into orders values (1)");
     let nodes = ["a", "b"].map(|name| cluster.node(name));
     let mut subscribers = nodes.each_ref().map(|node| Subscriber::on(node, &postgres));
     for number in 1..=3 {
@@ -324,7 +324,7 @@ fn no_node_reads_a_result_again_for_the_migration_of_another_table() {
         postgres.sql(&format!(
             "insert into notes values ({number}, 'before');
             alter table orders add c{number} int;
-            update orders set c{number} = 7;
+            update orders set c = {number};
             insert into notes values (-{number}, 'after')"
         ));
         for (subscriber, node) in subscribers.iter_mut().zip(&nodes) {
@@ -342,7 +342,7 @@ fn no_node_reads_a_result_again_for_the_migration_of_another_table() {
     for node in &nodes {
         assert_eq!(metric(node, "tidings_queries_reads"), 1);
         let (_, body) = ask(node.http(), "GET", "/v1/queries/orders", "", "").unwrap();
-        assert!(body.contains(r#""c3":7"#), "{body}");
+        assert!(body.contains(r#""c":3"#), "{body}");
     }
 }
 

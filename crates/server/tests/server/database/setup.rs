@@ -95,8 +95,9 @@ fn only_changes_that_break_clients_fail_the_check() {
 }
 
 const APPLICATION: &str = r#"
-create table "order" (id integer primary key, "user" text, password_hash text, "apiToken" text);
-insert into "order" values (1, 'ada', 'x', 'y');
+create table "order" (id integer primary key, "user" text, password_hash text, "apiToken" text,
+    ping_key text);
+insert into "order" values (1, 'ada', 'x', 'y', 'z');
 create table "it's ""odd""" (id integer primary key);
 create table django_migrations (id integer primary key);
 create table user_sessions (id integer primary key);
@@ -104,7 +105,7 @@ create table log (line text);
 "#;
 
 #[test]
-fn init_finds_the_database_omits_secrets_and_never_overwrites() {
+fn init_finds_the_database_serves_only_in_development_and_never_overwrites() {
     let mut project = Project::empty();
     project.sql(APPLICATION);
     let database = std::mem::take(&mut project.database);
@@ -118,7 +119,11 @@ fn init_finds_the_database_omits_secrets_and_never_overwrites() {
     assert_eq!(project.read("tidings.toml"), config);
     project.ok("check");
     project.database = database;
-    let _server = project.serve(&[]);
+    let mut server = project.serve(&[]);
+    let [_, refusal] = project.exits(4, "query get order");
+    assert_contains(&refusal, "only in development mode");
+    assert!(server.stop().success());
+    let _server = project.serve(&["--dev"]);
     assert_eq!(project.ok("query get order"), "id\tuser\n1\tada\n");
 }
 
@@ -131,7 +136,7 @@ fn readiness_follows_postgres_and_its_password_is_never_shown() {
     project.sql(APPLICATION);
     let mut shown = project.exits(0, "init").concat() + &project.read("tidings.toml");
     assert_contains(&shown, "the password was not saved");
-    let server = project.serve(&[]);
+    let server = project.serve(&["--dev"]);
     assert_eq!(project.ok("query get order"), "id\tuser\n1\tada\n");
     server.expect_warnings(DATABASE_OUTAGE);
     cluster.stop();
