@@ -23,7 +23,7 @@ pub(crate) struct Mutation {
 }
 
 impl Mutation {
-    /// Combines the `plan` of its SQL and its policy with the rest of `spec`. Fails with every error.
+    /// Combines the `plan` of its SQL and policy with the rest of `spec`. Fails with every error.
     pub(crate) fn new(
         spec: &MutationSpec,
         mut plan: MutationPlan,

@@ -113,3 +113,218 @@ fn refusals<const N: usize>(key: &'static str, messages: [Option<String>; N]) ->
     let refusal = |message| PlanError::Malformed(key, message);
     messages.into_iter().flatten().map(refusal).collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use database::Database;
+    use matcher::Limits;
+    use serde_json::{Value, json};
+
+    use crate::config::Config;
+    use crate::schema::Schema;
+
+    const SCHEMA: &str = "
+        create table users (id integer primary key, name text, api_key text, token_count integer);
+        create table invites (token text primary key, email text);
+        create table secured (id integer primary key, \"order\" text);
+        create table log (line text);
+        create view codes as select id, api_key as code from users";
+
+    const BYPASS: &str = "`bypass_row_security = true`";
+    const ALLOW_KEY: &str = r#"`allow_columns = ["api_key"]`"#;
+    const ALLOW_TOKEN: &str = r#"`allow_columns = ["token"]`"#;
+
+    /// Plans each declaration alone, and requires one refusal for each of its expected fragments.
+    async fn check(section: &str, is_clustered: bool, cases: &[(Value, &[&str])]) {
+        let folder = tempfile::tempdir().unwrap();
+        let limits = Limits::default();
+        let database = sqlite::Sqlite::create(&folder.path().join("db"), limits.database).unwrap();
+        database.execute(SCHEMA).await.unwrap();
+        let mut catalog = database.catalog().await.unwrap();
+        for table in &mut catalog.tables {
+            Arc::make_mut(table).has_row_security = ["secured", "log"].contains(&&*table.name);
+        }
+        let catalog = Arc::new(catalog);
+        for (spec, expected) in cases {
+            let mut config: Config = serde_json::from_value(json!({section: {"a": spec}})).unwrap();
+            config.is_clustered = is_clustered;
+            let planned = Schema::plan(&database, catalog.clone(), &config, &limits, None, None);
+            let schema = Box::pin(planned).await.unwrap();
+            let problems = &schema.problems;
+            assert_eq!(problems.len(), expected.len(), "{spec}: {problems:#?}");
+            for (problem, fragment) in problems.iter().zip(*expected) {
+                assert!(problem.message.contains(fragment), "{spec}: {problem}");
+                assert!(problem.is_fatal, "{spec}: {problem}");
+            }
+            let served = schema.queries.len() + schema.mutations.len() + schema.shapes.len();
+            assert_eq!(served, usize::from(expected.is_empty()), "{spec}");
+        }
+    }
+
+    fn public(sql: &str) -> Value {
+        json!({"sql": sql, "policy": "true"})
+    }
+
+    fn with(mut spec: Value, key: &str, value: Value) -> Value {
+        spec[key] = value;
+        spec
+    }
+
+    #[tokio::test]
+    async fn a_query_sends_no_secret_in_any_form_unless_it_is_allowed() {
+        let refused = [
+            "select api_key from users",
+            "select api_key as code from users",
+            "select upper(api_key) as code from users",
+            "select json_group_array(json_array(api_key)) as codes from users",
+            "select (select api_key from users) as code",
+            "with u as (select api_key as code from users) select code from u",
+            "select name from users union select api_key from users",
+            "select code from codes",
+            "select name || '' as api_key from users",
+        ];
+        let accepted = [
+            "select id, token_count from users where api_key = :key order by api_key",
+            "select id, api_key is null as is_new, length(api_key) as size from users",
+            "select id, name as token_title from (select * from users)",
+            "select email from invites",
+        ];
+        let allowed = |sql| with(public(sql), "allow_columns", json!(["API_KEY"]));
+        let mut cases = Vec::<(Value, &[&str])>::new();
+        for sql in refused {
+            cases.push((public(sql), &[ALLOW_KEY]));
+            cases.push((allowed(sql), &[]));
+        }
+        for sql in accepted {
+            cases.push((public(sql), &[]));
+        }
+        let both = allowed("select api_key, token from users, invites");
+        cases.push((both, &[r#"`allow_columns = ["API_KEY", "token"]`"#]));
+        check("queries", false, &cases).await;
+    }
+
+    #[tokio::test]
+    async fn a_wildcard_that_a_migration_can_widen_is_refused_with_its_columns() {
+        let case = |sql| with(public(sql), "bypass_row_security", json!(true));
+        let cases: [(_, &[_]); 8] = [
+            (case("select * from secured"), &[r#"columns: id, "order""#]),
+            (case("select l.* from log l, users"), &["columns: l.line"]),
+            (
+                case("select * from (select * from log)"),
+                &["columns: line"],
+            ),
+            (
+                case("select * from log where line not glob 'a'"),
+                &["columns: line"],
+            ),
+            (case("select * from (select line from log)"), &[]),
+            (
+                case("select line from (select * from log) where line not glob 'a'"),
+                &[],
+            ),
+            (case("select count(*), 2 * 3 from log"), &[]),
+            (
+                case("select id from users where exists (select * from log)"),
+                &[],
+            ),
+        ];
+        check("queries", false, &cases).await;
+    }
+
+    #[tokio::test]
+    async fn every_refusal_of_a_query_is_reported_also_without_a_policy() {
+        let sql = "select * from users join secured using (id)";
+        let cases: [(_, &[_]); 2] = [
+            (public(sql), &["list the columns", ALLOW_KEY, BYPASS]),
+            (
+                json!({"sql": sql}),
+                &["policy is required", "list the columns", ALLOW_KEY, BYPASS],
+            ),
+        ];
+        check("queries", false, &cases).await;
+    }
+
+    #[tokio::test]
+    async fn a_mutation_is_refused_for_what_it_returns_and_for_each_table_that_it_uses() {
+        let rotate = "update users set api_key = :key";
+        let clear = public("delete from secured");
+        let several = json!({
+            "sql": ["update users set name = '' returning *", "delete from log"],
+            "policy": "true",
+            "publish": [{"channel": "b", "event": "e"}, {"channel": "c", "event": "e"}],
+        });
+        let cases: [(_, &[_]); 10] = [
+            (public(rotate), &[ALLOW_KEY]),
+            (
+                with(public(rotate), "allow_columns", json!(["api_key"])),
+                &[],
+            ),
+            (public(&format!("{rotate} returning id")), &[]),
+            (public("delete from invites"), &[ALLOW_TOKEN]),
+            (public("delete from invites returning email"), &[]),
+            (clear.clone(), &[BYPASS]),
+            (with(clear, "bypass_row_security", json!(true)), &[]),
+            (
+                public("insert into log values ('no primary key')"),
+                &[BYPASS],
+            ),
+            (
+                public("insert into users (id) select id from secured"),
+                &[BYPASS],
+            ),
+            (
+                several,
+                &[
+                    "list the columns",
+                    ALLOW_KEY,
+                    BYPASS,
+                    "channels.b",
+                    "channels.c",
+                ],
+            ),
+        ];
+        check("mutations", false, &cases).await;
+    }
+
+    #[tokio::test]
+    async fn shapes_and_records_are_refused_unless_their_entity_allows_them() {
+        let shape = |table| json!({"table": table, "shape": "true"});
+        let cases: [(_, &[_]); 5] = [
+            (shape("users"), &[ALLOW_KEY]),
+            (with(shape("users"), "columns", json!(["id", "name"])), &[]),
+            (
+                with(shape("users"), "allow_columns", json!(["api_key"])),
+                &[],
+            ),
+            (shape("secured"), &[BYPASS]),
+            (
+                with(shape("secured"), "bypass_row_security", json!(true)),
+                &[],
+            ),
+        ];
+        check("entities", false, &cases).await;
+
+        let channel = |table| json!({"params": [], "events": [], "records": [table]});
+        let cases: [(_, &[_]); 2] = [
+            (channel("users"), &[ALLOW_KEY]),
+            (channel("secured"), &["[entities.secured]"]),
+        ];
+        check("channels", false, &cases).await;
+    }
+
+    #[tokio::test]
+    async fn a_cluster_needs_a_secret_only_for_a_hidden_key() {
+        let cases: [(_, &[_]); 2] = [
+            (
+                public("select email from invites"),
+                &["`database.key_secret`"],
+            ),
+            (public("select id from users"), &[]),
+        ];
+        check("queries", true, &cases).await;
+        let hidden = public("delete from invites returning email");
+        check("mutations", true, &[(hidden, &["`database.key_secret`"])]).await;
+    }
+}
