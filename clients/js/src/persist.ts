@@ -2,7 +2,7 @@
 
 import { type Internals, internals } from "./store/bindings/internals.js";
 import { withChannels } from "./store/bindings/with-channels.js";
-import { loaders } from "./store/chunks/load.js";
+import { loadLiveModule } from "./store/chunks/load.js";
 import type { Observable } from "./store/observable.js";
 import { OfflineLink } from "./store/persist/link.js";
 import type { OfflineOptions } from "./store/persist/options.js";
@@ -31,7 +31,7 @@ class OfflineStore extends Store {
   readonly #outbox: Outbox;
 
   constructor(link: OfflineLink) {
-    super(link, loaders, (host) => (link.outbox = new Outbox(host, link)));
+    super(link, { loadLiveModule }, (host) => (link.outbox = new Outbox(host, link)));
     this.#outbox = link.outbox;
     const inner = internals.get(this) as Internals;
     const records = new StoredRecords(inner, link);

@@ -1,10 +1,11 @@
 /** Live queries, records and mutations without a framework. Start with {@link createStore}. */
 
 import type { ConnectOptions } from "./connection/client.js";
-import { Link } from "./connection/link.js";
+import { DirectLink } from "./connection/direct-link.js";
 import { withChannels } from "./store/bindings/with-channels.js";
-import { withConfirmation } from "./store/bindings/with-confirmation.js";
-import { loaders, loadSse } from "./store/chunks/load.js";
+import { followBundled } from "./store/bindings/with-confirmation.js";
+import { loadLiveModule, loadSse } from "./store/chunks/load.js";
+import { DirectMutations } from "./store/mutations.js";
 import { Store } from "./store/store.js";
 
 export type { PreloadedQuery } from "./store/bindings/preloaded.js";
@@ -32,5 +33,10 @@ export { Store };
 
 /** Creates a page's store. It connects when something is subscribed to, and not before. */
 export function createStore(options: ConnectOptions = {}): Store {
-  return withChannels(new Store(new Link(options, loadSse), loaders, withConfirmation));
+  const store = new Store(
+    new DirectLink(options, loadSse),
+    { loadLiveModule },
+    (host) => new DirectMutations(host, followBundled),
+  );
+  return withChannels(store);
 }

@@ -16,8 +16,8 @@ const STORE_PAGE =
   'export { createStore, TidingsProvider, useQuery, useMutation } from "./react.js";';
 
 /**
- * The limits in gzipped bytes, each about a quarter above the size when it was set. They catch an
- * accidental import. If a feature needs more, raise the limit; do not split or copy code to fit it.
+ * The budgets in gzipped bytes. If an entry exceeds its budget, remove dead code, duplicated logic
+ * or an import that it does not need. Do not raise the budget, or split or compress code to fit it.
  */
 const LIMITS = [
   ["the loader, which blocks rendering", 2_600, () => served("clients/php/src/loader.js")],
@@ -30,7 +30,7 @@ const LIMITS = [
   ["the main entry", 23_300, () => atStart(allOf("index"))],
   ["/react", 35_000, () => atStart(allOf("react"))],
   ["/solid", 34_900, () => atStart(allOf("solid"))],
-  ["/persist", 51_000, () => atStart(allOf("persist"))],
+  ["/persist", 40_200, () => atStart(allOf("persist"))],
   ["a page with useQuery and useMutation", 25_700, () => atStart(STORE_PAGE)],
   ["that page with usePages", 32_400, () => atStart(`${STORE_PAGE} export { usePages } from "./react.js"`)],
   ["the chunk for live()", 4_500, () => onDemand("live/result.js")],

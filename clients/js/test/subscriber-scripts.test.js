@@ -5,12 +5,12 @@ import { readFile } from "node:fs/promises";
 import { test } from "node:test";
 
 import "../dist/connection/client.js";
-import { Link } from "../dist/connection/link.js";
+import { DirectLink } from "../dist/connection/direct-link.js";
 import { Network, settle } from "./support/network.js";
 
 /** After a refusal, a link asks whether the browser has a login by now. */
 const fetch = async () => Response.json({ anonymous: true });
-const createLink = (options) => new Link({ ...options, fetch });
+const createLink = (options) => new DirectLink({ ...options, fetch });
 
 const file = new URL("../../subscriber-scripts.json", import.meta.url);
 

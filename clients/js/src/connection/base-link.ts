@@ -28,7 +28,7 @@ import { readTenantClaim } from "./tenant-claim.js";
 import * as page from "./page.js";
 import type { Transport, TransportEvents, TransportKind } from "./transports/transport.js";
 import type { Random } from "./backoff.js";
-import { isReissued, type TokenSource } from "./token.js";
+import type { TokenSource } from "./token.js";
 import type { StreamTransport } from "./transports/sse-transport.js";
 
 /** A part of a page that is replaced by its successor finds the scope still live. */
@@ -73,7 +73,7 @@ export const links = new WeakMap<object, BaseLink>();
 export type SseLoader = () => Promise<{ StreamTransport: typeof StreamTransport }>;
 
 /** See the module. */
-export class BaseLink {
+export abstract class BaseLink {
   observer: LinkObserver | undefined;
   readonly keepMs: number;
   readonly clock: Clock;
@@ -134,8 +134,7 @@ export class BaseLink {
       onRenewed: (token) => this.#handleRenewed(token),
       onSignedOut: () => this.#end(this.#signedOut()),
       onError: (error) => this.report(error),
-      isSameUser: (name, previous, isRenewal) =>
-        this.isSameUser?.(name) ?? (isRenewal && isReissued(name, previous)),
+      isSameUser: (...args) => this.isSameUser(...args),
       onChange: (isSameUser) => {
         if (!isSameUser) this.login.reset();
         this.handleUserChange?.(isSameUser);
@@ -247,7 +246,7 @@ export class BaseLink {
   }
 
   /** The hooks `isSameUser` and `onChange` of the owner. */
-  protected isSameUser?(name: string): boolean;
+  protected abstract isSameUser(name: string, previous: string, isRenewal: boolean): boolean;
   protected handleUserChange?(isSameUser: boolean): void;
 
   /** Receives each `not-permitted` error. */
@@ -284,8 +283,7 @@ export class BaseLink {
     // A `token` frame is never acknowledged, so only a `hello` confirms another user.
     const isUnconfirmed = this.session.token && this.#greetedUser !== this.owner.tokenUser;
     if (transport && isUnconfirmed) this.#greet();
-    const decide = (user: User) => this.owner.decide(user, transport && this.#sender);
-    this.#publishes.flush(decide, transport);
+    this.#publishes.flush(transport, this.#sender);
   }
 
   #greet(): void {

@@ -7,8 +7,8 @@
  */
 
 import { registerChangeReaders } from "./changes.js";
-import { StreamTransport } from "./transports/sse-transport.js";
-import { BaseLink, links, type LinkOptions } from "./base-link.js";
+import { ClientLink } from "./client-link.js";
+import { type BaseLink, links, type LinkOptions } from "./base-link.js";
 import { Channel, type ChannelHost, type ChannelNotice, type ChannelOptions } from "./channels/channel.js";
 import { closedError, type TidingsError } from "./errors.js";
 import { Watch, type WatchOptions } from "./watch.js";
@@ -46,9 +46,7 @@ export class Client {
   #isClosed = false;
 
   constructor(options: ConnectOptions | Store) {
-    const link =
-      links.get(options) ??
-      new BaseLink(options as ConnectOptions, async () => ({ StreamTransport }));
+    const link = links.get(options) ?? new ClientLink(options as ConnectOptions);
     this.#link = link;
     this.#host = {
       clock: link.clock,

@@ -1,5 +1,5 @@
 /**
- * Knows who the client's user is, and decides whether work that has waited may still be sent.
+ * Knows who the client's user is, so that waiting work is sent only as the user who began it.
  *
  *     Ann publishes while the connection is down    the event keeps `current`, which is Ann
  *     her token is renewed                          still Ann: the event waits
@@ -25,8 +25,6 @@ export interface User {
   /** Aborts with `signed-out` when the user changes, and with `closed` when the client closes. */
   readonly signal: AbortSignal;
 }
-
-export type Decision = "send" | "wait" | "fail";
 
 export interface OwnerOptions {
   token?: TokenSource | undefined;
@@ -113,15 +111,9 @@ export class Owner {
     }
   }
 
-  /** Decides about the work of `user`, if it would go out with the credential of `sender`. */
-  decide(user: User, sender: User | undefined): Decision {
-    if (user.signal.aborted) return "fail";
-    return user === sender ? "send" : "wait";
-  }
-
   /** Throws if the work of `user` can never be sent. */
   check(user: User): void {
-    if (this.decide(user, undefined) === "fail") throw user.signal.reason;
+    user.signal.throwIfAborted();
   }
 
   /** The token for one request of `user`. Rejects if the user has changed. */
@@ -130,11 +122,6 @@ export class Owner {
     await this.session.obtain();
     this.check(user);
     return this.session.token;
-  }
-
-  /** The server has rejected `token`, so the next request calls the token function again. */
-  expireToken(token: string | undefined): void {
-    if (token === this.session.token) this.session.expire();
   }
 
   /** Takes another source. Unless `isSameUser` is given, only the same name keeps the user. */

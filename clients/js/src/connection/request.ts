@@ -58,16 +58,29 @@ export async function request<T>(
       throw errorOf(frame);
     };
     try {
-      return await withDeadline(link.clock, REQUEST_TIMEOUT_MS, "the request", attempt, signal);
+      return await attemptRequest(link, path, signal, attempt);
     } catch (cause) {
-      error =
-        cause instanceof TidingsError
-          ? cause
-          : temporary("connection-lost", `no response from ${path}`, cause);
+      error = cause as TidingsError;
     }
     signal.throwIfAborted();
     const isTooLate = link.clock.now() + delayMs > (link.retryUntil ?? Infinity);
     if (!error.retry || failures === retriesMax || isTooLate) throw error;
     await new Promise<void>((resolve) => after(link.clock, delayMs, signal, resolve));
+  }
+}
+
+/** Runs one attempt of a request to `path`, with a timeout. It rejects with a `TidingsError`. */
+export async function attemptRequest<T>(
+  { clock }: Requester,
+  path: string,
+  signal: AbortSignal,
+  attempt: (attemptSignal: AbortSignal) => Promise<T>,
+): Promise<T> {
+  try {
+    return await withDeadline(clock, REQUEST_TIMEOUT_MS, "the request", attempt, signal);
+  } catch (cause) {
+    throw cause instanceof TidingsError
+      ? cause
+      : temporary("connection-lost", `no response from ${path}`, cause);
   }
 }

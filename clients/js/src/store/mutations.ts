@@ -37,23 +37,20 @@ export interface FunctionResult<T> extends MutationResult {
 /** Takes over a write that has committed. `signal` aborts when the user changes. */
 export type FollowWrite = (host: Host, write: Write, signal: AbortSignal) => void;
 
-export class Mutations {
-  /** The writes in an offline store's queue. */
-  protected queued: number;
+export abstract class Mutations {
+  protected readonly host: Host;
   #running = 0;
-  readonly #host: Host;
   readonly #follow: FollowWrite;
   #last: Promise<unknown> = Promise.resolve();
 
   constructor(host: Host, follow: FollowWrite) {
-    this.queued = 0;
-    this.#host = host;
+    this.host = host;
     this.#follow = follow;
   }
 
   /** The number of mutations without a response yet. */
   get pending(): number {
-    return this.queued + this.#running;
+    return this.#running;
   }
 
   /** Resolves when `pending` includes the writes of earlier visits. */
@@ -80,37 +77,24 @@ export class Mutations {
   }
 
   /** The user has changed or the store is closed, which has aborted every pending mutation. */
-  rollBack(): void {
-    this.#host.records.writes.clear();
-  }
+  abstract rollBack(): void;
 
   /** Shows a write, and sends it after all earlier ones. */
-  protected enqueue(name: string, body: string, write: Write): Promise<MutationResult> {
-    const { link } = this.#host;
-    const names = link.owner.expectedNames;
-    return this.#schedule(write, async (signal) => {
-      // The server may have named the user while the write was waiting.
-      const expected = expectedUserHeader(names.length > 0 ? names : link.owner.expectedNames);
-      const headers = { "Idempotency-Key": randomId(), ...expected };
-      const result = await postMutation(link, name, body, headers, signal);
-      this.confirm(write, result);
-      return result;
-    });
-  }
+  protected abstract enqueue(name: string, body: string, write: Write): Promise<MutationResult>;
 
   /** Keeps showing a committed write until the lists include it. */
   protected confirm(write: Write, result: MutationResult): void {
-    this.#host.records.confirm(write, result.cursor, result.records);
-    this.#follow(this.#host, write, this.#host.link.owner.current.signal);
+    this.host.records.confirm(write, result.cursor, result.records);
+    this.#follow(this.host, write, this.host.link.owner.current.signal);
   }
 
   /** A function cannot be stored or repeated, so it bypasses the queue of an offline store. */
   #enqueueCall(call: () => unknown, write: Write): Promise<MutationResult> {
     write.isFunction = true;
-    return this.#schedule(write, async (signal, release) => {
+    return this.schedule(write, async (signal, release) => {
       signal.throwIfAborted();
       // The function may never return, or may itself await a later mutation.
-      const cancel = after(this.#host.link.clock, CONFIRM_MS, signal, release);
+      const cancel = after(this.host.link.clock, CONFIRM_MS, signal, release);
       try {
         const result = { cursor: null, records: {}, result: await call() };
         signal.throwIfAborted();
@@ -123,11 +107,11 @@ export class Mutations {
   }
 
   /** Shows a write, and sends it once the previous one has settled or called `release`. */
-  #schedule(
+  protected schedule(
     write: Write,
     send: (signal: AbortSignal, release: () => void) => Promise<MutationResult>,
   ): Promise<MutationResult> {
-    const { link, records } = this.#host;
+    const { link, records } = this.host;
     const { signal } = link.owner.current;
     const previous = this.#last;
     let release: () => void;
@@ -136,7 +120,7 @@ export class Mutations {
     });
     this.#running += 1;
     records.writes.add(write);
-    this.#host.commit();
+    this.host.commit();
     return previous.then(async () => {
       // From now on any frame may include this write, and running `local` again would double it.
       write.local = undefined;
@@ -148,8 +132,28 @@ export class Mutations {
       } finally {
         release();
         this.#running -= 1;
-        this.#host.commit();
+        this.host.commit();
       }
+    });
+  }
+}
+
+/** The mutations of a store without offline storage, which are kept only in memory. */
+export class DirectMutations extends Mutations {
+  override rollBack(): void {
+    this.host.records.writes.clear();
+  }
+
+  protected override enqueue(name: string, body: string, write: Write): Promise<MutationResult> {
+    const { link } = this.host;
+    const names = link.owner.expectedNames;
+    return this.schedule(write, async (signal) => {
+      // The server may have named the user while the write was waiting.
+      const expected = expectedUserHeader(names.length > 0 ? names : link.owner.expectedNames);
+      const headers = { "Idempotency-Key": randomId(), ...expected };
+      const result = await postMutation(link, name, body, headers, signal);
+      this.confirm(write, result);
+      return result;
     });
   }
 }

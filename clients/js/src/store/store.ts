@@ -20,23 +20,17 @@ import {
   type PreloadedQuery,
   resumingLink,
 } from "./bindings/preloaded.js";
+import { type ChannelState, PENDING_CHANNEL } from "./channel-state.js";
 import { QueryGroup } from "./group.js";
 import { liveModule } from "./live/module.js";
 import { isLiveQuery, type LiveQuery, type LiveQueryOptions } from "./live/query.js";
-import {
-  type FollowWrite,
-  type FunctionResult,
-  type MutationOptions,
-  type MutationResult,
-  Mutations,
-} from "./mutations.js";
+import type { FunctionResult, MutationOptions, MutationResult, Mutations } from "./mutations.js";
 import type { Observable, QueryResult } from "./observable.js";
 import { Query, withOutage } from "./queries.js";
 import { Records } from "./records.js";
 import { type ChannelRef, type MutationRef, nameOf, type QueryRef } from "./refs.js";
 import type { Host, Resource } from "./resource.js";
 import { idOf, type Key, type Row, reuse } from "./rows.js";
-import type { ChannelState } from "./topic.js";
 
 export interface QueryOptions {
   /** False reads the result once over HTTP. */
@@ -89,9 +83,8 @@ export interface ConnectionState {
 /** Loads a store's optional code. See `chunks/load.ts`. */
 export interface Loaders {
   loadLiveModule(): Promise<void>;
-  /** Resolves with an error if the import has failed. */
-  loadChannelModule(): Promise<TidingsError | undefined>;
-  readonly loadAndFollow: FollowWrite;
+  /** Resolves with an error if the import has failed. A store `withChannels` does not need it. */
+  loadChannelModule?(): Promise<TidingsError | undefined>;
 }
 
 /** An open resource and its reference count. */
@@ -118,11 +111,7 @@ export class Store {
   /** As of the last change of phase. */
   #connection: Partial<ConnectionState> = {};
 
-  constructor(
-    link: Link,
-    loaders: Loaders,
-    createMutations = (host: Host) => new Mutations(host, loaders.loadAndFollow),
-  ) {
+  constructor(link: Link, loaders: Loaders, createMutations: (host: Host) => Mutations) {
     links.set(this, link);
     this.#loaders = loaders;
     this.#host = { link, records: new Records(), commit: () => this.#commit() };
@@ -176,7 +165,7 @@ export class Store {
     checkAwaited(query);
     this.#internals.onQuery?.(query);
     const hasRows = "rows" in fieldsOf(query);
-    if (hasRows) this.#host.link.expectUser((query as PreloadedQuery).reader);
+    if (hasRows) this.#host.link.expectUser?.((query as PreloadedQuery).reader);
     const given: QueryOptions | undefined = hasRows ? params : options;
     const observable = isLiveQuery(query)
       ? this.#liveQuery(query, given)
@@ -216,16 +205,7 @@ export class Store {
     const topicId = Object.values(topic).join();
     const { link } = this.#host;
     const initial: ChannelResult = {
-      status: "pending",
-      records: {},
-      members: [],
-      total: 0,
-      users: [],
-      totalUsers: 0,
-      self: undefined,
-      events: [],
-      data: undefined,
-      error: undefined,
+      ...PENDING_CHANNEL,
       publish(event, data, publishOptions) {
         const user = link.owner.current;
         const send = () => link.publish(scope, event, data, publishOptions, user);
@@ -237,10 +217,9 @@ export class Store {
     const onEvent = (event: EventNotice) => options.onEvent?.(event);
     const open = () => channelModule.open?.(this.#internals, topicId, topic, meta, onEvent);
     return this.observe([topicId, meta].join(), initial, read, () => {
-      if (channelModule.open) return open();
-      const opened = this.#loaders
-        .loadChannelModule()
-        .then((error) => (error ? link.report(error) : open()));
+      const loading = !channelModule.open && this.#loaders.loadChannelModule?.();
+      if (!loading) return open();
+      const opened = loading.then((error) => (error ? link.report(error) : open()));
       return () => opened.then((release) => release?.());
     });
   }

@@ -4,46 +4,15 @@ import { CatchUp } from "../connection/channels/catch-up.js";
 import { readJson } from "../connection/channels/read-json.js";
 import type { Roster } from "../connection/channels/roster.js";
 import { type Cursor, isCovered } from "../connection/cursor.js";
-import { type TidingsError, temporary } from "../connection/errors.js";
-import { isFields, type Member, type RosterUser, type RowsFrame } from "../connection/frames.js";
-import type { EventNotice, GapNotice, Notice, WatchState } from "../connection/notice.js";
+import { temporary } from "../connection/errors.js";
+import { isFields, type RowsFrame } from "../connection/frames.js";
+import type { EventNotice, GapNotice, Notice } from "../connection/notice.js";
 import type { Follower } from "../connection/subscription.js";
+import { type ChannelState, PENDING_CHANNEL } from "./channel-state.js";
 import type { List } from "./draft.js";
 import type { Host, Resource } from "./resource.js";
 import type { RowList } from "./row-list.js";
 import { NO_ROWS, patchList, type Row } from "./rows.js";
-
-export interface ChannelState {
-  readonly status: WatchState;
-  /** Records by type, in no particular order. */
-  readonly records: Readonly<Record<string, readonly Row[]>>;
-  /** Truncated in a large channel; `total` is exact. */
-  readonly members: readonly Member[];
-  readonly total: number;
-  /** One element for each `actor`. Truncated in a large channel; `totalUsers` is exact. */
-  readonly users: readonly RosterUser[];
-  readonly totalUsers: number;
-  /** This page's member ID. */
-  readonly self: string | undefined;
-  /** The most recent events, oldest first: as many as the option `last` requests. */
-  readonly events: readonly EventNotice[];
-  /** The response of the last catch-up read. */
-  readonly data: unknown;
-  readonly error: TidingsError | undefined;
-}
-
-export const PENDING_CHANNEL: ChannelState = {
-  status: "pending",
-  records: {},
-  members: [],
-  total: 0,
-  users: [],
-  totalUsers: 0,
-  self: undefined,
-  events: [],
-  data: undefined,
-  error: undefined,
-};
 
 /** A response from the records endpoint or from a query. An application's own may be neither. */
 interface CatchUpBody {

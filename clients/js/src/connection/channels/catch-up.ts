@@ -83,8 +83,7 @@ export class CatchUp<T, N = Notice> {
     if (!gap || this.#closed.signal.aborted) return;
     this.#isReading = true;
     this.#again = false;
-    const { owner } = this.#config;
-    const user = owner.current;
+    const user = this.#config.owner.current;
     try {
       // The deadline grows, so that a read that is merely slow completes in the end.
       const data = await withDeadline(
@@ -95,7 +94,7 @@ export class CatchUp<T, N = Notice> {
         this.#closed.signal,
       );
       this.#isReading = false;
-      this.#again ||= owner.decide(user, owner.current) === "fail";
+      this.#again ||= user.signal.aborted;
       if (!this.#closed.signal.aborted) this.#handleRead(data);
     } catch (error) {
       this.#isReading = false;

@@ -13,7 +13,7 @@ import type { Cursor } from "../cursor.js";
 import { badRequest, queueFull, TidingsError } from "../errors.js";
 import { type ClientFrame, type ErrorFrame, known } from "../frames.js";
 import { jsonOf } from "../limits.js";
-import type { Decision, User } from "../owner.js";
+import type { User } from "../owner.js";
 import { errorOf } from "../subscription.js";
 import type { Transport } from "../transports/transport.js";
 
@@ -112,15 +112,15 @@ export class Publishes {
     this.#pending.clear();
   }
 
-  /** Sends, rejects or keeps each event that is not sent yet, as `decide` says for its user. */
-  flush(decide: (user: User) => Decision, transport: Transport | undefined): void {
+  /** Sends the events of `sender`, whose credential `transport` has. Rejects a former user's. */
+  flush(transport: Transport | undefined, sender: User | undefined): void {
     let isBlocked = false;
     for (const publish of this.#pending.values()) {
-      const decision = publish.isSent ? "wait" : decide(publish.user);
-      if (decision === "fail") this.#take(publish.frame.id)?.reject(publish.user.signal.reason);
-      else if (decision === "send" && transport && !isBlocked) {
+      const { frame, user, isSent } = publish;
+      if (!isSent && user.signal.aborted) this.#take(frame.id)?.reject(user.signal.reason);
+      else if (!isSent && user === sender && transport && !isBlocked) {
         publish.isSent = true;
-        transport.send(publish.frame);
+        transport.send(frame);
       }
       isBlocked ||= publish.isSent && !!transport?.mayReorder;
     }

@@ -94,7 +94,8 @@ export class LogHttp {
           const isRejected = error instanceof EventLogError && error.code === "unauthorized";
           if (!isRejected || !mayRenew || attempt.signal?.aborted) throw error;
           writer = earlierWriter;
-          owner.expireToken(token);
+          // Another request may have renewed the token meanwhile.
+          if (token === owner.session.token) owner.session.expire();
         }
       }
     };

@@ -1,13 +1,12 @@
 /** The connection of an event log watch: the client's core, with the log's rules for cursors. */
 
-import { BaseLink } from "../base-link.js";
 import { registerChangeReaders } from "../changes.js";
+import { ClientLink } from "../client-link.js";
 import type { Phase } from "../connection.js";
 import { fieldsOf } from "../frames.js";
 import { readRefusal } from "../response.js";
 import { Subscription } from "../subscription.js";
 import type { TokenSource } from "../token.js";
-import { StreamTransport } from "../transports/sse-transport.js";
 import type { LogHttp } from "./http.js";
 
 class LogSubscription extends Subscription {
@@ -45,7 +44,7 @@ function withOutages(send: typeof fetch | undefined): typeof fetch {
   };
 }
 
-export class LogLink extends BaseLink {
+export class LogLink extends ClientLink {
   protected override timeoutCode = "timeout" as const;
   readonly #token: TokenSource | undefined;
 
@@ -58,8 +57,7 @@ export class LogLink extends BaseLink {
       onPhase(phase);
     };
     const fetch = withOutages(http.options.fetch);
-    const options = { ...http.options, fetch, keepMs: 0, onPhase: handlePhase };
-    super(options, async () => ({ StreamTransport }));
+    super({ ...http.options, fetch, keepMs: 0, onPhase: handlePhase });
     registerChangeReaders();
     this.subscriptions.Kind = LogSubscription;
     this.#token = http.options.token;

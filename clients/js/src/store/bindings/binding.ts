@@ -1,9 +1,10 @@
 /** What the React and Solid bindings share. */
 
 import type { ConnectOptions } from "../../connection/client.js";
+import { DirectLink } from "../../connection/direct-link.js";
 import { badRequest, type TidingsError } from "../../connection/errors.js";
-import { Link } from "../../connection/link.js";
-import { loaders, loadSse } from "../chunks/load.js";
+import { loadAndFollow, loadChannelModule, loadLiveModule, loadSse } from "../chunks/load.js";
+import { DirectMutations } from "../mutations.js";
 import type { Observable } from "../observable.js";
 import type { MutationQueue } from "../persist/outbox.js";
 import { Store } from "../store.js";
@@ -20,7 +21,11 @@ export interface MutationState {
 /** Creates a page's store. It connects when something is subscribed to, and not before. */
 export function createStore(options: ConnectOptions = {}): Store {
   // Unlike that of `/store`, it leaves out the code for channels and for committed writes.
-  return new Store(new Link(options, loadSse), loaders);
+  return new Store(
+    new DirectLink(options, loadSse),
+    { loadLiveModule, loadChannelModule },
+    (host) => new DirectMutations(host, loadAndFollow),
+  );
 }
 
 /** Returns a context's value, or throws if there is no provider. */

@@ -4,15 +4,7 @@
  */
 
 import { followWrite } from "../confirmation.js";
-import { Mutations } from "../mutations.js";
-import type { Host } from "../resource.js";
+import type { FollowWrite } from "../mutations.js";
 
-export class ConfirmingMutations extends Mutations {
-  constructor(host: Host) {
-    super(host, followWrite);
-  }
-}
-
-export function withConfirmation(host: Host): Mutations {
-  return new ConfirmingMutations(host);
-}
+/** Not a re-export, which a bundler would resolve to a direct import. */
+export const followBundled: FollowWrite = followWrite;

@@ -1,7 +1,9 @@
 /** The entry of a store's chunk for `live()`. `load.ts` explains why it names the store. */
 
+export {} from "../../connection/direct-link.js";
 export {} from "../bindings/with-channels.js";
 export {} from "../bindings/with-confirmation.js";
 export { openLiveQuery } from "../live/source.js";
+export {} from "../mutations.js";
 export {} from "../paging/pages.js";
 export {} from "../store.js";

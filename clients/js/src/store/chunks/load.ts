@@ -15,9 +15,6 @@ import { liveModule } from "../live/module.js";
 import { CONFIRM_MS } from "../mutations.js";
 import type { Write } from "../records.js";
 import type { Host } from "../resource.js";
-import type { Loaders } from "../store.js";
-
-export const loaders: Loaders = { loadLiveModule, loadChannelModule, loadAndFollow };
 
 export const loadSse: SseLoader = () => import("./sse.js");
 
@@ -33,7 +30,8 @@ export function loadLiveModule(): Promise<void> {
   );
 }
 
-function loadChannelModule(): Promise<TidingsError | undefined> {
+/** Resolves with an error if the import has failed. */
+export function loadChannelModule(): Promise<TidingsError | undefined> {
   channelModule.loading ??= import("./channel.js").then(
     ({ openChannel }) => {
       channelModule.open = openChannel;
@@ -48,7 +46,7 @@ function loadChannelModule(): Promise<TidingsError | undefined> {
   return channelModule.loading;
 }
 
-function loadAndFollow(host: Host, write: Write, signal: AbortSignal): void {
+export function loadAndFollow(host: Host, write: Write, signal: AbortSignal): void {
   import("./confirmation.js").then(
     ({ followWrite }) => followWrite(host, write, signal),
     // A wrong prediction must end even if a deployment has removed the chunk.

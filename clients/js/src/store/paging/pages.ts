@@ -89,7 +89,7 @@ export function queryPages(
   superseded.set(store, replaced);
   const { reader } = query as PreloadedQuery;
   const { link } = inner.host;
-  if (first) link.expectUser(reader);
+  if (first) link.expectUser?.(reader);
   // A router's cache can outlast a sign-out.
   const isUsable = () =>
     first && (!inner.userChanges || link.isUser(reader)) && !replaced.has(query as object);

@@ -32,7 +32,9 @@ export class CookieUser {
   adopt(user: string, name: string): void {
     if (!user || name === this.nameOf(user)) return;
     this.#known = { user, name };
-    void this.#storage.saveCookieUser(this.#known);
+    void this.#storage.update("cookieUser", (old, storedUser) =>
+      storedUser === user ? { user, name } : old,
+    );
   }
 }
 

@@ -6,7 +6,7 @@ import type { Link } from "../../connection/link.js";
 import { type TokenGetter, type TokenSource, tokenGetter } from "../../connection/token.js";
 import { digest, formerNameOf, nameOf } from "./names.js";
 import type { OfflineOptions } from "./options.js";
-import type { Storage, UsersByClaim } from "./storage.js";
+import type { Storage, StoredWrite, UsersByClaim } from "./storage.js";
 import type { Tenants } from "./tenants.js";
 
 /** How long a token function has before the device's last user is assumed. */
@@ -64,6 +64,11 @@ export class Identity {
     return !this.#tenants;
   }
 
+  /** True if a cookie authenticates the user, and `userOf` names them. */
+  get isNamedCookie(): boolean {
+    return this.hasUserOf && !this.#hasToken;
+  }
+
   /** The tenant claim has become known, so the latest token may turn out to be another user's. */
   recheck(): void {
     this.#latest?.then((token) => this.#check(token)).catch(() => {});
@@ -112,27 +117,19 @@ export class Identity {
 
   /** Moves the writes that were stored without a tenant. One that names no claims is this user's. */
   async adoptWrites(storage: Storage): Promise<void> {
-    if (this.hasUserOf && !this.#hasToken) return this.#adoptUnnamedWrites(storage);
-    const tenants = this.#tenants;
     const ownUser = this.#user;
+    if (!ownUser) return;
+    if (this.isNamedCookie) {
+      // A write without a user was stored before the application passed `userOf`.
+      return moveWrites(storage, ({ user, author }) => (user || author ? user : ownUser));
+    }
+    const tenants = this.#tenants;
     const formerUser = tenants?.isTaken(this.#formerUser) ? ownUser : (this.#formerUser ?? ownUser);
-    if (!tenants || !ownUser || (formerUser === ownUser && !tenants.claim)) return;
-    for (const write of (await storage.readWrites()) ?? []) {
+    if (!tenants || (formerUser === ownUser && !tenants.claim)) return;
+    await moveWrites(storage, (write) => {
       const isInherited = write.user === formerUser && !write.usersByClaim;
-      const user = isInherited ? ownUser : tenants.userOf(write);
-      if (user === write.user) continue;
-      await storage.saveWrite({ ...write, user, version: write.version + 1 });
-    }
-  }
-
-  /** Takes over the writes that were stored before the application passed `userOf` for its cookie. */
-  async #adoptUnnamedWrites(storage: Storage): Promise<void> {
-    const user = this.#user;
-    if (!user) return;
-    for (const write of (await storage.readWrites()) ?? []) {
-      if (write.user || write.author) continue;
-      await storage.saveWrite({ ...write, user, version: write.version + 1 });
-    }
+      return isInherited ? ownUser : tenants.userOf(write);
+    });
   }
 
   /** See {@link Tenants.usersByClaim}. It is for the latest token that was this user's. */
@@ -180,5 +177,14 @@ export class Identity {
     }
     this.#onChange(this);
     throw userChanged();
+  }
+}
+
+/** Moves each stored write to the queue of the user whom `userOf` returns. */
+async function moveWrites(storage: Storage, userOf: (write: StoredWrite) => string): Promise<void> {
+  for (const write of (await storage.readWrites()) ?? []) {
+    const user = userOf(write);
+    if (user === write.user) continue;
+    await storage.saveWrite({ ...write, user, version: write.version + 1 });
   }
 }

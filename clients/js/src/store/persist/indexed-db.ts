@@ -16,13 +16,12 @@ import {
   isNextVersion,
   isObsolete,
   type Meta,
+  type MetaChange,
   precedes,
   type QueryKey,
   RETENTION_MS,
   type Result,
   type Storage,
-  type StoredCookieUser,
-  type StoredTenants,
   type StoredWrite,
 } from "./storage.js";
 
@@ -54,7 +53,7 @@ export class IndexedDbStorage implements Storage {
   }
 
   read<K extends keyof Meta>(key: K): Promise<Meta[K] | undefined> {
-    return this.#run(ROWS, (tx) => resultOf(tx.objectStore("meta").get(key)));
+    return this.#run(ROWS, (tx) => readMeta(tx, key));
   }
 
   setUserUnknown(isUnknown: boolean): Promise<unknown> {
@@ -69,7 +68,7 @@ export class IndexedDbStorage implements Storage {
   setUser(user: string, isSignOut?: boolean): Promise<void> {
     return this.#run(STORES, async (tx) => {
       const oldest = this.#guard.clock.wall() - RETENTION_MS;
-      const isOther = (await resultOf(tx.objectStore("meta").get("user"))) !== user || isSignOut;
+      const isOther = (await readMeta(tx, "user")) !== user || isSignOut;
       const unused = isOther ? undefined : IDBKeyRange.upperBound(oldest);
       if (isOther) {
         tx.objectStore("meta").put(user, "user");
@@ -84,21 +83,12 @@ export class IndexedDbStorage implements Storage {
     });
   }
 
-  saveTenants(tenants: StoredTenants): Promise<StoredTenants | undefined> {
+  update<K extends keyof Meta>(key: K, change: MetaChange<K>): Promise<Meta[K] | undefined> {
     return this.#run(STORES, async (tx) => {
-      const stored: StoredTenants | undefined = await resultOf(
-        tx.objectStore("meta").get("tenants"),
-      );
-      if (stored?.claim === tenants.claim) return stored;
-      tx.objectStore("meta").put(tenants, "tenants");
-      return tenants;
-    });
-  }
-
-  saveCookieUser(cookieUser: StoredCookieUser): Promise<unknown> {
-    return this.#run(ROWS, async (tx) => {
-      const user = await resultOf(tx.objectStore("meta").get("user"));
-      if (user === cookieUser.user) tx.objectStore("meta").put(cookieUser, "cookieUser");
+      const stored = await readMeta(tx, key);
+      const value = change(stored, await readMeta(tx, "user"));
+      if (value !== stored) tx.objectStore("meta").put(value, key);
+      return value;
     });
   }
 
@@ -134,7 +124,7 @@ export class IndexedDbStorage implements Storage {
     // Otherwise every version of the rows would wait in memory.
     if (result && this.#guard.overdue) return undefined;
     return this.#run(ROWS, async (tx) => {
-      const user = await resultOf(tx.objectStore("meta").get("user"));
+      const user = await readMeta(tx, "user");
       if (user === undefined && (isActive || !this.isLost))
         tx.objectStore("meta").put(key[0], "user");
       // A tab that is still open must not bring back the rows of a user who has signed out.
@@ -241,6 +231,10 @@ function resultOf<T>(request: IDBRequest<T>): Promise<T> {
     request.onsuccess = () => resolve(request.result);
     request.onerror = () => reject(request.error);
   });
+}
+
+function readMeta<K extends keyof Meta>(tx: IDBTransaction, key: K): Promise<Meta[K] | undefined> {
+  return resultOf(tx.objectStore("meta").get(key));
 }
 
 function completion(tx: IDBTransaction): Promise<unknown> {

@@ -17,14 +17,13 @@ import {
   isNextVersion,
   isObsolete,
   type Meta,
+  type MetaChange,
   type OfflineStorage,
   precedes,
   type QueryKey,
   RETENTION_MS,
   type Result,
   type Storage,
-  type StoredCookieUser,
-  type StoredTenants,
   type StoredWrite,
 } from "./storage.js";
 
@@ -108,18 +107,12 @@ class KeyValueStorage implements Storage {
     });
   }
 
-  saveTenants(tenants: StoredTenants): Promise<StoredTenants | undefined> {
+  update<K extends keyof Meta>(key: K, change: MetaChange<K>): Promise<Meta[K] | undefined> {
     return this.#run(async () => {
-      const stored = await this.#get<StoredTenants>("tenants");
-      if (stored?.claim === tenants.claim) return stored;
-      await this.#set("tenants", tenants);
-      return tenants;
-    });
-  }
-
-  saveCookieUser(cookieUser: StoredCookieUser): Promise<unknown> {
-    return this.#run(async () => {
-      if ((await this.#get("user")) === cookieUser.user) await this.#set("cookieUser", cookieUser);
+      const stored = await this.#get<Meta[K]>(key);
+      const value = change(stored, await this.#get<string>("user"));
+      if (value !== stored) await this.#set(key, value);
+      return value;
     });
   }
 

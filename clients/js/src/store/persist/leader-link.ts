@@ -19,8 +19,6 @@ export class LeaderLink extends Link {
     return true;
   }
 
-  protected override handleUserChange(): void {}
-
   protected override refuseCookie(): TidingsError | undefined {
     return this.#identity.hasUserOf ? undefined : userOfRequired();
   }

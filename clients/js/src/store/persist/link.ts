@@ -7,6 +7,8 @@
  *     she reloads the page          the storage says so too, so Acme's user is not assumed
  *     the function returns          if the token is Acme's after all, its rows are still stored
  *
+ * Stored rows and writes belong to a user, so the first token is a change of user too.
+ *
  * Its own connection serves only `connect(store)`, and opens only if that is used.
  */
 
@@ -179,9 +181,6 @@ export class OfflineLink extends Link {
     this.owner.check(user);
     return relay.publish(scope, event, copyJson("data", data), options);
   }
-
-  /** Stored rows and writes belong to a user, so the first token is a change of user too. */
-  override expectUser(): void {}
 
   override requestPosition(scope: string): void {
     this.#relay?.broadcast({ t: "position", scope });

@@ -11,8 +11,8 @@ import { queueFull, TidingsError, userChanged } from "../../connection/errors.js
 import { parseJson } from "../../connection/frames.js";
 import { randomId } from "../../connection/random-id.js";
 import type { ServerClock } from "../../connection/server-clock.js";
-import { ConfirmingMutations } from "../bindings/with-confirmation.js";
-import type { MutationResult } from "../mutations.js";
+import { followBundled } from "../bindings/with-confirmation.js";
+import { type MutationResult, Mutations } from "../mutations.js";
 import type { Write } from "../records.js";
 import type { Host } from "../resource.js";
 import { type Rows, reuse } from "../rows.js";
@@ -55,7 +55,7 @@ export interface MutationQueue {
 /** The store's link. */
 interface OutboxLink extends Device, UserCheck {
   readonly serverClock: ServerClock;
-  readonly identity: Pick<Identity, "hasToken" | "hasUserOf" | "usersByClaim" | "verify">;
+  readonly identity: UserCheck["identity"] & Pick<Identity, "usersByClaim">;
   /** Resolves when the user is known, and rejects if they have changed or there is no token. */
   open(): Promise<Relay>;
 }
@@ -76,7 +76,7 @@ interface Entry {
 
 type SavedEntry = Entry & { stored: StoredWrite; view: QueuedWrite };
 
-export class Outbox extends ConfirmingMutations {
+export class Outbox extends Mutations {
   /** Replaced after each change. */
   state: MutationQueue = {
     pending: [],
@@ -102,7 +102,6 @@ export class Outbox extends ConfirmingMutations {
   /** The write to send next. */
   head: StoredWrite | undefined;
   readonly committed: CommittedWrites;
-  readonly #host: Host;
   readonly #link: OutboxLink;
   readonly #entries = new Map<string, Entry>();
   /** The last `PENDING_MAX` removed writes, which a late message or read must not bring back. */
@@ -110,14 +109,19 @@ export class Outbox extends ConfirmingMutations {
   #relay: Relay | undefined;
   #sender: Sender | undefined;
   #lastOrder = 0;
+  /** The current user's pending writes, with those that are not stored yet. */
+  #queued = 0;
   /** Resolves when this tab's writes and retries so far are in the queue. */
   #saved: Promise<unknown> | undefined;
 
   constructor(host: Host, link: OutboxLink) {
-    super(host);
-    this.#host = host;
+    super(host, followBundled);
     this.#link = link;
     this.committed = new CommittedWrites(host.records, link);
+  }
+
+  override get pending(): number {
+    return super.pending + this.#queued;
   }
 
   /** Reads and shows the writes of the relay's user. */
@@ -138,7 +142,7 @@ export class Outbox extends ConfirmingMutations {
     this.#relay = undefined;
     this.#sender = undefined;
     this.committed.reset();
-    this.#host.records.writes.clear();
+    this.host.records.writes.clear();
     if (isSignOut) this.#settleOthers(userChanged(), "");
     this.#sort();
   }
@@ -254,7 +258,7 @@ export class Outbox extends ConfirmingMutations {
     return new Promise((resolve, reject) => {
       const entry = { write, resolve, reject };
       this.#entries.set(id, entry);
-      this.#host.records.writes.add(write);
+      this.host.records.writes.add(write);
       this.#update();
       const saving = this.#save(entry, { id, name, body });
       // Announcing in order keeps a write from overtaking one that is slower to store.
@@ -272,20 +276,19 @@ export class Outbox extends ConfirmingMutations {
 
   async #save(entry: Entry, call: Pick<StoredWrite, "id" | "name" | "body">): Promise<StoredWrite> {
     const { conflict } = entry.write as Write;
-    const edits = storeEdits(entry.write as Write, this.#host.records);
+    const edits = storeEdits(entry.write as Write, this.host.records);
     const { identity } = this.#link;
     const { user } = await this.#link.open();
     const order = this.#nextOrder();
     const usersByClaim = await identity.usersByClaim();
     if (!this.#entries.has(call.id)) throw userChanged();
     entry.user = user;
-    const hasCookie = identity.hasUserOf && !identity.hasToken;
     // Edits may contain values that cannot be cloned, such as the proxies of reactive stores.
     const write = copyJson<StoredWrite>("local", {
       ...call,
       user,
       usersByClaim,
-      author: hasCookie ? this.#link.cookieUser.nameOf(user) : undefined,
+      author: identity.isNamedCookie ? this.#link.cookieUser.nameOf(user) : undefined,
       order,
       version: 0,
       edits,
@@ -332,22 +335,22 @@ export class Outbox extends ConfirmingMutations {
     // From now on any frame may include this write, and running `local` again would double it.
     if (write && stored.sentAt !== undefined) write.local = undefined;
     if (stored.failed) {
-      if (write) this.#host.records.writes.delete(write);
+      if (write) this.host.records.writes.delete(write);
       entry.write = undefined;
       entry.reject?.(entry.view.error as TidingsError);
     } else if (isOwn) this.#show(entry);
-    else if (write) this.#host.records.writes.delete(write);
+    else if (write) this.host.records.writes.delete(write);
     return true;
   }
 
   #show(entry: Entry): void {
     const { stored } = entry;
     if (stored && !stored.failed && !entry.write) {
-      const known = [...this.#host.records.lists].map((list) => list.synced);
+      const known = [...this.host.records.lists].map((list) => list.synced);
       const edits = restoreEdits(stored, known, this.#link.shapes);
       entry.write = { edits, conflict: stored.conflict };
     }
-    if (entry.write) this.#host.records.writes.add(entry.write);
+    if (entry.write) this.host.records.writes.add(entry.write);
   }
 
   #settleOthers(error: TidingsError, user?: string): void {
@@ -374,7 +377,7 @@ export class Outbox extends ConfirmingMutations {
       this.confirm(write ?? { edits: [] }, outcome);
       entry.resolve?.(outcome);
     } else {
-      if (write) this.#host.records.writes.delete(write);
+      if (write) this.host.records.writes.delete(write);
       entry.reject?.(outcome ?? new TidingsError("discarded", "the write was discarded"));
     }
     return true;
@@ -382,12 +385,12 @@ export class Outbox extends ConfirmingMutations {
 
   #update(): void {
     this.#sort();
-    this.#host.commit();
+    this.host.commit();
   }
 
   /** Sorts the queue and its optimistic edits. */
   #sort(): void {
-    const { writes } = this.#host.records;
+    const { writes } = this.host.records;
     const entries = [...this.#entries.values()];
     const unsaved = entries.filter((entry) => !entry.stored);
     const queue = entries
@@ -402,7 +405,7 @@ export class Outbox extends ConfirmingMutations {
     const pending = queue.filter((entry) => !entry.stored.failed);
     const failed = queue.filter((entry) => entry.stored.failed);
     this.head = pending[0]?.stored;
-    this.queued = pending.length + unsaved.length;
+    this.#queued = pending.length + unsaved.length;
     this.state = reuse(this.state, {
       ...this.state,
       pending: pending.map((entry) => entry.view),

@@ -11,11 +11,10 @@
  */
 
 import { delayAfter, directedDelay } from "../../connection/backoff.js";
-import { REQUEST_TIMEOUT_MS, withDeadline } from "../../connection/deadline.js";
-import { TidingsError, temporary } from "../../connection/errors.js";
+import { TidingsError } from "../../connection/errors.js";
 import { ANONYMOUS, expectedUserHeader } from "../../connection/expected-user.js";
 import type { Link } from "../../connection/link.js";
-import type { Requester } from "../../connection/request.js";
+import { attemptRequest, type Requester } from "../../connection/request.js";
 import { readBody, readRefusal, retryAfterMs } from "../../connection/response.js";
 import { errorOf } from "../../connection/subscription.js";
 import { readTenantClaim } from "../../connection/tenant-claim.js";
@@ -47,7 +46,7 @@ interface Caller {
 }
 
 export interface UserCheck {
-  readonly identity: Pick<Identity, "hasToken" | "hasUserOf" | "verify">;
+  readonly identity: Pick<Identity, "hasToken" | "hasUserOf" | "isNamedCookie" | "verify">;
   readonly cookieUser: CookieUser;
   /** The user of a write that is not for the tenant of `token`. May ask the server. */
   otherUserOf(
@@ -105,7 +104,7 @@ export class Sender {
   async #send(write: StoredWrite, link: Link, signal: AbortSignal): Promise<boolean> {
     const { id, user } = write;
     const { identity, cookieUser } = this.#userCheck;
-    const lacksAuthor = identity.hasUserOf && !identity.hasToken && !write.author;
+    const lacksAuthor = identity.isNamedCookie && !write.author;
     const isFirst = write.sentAt === undefined && !isExpired(write, link.clock.wall());
     let caller: Caller = {};
     if (!isFirst || !link.serverClock.lowerBound() || (lacksAuthor && !cookieUser.nameOf(user))) {
@@ -229,7 +228,7 @@ function isExpired(write: StoredWrite, now: number, serverNow?: number): boolean
 
 /** Rejects if there is no response, or the token is rejected. */
 async function requireTenantClaim(link: Requester, signal: AbortSignal): Promise<string> {
-  const claim = await askWhoami(link, signal, (attemptSignal) =>
+  const claim = await attemptRequest(link, "whoami", signal, (attemptSignal) =>
     readTenantClaim(link, { signal: attemptSignal }),
   );
   if (!claim) throw new TidingsError("unauthorized", "the token is invalid or expired");
@@ -242,7 +241,7 @@ async function readCaller(
   signal: AbortSignal,
   onOutage: (response: Response) => void,
 ): Promise<Caller> {
-  const caller = await askWhoami(link, signal, async (attemptSignal): Promise<Caller> => {
+  const caller = await attemptRequest(link, "whoami", signal, async (attemptSignal) => {
     const response = await link.request("whoami", { signal: attemptSignal });
     if (response.status >= 500 || response.status === 429) {
       onOutage(response);
@@ -253,18 +252,4 @@ async function readCaller(
   });
   link.serverClock.set(caller.timeMs);
   return caller;
-}
-
-async function askWhoami<T>(
-  { clock }: Requester,
-  signal: AbortSignal,
-  read: (attemptSignal: AbortSignal) => Promise<T>,
-): Promise<T> {
-  try {
-    return await withDeadline(clock, REQUEST_TIMEOUT_MS, "the request", read, signal);
-  } catch (cause) {
-    throw cause instanceof TidingsError
-      ? cause
-      : temporary("connection-lost", "no response from whoami", cause);
-  }
 }

@@ -104,6 +104,12 @@ export interface Meta {
   cookieUser: StoredCookieUser;
 }
 
+/** Given a stored value and the stored user, returns the new value, or `stored` to keep it. */
+export type MetaChange<K extends keyof Meta> = (
+  stored: Meta[K] | undefined,
+  user: string | undefined,
+) => Meta[K] | undefined;
+
 export type QueryKey = [user: string, scope: string];
 
 /**
@@ -120,9 +126,8 @@ export interface Storage {
    * only a sign-out deletes them: `user` may come from a token that the server will reject.
    */
   setUser(user: string, isSignOut?: boolean): Promise<void>;
-  /** Returns what is stored afterwards. Another tab's value with the same claim stays. */
-  saveTenants(tenants: StoredTenants): Promise<StoredTenants | undefined>;
-  saveCookieUser(cookieUser: StoredCookieUser): Promise<unknown>;
+  /** Reads and changes a value in one step. Returns what is stored afterwards. */
+  update<K extends keyof Meta>(key: K, change: MetaChange<K>): Promise<Meta[K] | undefined>;
   /** The scopes of the stored results. */
   listResults(user: string): Promise<string[] | undefined>;
   readResult(key: QueryKey): Promise<Result | undefined>;

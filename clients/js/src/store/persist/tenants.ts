@@ -61,7 +61,9 @@ export class Tenants {
     this.ready = this.ready.then(async () => {
       const alias = await digest(nameOf(first, claim));
       const own = user ? { claim, alias, user } : { claim };
-      this.#stored = (await storage.saveTenants(own)) ?? own;
+      // Another tab's value with the same claim stays.
+      const saved = await storage.update("tenants", (old) => (old?.claim === claim ? old : own));
+      this.#stored = saved ?? own;
     });
     return true;
   }
