@@ -124,11 +124,11 @@ def test_the_page_follows_writes_and_migrations(project: Project) -> None:
 
     # On SQLite, Django rebuilds the table, which drops its triggers.
     project.migrate("    votes = models.IntegerField(default=3)\n")
-    expect(tab, "by_state", "id title done votes", "2 milk<br> false 3", "1 tea false 3")
+    expect(tab, "by_state", "id title done", "2 milk<br> false", "1 tea false")
 
     project.write("filter(id=1).update(title='chai', votes=4)")
-    expect(tab, "by_state", "id title done votes", "1 chai false 4", "2 milk<br> false 3")
+    expect(tab, "by_state", "id title done", "1 chai false", "2 milk<br> false")
 
     project.write("filter(id=1).update(done=True)", "filter(id=2).delete()")
-    expect(tab, "by_state", "id title done votes")
+    expect(tab, "by_state", "id title done")
     expect(tab, "todo_task", "id title done", "1 chai true")

@@ -28,6 +28,7 @@ shape = "claims.sub != null and team in (select team from members where user_id 
 [mutations.rename]
 sql = "update tasks set title = :title where id = :id"
 policy = "true"
+require_rows = false
 """
 ANN, BOB = {"sub": "ann"}, {"sub": "bob"}
 TITLES = ["'green tea'", "'Coffee'", "'it''s \"é\"'", "null"]
