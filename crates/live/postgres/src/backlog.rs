@@ -22,8 +22,8 @@ pub(crate) struct Backlog {
     pending: VecDeque<Pending>,
     /// How many samples were taken.
     count: u64,
-    /// The transactions that had completed at the last one.
-    completed: u64,
+    /// The transactions that had completed at the last one, unless a further commit is known.
+    completed: Option<u64>,
     /// In a cluster, the value of `count` at the leader's last record.
     heard_at: Option<u64>,
     /// The last sample that found the leader silent.
@@ -46,7 +46,7 @@ impl Backlog {
             self.silent_at = Some(self.count);
         }
         // The writes of an open transaction delay no commit until there is one.
-        if std::mem::replace(&mut self.completed, completed) == completed {
+        if self.completed.replace(completed) == Some(completed) {
             return;
         }
         if self.pending.len() == SAMPLES_MAX {
@@ -61,6 +61,12 @@ impl Backlog {
             number: self.count,
             taken_at: now,
         });
+    }
+
+    /// Has the next sample count, although no transaction may have completed. Reads wait behind a
+    /// commit that is logged but not visible.
+    pub(crate) const fn note_invisible_commit(&mut self) {
+        self.completed = None;
     }
 
     /// Notes that the stream has every commit up to `seq`.

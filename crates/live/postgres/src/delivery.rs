@@ -224,15 +224,23 @@ impl Delivery {
         }
     }
 
+    /// During polling, moves the head if `sample` is newer than it.
+    pub(crate) fn poll_at(&self, sample: &Sample) {
+        self.advance_to(sample, Target::Near);
+    }
+
     /// Takes the monitor's next sample, and begins to poll if a commit has waited for too long.
     pub(crate) async fn observe(&self, sample: &Sample, control: &Pool) -> Result<(), Error> {
-        self.advance_to(sample, Target::Near);
+        self.poll_at(sample);
         if self.capture == CaptureMode::Poll {
             return Ok(());
         }
         let (missed_samples, spans_failover, target) = {
             let state = &mut *lock(&self.state);
             let backlog = &mut state.backlog;
+            if state.stream.as_ref().is_some_and(|stream| stream.is_held()) {
+                backlog.note_invisible_commit();
+            }
             backlog.sample(sample.wal_flushed, sample.completed(), Instant::now());
             backlog.reach(state.streamed_to);
             if state.stream.is_none() {

@@ -140,6 +140,9 @@ impl Monitor<'_> {
         health.polling_cause = match (stream, &health.waiting_for) {
             _ if self.pool.options.capture == CaptureMode::Poll => None,
             _ if !delivery.is_polling() => late_table,
+            (Some(stream), _) if stream.is_held() => {
+                Some("a commit is waiting for a synchronous standby".to_owned())
+            }
             (Some(_), _) => Some("the change stream is behind the database".to_owned()),
             (None, Some(blocker)) => Some(format!("the change stream must wait for {blocker}")),
             (None, None) => Some("the change stream has not started yet".to_owned()),

@@ -47,7 +47,8 @@ pub struct Decoder {
     relations: BTreeMap<u32, Vec<u8>>,
     limit: usize,
     open: Option<Transaction>,
-    /// True if a row change has failed to decode since the targets were set.
+    /// True if a row change has failed to decode since the targets were set, or if a decoded commit
+    /// has not been delivered.
     pub(crate) has_lost_change: bool,
 }
 

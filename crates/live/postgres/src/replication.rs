@@ -286,7 +286,12 @@ impl Stream<'_> {
             self.progress.record(xid);
             self.update_targets(decoder);
         }
-        self.handle(event, decoder.xid(), monitor).await
+        // If the stream ends while a complete commit waits, the next one cannot decode it again.
+        let had_lost_change = decoder.has_lost_change;
+        decoder.has_lost_change |= matches!(event, Ok(Some(Event::Commit(_))));
+        self.handle(event, decoder.xid(), monitor).await?;
+        decoder.has_lost_change = had_lost_change;
+        Ok(())
     }
 
     pub(crate) fn position(&self) -> u64 {
@@ -318,6 +323,10 @@ impl Stream<'_> {
             }
             Ok(None | Some(Event::Described)) => Ok(()),
             Ok(Some(Event::Commit(commit))) => {
+                let visible = self.progress.wait_for_standby(monitor.pool, commit.xid);
+                if let Some((sample, delivery)) = visible.await?.zip(self.delivery) {
+                    delivery.poll_at(&sample);
+                }
                 let baseline = monitor.baseline();
                 if self.delivery.is_some()
                     && baseline.has_partition_rows(&commit)

@@ -7,6 +7,15 @@
 //!
 //! A round trip costs Postgres more than a small statement, so the first statements of a read can
 //! go with the snapshot. Their rows count only once it has passed both tests.
+//!
+//! With a synchronous standby, a logged commit stays invisible until the standby has it, and a
+//! failover can undo it until then. The stream therefore waits at each commit:
+//!
+//! ```text
+//! commits 11, 12 and 13 arrive
+//! a snapshot lacks 11             nothing is delivered
+//! the next includes 11 and 12     both are delivered, and 13 waits for a further snapshot
+//! ```
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -36,7 +45,8 @@ pub(crate) const SNAPSHOT_WITHOUT_LOG: &str = "select pg_current_snapshot(), '0/
 /// Like [`SNAPSHOT`], but returns a row only on the server that has the slot.
 const PROBE: &str = "
     select pg_current_snapshot(), pg_current_wal_insert_lsn(), pg_current_wal_flush_lsn(),
-        (pg_current_wal_lsn() - restart_lsn)::int8
+        (pg_current_wal_lsn() - restart_lsn)::int8,
+        current_setting('synchronous_standby_names') <> ''
     from pg_replication_slots where slot_name = $1 and database = current_database()";
 
 /// How long a read waits for the stream before it has the log flushed.
@@ -58,6 +68,12 @@ pub(crate) struct Progress {
     /// True if the last read that needed one of those took its first snapshot too early. With a
     /// synchronous standby most do, and reading ahead would run their statements twice.
     is_visibility_late: AtomicBool,
+    /// True if commits waited for a synchronous standby at the last [`probe`](Self::probe).
+    has_standby: AtomicBool,
+    /// With a synchronous standby, the last snapshot.
+    latest: Mutex<Option<Visibility>>,
+    /// True during [`wait_for_standby`](Self::wait_for_standby).
+    is_held: AtomicBool,
     pub(crate) delivered: Mutex<Delivered>,
     /// The snapshot that preceded the last successful [`verify_after`](Self::verify_after).
     verified: Mutex<Option<Visibility>>,
@@ -125,6 +141,9 @@ impl Progress {
             position,
             unseen,
             is_visibility_late: false.into(),
+            has_standby: false.into(),
+            latest: Mutex::default(),
+            is_held: false.into(),
             flushed: 0.into(),
         }
     }
@@ -141,7 +160,33 @@ impl Progress {
     /// Takes a snapshot without reading a table.
     pub(crate) async fn probe(&self, pool: &Pool) -> Result<Sample, Error> {
         let [rows] = pool.read([self.probe_statement()]).await?;
+        let has_standby = rows.first().is_some_and(|row| row.flag(4));
+        self.has_standby.store(has_standby, Ordering::Relaxed);
         self.sample(&rows)
+    }
+
+    /// With a synchronous standby, waits until the streamed transaction `xid` is visible. Returns
+    /// the snapshot that shows that, if it had to take one.
+    pub(crate) async fn wait_for_standby(
+        &self,
+        control: &Pool,
+        xid: u32,
+    ) -> Result<Option<Sample>, Error> {
+        let includes = |latest: &Visibility| latest.includes(0, xid);
+        if !self.has_standby.load(Ordering::Relaxed)
+            || lock(&self.latest).as_ref().is_some_and(includes)
+        {
+            return Ok(None);
+        }
+        self.is_held.store(true, Ordering::Relaxed);
+        let sample = self.sample_with(control, &[xid]).await;
+        self.is_held.store(false, Ordering::Relaxed);
+        sample.map(Some)
+    }
+
+    /// True while the stream waits for a synchronous standby.
+    pub(crate) fn is_held(&self) -> bool {
+        self.is_held.load(Ordering::Relaxed)
     }
 
     fn probe_statement(&self) -> Statement {
@@ -155,6 +200,9 @@ impl Progress {
         baseline: &Baseline,
         xid: Option<u32>,
     ) -> Result<(), Error> {
+        if let Some(xid) = xid {
+            self.wait_for_standby(control, xid).await?;
+        }
         let deadline = Instant::now() + VISIBILITY_WAIT_MAX;
         loop {
             let queries = [statement(SNAPSHOT, &[]), baseline.revision.query.clone()];
@@ -228,6 +276,9 @@ impl Progress {
     pub(crate) fn sample(&self, rows: &[Row]) -> Result<Sample, Error> {
         let sample = Sample::parse(rows)?;
         lock(&self.unseen).retain(|&xid| !sample.visibility.includes(0, xid));
+        if self.has_standby.load(Ordering::Relaxed) {
+            *lock(&self.latest) = Some(sample.visibility.clone());
+        }
         Ok(sample)
     }
 
@@ -280,21 +331,28 @@ impl Progress {
 
     /// Runs no statement if earlier snapshots have included every streamed transaction.
     pub(crate) async fn wait_until_visible(&self, control: &Pool) -> Result<(), Error> {
-        let mut missing = lock(&self.unseen).clone();
+        let unseen = lock(&self.unseen).clone();
+        if !unseen.is_empty() {
+            self.sample_with(control, &unseen).await?;
+        }
+        Ok(())
+    }
+
+    /// Takes snapshots until one includes the streamed transactions `xids`.
+    async fn sample_with(&self, control: &Pool, xids: &[u32]) -> Result<Sample, Error> {
         let deadline = Instant::now() + control.options.timeout;
         let mut delay = Duration::from_millis(1);
-        while !missing.is_empty() {
+        loop {
             let [rows] = control.read([statement(SNAPSHOT, &[])]).await?;
-            let visibility = self.sample(&rows)?.visibility;
-            missing.retain(|xid| !visibility.includes(0, *xid));
-            match missing.first() {
-                None => break,
+            let sample = self.sample(&rows)?;
+            let is_missing = |xid: &&u32| !sample.visibility.includes(0, **xid);
+            match xids.iter().find(is_missing) {
+                None => return Ok(sample),
                 Some(xid) if Instant::now() > deadline => return Err(not_visible(*xid)),
                 Some(_) => sleep(delay).await,
             }
             delay = RETRY_DELAY_MAX.min(delay * 2);
         }
-        Ok(())
     }
 
     /// Waits until the sink has every commit of the snapshot, and everything before `minimum`.

@@ -24,6 +24,22 @@ pub(crate) fn open(url: &str) -> Arc<Postgres> {
     Arc::new(Postgres::new(url, Options::default()).unwrap())
 }
 
+/// Restarts the cluster, so that a commit with `synchronous_commit = on` is streamed, but stays
+/// invisible until it is cancelled. That prolongs a moment which every commit has. The standby for
+/// which it waits is hidden from Tidings, which would otherwise hold the commit back.
+pub(crate) fn delay_visibility(cluster: &mut Cluster, more_settings: &str) {
+    cluster.sql(
+        "create function public.current_setting(name text) returns text stable return
+        case name when 'synchronous_standby_names' then '' else current_setting(name) end",
+    );
+    let settings = format!(
+        "synchronous_standby_names = absent\nsynchronous_commit = local\n\
+         search_path = 'public, pg_catalog'\n{more_settings}"
+    );
+    cluster.write_file("postgresql.auto.conf", &settings);
+    cluster.restart();
+}
+
 pub(crate) fn sql(sql: &str, params: &[Value]) -> Statement {
     Statement {
         sql: sql.into(),

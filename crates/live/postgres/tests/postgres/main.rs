@@ -5,6 +5,7 @@
 mod catalog;
 mod connections;
 mod decoder;
+mod failover;
 mod fixture;
 mod large_transactions;
 mod read_ahead;

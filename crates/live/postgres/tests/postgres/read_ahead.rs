@@ -24,9 +24,7 @@ fn ahead(text: &str) -> ReadAhead {
 async fn rows_that_are_read_ahead_count_only_in_a_valid_snapshot() {
     testkit::needs!("postgres");
     let (mut cluster, db) = start(TABLE);
-    let settings = "synchronous_standby_names = absent\nsynchronous_commit = local";
-    cluster.write_file("postgresql.auto.conf", settings);
-    cluster.restart();
+    delay_visibility(&mut cluster, "");
     let stream = Follower::start(&db, &["t"]).await;
     // A connection first verifies that its server has the slot.
     select(&db, COUNT).await.unwrap();

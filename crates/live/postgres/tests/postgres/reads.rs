@@ -78,10 +78,7 @@ async fn reads_handle_unflushed_truncated_and_invisible_writes() {
     testkit::needs!("postgres");
     let (mut cluster, db) = start(TABLE);
     cluster.sql("insert into t values (0)");
-    let settings = "autovacuum = off\nsynchronous_standby_names = absent\n\
-        synchronous_commit = local\nwal_writer_delay = 10s";
-    cluster.write_file("postgresql.auto.conf", settings);
-    cluster.restart();
+    delay_visibility(&mut cluster, "autovacuum = off\nwal_writer_delay = 10s");
     let stream = Follower::start(&db, &["t"]).await;
 
     let mut session = Session::begin(&cluster, "insert into t values (1)");
