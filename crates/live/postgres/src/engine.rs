@@ -32,7 +32,7 @@ use crate::schema::{self, Schema};
 use crate::slot::Slot;
 use crate::snapshot::not_running;
 use crate::views::Views;
-use crate::{reads, receipts, role_reads, setup, write};
+use crate::{primary, reads, receipts, role_reads, setup, write};
 
 /// The stream ignores row-level security, so a read that it would filter must fail. A read that
 /// waited for a lock would keep its connection from the queries on other tables.
@@ -184,7 +184,7 @@ impl Postgres {
         let own_slot = lock(&self.parked).as_ref().map(|slot| slot.name.clone());
         let problems = setup::server_problems(&self.control, own_slot.as_deref()).await?;
         if problems.is_empty() {
-            Ok(())
+            primary::check_writable(&self.control).await
         } else {
             Err(Error::Setup(problems.join("\n")))
         }
@@ -226,6 +226,7 @@ impl Postgres {
         let error = tokio::select! {
             error = Box::pin(follow) => error?,
             error = self.reset_requested() => error,
+            error = primary::until_replaced(&self.control, &capture.catalog.database_id) => error,
         };
         if error != Error::SchemaChanged {
             self.disconnect();
@@ -420,6 +421,7 @@ impl Database for Postgres {
     }
 
     async fn diagnose(&self, capture: &Capture) -> Result<Vec<String>, Error> {
+        primary::check_writable(&self.control).await?;
         // A running server may have taken the last slot.
         let mut problems = setup::server_problems(&self.control, Some("tidings_")).await?;
         if self.control.options.capture == CaptureMode::Stream {

@@ -22,6 +22,7 @@ mod mutations;
 pub mod notify;
 pub mod pgoutput;
 mod preempt;
+mod primary;
 mod probe;
 mod publication;
 mod reader;

@@ -93,6 +93,11 @@ impl Replication {
         })
     }
 
+    /// See [`database::Catalog::database_id`].
+    pub(crate) fn database_id(&self) -> String {
+        format!("{}/{}", self.database_oid, self.started_at)
+    }
+
     /// Sets the text form of values, the timeouts and the size of a streamed block. It must precede
     /// creating or reading a slot.
     pub(crate) async fn configure(&mut self, options: &Options) -> Result<(), Error> {

@@ -16,7 +16,7 @@ use crate::failure::Failure;
 use crate::text::{self, Fields};
 
 /// The start time distinguishes a server from its clones, which share its system identifier.
-const OWN: &str = "
+pub(crate) const OWN: &str = "
     select concat(oid, '/', extract(epoch from pg_postmaster_start_time())), current_user
     from pg_database where datname = current_database()";
 

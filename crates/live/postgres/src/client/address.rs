@@ -22,6 +22,7 @@ const PARAMETERS: &[(&str, &str)] = &[
     ("application_name", "PGAPPNAME"),
     ("connect_timeout", "PGCONNECT_TIMEOUT"),
     ("keepalives_idle", ""),
+    ("target_session_attrs", ""),
     // Prisma's name for the first schema of the search path.
     ("schema", ""),
     ("search_path", ""),
@@ -41,7 +42,7 @@ const IGNORED: &[&str] = &[
     // libpq, and hosting providers
     "client_encoding fallback_application_name keepalives keepalives_count keepalives_interval \
      keepalives_retries load_balance_hosts replication sslcompression sslsni supa \
-     target_session_attrs tcp_user_timeout workaround",
+     tcp_user_timeout workaround",
     // Prisma
     "connection_limit max_connection_lifetime max_idle_connection_lifetime pgbouncer pool_timeout \
      socket_timeout statement_cache_size",
@@ -179,6 +180,11 @@ impl Address {
             Some(schemas) => Some(schemas.to_owned()),
             None => Some(format!("{}, public", database::quote(self.get("schema")?))),
         }
+    }
+
+    /// True if a read-only server can be followed. Unlike in libpq, that is not the default.
+    pub(crate) fn accepts_read_only(&self) -> bool {
+        self.get("target_session_attrs") == Some("any")
     }
 
     pub(crate) fn user(&self) -> &str {

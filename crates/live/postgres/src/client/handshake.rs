@@ -23,26 +23,41 @@ const AUTH_CLEARTEXT: u32 = 3;
 const AUTH_MD5: u32 = 5;
 const AUTH_SASL: u32 = 10;
 
-/// Connects to the first host that is a primary, or else to a standby.
+/// Returns a row if the server or the database is read-only. A role or a URL that is read-only by
+/// default says nothing about the server.
+pub(crate) const IS_READ_ONLY: &str = "select true from pg_settings
+    where name = 'default_transaction_read_only' and setting = 'on'
+        and source not in ('user', 'database user', 'client', 'session')";
+
+/// What a server is, from the least to the most preferred.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Standing {
+    Standby,
+    ReadOnly,
+    Primary,
+}
+
+/// Connects to the first host that is a primary, or else to a read-only one or a standby.
 pub(crate) async fn connect(
     address: &Address,
     parameters: &[(&str, &str)],
 ) -> Result<Connection, Failure> {
     let limit = address.connect_timeout();
-    let mut result = Err(Malformed.into());
+    let mut result: Result<(Standing, Connection), Failure> = Err(Malformed.into());
     for host in &address.hosts {
         let mut handshake = Handshake {
             address,
             host,
             parameters,
             is_private: false,
-            is_standby: false,
+            standing: Standing::Primary,
             binding: None,
         };
         let attempt = timeout(limit, Box::pin(handshake.negotiate())).await;
         match attempt.unwrap_or_else(|elapsed| Err(io::Error::from(elapsed).into())) {
-            Ok(connection) if !handshake.is_standby => return Ok(connection),
-            Ok(standby) => result = Ok(standby),
+            Ok(connection) if handshake.standing == Standing::Primary => return Ok(connection),
+            Ok(_) if matches!(result, Ok((best, _)) if best > handshake.standing) => {}
+            Ok(connection) => result = Ok((handshake.standing, connection)),
             Err(mut failure) => {
                 if let Error::Unavailable(message) | Error::Setup(message) = &mut failure.error {
                     *message += &format!(" (host {:?}, port {})", host.name, host.port);
@@ -52,7 +67,7 @@ pub(crate) async fn connect(
             }
         }
     }
-    result
+    result.map(|(_, connection)| connection)
 }
 
 /// What to do about a connection that Postgres has refused with this SQLSTATE.
@@ -77,7 +92,7 @@ struct Handshake<'a> {
     parameters: &'a [(&'a str, &'a str)],
     /// True over TLS or a Unix socket.
     is_private: bool,
-    is_standby: bool,
+    standing: Standing,
     binding: Option<Vec<u8>>,
 }
 
@@ -112,16 +127,31 @@ impl Handshake<'_> {
         parameters.extend(self.parameters);
         frontend::startup_message(parameters, &mut connection.output)?;
         self.authenticate(&mut connection).await?;
+        let mut may_be_read_only = false;
         loop {
             let message = connection.receive(0).await?;
             match message.tag {
                 b'E' => return Err(Failure::parse(&message.body, 0, false)),
-                b'S' => self.is_standby |= *message.body == *b"in_hot_standby\0on\0",
+                b'S' => {
+                    let mut body = Reader(&message.body);
+                    match (&*body.string()?, &*body.string()?) {
+                        ("in_hot_standby", "on") => self.standing = Standing::Standby,
+                        ("default_transaction_read_only", "on") => may_be_read_only = true,
+                        _ => {}
+                    }
+                }
                 b'K' => connection.announced_pid = Reader(&message.body).u32()?,
-                b'Z' => return Ok(connection),
+                b'Z' => break,
                 _ => {}
             }
         }
+        if may_be_read_only && self.standing == Standing::Primary && address.hosts.len() > 1 {
+            let mut response = connection.script(IS_READ_ONLY, usize::MAX).await?;
+            if !response.pop().is_empty() {
+                self.standing = Standing::ReadOnly;
+            }
+        }
+        Ok(connection)
     }
 
     async fn open(&mut self, wants_tls: bool) -> Result<Connection, Failure> {

@@ -20,6 +20,7 @@ use crate::client::connection::Connection;
 use crate::client::handshake::connect;
 use crate::engine::Postgres;
 use crate::failure::Failure;
+use crate::primary;
 use crate::replication::{Received, Replication, SILENCE_SECONDS, acknowledge, seconds, silent};
 
 const UNREACHABLE_PAUSE: Duration = Duration::from_secs(1);
@@ -68,7 +69,9 @@ impl Postgres {
     }
 
     async fn read_slot(&self, member: &Member, turns: &mut Turns) -> Result<Infallible, Error> {
+        primary::check_writable(&self.control).await?;
         let mut replication = Replication::connect(&self.replication).await?;
+        let database_id = replication.database_id();
         let name = slot::name(member.log.bus().name(), replication.database_oid);
         let origin = origin(&replication);
         replication.configure(&self.control.options).await?;
@@ -104,6 +107,7 @@ impl Postgres {
             tokio::select! {
                 failed = reader.copy(writer, &silence) => failed,
                 error = Box::pin(self.until_unreachable(observed)) => Err(error.into()),
+                error = primary::until_replaced(&self.control, &database_id) => Err(error.into()),
             }
         };
         let Err(failure): Result<Infallible, Failure> = copy.await;

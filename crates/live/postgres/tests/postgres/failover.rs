@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use bus::{Bus, Config};
 use database::Value::Int;
-use database::{Database, Options};
+use database::{Database, Error, Mutations, Options};
 use postgres::Postgres;
 use testkit::nats::Nats;
 use testkit::postgres::Cluster;
 use testkit::process::wait_for;
 
 use crate::fixture::*;
+use crate::writes::write;
 
 /// A standby that streams from `primary`, with the name `standby`.
 fn standby_of(primary: &Cluster) -> Cluster {
@@ -88,4 +89,63 @@ async fn a_commit_is_not_delivered_before_the_synchronous_standby_has_it() {
         assert!(stream.position() > before);
         wait_for("the stream", || db.health().polling_cause.is_none());
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn streams_and_writes_move_to_a_promoted_standby() {
+    testkit::needs!("nats", "postgres");
+    for is_former_writable in [false, true] {
+        let (former, _) = start(TABLE);
+        let promoted = standby_of(&former);
+        // With the standby first, only new connections move, as behind a proxy.
+        let [first, second] = match is_former_writable {
+            true => [promoted.port(), former.port()],
+            false => [former.port(), promoted.port()],
+        };
+        let url = format!("postgres://postgres@127.0.0.1:{first},127.0.0.1:{second}");
+        let nats = Nats::start(1);
+        let servers = server_and_node(&url, &nats).await;
+        let mut streams = Vec::new();
+        for db in &servers {
+            streams.push(Follower::start(db, &["t"]).await);
+            db.write(write("before", "select")).await.unwrap();
+        }
+
+        promoted.sql("select pg_promote()");
+        if !is_former_writable {
+            set(&former, "default_transaction_read_only", "on");
+        }
+        for stream in &mut streams {
+            assert!(matches!(stream.end().await, Error::Unavailable(_)));
+        }
+        wait_until(&promoted, "bool_or(active) from pg_replication_slots");
+        for (id, (db, old)) in servers.iter().zip(&streams).enumerate() {
+            let stream = Follower::start(db, &["t"]).await;
+            assert_ne!(stream.position().0, old.position().0);
+            let insert = format!("insert into t values ({id})");
+            db.write(write(&insert, &insert)).await.unwrap();
+            assert_eq!(select(db, "table t").await.unwrap().len(), id + 1);
+        }
+        assert_eq!(promoted.sql("select count(*) from t"), "2");
+        assert_eq!(former.sql("select count(*) from t"), "0");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_read_only_server_is_followed_only_on_request() {
+    testkit::needs!("postgres");
+    let (cluster, db) = start(TABLE);
+    cluster.sql("create user reader superuser");
+    cluster.sql("alter role reader set default_transaction_read_only = on");
+    let mut stream = Follower::start(&db, &["t"]).await;
+    let reader = open(&cluster.url().replace("postgres@", "reader@"));
+    drop(Follower::start(&reader, &["t"]).await);
+
+    set(&cluster, "default_transaction_read_only", "on");
+    let line = "target_session_attrs=any";
+    assert_mentions(&stream.end().await, line);
+    assert_mentions(&Follower::spawn(&db, &["t"]).await.end().await, line);
+    let accepting = open(&format!("{}?{line}", cluster.url()));
+    let _stream = Follower::start(&accepting, &["t"]).await;
+    assert_eq!(select(&accepting, "table t").await, Ok(vec![]));
 }
