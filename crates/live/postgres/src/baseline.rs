@@ -54,6 +54,15 @@ impl Baseline {
         })
     }
 
+    /// A copy with another `publication`, for which no revision is verified yet.
+    pub(crate) fn with_publication(&self, publication: Fingerprint) -> Self {
+        Self {
+            publication,
+            revision: Revision::new(&self.relations, &self.definitions).into(),
+            ..self.clone()
+        }
+    }
+
     /// True if `commit` has rows of a table whose parent can gain row-level security, which the
     /// stream does not announce.
     pub(crate) fn has_partition_rows(&self, commit: &Commit) -> bool {
@@ -81,31 +90,25 @@ impl Baseline {
     /// Fails if the schema or the publication has changed.
     pub(crate) fn compare(&self, results: [Vec<Row>; 4]) -> Result<(), Error> {
         let [relations, definitions, publication @ ..] = results;
-        self.compare_schema(&relations, &definitions)?;
+        if relations != self.relations || schema::revisions(&definitions) != self.definitions {
+            return Err(Error::SchemaChanged);
+        }
         if !publication::continues(&publication, &self.publication) {
             return Err(publication::altered());
         }
         Ok(())
     }
 
-    /// Fails if the schema had changed when [`Revision::query`] returned `revision`.
+    /// Fails if the schema or the publication had changed when [`Revision::query`] returned
+    /// `revision`.
     pub(crate) async fn verify(&self, pool: &Pool, revision: Vec<Row>) -> Result<(), Error> {
         let check = Check::parse(&revision)?;
         let mut verified = self.revision.verified.lock().await;
         if *verified != check.versions {
-            let [relations, definitions, ..] = self.queries();
-            let [relations, definitions] = pool.read([relations, definitions]).await?;
-            self.compare_schema(&relations, &definitions)?;
+            self.compare(pool.read(self.queries()).await?)?;
             verified.clone_from(&check.versions);
         }
         self.revision.remember(check);
-        Ok(())
-    }
-
-    fn compare_schema(&self, relations: &[Row], definitions: &[Row]) -> Result<(), Error> {
-        if relations != self.relations || schema::revisions(definitions) != self.definitions {
-            return Err(Error::SchemaChanged);
-        }
         Ok(())
     }
 

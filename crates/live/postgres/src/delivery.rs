@@ -65,7 +65,7 @@ pub(crate) struct Delivery {
     pub(crate) baseline: watch::Sender<Arc<Baseline>>,
     /// Held from reading `baseline` until replacing it.
     pub(crate) baseline_update: tokio::sync::Mutex<()>,
-    /// Wakes the monitor when a reader has found that the schema has changed.
+    /// Wakes the monitor when a reader has found that the schema or the publication has changed.
     pub(crate) schema_changed: Notify,
     has_stream: Notify,
     /// It changes only while `state` is locked.
@@ -354,7 +354,7 @@ impl Delivery {
         revision: Vec<Row>,
     ) -> Result<(), Error> {
         let outcome = baseline.verify(control, revision).await;
-        if outcome == Err(Error::SchemaChanged) {
+        if outcome.is_err() {
             self.schema_changed.notify_one();
         }
         outcome

@@ -95,8 +95,7 @@ pub(crate) async fn publish_deferred(
     let earlier = delivery.baseline.borrow().clone();
     let installed = setup::install(pool, &earlier.coverage, false).await?;
     if installed.publication != earlier.publication {
-        let mut later = Baseline::clone(&earlier);
-        later.publication = installed.publication;
+        let later = earlier.with_publication(installed.publication);
         later.compare(pool.read(later.queries()).await?)?;
         later.check_extends(&earlier)?;
         delivery.baseline.send_replace(Arc::new(later));

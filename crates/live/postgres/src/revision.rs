@@ -1,4 +1,4 @@
-//! Notices a migration before a read that follows it is used.
+//! Notices a migration, or an altered publication, before a read that follows it is used.
 //!
 //! Postgres does not stream DDL, and the monitor polls only twice a second. Comparing the schema
 //! after each read would cost more than the read, so a reader fetches a *revision* instead: a sum
@@ -28,6 +28,10 @@ use crate::delivered::XidSnapshot;
 use crate::reader::Malformed;
 use crate::schema::ANCESTORS_COLUMN;
 use crate::text::Fields;
+
+/// The rows that decide what is published, apart from the entries of single tables.
+const PUBLICATION: &str = "select xmin, 0 from pg_publication where pubname = 'tidings'
+    union all select xmin, 0 from pg_publication_namespace";
 
 pub(crate) struct Revision {
     /// It must run in a snapshot that is taken after the read, because Postgres runs a statement
@@ -66,8 +70,8 @@ impl Check {
 }
 
 impl Revision {
-    /// Covers these relations with their ancestors and row policies, and the functions among
-    /// `definitions`.
+    /// Covers these relations with their ancestors, row policies and entries in the publication, and
+    /// the functions among `definitions`.
     pub(crate) fn new(relations: &[Row], definitions: &BTreeMap<String, String>) -> Self {
         let oid = |relation: &Row| relation.oid(0);
         let ancestors = relations
@@ -82,7 +86,9 @@ impl Revision {
                 lateral (select xmin, relfilenode from pg_class where oid = id offset 0) relation
             union all select (select xmin from pg_rewrite where ev_class = id and ev_type = '1'), 0
                 from unnest({views}) id
-            union all select xmin, 0 from pg_policy where polrelid = any({all})"
+            union all select xmin, 0 from pg_policy where polrelid = any({all})
+            union all select xmin, 0 from pg_publication_rel where prrelid = any({all})
+            union all {PUBLICATION}"
         );
         if !definitions.is_empty() {
             let names = Vec::from_iter(definitions.keys().map(|name| literal(name))).join(",");

@@ -12,4 +12,5 @@ mod read_ahead;
 mod reads;
 mod stream;
 mod transactions;
+mod unstreamed;
 mod writes;
