@@ -25,8 +25,8 @@ pub(crate) struct Baseline {
     pub(crate) publication: Fingerprint,
     /// The OIDs of the views whose definitions are unknown because of a lock.
     pub(crate) locked_views: Vec<u32>,
-    /// The partitions and child tables that are captured under their own names.
-    partitions: BTreeSet<TableId>,
+    /// The tables to which row policies can begin to apply without a message in the stream.
+    guarded_tables: BTreeSet<TableId>,
     /// The rows of [`schema::relations`].
     relations: Vec<Row>,
     definitions: BTreeMap<String, String>,
@@ -46,7 +46,7 @@ impl Baseline {
             revision: Revision::new(&schema.fingerprint, &definitions).into(),
             publication: Fingerprint::default(),
             locked_views: schema.locked_views,
-            partitions: partitions(&capture, &schema.fingerprint),
+            guarded_tables: guarded_tables(&capture, &schema.fingerprint, &definitions),
             relations: schema.fingerprint,
             capture,
             coverage,
@@ -63,11 +63,10 @@ impl Baseline {
         }
     }
 
-    /// True if `commit` has rows of a table whose parent can gain row-level security, which the
-    /// stream does not announce.
-    pub(crate) fn has_partition_rows(&self, commit: &Commit) -> bool {
+    /// True if the schema must be verified before the rows of `commit` are delivered.
+    pub(crate) fn has_guarded_rows(&self, commit: &Commit) -> bool {
         let mut tables = commit.changes.iter().map(|change| change.table);
-        !self.partitions.is_empty() && tables.any(|table| self.partitions.contains(&table))
+        !self.guarded_tables.is_empty() && tables.any(|table| self.guarded_tables.contains(&table))
     }
 
     /// The number of names and tables.
@@ -176,16 +175,22 @@ impl Baseline {
     }
 }
 
-fn partitions(capture: &Capture, relations: &[Row]) -> BTreeSet<TableId> {
+/// A partition's parent can gain row-level security, and a role can lose its exemption from it.
+fn guarded_tables(
+    capture: &Capture,
+    relations: &[Row],
+    definitions: &BTreeMap<String, String>,
+) -> BTreeSet<TableId> {
+    let has_roles = schema::has_roles(definitions);
     let children = relations
         .iter()
         .filter(|row| !row.numbers(schema::ANCESTORS_COLUMN).is_empty());
     let names = BTreeSet::from_iter(children.map(|row| (row.text(1), row.text(2))));
-    let is_child = |id: &TableId| {
+    let is_guarded = |id: &TableId| {
         let table = &capture.catalog.tables[*id];
-        names.contains(&(&*table.schema, &*table.name))
+        names.contains(&(&*table.schema, &*table.name)) || has_roles && table.has_row_security
     };
-    capture.tables.iter().copied().filter(is_child).collect()
+    capture.tables.iter().copied().filter(is_guarded).collect()
 }
 
 fn agree(

@@ -334,7 +334,7 @@ impl Stream<'_> {
                 }
                 let baseline = monitor.baseline();
                 if self.delivery.is_some()
-                    && baseline.has_partition_rows(&commit)
+                    && baseline.has_guarded_rows(&commit)
                     && !self.progress.is_verified_after(commit.xid)
                 {
                     self.progress

@@ -1,4 +1,4 @@
-//! Notices a migration, or an altered publication, before a read that follows it is used.
+//! Notices a migration, or an altered publication or role, before a read that follows it is used.
 //!
 //! Postgres does not stream DDL, and the monitor polls only twice a second. Comparing the schema
 //! after each read would cost more than the read, so a reader fetches a *revision* instead: a sum
@@ -26,12 +26,20 @@ use crate::client::connection::statement;
 use crate::client::pool::literal;
 use crate::delivered::XidSnapshot;
 use crate::reader::Malformed;
-use crate::schema::ANCESTORS_COLUMN;
+use crate::schema::{ANCESTORS_COLUMN, has_roles};
 use crate::text::Fields;
 
 /// The rows that decide what is published, apart from the entries of single tables.
 const PUBLICATION: &str = "select xmin, 0 from pg_publication where pubname = 'tidings'
     union all select xmin, 0 from pg_publication_namespace";
+
+/// What decides another role's access, apart from the tables. Only a superuser can read the row
+/// versions of roles, so a hash of their attributes takes the place of a version.
+const ROLES: &str = "select (hashtext(concat(oid, rolname, rolsuper, rolbypassrls, rolinherit))
+        & 2147483647)::text::xid, 0 from pg_roles
+    union all select xmin, 0 from pg_auth_members
+    union all select xmin, 0 from pg_database where datname = current_database()
+    union all select xmin, 0 from pg_namespace where nspname !~ '^pg_'";
 
 pub(crate) struct Revision {
     /// It must run in a snapshot that is taken after the read, because Postgres runs a statement
@@ -70,8 +78,8 @@ impl Check {
 }
 
 impl Revision {
-    /// Covers these relations with their ancestors, row policies and entries in the publication, and
-    /// the functions among `definitions`.
+    /// Covers these relations with their ancestors, row policies and entries in the publication,
+    /// and the functions and roles among `definitions`.
     pub(crate) fn new(relations: &[Row], definitions: &BTreeMap<String, String>) -> Self {
         let oid = |relation: &Row| relation.oid(0);
         let ancestors = relations
@@ -96,6 +104,9 @@ impl Revision {
                 " union all select xmin, 0 from pg_proc
                 where oid >= 16384 and lower(proname::text collate \"C\") in ({names})"
             );
+        }
+        if has_roles(definitions) {
+            versions += &format!(" union all {ROLES}");
         }
         let sql = format!(
             "select pg_current_snapshot(), sum(file), count(xid), sum(xid::text::int8)

@@ -200,6 +200,12 @@ pub(crate) fn revisions(definitions: &[Row]) -> BTreeMap<String, String> {
 /// True if an extension stores the table's rows. Logical decoding is certain to see only the heap.
 const HAS_OTHER_STORAGE: &str = "relam <> (select oid from pg_am where amname = 'heap')";
 
+/// True if a statement that uses these [revisions] depends on the access of another role.
+pub(crate) fn has_roles(definitions: &BTreeMap<String, String>) -> bool {
+    let mut names = definitions.keys();
+    names.any(|name| name.starts_with("access of role "))
+}
+
 /// Lists relations without locking them. Its rows also serve as a fingerprint of the schema.
 pub(crate) fn relations(names: Value) -> Statement {
     let sql = format!(

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use database::Options;
+use database::{Error, Options};
 use postgres::Postgres;
 use testkit::postgres::Cluster;
+use testkit::process::wait_for;
 
 use crate::fixture::*;
 
@@ -46,4 +47,31 @@ async fn a_read_fails_if_the_stream_lacks_a_part_of_its_snapshot() {
         assert_mentions(&select(&db, join).await.unwrap_err(), "publication");
         cluster.sql("drop publication tidings");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_row_is_read_or_streamed_after_a_role_has_lost_a_privilege() {
+    testkit::needs!("postgres");
+    let (cluster, _) = start(TABLE);
+    cluster.sql(
+        "create role staff; create role managers in role staff;
+        create role app bypassrls in role managers; alter table t enable row level security",
+    );
+    for change in ["alter role app nobypassrls", "revoke staff from managers"] {
+        let names = ["t", "access of role app"];
+        let (db, _stream, _pause) = follow_unmonitored(&cluster, &names).await;
+        cluster.sql(change);
+        assert_eq!(select(&db, "table t").await, Err(Error::SchemaChanged));
+    }
+
+    let names = ["t", "access of role app"];
+    let (_db, mut stream, _pause) = follow_unmonitored(&cluster, &names).await;
+    // Postgres describes a table before its first change, which has the schema checked anyway.
+    cluster.sql("insert into t values (1)");
+    let count = || stream.log.commits.lock().unwrap().len();
+    wait_for("the commit", || count() == 1);
+    cluster.sql("alter role app bypassrls");
+    cluster.sql("insert into t values (2)");
+    assert_eq!(stream.end().await, Error::SchemaChanged);
+    assert_eq!(stream.log.commits.lock().unwrap().len(), 1);
 }
