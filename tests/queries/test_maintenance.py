@@ -22,6 +22,7 @@ pytestmark = only("postgres")
 
 HERE = Path(__file__).parent
 GUIDE = (HERE.parents[1] / "docs/operations/migrations.md").read_text()
+TRIGGER_V1 = (HERE.parents[1] / "crates/server/testdata/event-trigger-v1.sql").read_text()
 BEFORE, AFTER = re.findall(r"```sql\n(.*?)```", GUIDE, re.DOTALL)
 SCHEMA = """
 create table notes (id int primary key, n int not null, body text);
@@ -201,9 +202,53 @@ def test_the_remedy_lasts_through_separate_migrations(shop: Shop, control: Shop,
 
 
 @each_role
+def test_the_trigger_lets_a_migration_drop_a_key_and_update(shop: Shop, role: str) -> None:
+    app = shop.app
+    app.expected_warnings += [STREAM_STOPPED]
+    shop.sql("""create table codes (n int not null); create unique index code on codes (n);
+        alter table codes replica identity using index code;
+        create table parted (n int primary key) partition by range (n);
+        create table part partition of parted default""")
+    shop.configure(role)
+    if role == "shared":
+        apply(app, TRIGGER_V1)
+    apply(app, script(app))
+    assert "EVENT TRIGGER" not in script(app)
+    shop.serve()
+    shop.open_pages("orders", "codes", "part", "tags")
+    changes = {
+        "orders": "alter table orders drop constraint orders_pkey",
+        "codes": "drop index code",
+        "part": "alter table part replica identity nothing",
+    }
+    if shop.has_virtual_columns:
+        changes["tags"] = "alter table tags add v int generated always as (n) virtual"
+    shop.sql(*(f"{change}; update {table} set n = 2" for table, change in changes.items()))
+    assert shop.published().isdisjoint(changes)
+    shop.sql("alter table orders add primary key (id)")
+    shop.assert_live("orders")
+
+    app.stop()
+    app.sql("""create function refuse() returns event_trigger language plpgsql
+            as $$ begin raise 'refused'; end $$;
+        create event trigger refuse on ddl_command_start when tag in ('ALTER PUBLICATION')
+            execute function refuse()""")
+    shop.sql("alter table orders drop constraint orders_pkey")
+    assert "orders" in shop.published()
+
+    with pytest.raises(psycopg.errors.ObjectInUse):
+        shop.sql("select _tidings_drop_trigger_v1()")
+    assert app.run("uninstall", "--database", shop.url)[0] == 0
+    assert app.select("select from pg_proc where proname ~ '^_tidings'") == []
+    assert app.select("select evtname from pg_event_trigger") == [{"evtname": "refuse"}]
+
+
+@each_role
 def test_updates_recover_from_a_migration_without_the_remedy(shop: Shop, role: str) -> None:
     shop.app.expected_warnings += [UNPUBLISHING, STREAM_STOPPED]
     shop.start(role)
+    if role == "separate":
+        shop.app.sql("alter event trigger _tidings_unpublish_v1 disable")
     shop.open_pages("orders", "tags")
     report = shop.app.doctor()[1]
     assert "drops a primary key" in report

@@ -3,6 +3,7 @@
 pub(crate) mod delegate;
 pub(crate) mod entries;
 pub(crate) mod generated;
+pub(crate) mod trigger;
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -14,7 +14,7 @@ use crate::client::connection::{Connection, statement};
 use crate::client::pool::{Lease, Pool, READ};
 use crate::engine::Postgres;
 use crate::publication::entries::{self, Attempt, IS_RESTORING, NO_WAIT};
-use crate::publication::{Coverage, Fingerprint, Step, generated};
+use crate::publication::{Coverage, Fingerprint, Step, generated, trigger};
 use crate::text::Fields;
 use crate::{cluster, receipts};
 
@@ -324,6 +324,11 @@ pub(crate) async fn uninstall(pool: &Pool) -> Result<Vec<String>, Error> {
     let mut removed = Vec::from_iter(objects.iter().map(|it| it.text(1).to_owned()));
     for object in &removed {
         apply(&mut connection, &format!("drop {object}")).await?;
+    }
+    let has_trigger = format!("select {}", trigger::EXISTS);
+    if connection.query(&has_trigger, &[]).await?.concat().flag(0) {
+        apply(&mut connection, trigger::REMOVE).await?;
+        removed.push("event trigger _tidings_unpublish_v1".to_owned());
     }
     let slots = connection.query(DROP_SLOTS, &[]).await?;
     removed.extend(

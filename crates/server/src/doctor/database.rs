@@ -16,9 +16,9 @@ use crate::engine::{self, Checked};
 const SUBJECT: &str = "database";
 
 /// Nothing can clear this, so it does not count as a warning.
-const MIGRATION_LIMITS: &str = "before a migration drops a primary key, makes it deferrable or \
-    makes a table unlogged, see docs/operations/migrations.md#postgres: it can fail once that \
-    table is published";
+const MIGRATION_LIMITS: &str = "a migration that drops a primary key or makes it deferrable can \
+    fail once that table is published, unless a superuser has run the script of `tidings doctor \
+    --sql`; for that, and for unlogged tables, see docs/operations/migrations.md#postgres";
 
 const UNLIMITED_WAL: &str = "`max_slot_wal_keep_size` is unlimited, so the cluster's slot can fill \
     the disk while all nodes are stopped; set a size that the disk can spare, which applies to \

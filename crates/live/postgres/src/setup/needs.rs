@@ -30,7 +30,7 @@ use crate::client::connection::statement;
 use crate::client::pool::READ;
 use crate::engine::Postgres;
 use crate::publication::entries::alter;
-use crate::publication::{MEMBERSHIP, RESET, STATE, delegate, generated};
+use crate::publication::{MEMBERSHIP, RESET, STATE, delegate, generated, trigger};
 use crate::replication::Replication;
 use crate::schema::HAS_IDENTITY;
 use crate::text::{self, Fields};
@@ -78,6 +78,11 @@ skipped with a warning unless you may run it. Live pages poll a table that is no
 const DELEGATE_COMMENT: &str = "\
 Let the role publish and unpublish the tables that it can read, and nothing else. Without
 this, a table's updates keep failing after a migration has dropped its primary key.";
+
+const TRIGGER_COMMENT: &str = "\
+Optional, and skipped with a warning unless you are a superuser: unpublish a table as soon as a
+migration drops its primary key, so that its updates do not fail. As members of the extension
+plpgsql, these objects stay out of dumps. `tidings uninstall` removes them.";
 
 const OWNER_COMMENT: &str = "\
 These objects are in the application's dumps, which it can restore only as their owner.";
@@ -141,6 +146,7 @@ struct Publication {
     create_sql: String,
     omits_generated_columns: bool,
     may_delegate: bool,
+    has_trigger: bool,
 }
 
 /// A table to publish, and what it lacks.
@@ -245,10 +251,11 @@ impl Postgres {
         let oids = text::array(leaves.map(|leaf| leaf.oid));
         let details = format!(
             "select {}, exists ({}), exists ({} and has_function_privilege(oid, 'execute')
-                and has_schema_privilege(pronamespace, 'usage'))",
+                and has_schema_privilege(pronamespace, 'usage')), {}",
             generated::CREATE,
             generated::OMITTED,
-            delegate::FIND
+            delegate::FIND,
+            trigger::EXISTS
         );
         let queries = [
             statement(STATE, &[]),
@@ -263,6 +270,7 @@ impl Postgres {
             create_sql: details.text(0).to_owned(),
             omits_generated_columns: details.flag(1),
             may_delegate: details.flag(2),
+            has_trigger: details.flag(3),
         })
     }
 
@@ -449,6 +457,9 @@ fn add_publication(
             DELEGATE_COMMENT,
             [atomic(&delegate::definition(&role.name))],
         );
+    }
+    if !publication.has_trigger {
+        script.skippable_section(TRIGGER_COMMENT, &[trigger::definition()]);
     }
     if !tables.is_empty() {
         tables.insert(0, "SET lock_timeout = '2s'".to_owned());
