@@ -263,6 +263,38 @@ def test_updates_recover_from_a_migration_without_the_remedy(shop: Shop, role: s
     shop.assert_live("orders")
 
 
+@each_role
+def test_the_last_server_to_stop_unpublishes_and_the_next_misses_nothing(
+    shop: Shop, role: str
+) -> None:
+    app = shop.app
+    shop.start(role, CONFIG + '[queries.notes]\nsql = "select id, n from notes"\npolicy = "true"\n')
+    shop.open_pages("orders")
+    other = "tidings_0123456789abcdef"
+    with closing(app.connect()) as connection:
+        connection.execute(
+            f"select pg_create_logical_replication_slot('{other}', 'pgoutput', true)"
+        )
+        app.stop(is_crash=False)
+        assert shop.published() >= {"notes", "orders"}
+    wait_for(
+        lambda: not app.select("select from pg_replication_slots where database = current_catalog")
+    )
+
+    app.start()
+    client = Client(app, "notes")
+    client.settle()
+    app.stop(is_crash=False)
+    assert shop.published() == set()
+    assert "ADD TABLE" not in script(app)
+    shop.sql("alter table orders set unlogged; update notes set n = 2")
+    app.start()
+    client.connect()
+    assert client.settle() == [[{"id": 1, "n": 2}]]
+    shop.assert_live("notes")
+    assert client.settle() == [app.select("select id, n from notes")]
+
+
 @pytest.mark.parametrize(("role", "is_first_use_at_start"), [("shared", False), ("separate", True)])
 def test_publishing_does_not_wait_for_an_index_build(
     shop: Shop, role: str, is_first_use_at_start: bool

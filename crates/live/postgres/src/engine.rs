@@ -59,7 +59,7 @@ pub struct Postgres {
     /// For our own statements, which must not wait behind the application's.
     pub(crate) control: Arc<Pool>,
     /// That of the stream that started last.
-    delivery: Mutex<Option<Arc<Delivery>>>,
+    pub(crate) delivery: Mutex<Option<Arc<Delivery>>>,
     health: Mutex<Health>,
     is_outdated: AtomicBool,
     /// False if the configuration names the time zone, which may then differ from the database's.
@@ -71,6 +71,8 @@ pub struct Postgres {
     /// In a cluster, it replaces the slot of this server.
     pub(crate) member: Option<Member>,
     reset: Option<ResetWatch>,
+    /// True once the server is stopping. Each running stream has a receiver.
+    pub(crate) is_closed: watch::Sender<bool>,
 }
 
 impl Debug for Postgres {
@@ -118,6 +120,7 @@ impl Postgres {
             parked: Mutex::default(),
             member: None,
             reset: None,
+            is_closed: watch::Sender::new(false),
         })
     }
 
@@ -223,7 +226,11 @@ impl Postgres {
                 (CaptureMode::Poll, Some(_)) => None,
             }
         };
+        let mut is_closed = self.is_closed.subscribe();
+        let closed = async { drop(is_closed.wait_for(|is_closed| *is_closed).await) };
         let error = tokio::select! {
+            biased;
+            () = closed => not_running(),
             error = Box::pin(follow) => error?,
             error = self.reset_requested() => error,
             error = primary::until_replaced(&self.control, &capture.catalog.database_id) => error,
@@ -472,6 +479,10 @@ impl Database for Postgres {
             .into_iter()
             .chain(&self.replicas.pools)
             .for_each(Pool::clear);
+    }
+
+    async fn close(&self) {
+        self.unpublish().await;
     }
 
     async fn extend(&self, capture: Capture) -> Result<(), Error> {

@@ -39,6 +39,7 @@ mod setting_calls;
 mod setup;
 mod slot;
 mod snapshot;
+mod stop;
 mod text;
 mod transaction;
 mod unset;

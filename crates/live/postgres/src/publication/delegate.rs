@@ -16,7 +16,7 @@ pub(crate) const FIND: &str = "select * from pg_proc
     where proname = 'set_published_v1' and pronamespace = to_regnamespace('_tidings')";
 
 /// True if a call would be permitted for the table `c`.
-pub(super) const IS_USABLE: &str = "exists (
+pub(crate) const IS_USABLE: &str = "exists (
     select from pg_proc delegate join pg_publication on pubname = 'tidings'
     where proname = 'set_published_v1' and pronamespace = to_regnamespace('_tidings')
         and has_schema_privilege(pronamespace, 'usage')

@@ -161,6 +161,29 @@ pub(crate) async fn remove_named(pool: &Pool, table: &str) -> Result<(), Error> 
     }
 }
 
+/// Removes the entries that we could add again, unless another slot than `own_slot` needs them.
+/// Those of locked tables stay.
+pub(crate) async fn remove_all(pool: &Pool, own_slot: &str) -> Result<(), Error> {
+    let can_delegate = delegate::IS_USABLE;
+    let sql = format!(
+        "select c.oid from pg_publication p join pg_publication_rel on prpubid = p.oid
+        join pg_class c on c.oid = prrelid
+        where pubname = 'tidings'
+            and (pg_has_role(pubowner, 'usage') and pg_has_role(relowner, 'usage')
+                or {can_delegate})
+            and not exists (select from pg_replication_slots
+                where database = current_database() and slot_name ~ '^tidings_'
+                    and slot_name <> $1)"
+    );
+    for entry in pool.query(&sql, &[own_slot.into()]).await? {
+        match attempt(pool, entry.oid(0), Action::Remove).await {
+            Ok(_) | Err(Error::SchemaChanged) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
+}
+
 /// Takes the rows of [`harmful`]. Returns false if a lock has kept one of them published.
 pub(crate) async fn remove_harmful(pool: &Pool, mut entries: Vec<Row>) -> Result<bool, Error> {
     let deadline = Instant::now() + REMOVAL_RETRY_MAX;
@@ -221,6 +244,10 @@ async fn change(connection: &mut Lease<'_>, oid: u32, action: Action) -> Result<
     }
     if !status.is_held_by_autovacuum {
         connection.queue(&[statement(NO_WAIT, &[])])?;
+    }
+    if action == Action::Remove {
+        // Waiting for a standby that is down would keep our locks after we have stopped.
+        connection.queue(&[statement("set local synchronous_commit = local", &[])])?;
     }
     // A migration may have dropped the key since we read the catalog. Our lock now excludes that.
     let check = without_identity("prrelid = $1::text::regclass");

@@ -61,7 +61,7 @@ const FAMILIES: &str = "
             where tgrelid = c.oid and proname = 'citus_truncate_trigger'),
         has_schema_privilege(n.oid, 'usage'), has_any_column_privilege(c.oid, 'select'),
         row_security_active(c.oid), pg_has_role(relowner, 'usage'), IDENTITIES,
-        case when not relforcerowsecurity then pg_get_userbyid(relowner) end
+        case when not relforcerowsecurity then pg_get_userbyid(relowner) end, IS_DELEGATED
     from family join pg_class c using (oid) join pg_namespace n on n.oid = relnamespace
     order by count(*) over (partition by root) desc, root, c.oid <> root, c.oid";
 
@@ -131,6 +131,8 @@ struct Relation {
     may_select: bool,
     has_row_security: bool,
     is_owned: bool,
+    /// True if the role can publish it through the [`delegate`] function.
+    is_delegated: bool,
     is_third_party: bool,
     has_identity: bool,
     has_key: bool,
@@ -226,7 +228,9 @@ impl Postgres {
     ) -> Result<(Role, Vec<Vec<Relation>>), Error> {
         let identities = ["c.relreplident", "'d'", "'f'"]
             .map(|setting| HAS_IDENTITY.replace("c.relreplident", setting));
-        let sql = FAMILIES.replace("IDENTITIES", &identities.join(", "));
+        let sql = FAMILIES
+            .replace("IDENTITIES", &identities.join(", "))
+            .replace("IS_DELEGATED", delegate::IS_USABLE);
         let schemas = text::array(tables.iter().map(|table| &table.schema));
         let names = text::array(tables.iter().map(|table| &table.name));
         let queries = [statement(ROLE, &[]), statement(&sql, &[schemas, names])];
@@ -309,6 +313,7 @@ impl Relation {
             may_select: row.flag(7),
             has_row_security: row.flag(8),
             is_owned: row.flag(9),
+            is_delegated: row.flag(14),
             has_identity: row.flag(10),
             has_key: row.flag(11),
             allows_full_identity: row.flag(12),
@@ -418,7 +423,7 @@ fn add_publication(
     for Entry { table, leaves } in entries {
         let identities = leaves.iter().filter_map(|leaf| leaf.identity_statement());
         let mut statements = Vec::from_iter(identities);
-        let may_publish = will_own && table.is_owned;
+        let may_publish = will_own && table.is_owned || table.is_delegated;
         if !may_publish && !leaves.iter().all(is_published) {
             statements.push(alter("ADD", &table.name));
             needs_publication = true;
