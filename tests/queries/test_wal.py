@@ -1,10 +1,11 @@
 """What Tidings reports about Postgres's log: slots that retain it, and tables without old rows."""
 
+import re
 from collections.abc import Iterator
 
+import nats_server
 import pytest
 from live import App, only
-from ports import free_port
 from postgres import Postgres
 from waiting import wait_for
 
@@ -51,14 +52,41 @@ def test_one_server_reports_the_slot_of_an_earlier_cluster(app: App) -> None:
         app.stop()
 
 
-def test_doctor_warns_of_unlimited_retention_before_a_cluster_starts(app: App) -> None:
+def test_a_cluster_creates_no_slot_that_could_fill_the_disk(app: App) -> None:
+    def configure_postgres(*statements: str) -> None:
+        before = app.select("show max_slot_wal_keep_size")
+        for sql in statements:
+            app.sql(sql)
+        wait_for(lambda: app.select("show max_slot_wal_keep_size") != before)
+
+    def slots() -> list[object]:
+        return app.select("select from pg_replication_slots where database = current_catalog")
+
+    unlimit = ["alter system set max_slot_wal_keep_size = -1", "select pg_reload_conf()"]
+    configure_postgres(*unlimit)
     app.configure("[recordings]")
-    assert "max_slot_wal_keep_size" not in doctor(app)
-    app.env["TIDINGS_BUS_URL"] = f"nats://127.0.0.1:{free_port()}"
-    assert "max_slot_wal_keep_size" in doctor(app)
-    app.sql("alter system set max_slot_wal_keep_size = '10GB'")
-    app.sql("select pg_reload_conf()")
-    wait_for(lambda: "max_slot_wal_keep_size" not in doctor(app))
+    assert app.run("serve", "--check")[0] == 0
+    app.configure('[serve]\ndev = true\n[holds]\npublish_listen = "off"\n[recordings]')
+    with nats_server.running(app.folder) as url:
+        app.env["TIDINGS_BUS_URL"] = url
+        assert "allow_unlimited_wal = true" in doctor(app)
+        code, refusal = app.run("serve", "--admin=127.0.0.1:0")
+        assert code != 0 and "allow_unlimited_wal = true" in refusal and slots() == []
+        configure_postgres(*re.findall("`([A-Z][^`]*;)`", refusal)[-2:])
+        app.start()
+
+        # A running cluster does not replace its slot either.
+        app.expected_warnings.append(" WARN ")
+        configure_postgres(*unlimit)
+        wait_for(lambda: app.run("uninstall")[0] == 0)
+        wait_for(lambda: "allow_unlimited_wal = true" in app.log())
+        assert slots() == []
+        app.stop()
+
+        app.env["TIDINGS_DATABASE_ALLOW_UNLIMITED_WAL"] = "true"
+        app.start()
+        wait_for(slots)
+        app.stop()
 
 
 def test_doctor_names_a_busy_table_until_the_migration_has_run(app: App) -> None:

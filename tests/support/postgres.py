@@ -84,6 +84,8 @@ class Postgres:
     def initdb(self, *options):
         command = [self.bin / "initdb", "--username=app", "--no-sync", "--encoding=UTF8", *options]
         assert wait_or_kill(self.run([*command, "-D", "data"])) == 0
+        with open(f"{self.folder}/data/postgresql.conf", "a") as settings:
+            settings.write("max_slot_wal_keep_size = 10GB\n")
 
     def run(self, command, package="postgres"):
         command = [*self.user, *command]

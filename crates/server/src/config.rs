@@ -141,6 +141,7 @@ pub(crate) struct Settings {
     pub(crate) replicas: Vec<Secret>,
     /// The server is not ready while the database is unavailable.
     pub(crate) always_prepares: bool,
+    pub(crate) allows_unlimited_wal: bool,
     pub(crate) database_required: bool,
     /// Zero is never.
     pub(crate) database_sleep_after: Duration,
@@ -231,6 +232,7 @@ impl Default for Settings {
             replication_url: None,
             replicas: Vec::new(),
             always_prepares: false,
+            allows_unlimited_wal: false,
             database_required: true,
             database_sleep_after: Duration::ZERO,
             allows_database_reset: false,

@@ -67,6 +67,9 @@ pub(crate) fn open_postgres(settings: &Settings) -> anyhow::Result<Postgres> {
     if settings.always_prepares {
         postgres.always_prepare();
     }
+    if settings.bus.is_enabled() && !settings.allows_unlimited_wal {
+        postgres.require_wal_limit();
+    }
     if settings.allows_database_reset {
         postgres.allow_resets();
     }

@@ -43,7 +43,7 @@ impl Cluster {
         // Postgres checks the owner and the permissions.
         copy("-Rp", template, cluster.directory.path().join("data"));
         let settings = "wal_level = logical\nfsync = off\nshared_buffers = 16MB\n\
-            max_replication_slots = 32\nmax_wal_senders = 32\n";
+            max_replication_slots = 32\nmax_wal_senders = 32\nmax_slot_wal_keep_size = 10GB\n";
         cluster.write_file("postgresql.conf", settings);
         cluster.restart();
         cluster

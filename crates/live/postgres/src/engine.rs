@@ -70,6 +70,7 @@ pub struct Postgres {
     pub(crate) parked: Mutex<Option<Slot>>,
     /// In a cluster, it replaces the slot of this server.
     pub(crate) member: Option<Member>,
+    pub(crate) requires_wal_limit: bool,
     reset: Option<ResetWatch>,
     /// True once the server is stopping. Each running stream has a receiver.
     pub(crate) is_closed: watch::Sender<bool>,
@@ -119,6 +120,7 @@ impl Postgres {
             views: Views::default(),
             parked: Mutex::default(),
             member: None,
+            requires_wal_limit: false,
             reset: None,
             is_closed: watch::Sender::new(false),
         })
@@ -185,12 +187,20 @@ impl Postgres {
 
     async fn check_server(&self) -> Result<(), Error> {
         let own_slot = lock(&self.parked).as_ref().map(|slot| slot.name.clone());
-        let problems = setup::server_problems(&self.control, own_slot.as_deref()).await?;
+        let mut problems = setup::server_problems(&self.control, own_slot.as_deref()).await?;
+        if lock(&self.delivery).is_none() {
+            problems.extend(self.start_problems().await?);
+        }
         if problems.is_empty() {
             primary::check_writable(&self.control).await
         } else {
             Err(Error::Setup(problems.join("\n")))
         }
+    }
+
+    /// What prevents a start, but is no reason to end the queries of a running server.
+    pub(crate) async fn start_problems(&self) -> Result<Vec<String>, Error> {
+        Ok(Vec::from_iter(self.wal_limit_problem().await?))
     }
 
     async fn install(&self, capture: &Capture) -> Result<Monitor<'_>, Error> {
@@ -431,6 +441,7 @@ impl Database for Postgres {
         primary::check_writable(&self.control).await?;
         // A running server may have taken the last slot.
         let mut problems = setup::server_problems(&self.control, Some("tidings_")).await?;
+        problems.extend(self.start_problems().await?);
         if self.control.options.capture == CaptureMode::Stream {
             let replication = Replication::connect(&self.replication).await;
             problems.extend(replication.err().map(|it| it.to_string()));

@@ -20,10 +20,6 @@ const MIGRATION_LIMITS: &str = "a migration that drops a primary key or makes it
     fail once that table is published, unless a superuser has run the script of `tidings doctor \
     --sql`; for that, and for unlogged tables, see docs/operations/migrations.md#postgres";
 
-const UNLIMITED_WAL: &str = "`max_slot_wal_keep_size` is unlimited, so the cluster's slot can fill \
-    the disk while all nodes are stopped; set a size that the disk can spare, which applies to \
-    every slot: ALTER SYSTEM SET max_slot_wal_keep_size = '10GB'; SELECT pg_reload_conf();";
-
 pub(super) fn examine(settings: &Settings, found: &mut Vec<Finding>) {
     let outcome = engine::block_on(async {
         if let Some(checked) = Checked::open(settings).await? {
@@ -167,9 +163,6 @@ async fn examine_postgres(settings: &Settings, possible: &Capture) -> anyhow::Re
     }
     if settings.polling().is_some() {
         return Ok(found);
-    }
-    if settings.bus.is_enabled() && postgres.retains_unlimited_wal().await? {
-        found.push(Finding::advice(SUBJECT, UNLIMITED_WAL));
     }
     if settings.recordings().is_some() {
         let all = &possible.catalog.tables;

@@ -87,6 +87,9 @@ impl Postgres {
         }
         if is_stuck || position.is_none() {
             slot::drop_slot(&self.control, &name).await?;
+            if let Some(problem) = self.wal_limit_problem().await? {
+                return Err(Error::Setup(problem));
+            }
             replication.create_slot(&name, false).await?;
         }
         let copy = async {

@@ -7,6 +7,7 @@ use database::{CaptureMode, Error};
 use tokio::time::Instant;
 
 use super::{Slot, slots};
+use crate::client::connection::statement;
 use crate::client::pool::Pool;
 use crate::delivery::Delivery;
 use crate::engine::Postgres;
@@ -18,6 +19,11 @@ const INTERVAL: Duration = Duration::from_secs(10);
 const WARNING_BYTES_MIN: u64 = 64 << 20;
 
 const UNLIMITED: &str = "select 1 where current_setting('max_slot_wal_keep_size') = '-1'";
+
+const UNLIMITED_PROBLEM: &str = "`max_slot_wal_keep_size` is unlimited, so the cluster's slot \
+    could fill the disk of Postgres while all nodes are stopped; set a size that the disk can \
+    spare, which applies to every slot: `ALTER SYSTEM SET max_slot_wal_keep_size = '10GB';` and \
+    `SELECT pg_reload_conf();`, or accept the risk with `database.allow_unlimited_wal = true`";
 
 pub(crate) struct Retention {
     /// `None` once Postgres has refused the query, as some providers do without replication.
@@ -78,8 +84,17 @@ impl Retention {
 }
 
 impl Postgres {
-    /// True if a slot that nobody reads can fill the disk.
-    pub async fn retains_unlimited_wal(&self) -> Result<bool, Error> {
-        Ok(!self.control.query(UNLIMITED, &[]).await?.is_empty())
+    /// Refuses to work for a cluster while its slot could fill the disk.
+    pub const fn require_wal_limit(&mut self) {
+        self.requires_wal_limit = true;
+    }
+
+    /// Why a cluster's slot must not be created, with the fix.
+    pub(crate) async fn wal_limit_problem(&self) -> Result<Option<String>, Error> {
+        if !self.requires_wal_limit || self.control.options.capture == CaptureMode::Poll {
+            return Ok(None);
+        }
+        let [unlimited] = self.control.read([statement(UNLIMITED, &[])]).await?;
+        Ok(unlimited.first().map(|_| UNLIMITED_PROBLEM.to_owned()))
     }
 }

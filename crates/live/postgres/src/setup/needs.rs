@@ -218,6 +218,9 @@ impl Postgres {
                 None => script.note(&format!("Not in this script: {}.", problem.message)),
             }
         }
+        for problem in self.start_problems().await? {
+            script.note(&format!("Not in this script: {problem}."));
+        }
         script.section(RESTART_COMMENT, settings);
         Ok(script)
     }

@@ -106,6 +106,13 @@ pub(super) const KEYS: &[Key] = &[
     ),
     key(
         "database",
+        "allow_unlimited_wal",
+        Kind::Flag(|settings| &mut settings.allows_unlimited_wal),
+        "Postgres, with [bus]: start although `max_slot_wal_keep_size` is unlimited. The \
+         cluster's slot can then fill the database's disk while all nodes are stopped.",
+    ),
+    key(
+        "database",
         "time_zone",
         Kind::OptionalText(|s| &mut s.time_zone),
         "Postgres: the time zone in which SQL is evaluated. Timestamps are always sent in UTC. \
