@@ -236,7 +236,7 @@ def test_the_schema_of_a_prisma_url_is_used(app):
 
 
 @only("postgres")
-def test_sql_is_evaluated_in_the_configured_time_zone_and_printed_in_utc(app):
+def test_sql_is_evaluated_in_the_time_zone_of_the_database_and_printed_in_utc(app):
     app.sql(f"""alter database {app.database.split("/")[-1]} set timezone = 'Asia/Tokyo';
         create table t (id int primary key, at timestamptz);
         insert into t values (1, '2026-01-01 20:00:00.25Z')""")
@@ -248,24 +248,27 @@ policy = "true"
 sql = "select id, at::date as day from t order by id"
 policy = "true"
 """
-    app.expected_warnings.append("the database's time zone is Asia/Tokyo")
     app.start(config)
-    assert 'database.time_zone = "Asia/Tokyo"' in app.log()
-    assert app.rows("days")[0]["day"] == "2026-01-01"
-    app.stop()
-    for chosen in ["UTC", "America/Chicago"]:
-        app.env["TIDINGS_DATABASE_TIME_ZONE"] = chosen
-        code, output = app.run("check")
-        assert code == 0 and "time zone" not in output, output
-    app.env["TIDINGS_DATABASE_TIME_ZONE"] = "Asia/Tokyo"
-    app.start()
-    assert "time zone" not in app.log()
     client = Client(app, "plain", "days")
     client.settle()
     app.sql("insert into t values (2, '1880-01-01 20:00Z')")
     plain, days = client.settle()
     assert [row["at"] for row in plain] == ["1880-01-01 20:00:00+00", "2026-01-01 20:00:00.25+00"]
     assert [row["day"] for row in days] == ["2026-01-02", "1880-01-02"]
+
+    app.expected_warnings.append("the database's time zone has changed")
+    app.migrate(f"alter database {app.db.info.dbname} set timezone = 'America/Chicago'")
+    assert [row["day"] for row in client.settle()[1]] == ["2026-01-01", "1880-01-01"]
+    app.stop()
+
+    owner = f"owner_{app.db.info.dbname}"
+    app.sql(f"""create role {owner}; alter role {owner} set timezone = 'Asia/Tokyo';
+        alter table t owner to {owner}""")
+    code, output = app.run("serve", "--check")
+    assert code != 0 and 'database.time_zone = "Asia/Tokyo"' in output
+    app.env["TIDINGS_DATABASE_TIME_ZONE"] = "Asia/Tokyo"
+    app.start()
+    assert app.rows("days")[0]["day"] == "2026-01-02"
 
 
 @only("postgres")

@@ -32,8 +32,8 @@ pub trait Database: Debug + Send + Sync {
         ""
     }
 
-    /// In Postgres, the time zone in which SQL is evaluated.
-    fn time_zone(&self) -> Option<&str> {
+    /// In Postgres, the time zone in which SQL is evaluated. It is known once a stream has started.
+    fn time_zone(&self) -> Option<String> {
         None
     }
 

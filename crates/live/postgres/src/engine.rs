@@ -18,6 +18,7 @@ use tokio::sync::watch;
 use crate::baseline::Baseline;
 use crate::client::address::Address;
 use crate::client::pool::Pool;
+use crate::client::time_zone::TimeZone;
 use crate::cluster::Member;
 use crate::delivery::Delivery;
 use crate::extend;
@@ -62,8 +63,6 @@ pub struct Postgres {
     pub(crate) delivery: Mutex<Option<Arc<Delivery>>>,
     health: Mutex<Health>,
     is_outdated: AtomicBool,
-    /// False if the configuration names the time zone, which may then differ from the database's.
-    has_default_time_zone: bool,
     views: Views,
     /// The slot of a stream that a schema change ended. A new one would wait for every open write
     /// transaction in the cluster.
@@ -88,16 +87,14 @@ impl Postgres {
         Self::in_time_zone(url, options, None)
     }
 
-    /// Like [`new`](Self::new), but evaluates SQL in `time_zone`, if there is one.
+    /// Like [`new`](Self::new), but evaluates SQL in `time_zone` instead of the database's zone.
     pub fn in_time_zone(
         url: &str,
         options: Options,
         time_zone: Option<&str>,
     ) -> Result<Self, Error> {
         let mut address = parse("database.url", url)?;
-        time_zone
-            .unwrap_or("UTC")
-            .clone_into(&mut address.time_zone);
+        address.time_zone = TimeZone::new(time_zone);
         let timeout = options.timeout.max(Options::default().timeout);
         let control = Options {
             connections: 2,
@@ -116,7 +113,6 @@ impl Postgres {
             delivery: Mutex::default(),
             health: Mutex::default(),
             is_outdated: AtomicBool::default(),
-            has_default_time_zone: time_zone.is_none(),
             views: Views::default(),
             parked: Mutex::default(),
             member: None,
@@ -200,7 +196,9 @@ impl Postgres {
 
     /// What prevents a start, but is no reason to end the queries of a running server.
     pub(crate) async fn start_problems(&self) -> Result<Vec<String>, Error> {
-        Ok(Vec::from_iter(self.wal_limit_problem().await?))
+        let mut problems = Vec::from_iter(self.wal_limit_problem().await?);
+        problems.extend(setup::time_zone_problem(&self.control).await?);
+        Ok(problems)
     }
 
     async fn install(&self, capture: &Capture) -> Result<Monitor<'_>, Error> {
@@ -385,8 +383,8 @@ impl Database for Postgres {
         address.get("dbname").unwrap_or_else(|| address.user())
     }
 
-    fn time_zone(&self) -> Option<&str> {
-        Some(&self.replication.time_zone)
+    fn time_zone(&self) -> Option<String> {
+        self.replication.time_zone.name()
     }
 
     async fn catalog(&self) -> Result<Catalog, Error> {
@@ -460,9 +458,6 @@ impl Database for Postgres {
 
     async fn warnings(&self) -> Result<Vec<String>, Error> {
         let mut warnings = publication::identity_warnings(&self.control).await?;
-        if self.has_default_time_zone {
-            warnings.extend(setup::time_zone_warning(&self.control).await?);
-        }
         if self.control.options.capture == CaptureMode::Stream {
             warnings.extend(flush::privilege_warning(&self.control).await?);
         }

@@ -9,6 +9,8 @@
 //! to a standby, to another server    the stream continues, because the primary may only be
 //! that is read-only, or nowhere      refusing new connections
 //! ```
+//!
+//! That connection also shows whether the database's time zone has changed.
 
 use std::time::Duration;
 
@@ -34,14 +36,20 @@ pub(crate) async fn check_writable(pool: &Pool) -> Result<(), Error> {
     Ok(())
 }
 
-/// Returns when the server with this [ID](database::Catalog::database_id) is no longer the primary.
+/// Returns when the server with this [ID](database::Catalog::database_id) is no longer the primary,
+/// or when its new time zone has been adopted.
 pub(crate) async fn until_replaced(pool: &Pool, database_id: &str) -> Error {
+    let mut time_zone = pool.address.time_zone.name();
     loop {
         sleep(CHECK_INTERVAL).await;
         match Box::pin(find_replacement(pool, database_id)).await {
             Ok(Some(error)) => return error,
             Ok(None) => {}
             Err(Failure { error, .. }) => tracing::debug!(%error, "cannot look for the primary"),
+        }
+        let earlier = std::mem::replace(&mut time_zone, pool.address.time_zone.name());
+        if earlier.is_some() && earlier != time_zone {
+            return Error::Unavailable("the database's time zone has changed".into());
         }
     }
 }
@@ -54,6 +62,8 @@ async fn find_replacement(pool: &Pool, database_id: &str) -> Result<Option<Error
     let is_standby = response.pop_row()?.flag(0);
     let is_read_only = !response.pop().is_empty() && !pool.address.accepts_read_only();
     if response.pop_row()?.text(0) == database_id {
+        let announced = connection.announced_time_zone.as_deref();
+        pool.address.time_zone.adopt(announced);
         return Ok(is_read_only.then(read_only));
     }
     let moved = || Error::Unavailable("`database.url` now leads to another primary".into());

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::BufMut;
-use database::{Commit, Error, Options, quote};
+use database::{Commit, Error, quote};
 use mutex::lock;
 use tokio::sync::watch;
 use tokio::time::{Interval, MissedTickBehavior, interval, timeout};
@@ -13,7 +13,7 @@ use crate::baseline::Baseline;
 use crate::client::address::Address;
 use crate::client::connection::{Connection, Message};
 use crate::client::handshake::connect;
-use crate::client::pool::settings;
+use crate::client::pool::{Pool, literal, settings};
 use crate::delivery::Delivery;
 use crate::failure::Failure;
 use crate::monitor::Monitor;
@@ -100,7 +100,7 @@ impl Replication {
 
     /// Sets the text form of values, the timeouts and the size of a streamed block. It must precede
     /// creating or reading a slot.
-    pub(crate) async fn configure(&mut self, options: &Options) -> Result<(), Error> {
+    pub(crate) async fn configure(&mut self, control: &Pool) -> Result<(), Error> {
         let silence = format!("{SILENCE_SECONDS}s");
         let timeouts = [
             ("wal_sender_timeout", &*silence),
@@ -108,12 +108,13 @@ impl Replication {
             ("lock_timeout", "0"),
             ("idle_session_timeout", "0"),
         ];
+        let time_zone = literal(&control.time_zone()?);
         // A second statement also starts the connection check, which frees an abandoned slot.
         let sql = [
-            &settings(&self.address, false, &timeouts),
+            &settings(&self.address, &time_zone, false, &timeouts),
             NO_TRANSACTION_TIMEOUT,
             RARE_CONNECTION_CHECK,
-            &limit_blocks(options.transaction_bytes),
+            &limit_blocks(control.options.transaction_bytes),
         ]
         .join("; ");
         self.connection.script(&sql, usize::MAX).await?;

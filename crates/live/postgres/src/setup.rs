@@ -124,18 +124,30 @@ async fn server_faults(pool: &Pool, own_slot: Option<&str>) -> Result<Vec<Server
     Ok(problems)
 }
 
-/// Warns if the database's own time zone has other offsets than ours, in winter or in summer.
-pub(crate) async fn time_zone_warning(pool: &Pool) -> Result<Option<String>, Error> {
-    let sql = "select reset_val, setting from pg_settings, generate_series(0, 6, 6) months,
-            lateral (select now() + make_interval(months => months) as instant) sample
-        where name = 'TimeZone' and instant at time zone reset_val <> instant at time zone setting";
-    let [rows] = pool.read([statement(sql, &[])]).await?;
+/// Reports an application whose role has a time zone with other offsets than the one that we have
+/// adopted, in winter or in summer. Either of them could be meant.
+pub(crate) async fn time_zone_problem(pool: &Pool) -> Result<Option<String>, Error> {
+    if pool.address.time_zone.is_configured() {
+        return Ok(None);
+    }
+    let application = ownership::APPLICATION;
+    let sql = format!(
+        "select rolname, own.name, current_setting('TimeZone') from ({application}) app, lateral (
+            select split_part(setting, '=', 2) from pg_db_role_setting, unnest(setconfig) setting
+            where setrole = app.oid and setting ilike 'timezone=%' and setdatabase
+                in (0, (select oid from pg_database where datname = current_database()))
+            order by setdatabase desc limit 1) own (name)
+        where rolname <> current_user and exists (
+            select from unnest(array[now(), now() + interval '6 months']) instant
+            where instant at time zone own.name <> instant::timestamp)"
+    );
+    let [rows] = pool.read([statement(&sql, &[])]).await?;
     Ok(rows.first().map(|row| {
-        let [own, ours] = [row.text(0), row.text(1)];
+        let [role, its_zone, our_zone] = [0, 1, 2].map(|index| row.text(index));
         format!(
-            "the database's time zone is {own}, but Tidings evaluates SQL in {ours}, so dates and \
-             defaults can differ from the application's; set `database.time_zone = \"{own}\"`, or \
-             \"{ours}\" if the application's connections use that"
+            "the role {role}, which owns the tables, has the time zone {its_zone}, but that of \
+             Tidings has {our_zone}; set `database.time_zone = \"{its_zone}\"`, or whichever zone \
+             the application's connections use"
         )
     }))
 }

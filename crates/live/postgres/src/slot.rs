@@ -78,7 +78,7 @@ impl Postgres {
         let random = getrandom::u64().map_err(|error| Error::Unavailable(error.to_string()))?;
         let name = format!("tidings_{random:016x}");
         let streamed = Streamed::load(&self.control).await?;
-        replication.configure(&self.control.options).await?;
+        replication.configure(&self.control).await?;
         let start = tokio::select! {
             start = replication.create_slot(&name, true) => start?,
             failed = monitor.report_blockers(&name) => match failed? {},

@@ -9,6 +9,8 @@ use std::time::Duration;
 
 use percent_encoding::percent_decode_str;
 
+use super::time_zone::TimeZone;
+
 /// The supported parameters, and the environment variables that supply their defaults.
 const PARAMETERS: &[(&str, &str)] = &[
     ("host", "PGHOST"),
@@ -88,8 +90,7 @@ type Parameters = BTreeMap<String, String>;
 #[derive(Clone)]
 pub(crate) struct Address {
     pub(crate) hosts: Vec<Host>,
-    /// The time zone in which SQL is evaluated.
-    pub(crate) time_zone: String,
+    pub(crate) time_zone: TimeZone,
     /// True once a pool has connected, which shows that the settings are right. Clones share it.
     pub(crate) has_connected: Arc<AtomicBool>,
     /// Where libpq looks for root certificates if `sslrootcert` is not set.
@@ -133,7 +134,7 @@ impl Address {
         }
         let address = Self {
             hosts: hosts(&parameters)?,
-            time_zone: "UTC".to_owned(),
+            time_zone: TimeZone::default(),
             has_connected: Arc::default(),
             default_root: environment("HOME")
                 .map(|home| Path::new(&home).join(".postgresql/root.crt")),

@@ -100,6 +100,8 @@ pub(crate) struct Connection {
     pub(crate) is_idle: bool,
     /// The process ID in BackendKeyData. A pooler makes one up.
     pub(crate) announced_pid: u32,
+    /// The time zone with which the session began.
+    pub(crate) announced_time_zone: Option<String>,
     /// True if every transaction is certain to have the same backend, which keeps its settings.
     pub(crate) has_session: bool,
     /// True if prepared statements are kept between transactions.
@@ -140,6 +142,7 @@ impl Connection {
             timeout: Duration::MAX,
             is_idle: true,
             announced_pid: 0,
+            announced_time_zone: None,
             has_session: false,
             prepares: false,
             has_probed: false,

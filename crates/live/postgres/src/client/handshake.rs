@@ -137,6 +137,7 @@ impl Handshake<'_> {
                     match (&*body.string()?, &*body.string()?) {
                         ("in_hot_standby", "on") => self.standing = Standing::Standby,
                         ("default_transaction_read_only", "on") => may_be_read_only = true,
+                        ("TimeZone", zone) => connection.announced_time_zone = Some(zone.into()),
                         _ => {}
                     }
                 }

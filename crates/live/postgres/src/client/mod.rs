@@ -9,4 +9,5 @@ pub(crate) mod connection;
 pub(crate) mod handshake;
 pub(crate) mod pool;
 mod prepared;
+pub(crate) mod time_zone;
 pub(crate) mod tls;

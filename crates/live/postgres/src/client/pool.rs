@@ -36,10 +36,15 @@ const IDLE_MAX: Duration = Duration::from_secs(120);
 const OPEN_PER_PERMIT: usize = 2;
 
 /// Returns a statement that fixes the text form of values and applies `more` settings.
-pub(crate) fn settings(address: &Address, is_local: bool, more: &[(&str, &str)]) -> String {
+/// `time_zone` is an expression in SQL.
+pub(crate) fn settings(
+    address: &Address,
+    time_zone: &str,
+    is_local: bool,
+    more: &[(&str, &str)],
+) -> String {
     let fixed = [
         ("DateStyle", "ISO, MDY"),
-        ("TimeZone", &address.time_zone),
         ("IntervalStyle", "postgres"),
         ("extra_float_digits", "3"),
         ("bytea_output", "hex"),
@@ -51,6 +56,7 @@ pub(crate) fn settings(address: &Address, is_local: bool, more: &[(&str, &str)])
         format!("set_config('{name}', {}, {is_local}), ", literal(value))
     };
     let mut calls: String = fixed.iter().chain(more).map(call).collect();
+    calls += &format!("set_config('TimeZone', {time_zone}, {is_local}), ");
     calls.extend(extend_search_path(address, is_local).map(|call| call + ", "));
     // The last one frees the locks of abandoned statements, on the systems that support it.
     format!(
@@ -76,7 +82,8 @@ pub(crate) fn literal(text: &str) -> String {
 pub(crate) struct Pool {
     pub(crate) address: Address,
     pub(crate) options: Options,
-    settings: Statement,
+    /// The settings of a transaction and of a session. Their parameter is the time zone.
+    settings: Arc<str>,
     session_settings: String,
     /// True if direct connections keep their settings and prepared statements.
     uses_sessions: AtomicBool,
@@ -112,8 +119,8 @@ impl Pool {
         Self {
             address: address.clone(),
             options,
-            settings: statement(&settings(address, true, &more), &[]),
-            session_settings: settings(address, false, &more),
+            settings: settings(address, "$1", true, &more).into(),
+            session_settings: settings(address, "$1", false, &more),
             uses_sessions: false.into(),
             always_prepares: false.into(),
             may_emit: true.into(),
@@ -134,8 +141,7 @@ impl Pool {
 
     /// Has `control` cancel each transaction that keeps another session from its lock.
     pub(crate) fn with_preemption(mut self, control: Arc<Self>) -> Self {
-        let sql = format!("{IDENTIFY} from ({}) applied", self.settings.sql);
-        self.settings = statement(&sql, &[]);
+        self.settings = format!("{IDENTIFY} from ({}) applied", self.settings).into();
         self.preemptor = Some(Arc::new(Preemptor::new(control)));
         self
     }
@@ -162,7 +168,18 @@ impl Pool {
         };
         has_connected.store(true, Ordering::Relaxed);
         connection.timeout = self.wait_limit();
+        let time_zone = &self.address.time_zone;
+        if time_zone.name().is_none() {
+            time_zone.adopt(connection.announced_time_zone.as_deref());
+        }
         Ok(connection)
+    }
+
+    /// The zone in which SQL is evaluated. A connection must have been opened.
+    pub(crate) fn time_zone(&self) -> Result<String, Error> {
+        let problem = "Postgres has not reported its time zone; set `database.time_zone`";
+        let name = self.address.time_zone.name();
+        name.ok_or_else(|| Error::Setup(problem.into()))
     }
 
     async fn connect_for_pool(&self) -> Result<Connection, Failure> {
@@ -172,7 +189,8 @@ impl Pool {
             let backend = rows.first().map(Backend::from_row).ok_or(Malformed)?;
             if backend.pid == u64::from(connection.announced_pid) {
                 connection.backend = Some(backend);
-                connection.query(&self.session_settings, &[]).await?;
+                let params = [self.time_zone()?.as_str().into()];
+                connection.query(&self.session_settings, &params).await?;
                 connection.has_session = true;
             }
             connection.prepares =
@@ -245,7 +263,10 @@ impl Pool {
         connection.queue_prepared(&[statement(begin, &[])])?;
         connection.queue(commands)?;
         if !connection.has_session {
-            connection.queue_prepared(std::slice::from_ref(&self.settings))?;
+            connection.queue_prepared(&[Statement {
+                sql: self.settings.clone(),
+                params: vec![self.time_zone()?.as_str().into()],
+            }])?;
             connection.backend = None;
             connection.identifying_statement = self
                 .preemptor

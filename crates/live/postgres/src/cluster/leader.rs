@@ -74,7 +74,7 @@ impl Postgres {
         let database_id = replication.database_id();
         let name = slot::name(member.log.bus().name(), replication.database_oid);
         let origin = origin(&replication);
-        replication.configure(&self.control.options).await?;
+        replication.configure(&self.control).await?;
         let position = slot::take_over(&self.control, &name).await?;
         let is_stuck =
             position.is_some_and(|position| turns.start(position) > TURNS_PER_POSITION_MAX);

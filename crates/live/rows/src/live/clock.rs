@@ -21,6 +21,7 @@ pub(super) async fn planned(
     now: Timestamp,
 ) -> Result<(Filled, Vec<String>), Fault> {
     let filled = form::planned(shared, statement, params).await?;
+    let time_zone = shared.database.time_zone();
     let check = ClockCheck {
         sql: &statement.sql,
         params,
@@ -28,7 +29,7 @@ pub(super) async fn planned(
         plan: &filled.planned.query.plan,
         has_refresh: statement.refresh_ms.is_some(),
         is_fixed,
-        time_zone: shared.database.time_zone(),
+        time_zone: time_zone.as_deref(),
         now,
     };
     let outcome = check.run();

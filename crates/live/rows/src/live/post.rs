@@ -188,7 +188,7 @@ impl Rows {
             ttl_s,
             columns: columns.collect(),
             database: self.0.database.name().to_owned(),
-            time_zone: self.0.database.time_zone().map(str::to_owned),
+            time_zone: self.0.database.time_zone(),
             warnings,
         };
         Ok((handle, QueryResult(output)))

@@ -116,7 +116,7 @@ pub(super) const KEYS: &[Key] = &[
         "time_zone",
         Kind::OptionalText(|s| &mut s.time_zone),
         "Postgres: the time zone in which SQL is evaluated. Timestamps are always sent in UTC. \
-         Default: UTC, with a warning if the database has another zone.",
+         Default: that of a new session, as in `psql`.",
     ),
     key(
         "database",

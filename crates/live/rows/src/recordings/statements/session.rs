@@ -73,7 +73,7 @@ impl Session {
             zones.is_some_and(|(zone, own)| canonical(zone) != canonical(own))
         };
         let has_other_time_zone = match catalog.dialect {
-            Dialect::Postgres => differs("timezone", shared.database.time_zone()),
+            Dialect::Postgres => differs("timezone", shared.database.time_zone().as_deref()),
             Dialect::Mysql => mysql.as_ref().is_some_and(|mysql| mysql.has_local_time),
             Dialect::Sqlite => {
                 let own = catalog.session.settings.get(LOCAL_TIME_SETTING);
