@@ -592,6 +592,21 @@ def test_a_stream_of_several_topics_has_each_roster_and_names_the_topic_that_end
         Stream(server, topics, user("bo"))
 
 
+def test_a_missed_event_without_history_is_a_gap_for_its_topic_alone(server, join):
+    since = server.publish("counter?id=1", 0)["cursor"]
+    server.publish("inbox?id=ada", "missed")
+    server.publish("counter?id=1", 1)
+    missed, quiet = (join(it, user("ada"), since=since) for it in ["inbox?id=ada", "ticker"])
+    assert missed.next("gap")["reason"] == "too-old"
+    assert join("inbox", server.backend, observe=True, since=since).next("gap")
+    topics = ["counter?id=1", "inbox?id=ada", "ticker"]
+    with closing(Stream(server, topics, user("ada"), since=since)) as stream:
+        gap = stream.next("gap")
+        assert (gap["scope"], gap["cursor"]) == ("channel:inbox?id=ada", since)
+        server.publish("ticker", "end")
+        assert (stream.until("end"), quiet.until("end")) == ([1], [])
+
+
 @pytest.mark.parametrize("seed", range(4))
 def test_a_stream_of_several_topics_delivers_each_event_once_or_reports_a_gap(server, seed):
     """Bursts exceed the ring and the histories, while the client reconnects at random."""

@@ -444,9 +444,15 @@ const SCENARIOS = {
     await assert.rejects(scene.joined(stranger, "app"), { code: "not-permitted" });
   },
 
-  async "a restart is no gap, with or without history"(scene) {
+  async "a restart is a gap only without history"(scene) {
     await scene.startServer(CONFIG);
-    const rooms = ["chat", "canvas"].map((topic) => scene.join(scene.connect(), topic));
+    // Over SSE, the first two share a stream.
+    const shared = scene.connect();
+    const rooms = [
+      scene.join(shared, "chat"),
+      scene.join(shared, "canvas"),
+      scene.join(scene.connect(), "canvas alone"),
+    ];
     await Promise.all(rooms.map((room) => room.open()));
     await scene.server.kill();
     await until(() => rooms.every((room) => room.state === "stale"));
@@ -456,8 +462,8 @@ const SCENARIOS = {
       await room.publish("message", 1);
       await expectData(room, [1]);
     }
-    const reasons = rooms.map(({ received }) => received.of("gap").map(({ reason }) => reason));
-    assert.deepEqual(reasons, [[], []]);
+    const gaps = rooms.map(({ received }) => received.of("gap").length);
+    assert.deepEqual(gaps, [0, 1, 1]);
   },
 
   async "an unreachable server is reported while the client retries"(scene) {

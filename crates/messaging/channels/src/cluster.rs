@@ -65,8 +65,7 @@ struct State {
     events_sent: u64,
     /// For each node, including this one, the `events_sent` that its next message should have.
     event_counts: HashMap<NodeId, u64>,
-    /// The time of the first sweep.
-    started: Option<Duration>,
+    has_swept: bool,
     /// The time of the last sweep.
     now: Duration,
     next_heartbeat: Duration,
@@ -188,7 +187,7 @@ impl Cluster {
     pub(crate) fn sweep(&self, hub: &Hub, now: Duration) {
         let state = &mut *self.lock();
         state.now = now;
-        state.started.get_or_insert(now);
+        state.has_swept = true;
         if state.event_counts.len() > EVENT_COUNTS_MAX {
             let is_alive = |node: &NodeId| *node == self.node || state.peers.contains_key(node);
             state.event_counts.retain(|node, _| is_alive(node));
@@ -226,7 +225,7 @@ impl Cluster {
     pub(crate) fn expect_node(&self, node: NodeId) {
         let state = &mut *self.lock();
         let is_known = node == self.node || state.peers.contains_key(&node);
-        if state.started.is_some() && !is_known {
+        if state.has_swept && !is_known {
             state.expected.entry(node).or_insert(state.now);
         }
     }

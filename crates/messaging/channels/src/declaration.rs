@@ -30,7 +30,7 @@ pub struct Declaration {
     /// Who may publish from a socket; without one, nobody.
     publish: Option<Policy>,
     events: BTreeSet<Arc<str>>,
-    /// How many events each topic keeps; without it, they are at most once.
+    /// How many events each topic keeps; without it, a missed event is a gap.
     history: Option<usize>,
     /// How long they are kept.
     history_age_ms: Option<u64>,
@@ -186,9 +186,9 @@ impl Declaration {
         self.publish.as_ref()
     }
 
-    /// True if whoever may have missed something is told: there is a history to look it up in, or a
-    /// place where the state can be read. Else events are at most once.
-    pub const fn tells_gaps(&self) -> bool {
+    /// True if a cluster sends its events through the log, so that their positions are the same on
+    /// every node. The events of any other channel, a *plain* one, are only broadcast.
+    pub const fn needs_log(&self) -> bool {
         self.history.is_some() || self.catch_up.is_some()
     }
 

@@ -7,8 +7,8 @@
 //! goings of members are changes of one feed, so that faces follow them as they follow documents.
 //!
 //! Events of a topic come in the order in which they were published, each once per watch. With
-//! history they resume by cursor, all or nothing (P3); without, a watch begins at the head, and
-//! reports a gap if it loses any. A [`Backend`] keeps the histories in a broker, so that they
+//! history they resume by cursor, all or nothing (P3); without, a watch reports a gap if it may
+//! have missed any. A [`Backend`] keeps the histories in a broker, so that they
 //! survive a restart (P5), and can share channels with other nodes. Without one, each start is a
 //! new epoch.
 //!

@@ -13,7 +13,7 @@ use source::{
     Access, Batch, BoxFuture, Code, Fault, Opened, Principal, Reader, Recheck, Replacement,
     ShareKey, Since, Snapshot, Subscription,
 };
-use wire::{Cursor, GapReason};
+use wire::{Cursor, GapReason, NoticeRecord};
 
 use crate::connection::Connection;
 use crate::grant::Grant;
@@ -100,7 +100,7 @@ impl Membership {
                 state.client.get_or_init(|| client.clone());
             }
         }
-        match self.topics.iter().any(Topic::reports_gaps) {
+        match self.topics.iter().any(Topic::needs_log) {
             true => hub.catch_up().await,
             false => hub.check_available(),
         }
@@ -209,9 +209,9 @@ impl Subscription for Membership {
         let (socket, now) = (&self.connection.socket, self.connection.now());
         let memberships = (&self.topics[..], &self.states[..]);
         let entered = socket.enter(memberships, since.cursor(), self.last, outlet, now);
-        let is_malformed =
-            *since == Since::Malformed && self.topics.iter().any(Topic::reports_gaps);
-        let mut snapshots = Vec::new();
+        let is_malformed = *since == Since::Malformed;
+        let gaps = entered.incomplete.iter();
+        let mut snapshots = Vec::from_iter(gaps.map(|scope| gap_of(*scope, &entered.cursor)));
         for (scope, roster) in entered.rosters.iter().enumerate() {
             let Some(roster) = roster else { continue };
             for data in self.first_roster(&self.topics[scope], roster) {
@@ -350,6 +350,25 @@ impl Subscription for Membership {
 
     fn renew_lease(&self) {
         self.connection.socket.beat(self.connection.now());
+    }
+}
+
+/// A gap for one scope of a stream whose other scopes resume. It has the cursor at which the stream
+/// starts, so that it skips nothing of their replay.
+fn gap_of(scope: usize, start: &Cursor) -> Snapshot {
+    let gap = NoticeRecord::Gap {
+        cursor: Some(start),
+        reason: Some(GapReason::Hole),
+        delay_ms: None,
+        catch_up: None,
+        scope: None,
+    };
+    let mut json = Vec::new();
+    gap.encode_into(&mut json);
+    Snapshot {
+        kind: "gap",
+        data: json.into(),
+        scope,
     }
 }
 

@@ -13,6 +13,7 @@
 
 mod blocks;
 mod expiry;
+mod last_events;
 mod overflow;
 
 use std::collections::{HashMap, VecDeque};
@@ -26,6 +27,7 @@ use wire::{Cursor, Epoch, GapReason, Seq};
 
 use self::blocks::Block;
 use self::expiry::ExpiryPositions;
+use self::last_events::LastEvents;
 use self::overflow::Overflow;
 use crate::event::{Content, DISCONNECT, Event, GAP, NewEvent, RECORDS, Sender};
 use crate::limits::{Limits, RING_BYTES_MAX};
@@ -42,6 +44,8 @@ struct State {
     /// In a cluster, the retained local items. They are kept apart so that `history` is the same on
     /// every node, and serve only subscribers that have stayed connected.
     local: Option<History<Topic, Event>>,
+    /// For plain channels. It stays empty in a cluster.
+    last_events: LastEvents,
     /// `None` unless a reader has lagged recently.
     overflow: Option<Overflow>,
     /// `None` without a broker.
@@ -56,6 +60,8 @@ pub(crate) struct Followed {
     pub(crate) subscription: Merged<Event>,
     /// What happened between the cursor that was given and the head, or why that can't be said.
     pub(crate) missed: Result<VecDeque<Event>, GapReason>,
+    /// The indexes of the plain topics that need a gap, if the other topics resume.
+    pub(crate) incomplete: Vec<usize>,
     /// The last retained events, if they were requested and there is nothing to resume.
     pub(crate) recent: VecDeque<Event>,
     /// The position before `recent`, or else the head.
@@ -70,6 +76,7 @@ impl Timeline {
             state: Mutex::new(State {
                 history: History::new(limits.histories, limits.history_bytes, Seq::ZERO),
                 local: None,
+                last_events: LastEvents::new(limits.histories, Seq::ZERO),
                 overflow: None,
                 block: None,
                 floors: HashMap::new(),
@@ -186,12 +193,16 @@ impl Timeline {
             Some(block) if state.local.is_some() => (block.last, block.logged),
             _ => (head.seq, head.seq),
         };
+        let mut incomplete = Vec::new();
         let missed = match since {
             Some(since) if since.epoch != head.epoch => Err(GapReason::Epoch),
             Some(since) if since.seq > newest_valid => Err(GapReason::Ahead),
             Some(since) => state
-                .between(topics, since.seq, upto)
-                .ok_or(GapReason::TooOld),
+                .replay(topics, since.seq, upto)
+                .map(|(events, indexes)| {
+                    incomplete = indexes;
+                    events
+                }),
             None => Ok(VecDeque::new()),
         };
         let recent = match (since, &missed) {
@@ -217,6 +228,7 @@ impl Timeline {
         Followed {
             subscription,
             missed,
+            incomplete,
             recent,
             fresh,
         }
@@ -296,13 +308,38 @@ impl Timeline {
 }
 
 impl State {
+    /// The retained events after `since`, and the indexes of the plain topics that may have had
+    /// events too. Fails if no topic can be resumed.
+    fn replay(
+        &self,
+        topics: &[Topic],
+        since: Seq,
+        upto: Seq,
+    ) -> Result<(VecDeque<Event>, Vec<usize>), GapReason> {
+        let events = self.between(topics, since, upto).ok_or(GapReason::TooOld)?;
+        // Each node numbers broadcasts by itself, and a cursor does not name its node.
+        let is_clustered = self.local.is_some();
+        let is_incomplete = |topic: &Topic| {
+            !topic.needs_log()
+                && (is_clustered || self.last_events.may_have_event_after(topic, since))
+        };
+        let incomplete = (0..topics.len()).filter(|index| is_incomplete(&topics[*index]));
+        let incomplete = Vec::from_iter(incomplete);
+        match (incomplete.len() == topics.len(), is_clustered) {
+            (false, _) => Ok((events, incomplete)),
+            (true, false) => Err(GapReason::TooOld),
+            // A client ignores `too-old` at a position that it has passed, perhaps on another node.
+            (true, true) => Err(GapReason::Hole),
+        }
+    }
+
     fn recover_from_history(
         &self,
         topics: &[Topic],
         after: Seq,
         upto: Seq,
     ) -> Option<VecDeque<Event>> {
-        if !topics.iter().all(Topic::reports_gaps) {
+        if !topics.iter().all(Topic::needs_log) {
             return None;
         }
         let mut events = self.between(topics, after, upto)?;
@@ -347,16 +384,15 @@ fn expand<'a>(
     topics.iter().chain(covered)
 }
 
-/// Skips topics that deliver at most once, unless there are no others.
+/// Skips plain topics.
 fn between(
     history: &History<Topic, Event>,
     topics: &[Topic],
     since: Seq,
     upto: Seq,
 ) -> Option<VecDeque<Event>> {
-    let is_mixed = topics.iter().any(Topic::reports_gaps);
     let mut events = Vec::new();
-    for topic in expand(history, topics).filter(|it| !is_mixed || it.reports_gaps()) {
+    for topic in expand(history, topics).filter(|topic| topic.needs_log()) {
         match topic.declaration().history() {
             Some(_) => events.extend(history.between(topic, since, upto)?),
             // Nothing was retained, so something may have been published.

@@ -126,8 +126,8 @@ impl Topic {
         self.declaration().policy_query(right).is_some()
     }
 
-    pub(crate) fn reports_gaps(&self) -> bool {
-        self.declaration().tells_gaps()
+    pub(crate) fn needs_log(&self) -> bool {
+        self.declaration().needs_log()
     }
 
     /// The scope that frames carry. That of a wildcard is its channel alone.

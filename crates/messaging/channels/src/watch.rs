@@ -207,7 +207,7 @@ impl Watch {
 
     /// True if none of its topics depends on broadcasts.
     fn is_logged(&self) -> bool {
-        self.topics.iter().all(Topic::reports_gaps)
+        self.topics.iter().all(Topic::needs_log)
     }
 
     /// Delivers the rosters again before anything else.

@@ -106,7 +106,7 @@ impl Subscriber {
         let subscription = authorized.subscription;
         let outlet = Outlet::new();
         let (reader, start) = subscription.open(&checkpoint.since(), &outlet);
-        // A channel without history ignores a cursor, and reports no gap of its own.
+        // A lost checkpoint has no cursor, so the source reports no gap of its own.
         let has_skipped = *checkpoint != Checkpoint::New && !start.is_resumed;
         let restart = has_skipped.then_some(GapReason::Restart);
         // A restore also turns the checkpoint back, to a cursor that the restored log accepts. Only

@@ -26,7 +26,7 @@ use sql::Params;
 pub(crate) use self::declaration::Mutation;
 use crate::fault;
 use crate::mutations::outbox::Claim;
-use crate::mutations::publish::{Events, publish, reports_gaps};
+use crate::mutations::publish::{Events, needs_log, publish};
 use crate::mutations::receipt::Fingerprint;
 use crate::mutations::topic::Publication;
 use crate::schema::Schema;
@@ -142,7 +142,7 @@ impl Rows {
         let is_tracked = request
             .channels
             .iter()
-            .any(|channels| reports_gaps(channels, &events));
+            .any(|channels| needs_log(channels, &events));
         let data = mutation.action.is_none().then_some(&*body);
         let claim = is_tracked.then(|| self.0.outbox.claim(&events, key.as_deref(), data));
         let call = Call {

@@ -24,11 +24,11 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The topic, name and data of each event of a mutation.
 pub(crate) type Events<'a> = Vec<(ChannelScope, &'a str, Payload)>;
 
-pub(crate) fn reports_gaps(channels: &ChannelSource, events: &Events<'_>) -> bool {
+pub(crate) fn needs_log(channels: &ChannelSource, events: &Events<'_>) -> bool {
     let mut topics = events
         .iter()
         .filter_map(|(scope, ..)| channels.hub.topic(scope).ok());
-    topics.any(|topic| topic.declaration().tells_gaps())
+    topics.any(|topic| topic.declaration().needs_log())
 }
 
 /// Omits the events that their channel no longer declares.
@@ -47,7 +47,7 @@ pub(crate) fn prepare(channels: &ChannelSource, events: Events<'_>) -> Vec<NewEv
 /// Waits for the first attempt. It reports no error, which would only make the caller repeat the
 /// write. Dropping the future after its first poll does not cancel it.
 ///
-/// There is a `claim` if one of the channels reports gaps. `repeated_after` is the age of the
+/// There is a `claim` if one of the channels needs the log. `repeated_after` is the age of the
 /// write, if an earlier request made it.
 pub(crate) async fn publish(
     channels: &ChannelSource,

@@ -26,7 +26,7 @@ use sql::Params;
 use wire::ContentHash;
 
 use super::claims::{self, ClaimPath};
-use super::publish::{Events, reports_gaps};
+use super::publish::{Events, needs_log};
 use super::{Mutated, Mutation, MutationRequest};
 
 /// What is stored beside the members of the response.
@@ -122,7 +122,7 @@ impl Fingerprint {
         // Such events have no key, so a retry must not publish them again after a deployment has
         // given their channel a history.
         let mut channels = request.channels.iter();
-        if !channels.any(|channels| reports_gaps(channels, events)) {
+        if !channels.any(|channels| needs_log(channels, events)) {
             described.push(json!("without a key"));
         }
         Self {

@@ -3,7 +3,6 @@
 use super::{Cluster, Peer, Progress, State, chunks, remove_members};
 use crate::format::{self, Broadcast, Envelope, MemberJson, NodeId, Reply};
 use crate::hub::Hub;
-use crate::limits::NODE_REQUEST_TIMEOUT;
 use crate::topic::Topic;
 
 impl Cluster {
@@ -139,12 +138,9 @@ impl State {
     /// Records a message that `node` sent after `sent` with events. Returns true if one is lost.
     fn count_events(&mut self, node: &NodeId, sent: u64, has_events: bool) -> bool {
         let next = sent.saturating_add(has_events.into());
-        // A node that has just started meets peers whose events preceded it.
-        let uptime = self.now.saturating_sub(self.started.unwrap_or(self.now));
-        match self.event_counts.insert(node.clone(), next) {
-            Some(expected) => sent > expected,
-            None => sent > 0 && uptime >= NODE_REQUEST_TIMEOUT,
-        }
+        // A new peer's earlier events count as lost. A starting node normally meets its peers
+        // before it has subscribers, so nobody receives that gap.
+        sent > self.event_counts.insert(node.clone(), next).unwrap_or(0)
     }
 }
 

@@ -39,7 +39,7 @@ impl Hub {
                 let marker = Content::Message(Message::internal(GAP));
                 self.timeline().publish(topic, marker);
             }
-            if (self.is_clustered() || topic.reports_gaps())
+            if (self.is_clustered() || topic.needs_log())
                 && let Some(mut gaps) = self.shared.log.as_ref().map(Log::gaps)
                 && gaps.waiting.topics.len() <= LOST_TOPICS_MAX
             {

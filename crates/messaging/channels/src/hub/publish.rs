@@ -95,7 +95,7 @@ impl Hub {
     /// Puts an event that is not in the log into this node's feed.
     pub(crate) fn publish_unlogged(&self, event: NewEvent) -> Cursor {
         self.require_policies([&event]);
-        if self.is_clustered() && event.topic.reports_gaps() {
+        if self.is_clustered() && event.topic.needs_log() {
             self.record_unlogged(&event.topic);
         }
         let content = Content::Message(event.message);
@@ -132,7 +132,7 @@ impl Hub {
             return source::ready(self.publish_local(events, key.as_ref())?);
         };
         // A broadcast can be lost unnoticed, and cannot be deduplicated.
-        let needs_log = key.is_some() || events.iter().any(|it| it.topic.reports_gaps());
+        let needs_log = key.is_some() || events.iter().any(|it| it.topic.needs_log());
         let Some(cluster) = self.cluster().filter(|_| !needs_log) else {
             return self.publish_logged(log, events, key);
         };

@@ -82,6 +82,7 @@ impl Reload {
             let is_resumable = current.get(channel.name()).is_some_and(|previous| {
                 !previous.is_retired()
                     || previous.history().is_some() == channel.history().is_some()
+                        && previous.needs_log() == channel.needs_log()
                         && previous.params().eq(channel.params())
                         && !had_records(channel.name())
             });

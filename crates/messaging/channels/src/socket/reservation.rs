@@ -48,6 +48,8 @@ pub struct Joined {
 pub(crate) struct Entered {
     pub(crate) cursor: Cursor,
     pub(crate) start: Start,
+    /// The indexes of the topics that need a gap although the others resume.
+    pub(crate) incomplete: Vec<usize>,
     pub(crate) rosters: Vec<Option<Arc<Roster>>>,
     pub(crate) watch: Watch,
 }
@@ -55,7 +57,7 @@ pub(crate) struct Entered {
 /// How a watch begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Start {
-    /// No cursor was given, or events of the channel are at most once.
+    /// No cursor was given.
     Fresh,
     /// Something after the cursor is gone; the watch begins at the head.
     Gap(GapReason),
@@ -175,7 +177,6 @@ impl Shared {
                 hub.announce(&mut rooms, topic, now);
             }
         }
-        let since = since.filter(|_| topics.iter().any(Topic::reports_gaps));
         let followed = hub.timeline().follow(topics, since, last, outlet);
         let roster = |it: &Topic| it.declaration().has_presence().then(|| rooms.roster(it))?;
         let rosters = topics.iter().map(roster).collect();
@@ -191,10 +192,12 @@ impl Shared {
                 (Start::Gap(reason), fresh, followed.recent)
             }
         };
+        hub.counters().gaps.add(followed.incomplete.len() as u64);
         let events = Replay::new(cursor.clone(), replay, followed.subscription);
         Entered {
             cursor,
             start,
+            incomplete: followed.incomplete,
             rosters,
             watch: Watch::new(hub, topics, states, events),
         }

@@ -3,6 +3,7 @@
 use feed::History;
 use wire::{Cursor, Seq};
 
+use super::last_events::LastEvents;
 use super::{State, Timeline, retain};
 use crate::declaration::Declarations;
 use crate::event::{Content, DISCONNECT, Event, Message, NewEvent, Sender};
@@ -44,7 +45,9 @@ impl Timeline {
 
     /// Stops using the current block, whose numbers an earlier process may have used.
     pub(crate) fn close_block(&self) {
-        if let Some(block) = &mut self.lock().block {
+        let state = &mut *self.lock();
+        if let Some(block) = &mut state.block {
+            state.last_events = LastEvents::new(self.limits.histories, block.last.next());
             block.last = self.feed.head().seq;
         }
     }
@@ -142,6 +145,7 @@ impl Timeline {
         let empty = |bytes_max| History::new(self.limits.histories, bytes_max, seq);
         state.history = empty(self.limits.history_bytes);
         state.local = state.local.take().map(|_| empty(RING_BYTES_MAX));
+        state.last_events = LastEvents::new(self.limits.histories, seq);
         state.overflow = None;
         state.expiry_positions.clear();
         let block = state.block.get_or_insert_default();
@@ -150,15 +154,17 @@ impl Timeline {
 }
 
 impl State {
-    /// An event that was accepted just before a reload is missing from a history that it added.
+    /// Notes an event that no history keeps, so that a subscriber that has missed it gets a gap.
     pub(super) fn record_unretained(&mut self, event: &Event) {
         let channel = event.topic().declaration();
-        if channel.is_retired()
-            && channel.history().is_none()
-            && event.message().is_some()
-            && !event.is_named(DISCONNECT)
-        {
+        if channel.history().is_some() || event.message().is_none() || event.is_named(DISCONNECT) {
+            return;
+        }
+        if channel.is_retired() {
+            // It was accepted just before a reload, and is missing from a history that this added.
             self.raise_floor(channel.name().to_owned(), event.cursor().seq);
+        } else if self.local.is_none() {
+            self.last_events.record(event.topic(), event.cursor().seq);
         }
     }
 

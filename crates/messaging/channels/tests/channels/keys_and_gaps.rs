@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use channels::limits::{BATCH_EVENTS_MAX, LOST_TOPICS_MAX};
 use channels::{Hub, NewEvent, Payload, Sender, Start};
 use source::Code;
-use wire::GapReason;
+use wire::{Cursor, GapReason};
 
 use crate::cluster::{resume, send};
 use crate::nodes::Nodes;
@@ -104,7 +104,8 @@ fn a_lost_broadcast_is_a_gap_only_if_it_had_events_and_only_without_the_log() {
     nodes.advance(2_000, &mut || false);
     nodes.advance(2_000, &mut || true);
     send(&nodes, &a, "plain", 1).unwrap();
-    assert_eq!(received(), ["1", ""]);
+    // The event 0 may have followed the subscription.
+    assert_eq!(received(), ["gap hole, 1", ""]);
 
     // In the longer outage the nodes also take each other for dead.
     for (outage_ms, expected) in [(250, "gap hole, 3"), (15_000, "gap hole, gap hole, 3")] {
@@ -114,6 +115,48 @@ fn a_lost_broadcast_is_a_gap_only_if_it_had_events_and_only_without_the_log() {
         send(&nodes, &a, "plain", 3).unwrap();
         assert_eq!(received(), [expected, ""]);
     }
+}
+
+#[test]
+fn an_event_that_a_node_misses_in_its_first_second_is_a_gap() {
+    let mut nodes = Nodes::default();
+    let old = nodes.start();
+    let new = nodes.hub_before_its_peers();
+    let socket = new.open("member", ada());
+    let mut watch = join(&socket, "plain").unwrap().watch;
+    drop(old.publish_all(vec![event(&old, "plain", 1, 0)], None));
+    nodes.deliver(&mut || true);
+    nodes.advance(250, &mut || false);
+    assert_eq!(read(&mut watch), ["gap hole"]);
+}
+
+#[test]
+fn a_plain_event_stays_out_of_the_log_and_is_a_gap_on_every_node() {
+    let mut nodes = Nodes::default();
+    let (a, b) = (nodes.start(), nodes.start());
+    let before = a.head();
+    let entries = nodes.log.count();
+    send(&nodes, &b, "plain", 1).unwrap();
+    assert_eq!(nodes.log.count(), entries);
+    for hub in [a, b, nodes.start()] {
+        assert_eq!(
+            resume(&hub, "plain", &before).0,
+            Start::Gap(GapReason::Hole)
+        );
+    }
+}
+
+#[test]
+fn a_plain_event_is_a_gap_after_a_restart() {
+    let nodes = Nodes::default();
+    let first = nodes.hub(None, true);
+    let before = first.head();
+    send(&nodes, &first, "plain", 1).unwrap();
+    drop(first);
+    let second = nodes.hub(None, true);
+    let start = |since: &Cursor| resume(&second, "plain", since).0;
+    assert_eq!(start(&before), Start::Gap(GapReason::TooOld));
+    assert_eq!(start(&second.head()), Start::Resumed);
 }
 
 #[test]

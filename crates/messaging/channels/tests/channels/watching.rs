@@ -185,7 +185,7 @@ fn without_history_nothing_is_replayed_and_a_loss_is_a_gap() {
     let before = hub.head();
     assert_eq!(publish(&hub, "plain?id=1", 1), None);
     let mut joined = join_since(&socket, "plain?id=1", Some(&before), at(0)).unwrap();
-    assert_eq!(joined.start, Start::Fresh);
+    assert_eq!(joined.start, Start::Gap(GapReason::TooOld));
     publish(&hub, "plain?id=1", 2);
     assert_eq!(told(&mut joined.watch), ["2"]);
     for number in 3..=12 {
@@ -195,7 +195,37 @@ fn without_history_nothing_is_replayed_and_a_loss_is_a_gap() {
     publish(&hub, "plain?id=1", 13);
     assert_eq!(told(&mut joined.watch), ["13"]);
     let stats = hub.stats();
-    assert_eq!((stats.losses, stats.gaps, stats.history_bytes), (1, 1, 0));
+    assert_eq!((stats.losses, stats.gaps, stats.history_bytes), (1, 2, 0));
+}
+
+// P3
+#[test]
+fn a_plain_topic_resumes_unless_it_has_had_an_event_or_was_forgotten() {
+    let limits = Limits {
+        histories: 2,
+        ..Limits::default()
+    };
+    let (hub, _) = hub(limits);
+    let start = |topic: &str, since: &Cursor| {
+        let socket = hub.open("1", ada());
+        join_since(&socket, topic, Some(since), at(0))
+            .unwrap()
+            .start
+    };
+    let gap = Start::Gap(GapReason::TooOld);
+    let before = hub.head();
+    publish(&hub, "plain?id=a", 1);
+    let after = hub.head();
+    for other in ["kept?id=a", "plain?id=b", "plain?id=c"] {
+        publish(&hub, other, 2);
+        assert_eq!(start("plain?id=a", &before), gap);
+        assert_eq!(start("plain?id=a", &after), Start::Resumed);
+        assert_eq!(start("plain?id=quiet", &before), Start::Resumed);
+    }
+    publish(&hub, "plain?id=d", 3);
+    publish(&hub, "plain?id=e", 4);
+    assert_eq!(start("plain?id=a", &before), gap);
+    assert_eq!(start("plain?id=a", &hub.head()), Start::Resumed);
 }
 
 // P3
