@@ -164,6 +164,15 @@ def backend_response_is_lost(lost: Write) -> Situation:
     return check
 
 
+def members_join_again(row: Row, case: Case) -> Check:
+    """A restart, for a row whose `prepare` opens the Pusher sockets that observe it."""
+    write_once(row, case)
+    yield
+    case.pusher_sockets = []
+    run(row.prepare, case)
+    assert_one_effect(row, case)
+
+
 def arrives_once(row: Row, case: Case) -> Check:
     """For a write without a key or a response. It begins on the last node before the event."""
     run(row.prepare, case)

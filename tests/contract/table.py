@@ -44,6 +44,7 @@ from situations import (
     backend_response_is_lost,
     credential_expires,
     from_bob,
+    members_join_again,
     response_is_lost,
     schema_changes,
     second_node_runs,
@@ -308,7 +309,6 @@ CHANNEL_ROWS = [
         observe=[heard],
         since=[SAY_IN_LOBBY],
         refused=[replace(SAY_IN_LOBBY, body={"event": "undeclared"}, key=KEY)],
-        cells={server_restarts: "a channel without `history` is declared to store nothing"},
     ),
     replace(
         SAYING,
@@ -617,7 +617,6 @@ CACHED = TRIGGERED | {"channel": CACHE_CHANNEL}
 TOO_LARGE = "x" * 20_000
 INVALID_CHANGES = [{"name": "pusher:ping"}, {"channel": "a b"}, {"data": TOO_LARGE}]
 EMIT = Http("POST", f"/v1/pusher/shop/{CHANNEL}", SAID, KEY)
-NOT_STORED = "only a cache channel stores events, and it has its own row"
 NO_KEY = "a client event has no acknowledgement or key, and ends with its one connection"
 
 TRIGGERING = Row(
@@ -632,7 +631,7 @@ TRIGGERING = Row(
         Signed("events", {"name": "said", "channels": [CHANNEL, "a b"], "data": "tea"}, KEY),
     ],
     other_write=Signed("events", TRIGGERED | {"data": "coffee"}, KEY),
-    cells={server_restarts: NOT_STORED},
+    cells={server_restarts: members_join_again},
 )
 CACHING = Row(
     path="route pusherTrigger",

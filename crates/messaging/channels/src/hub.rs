@@ -66,7 +66,7 @@ struct Shared {
     swept_at_ms: AtomicU64,
     log: Option<Log>,
     cluster: Option<Cluster>,
-    /// The idempotency keys of publications that bypass the log.
+    /// The idempotency keys of a hub without a log, and of a single server's disconnects.
     local_keys: Mutex<Keys>,
     /// Set once an endpoint is asked, so that a disconnect can clear its cached responses.
     environment: OnceLock<Arc<dyn Environment>>,

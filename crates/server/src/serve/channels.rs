@@ -65,16 +65,12 @@ async fn open_hub(
     users.claim.clone_from(&settings.user_claim);
 
     let is_served = settings.http.is_some() && declarations.iter().next().is_some();
-    let dir = Path::new(".tidings").join(name);
-    // An existing journal must record that a channel has lost its history for a time.
-    let needs_journal =
-        declarations.iter().any(|it| it.history().is_some()) || settings.data.join(&dir).exists();
     let bytes_max = (limits.history_bytes as u64).max(LOG_BYTES_MIN);
     let backend = match bus {
         Some(bus) if is_served => bus_backend(name, bus, bytes_max).await?,
-        None if is_served && needs_journal => {
+        None if is_served => {
             let config = JournalConfig {
-                dir,
+                dir: Path::new(".tidings").join(name),
                 bytes_max,
                 span: BLOCK_LEN,
             };

@@ -192,7 +192,10 @@ impl Hub {
     /// Records `key` in the memory of a single server. Returns false if it was recently used.
     fn claim_key(&self, key: Option<&Key>, now: Timestamp) -> bool {
         key.is_none_or(|key| {
-            if self.find_key_elsewhere(key, true, now).is_some() {
+            if let Some(log) = &self.shared.log {
+                log.keys().expire(now);
+            }
+            if matches!(self.first_use(Some(key)), Ok(Some(_))) {
                 return false;
             }
             let keys = self.shared.local_keys.lock();

@@ -26,8 +26,8 @@ pub struct Receipt {
 
 impl Hub {
     /// Publishes `events` in order, unless they were recently published with the same `key`.
-    /// Events with history are durable when this resolves. Dropping the future does not cancel it,
-    /// unless it reuses a key that has expired.
+    /// Events with history, and the key, are durable when this resolves. Dropping the future does
+    /// not cancel it, unless it reuses a key that has expired.
     pub fn publish_all(
         &self,
         events: Vec<NewEvent>,
@@ -106,7 +106,7 @@ impl Hub {
         cursor
     }
 
-    /// True if `event` goes straight into the feed.
+    /// True if `event` goes straight into the feed, unless it has an idempotency key.
     pub(super) fn is_local(&self, event: &NewEvent) -> bool {
         !self.is_clustered() && (self.shared.log.is_none() || !has_history(event))
     }
@@ -119,15 +119,8 @@ impl Hub {
         self.check_available()
             .map_err(|outage| self.write_fault(outage))?;
         let key = key.map(|key| Key::new(key, &events));
-        let is_local = events.iter().all(|it| self.is_local(it));
-        // A reload that adds or removes `history` changes where a single server puts new keys.
-        if let Some(key) = key.as_ref().filter(|_| !self.is_clustered())
-            && let Some(seq) = self.find_key_elsewhere(key, is_local, time_of(&events))
-        {
-            let resumable: Vec<bool> = events.iter().map(has_history).collect();
-            let first = Cursor::new(self.head().epoch, seq);
-            return source::ready(receipt(&first, &resumable, true));
-        }
+        // The log keeps a key across a restart.
+        let is_local = key.is_none() && events.iter().all(|event| self.is_local(event));
         let Some(log) = self.shared.log.as_ref().filter(|_| !is_local) else {
             return source::ready(self.publish_local(events, key.as_ref())?);
         };
@@ -224,26 +217,6 @@ impl Hub {
                 is_repeated,
             ))
         }))
-    }
-
-    /// A single server keeps the keys of local events in memory, and the others in its log. Returns
-    /// the position at which `key` was used, in the log if `is_local`, and else in memory.
-    pub(super) fn find_key_elsewhere(
-        &self,
-        key: &Key,
-        is_local: bool,
-        now: Timestamp,
-    ) -> Option<Seq> {
-        let mut keys = match is_local {
-            true => self.shared.log.as_ref()?.keys(),
-            false => self
-                .shared
-                .local_keys
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner),
-        };
-        keys.expire(now);
-        keys.first_use(key).ok().flatten()
     }
 
     pub(super) fn first_use(&self, key: Option<&Key>) -> Result<Option<Seq>, Fault> {

@@ -42,12 +42,25 @@ fn a_key_expires_after_five_minutes_without_other_traffic() {
             (3_600, 2, Ok(false)),
         ] {
             nodes.log.seconds.store(seconds, Relaxed);
-            // For a logged event only the broker's clock counts.
-            let at_ms = u64::from(channel == "plain") * seconds.cast_unsigned() * 1_000;
-            let sent = send_keyed(&nodes, &hub, event(&hub, channel, number, at_ms));
+            // Only the broker's clock counts.
+            let sent = send_keyed(&nodes, &hub, event(&hub, channel, number, 0));
             assert_eq!(sent, expected, "{channel} at {seconds} s");
         }
         assert_eq!(read(&mut watch), ["1", "1", "2"]);
+    }
+}
+
+#[test]
+fn a_key_of_an_event_without_history_survives_a_restart() {
+    for channel in ["plain", "read"] {
+        let nodes = Nodes::default();
+        let retry = |hub: &Hub| send_keyed(&nodes, hub, event(hub, channel, 1, 0));
+        assert_eq!(retry(&nodes.hub(None, true)), Ok(false));
+        let restarted = nodes.hub(None, true);
+        let socket = restarted.open("member", ada());
+        let mut watch = join(&socket, channel).unwrap().watch;
+        assert_eq!(retry(&restarted), Ok(true));
+        assert!(read(&mut watch).is_empty());
     }
 }
 
