@@ -38,7 +38,6 @@ from situations import (
     BOB,
     OUTSIDER,
     Row,
-    Situation,
     another_user_changes_nothing,
     arrives_once,
     backend_response_is_lost,
@@ -51,7 +50,6 @@ from situations import (
     second_worker_runs,
     server_restarts,
     user_changes,
-    write_is_refused,
 )
 from writes import KEY, Frame, HeldMessage, Http, Mark, tool
 
@@ -578,7 +576,7 @@ FINITE_STREAM_ROWS = [
 ]
 
 
-def held_message(kind: str, path: str, refusal: dict[Situation, str]) -> Row:
+def held_message(kind: str, path: str) -> Row:
     message = HeldMessage(path, is_binary=kind == "Binary")
     unacknowledged = "a message has no acknowledgement or key, and ends with its one connection"
     return Row(
@@ -598,18 +596,13 @@ def held_message(kind: str, path: str, refusal: dict[Situation, str]) -> Row:
             second_node_runs: unacknowledged,
             server_restarts: unacknowledged,
             schema_changes: "no declaration or table of the server's takes part",
-            **refusal,
         },
     )
 
 
 HELD_SOCKET_ROWS = [
-    held_message("Binary", "/over-http/$name", {}),
-    held_message(
-        "Text",
-        "/websocket/$name",
-        {write_is_refused: "in M0 every response is a delivery; a backend refuses by publishing"},
-    ),
+    held_message("Binary", "/over-http/$name"),
+    held_message("Text", "/websocket/$name"),
 ]
 
 TRIGGERED = {"name": "said", "channel": CHANNEL, "data": "tea"}

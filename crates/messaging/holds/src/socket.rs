@@ -6,9 +6,9 @@
 //! and has no copies here, and where it falls too far behind it is told a gap, or the socket ends
 //! (P3).
 //!
-//! An M0 back end gets a message as it is and says nothing back: an answer of any kind means that
-//! it has the message. One that may have been taken is not sent again, so the socket ends if nobody
-//! knows. A back end of GRIP's WebSocket-over-HTTP gets events and answers in events; what it did
+//! An M0 back end gets a message as it is and accepts it with a 2xx response. A message is never
+//! sent twice, so the socket is closed after any other response, or if the outcome is unknown.
+//! A back end of GRIP's WebSocket-over-HTTP gets events and answers in events; what it did
 //! not answer, or answered with a failure of its server, it is given again.
 //!
 //! [`Socket::step`] says what to do next; there is no connection, runtime or clock in here. After
@@ -346,9 +346,8 @@ impl Socket {
             .try_for_each(|event| self.hear(event, now))
     }
 
-    /// The back end answered. An error is for the log: it is asked again, the socket is over, or,
-    /// where every answer counts, a message was taken and came to nothing. `jitter` keeps sockets
-    /// apart that failed together.
+    /// Handles the backend's response. An error is for the log: the request is repeated, or the
+    /// socket is closed. `jitter` spreads the retries of sockets that have failed together.
     pub fn answered(
         &mut self,
         status: StatusCode,
@@ -359,10 +358,11 @@ impl Socket {
     ) -> Result<(), Trouble> {
         let Speech::Grip(grip) = &mut self.speech else {
             self.inbox.taken();
-            return match status.is_success() {
-                true => Ok(()),
-                false => Err(Trouble::Status(status)),
-            };
+            if status.is_success() {
+                return Ok(());
+            }
+            self.reject_message(status);
+            return Err(Trouble::Status(status));
         };
         if self.inbox.is_farewell() {
             // Whatever the answer is, there is nobody left for whom to ask again.
@@ -405,6 +405,22 @@ impl Socket {
         if !self.inbox.missed(jitter, now) {
             self.give_up();
         }
+    }
+
+    /// Closes the socket, which is the only way to report the loss of a message. Those behind it
+    /// are dropped, so that the client can resend them in order. If the client has left, they are
+    /// still forwarded.
+    fn reject_message(&mut self, status: StatusCode) {
+        if self.is_over {
+            return;
+        }
+        let code = match status.is_server_error() {
+            true => CloseCode::FAILED,
+            false => CloseCode::POLICY,
+        };
+        self.detach();
+        let reason = format!("backend responded with {}", status.as_u16());
+        self.say_close(code, &reason);
     }
 
     /// The back end can't go on.

@@ -130,11 +130,7 @@ fn messages_go_one_at_a_time_and_the_client_is_not_read_beyond_its_window() {
     for number in 0..taken {
         assert_eq!(world.asked(&mut socket), format!("{number:0100}"));
         world.waits(&mut socket);
-        let refused = world.answer(&mut socket, 403, "<html>").unwrap_err();
-        assert_eq!(
-            refused.to_string(),
-            "unexpected backend response with status 403 Forbidden"
-        );
+        world.answer(&mut socket, 200, "<html>").unwrap();
     }
     let Step::Ask(question) = socket.step(world.now) else {
         panic!("a question");
@@ -146,6 +142,40 @@ fn messages_go_one_at_a_time_and_the_client_is_not_read_beyond_its_window() {
     );
     assert_eq!(field("m0-opcode"), "2");
     assert_eq!(field("content-type"), "application/octet-stream");
+}
+
+#[test]
+fn a_message_that_the_backend_does_not_accept_closes_the_socket() {
+    for (status, code) in [
+        (302, CloseCode::POLICY),
+        (403, CloseCode::POLICY),
+        (500, CloseCode::FAILED),
+    ] {
+        let world = World::new();
+        let mut socket = world.m0(Since::Head, None);
+        socket.take(text("rejected"), world.now);
+        socket.take(text("later"), world.now);
+        assert_eq!(world.asked(&mut socket), "rejected");
+        let logged = world.answer(&mut socket, status, "<html>").unwrap_err();
+        assert!(logged.to_string().contains(&format!("status {status}")));
+        let mut close = Vec::new();
+        let reason = format!("backend responded with {status}");
+        websocket::close(code, &reason, &mut close);
+        assert!(matches!(socket.step(world.now), Step::Say(frame) if frame == close));
+        assert!(matches!(socket.step(world.now), Step::End));
+    }
+}
+
+#[test]
+fn the_messages_of_a_client_that_has_left_are_forwarded_after_a_rejected_one() {
+    let world = World::new();
+    let mut socket = world.m0(Since::Head, None);
+    socket.take(text("rejected"), world.now);
+    socket.take(text("later"), world.now);
+    socket.lost();
+    assert_eq!(world.asked(&mut socket), "rejected");
+    world.answer(&mut socket, 403, "").unwrap_err();
+    assert_eq!(world.asked(&mut socket), "later");
 }
 
 #[test]
