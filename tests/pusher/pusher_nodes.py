@@ -17,6 +17,7 @@ from waiting import PATIENCE_S, wait_for
 from websockets.exceptions import ConnectionClosed
 from websockets.sync.client import connect
 
+LOST_EVENTS = "a webhook has lost events"
 REFUSED = "refused a Pusher client"
 SUBSCRIBED = "pusher_internal:subscription_succeeded"
 Json = dict[str, Any]

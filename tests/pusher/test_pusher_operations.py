@@ -3,7 +3,7 @@
 from socket import SO_RCVBUF, SOL_SOCKET
 
 import pytest
-from pusher_nodes import BLOG, SHOP
+from pusher_nodes import BLOG, LOST_EVENTS, SHOP
 from waiting import wait_or_kill
 
 ROTATED = SHOP._replace(secret="the next secret")
@@ -116,5 +116,6 @@ def test_the_cached_event_survives_a_crash(running, is_cluster, connect):
         nodes[0].trigger("cache-a", "last")
         for node in set(nodes):
             node.stop(is_crash=True)
+            node.expected_warnings.append(LOST_EVENTS)
         nodes[1].launch()
         assert connect(nodes[1]).subscribe("cache-a").receive()["data"] == "last"

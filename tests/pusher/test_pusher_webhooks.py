@@ -2,6 +2,7 @@
 
 import json
 
+from pusher_nodes import LOST_EVENTS
 from waiting import wait_for
 from webhook_receiver import FAILING
 
@@ -52,14 +53,25 @@ def test_a_receiver_that_fails_and_recovers_loses_nothing(nodes, application, co
     assert reported == ["channel_occupied", *names, "channel_vacated"]
 
 
-def test_departures_are_reported_after_a_crash(running, is_cluster, application, connect, name):
+def test_a_crash_is_a_gap_and_its_departures_are_reported(
+    running, is_cluster, application, connect, name, monkeypatch
+):
     channel = f"presence-{name}"
-    with running(is_cluster) as (node, _):
+    monkeypatch.setattr(application, "gaps", [])
+    with running(is_cluster) as (node, other):
+        node.stop(is_crash=False)
+        node.launch()
         connect(node).subscribe(channel, "ada")
         for arrival in ["channel_occupied", "member_added"]:
             application.webhooks(channel, until=arrival)
+        assert not application.gaps, "a clean stop loses nothing"
+        for each in [node, other]:
+            each.expected_warnings.append(LOST_EVENTS)
         node.stop(is_crash=True)
-        node.launch()
+        # In a cluster, the other node notices the crash by itself.
+        if not is_cluster:
+            node.launch()
+        wait_for(lambda: application.gaps)
         application.webhooks(channel, until="channel_vacated")
         events = application.webhooks(channel, until="member_removed")
     assert {"channel": channel, "name": "member_removed", "user_id": "ada"} in events
@@ -72,7 +84,7 @@ def test_a_rejected_event_becomes_a_gap(running, application, connect, name, mon
     monkeypatch.setattr(application, "body_len_max", 2000)
     monkeypatch.setattr(application, "gaps", [])
     with running() as (node, _):
-        node.expected_warnings += [FAILING, "a gap replaces", "a webhook has lost events"]
+        node.expected_warnings += [FAILING, "a gap replaces", LOST_EVENTS]
         socket = connect(node).subscribe(channel)
         application.webhooks(channel, until="channel_occupied")
         socket.send("client-large", "x" * 3000, channel=channel)

@@ -205,6 +205,7 @@ impl Cluster {
             |_: &NodeId, found_at: &mut Duration| now.saturating_sub(*found_at) >= NODE_TIMEOUT;
         has_lost_node |= state.expected.extract_if(is_missing).count() > 0;
         if has_lost_node {
+            hub.counters().nodes_lost.add(1);
             hub.report_lost_broadcasts();
         }
         let is_overdue = |_: &u64, it: &mut Request| {

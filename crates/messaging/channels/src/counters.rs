@@ -99,6 +99,8 @@ counters! {
     repeated,
     /// Messages of other nodes that did not arrive.
     messages_lost,
+    /// Times that other nodes fell silent without having shut down.
+    nodes_lost,
     /// Log entries and messages of other nodes that could not be decoded.
     undecodable,
 }

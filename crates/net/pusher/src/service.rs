@@ -11,14 +11,16 @@ use channels::limits::SWEEP_INTERVAL;
 use source::Sources;
 use storage::Storage;
 use tokio::sync::Mutex;
+use tokio::task::block_in_place;
 use tokio::time::{sleep, timeout};
+use tracing::warn;
 use webhooks::{Endpoint, Monitor, Selection, Webhook, Webhooks};
 
 use crate::app::{App, AppConfig};
 use crate::limits::DEPARTURE_DELAY;
 use crate::pusher::Pusher;
 use crate::topics;
-use crate::webhook::{PusherRequests, Reporter};
+use crate::webhook::{PusherRequests, Reporter, run_marker};
 
 /// How long a shutdown waits for the last departures to be stored.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
@@ -27,6 +29,7 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub struct Service {
     pusher: Pusher,
+    storage: Arc<dyn Storage>,
     webhooks: Webhooks,
     monitor: Monitor,
     /// For each application with a webhook, by its ID.
@@ -45,6 +48,7 @@ impl Service {
         sources.register("channel", Arc::new(pusher.channels().clone()));
         Self {
             pusher,
+            storage: storage.clone(),
             webhooks: Webhooks::new(sources, storage, bus, monitor.clone()),
             monitor,
             reporters: Mutex::default(),
@@ -61,9 +65,23 @@ impl Service {
 
     /// Runs until it is dropped.
     pub async fn run(&self) -> Infallible {
+        let has_crashed = block_in_place(|| run_marker::create(&*self.storage));
+        let has_crashed = has_crashed.unwrap_or_else(|error| {
+            warn!(%error, "cannot write the file that reveals a crash to Pusher's webhooks");
+            false
+        });
+        if has_crashed {
+            self.pusher.report_crash();
+        }
         let sweeping = async {
+            let hub = self.pusher.hub();
+            let mut nodes_lost = 0;
             loop {
-                self.pusher.hub().sweep(self.pusher.now());
+                hub.sweep(self.pusher.now());
+                let earlier = std::mem::replace(&mut nodes_lost, hub.stats().nodes_lost);
+                if nodes_lost > earlier {
+                    self.pusher.report_crash();
+                }
                 sleep(SWEEP_INTERVAL).await;
             }
         };
@@ -83,11 +101,16 @@ impl Service {
     /// Call it after the sockets have closed. In a cluster, another node reports their departures.
     pub async fn stop(&self) {
         let hub = self.pusher.hub();
-        if !hub.is_clustered() {
-            let flush = async { while self.report(Duration::ZERO).await {} };
-            let _ = timeout(FLUSH_TIMEOUT, flush).await;
-        }
+        let flush = async {
+            while self.report(Duration::ZERO).await {}
+            let reporters = self.reporters.lock().await;
+            reporters.values().all(Reporter::is_settled)
+        };
+        let is_flushed = hub.is_clustered() || timeout(FLUSH_TIMEOUT, flush).await == Ok(true);
         self.webhooks.stop().await;
+        if is_flushed && !hub.has_unlogged_gaps() {
+            block_in_place(|| run_marker::remove(&*self.storage));
+        }
         hub.close();
     }
 

@@ -39,13 +39,25 @@ impl Hub {
                 let marker = Content::Message(Message::internal(GAP));
                 self.timeline().publish(topic, marker);
             }
-            if (self.is_clustered() || topic.needs_log())
-                && let Some(mut gaps) = self.shared.log.as_ref().map(Log::gaps)
-                && gaps.waiting.topics.len() <= LOST_TOPICS_MAX
-            {
-                gaps.waiting.topics.insert(topic.clone());
+            if self.is_clustered() || topic.needs_log() {
+                self.log_gap(topic);
             }
         }
+    }
+
+    /// Gives a gap to the subscribers of `topic` on every node, once a sweep can write the log.
+    pub fn log_gap(&self, topic: &Topic) {
+        if let Some(mut gaps) = self.shared.log.as_ref().map(Log::gaps)
+            && gaps.waiting.topics.len() <= LOST_TOPICS_MAX
+        {
+            gaps.waiting.topics.insert(topic.clone());
+        }
+    }
+
+    /// True if a gap is not known to be in the log yet.
+    pub fn has_unlogged_gaps(&self) -> bool {
+        let gaps = self.shared.log.as_ref().map(Log::gaps);
+        gaps.is_some_and(|gaps| gaps.sent.is_some() || !gaps.waiting.topics.is_empty())
     }
 
     /// Gives a gap to this node's subscribers of every channel whose events are broadcast.

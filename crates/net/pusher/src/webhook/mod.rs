@@ -4,11 +4,12 @@
 //! the same on all nodes. The sender reads it from its stored cursor, and `request` signs it.
 //!
 //! A session publishes its own events. Those about occupancy come from `reporter`, on the one node
-//! that sends the webhook.
+//! that sends the webhook. A crash, which `run_marker` or another node detects, causes a gap.
 
 mod reported;
 mod reporter;
 mod request;
+pub(crate) mod run_marker;
 
 use std::sync::Arc;
 
@@ -72,6 +73,14 @@ impl Pusher {
                 hub.report_lost(&[event]);
             }
         });
+    }
+
+    /// Gives a gap to the webhook of every application.
+    pub(crate) fn report_crash(&self) {
+        let apps = self.apps().clone();
+        for app in apps.values().filter(|app| app.config.webhook.is_some()) {
+            self.hub().log_gap(&self.webhook_topic(&app.config.id));
+        }
     }
 
     pub(crate) fn webhook_topic(&self, app_id: &str) -> Topic {

@@ -48,6 +48,11 @@ impl Reporter {
         }
     }
 
+    /// True if its last comparison has found nothing to report, or another node reports.
+    pub(crate) fn is_settled(&self) -> bool {
+        self.unsettled.as_ref().is_none_or(BTreeSet::is_empty)
+    }
+
     /// Follows what another node reports.
     pub(crate) fn stand_by(&mut self) {
         self.unsettled = None;
