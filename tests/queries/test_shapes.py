@@ -113,7 +113,8 @@ def test_the_real_clients_equal_sql_across_restarts(tasks, node):
         write(tasks, rng)
         for name, sql in expected.items():
             node.expect(name, visible(tasks, *sql))
-    assert set(node.call("statuses")) <= {503}
+    # A subset request with the handle of another server or run gets one 409.
+    assert set(node.call("statuses")) <= {409, 503}
 
 
 @pytest.mark.parametrize("app", ["postgres"], indirect=True)
@@ -128,7 +129,27 @@ def test_the_real_clients_alternate_between_two_servers(tasks, node, tmp_path_fa
             for name, sql in expected.items():
                 node.expect(name, visible(tasks, *sql))
             write(tasks, rng)
-        assert node.call("statuses") == []
+        assert set(node.call("statuses")) <= {409}
+    finally:
+        other.stop()
+
+
+@pytest.mark.parametrize("app", ["postgres"], indirect=True)
+def test_a_subset_from_an_unrelated_server_does_not_stay_stale(tasks, tmp_path_factory):
+    other = App(tmp_path_factory.mktemp("other"), None)
+    other.database = tasks.database
+    try:
+        other.start(CONFIG)
+        log = Log(tasks, ANN, log="changes_only", offset="now")
+        log.read()
+        elsewhere = Log(other, ANN, **log.params)
+        assert elsewhere.request(subset__where="id = 1").status_code == 409
+        # A concurrent response of the first server arrives last, and sets the handle and offset.
+        assert log.ids(subset__where="id = 2") == [2]
+        # The policy makes the server read the shape again, so its log can skip states.
+        tasks.sql("insert into members values (3, 'ann')")
+        assert Log(tasks, ANN, **log.params).changes() == ["insert 3"]
+        assert log.changes(expired_handle=log.params["handle"]) == ["must-refetch"]
     finally:
         other.stop()
 

@@ -10,9 +10,11 @@
 //!
 //! A handle names a shape's definition, and an offset contains a digest of its rows. Both mean the
 //! same on every server and after a restart. A server that does not have an offset's rows in its
-//! log sends `must-refetch` and the current rows, so a change is never skipped.
+//! log sends `must-refetch` and the current rows, so a change is never skipped. The handle of a
+//! client that loads subsets also names its server (`handle`).
 
 mod clause;
+mod handle;
 mod horizon;
 pub mod limits;
 mod message;

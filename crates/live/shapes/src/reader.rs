@@ -10,6 +10,7 @@ use rows::{ChangeLog, LiveRows, Mark, Record, Transaction};
 use source::Fault;
 
 use crate::clause::Clause;
+use crate::handle::Handle;
 use crate::horizon::Horizon;
 use crate::invalid;
 use crate::message::{Batch, End};
@@ -39,7 +40,7 @@ pub struct Reader {
     live: Arc<LiveRows>,
     definition: Definition,
     request: Request,
-    handle: String,
+    handle: Handle,
     position: Start,
 }
 
@@ -50,7 +51,7 @@ impl Reader {
         live: Arc<LiveRows>,
         definition: Definition,
         request: Request,
-        handle: String,
+        handle: Handle,
     ) -> Self {
         Self {
             position: request.start,
@@ -88,6 +89,9 @@ impl Reader {
         // An offset with subsets is harder to resume, so it is replaced at once.
         let is_sent = !self.request.is_live || self.current_offset().subset_log.is_some();
         let (batch, has_rows) = self.read(horizon, is_sent)?;
+        if batch.must_refetch {
+            self.handle.renew();
+        }
         Ok((has_rows || is_sent).then_some(batch))
     }
 
@@ -135,7 +139,7 @@ impl Reader {
 
     /// The value of `electric-handle`.
     pub fn handle(&self) -> &str {
-        &self.handle
+        &self.handle.current
     }
 
     /// The value of `electric-schema`.
@@ -296,8 +300,8 @@ impl Reader {
         match self.position {
             Start::At(mut offset) => {
                 let own = self.shape.log_id;
-                let is_only = !self.definition.table.is_clustered()
-                    && offset.subset_log.is_none_or(|it| it == own);
+                let is_only =
+                    self.handle.is_exclusive() && offset.subset_log.is_none_or(|it| it == own);
                 offset.subset_log = Some(if is_only { own } else { 0 });
                 Start::At(offset)
             }
@@ -333,7 +337,7 @@ impl Reader {
         // A subset's row may have changed back. Only a log with the subset's state shows that.
         let oldest = match offset.subset_log {
             None => 0,
-            Some(id) if id == self.shape.log_id => log.starts_at(),
+            Some(id) if id == self.shape.log_id && self.handle.is_exclusive() => log.starts_at(),
             Some(_) => log.exact_from(),
         };
         let transactions = log

@@ -17,6 +17,7 @@ use tokio::sync::OnceCell;
 use wire::ContentHash;
 
 use crate::clause::Name;
+use crate::handle::Handle;
 use crate::horizon::Horizons;
 use crate::limits::SHAPE_LINGER;
 use crate::message::Layout;
@@ -44,6 +45,8 @@ pub(crate) struct Shared {
     pub(crate) horizons: Horizons,
     pub(crate) refetches: Counter,
     pub(crate) subsets: Counter,
+    /// Identifies this process in handles.
+    server_id: String,
     count: Gauge,
     shapes: Mutex<HashMap<String, Arc<Shape>>>,
 }
@@ -60,7 +63,7 @@ pub(crate) struct Shape {
 /// The outcome of a valid and authorised request.
 #[derive(Debug)]
 pub enum Opened {
-    /// The request's handle is that of another definition. The client restarts with this one.
+    /// The request's handle is that of another definition or server. This one replaces it.
     Expired(String),
     /// The shape's rows are loaded.
     Reader(Box<Reader>),
@@ -87,6 +90,7 @@ impl Shapes {
             horizons: Horizons::default(),
             refetches: Counter::default(),
             subsets: Counter::default(),
+            server_id: format!("{:016x}", RandomState::new().hash_one(())),
             count: Gauge::default(),
             shapes: Mutex::default(),
         });
@@ -116,21 +120,13 @@ impl Shapes {
             table = self.0.rows.shape_table(&request.table, claims, access)?;
         }
         let definition = Definition::new(&request, table)?;
-        // Browsers remember the last expired handle, and reject it even if its definition returns.
-        let handles = [0, 1].map(|it| format!("{}-{it}", definition.id));
-        let fresh = &handles[usize::from(request.expired_handle.as_ref() == Some(&handles[0]))];
-        let handle = match &request.handle {
-            Some(handle) if handles.contains(handle) => match &request.expired_handle {
-                Some(expired) if expired == handle => fresh.clone(),
-                _ => handle.clone(),
-            },
-            // After a 409 for a subset, the client would keep its rows. Its next poll gets one.
-            Some(handle) if request.is_resumed() && request.subset.is_some() => handle.clone(),
-            Some(_) if request.is_resumed() => {
+        let server = (!definition.table.is_clustered()).then_some(&*self.0.server_id);
+        let handle = match Handle::choose(&request, &definition.id, server) {
+            Ok(handle) => handle,
+            Err(next) => {
                 self.0.refetches.inc();
-                return Ok(Opened::Expired(fresh.clone()));
+                return Ok(Opened::Expired(next));
             }
-            _ => fresh.clone(),
         };
         let (shape, live) = match self.load(&definition).await {
             Err(fault) if matches!(fault.code, Code::SubscriptionLimit | Code::Busy) => {
