@@ -7,6 +7,9 @@
 //! through. A write without an expectation landed if the current version is the same in content and
 //! metadata; if there is no document yet it is sent again as the first version. Everything else is
 //! told to the caller as [`Error::UnknownOutcome`], never as a conflict and never as a success.
+//!
+//! Archiving creates no version, so a request that never arrived looks like one that another client
+//! has undone. It is therefore not sent again, and succeeds only if the document is in that state.
 
 use std::time::Duration;
 
@@ -125,44 +128,87 @@ impl Client {
         }
     }
 
-    /// Takes a document out of listings; its versions stay. Gives its version. May be repeated,
-    /// also after it was cancelled.
+    /// Takes a document out of listings; its versions stay. Gives its version.
     ///
-    /// Fails with [`Error::UnknownOutcome`] if the response is lost and a new version appears.
+    /// Fails with [`Error::UnknownOutcome`] if the response is lost and the document is not
+    /// archived afterwards, since another client may have restored it.
     pub async fn archive(&self, path: &DocPath) -> Result<u64, Error> {
-        self.read_and_shelve(Verb::Archive, path).await
+        self.shelve(Verb::Archive, path, None).await
     }
 
-    /// Brings an archived document back. Gives its version. May be repeated, also after it was
-    /// cancelled.
+    /// Restores an archived document. Gives its version, and fails like [`archive`](Self::archive).
     pub async fn unarchive(&self, path: &DocPath) -> Result<u64, Error> {
         // A PUBLISH without a body is how the protocol says it.
-        self.read_and_shelve(Verb::Publish, path).await
+        self.shelve(Verb::Publish, path, None).await
     }
 
     /// Like [`archive`](Self::archive), but fails with [`Error::Conflict`] unless the document is
-    /// at `version`. A retry therefore leaves a later version alone.
+    /// at `version`.
     pub async fn archive_at(&self, path: &DocPath, version: u64) -> Result<u64, Error> {
-        self.shelve_at(Verb::Archive, path, version).await
+        self.shelve(Verb::Archive, path, Some(version)).await
     }
 
     /// Like [`unarchive`](Self::unarchive), with the condition of [`archive_at`](Self::archive_at).
     pub async fn unarchive_at(&self, path: &DocPath, version: u64) -> Result<u64, Error> {
-        self.shelve_at(Verb::Publish, path, version).await
+        self.shelve(Verb::Publish, path, Some(version)).await
     }
 
-    async fn shelve_at(&self, verb: Verb, path: &DocPath, expected: u64) -> Result<u64, Error> {
-        let mut request = self.request(verb, path.as_str());
-        request.metadata.set("if-version", expected.to_string());
+    /// Archives a `version` that must never be listed again, so a repeat cannot do harm. Leaves a
+    /// later version alone.
+    pub(crate) async fn archive_final(&self, path: &DocPath, version: u64) -> Result<(), Error> {
+        let mut request = self.request(Verb::Archive, path.as_str());
+        request.metadata.set("if-version", version.to_string());
         let response = self.ask(&request).await;
         self.forget(path);
         let response = response?;
         match response.status {
-            Status::Ok => match self.number(&response.metadata, "version")? {
-                version if version == expected => Ok(version),
+            Status::Conflict | Status::Ok => Ok(()),
+            _ => Err(Refusal::of(&response).into()),
+        }
+    }
+
+    async fn shelve(
+        &self,
+        verb: Verb,
+        path: &DocPath,
+        expected: Option<u64>,
+    ) -> Result<u64, Error> {
+        let mut request = self.request(verb, path.as_str());
+        if let Some(version) = expected {
+            request.metadata.set("if-version", version.to_string());
+        }
+        let encoded = request.encode().map_err(RequestError::from)?;
+        let mut tries = Tries::new();
+        let answer = loop {
+            let answer = self.send(&request, encoded.clone()).await;
+            let may_have_arrived = answer.as_ref().is_err_and(|cause| !cause.is_unbegun());
+            match tries.after(&answer).filter(|_| !may_have_arrived) {
+                Some(pause) => tokio::time::sleep(pause).await,
+                None => break answer,
+            }
+        };
+        self.forget(path);
+        let response = match answer {
+            Ok(response) => response,
+            Err(cause) if cause.is_unbegun() => return Err(self.failed(cause)),
+            Err(cause) => {
+                return match keep_looking(path, || self.look_at_shelf(verb, path)).await {
+                    Look::Landed(version) if expected.is_none_or(|own| own == version) => {
+                        Ok(version)
+                    }
+                    _ => Err(Error::UnknownOutcome {
+                        path: path.clone(),
+                        cause,
+                    }),
+                };
+            }
+        };
+        match (response.status, expected) {
+            (Status::Ok, _) => match self.number(&response.metadata, "version")? {
+                version if expected.is_none_or(|own| own == version) => Ok(version),
                 version => Err(self.lie(AnswerError::IgnoredCondition(version))),
             },
-            Status::Conflict => Err(Error::Conflict {
+            (Status::Conflict, Some(expected)) => Err(Error::Conflict {
                 path: path.clone(),
                 current: self.number(&response.metadata, "server-version")?,
                 expected,
@@ -171,51 +217,17 @@ impl Client {
         }
     }
 
-    async fn read_and_shelve(&self, verb: Verb, path: &DocPath) -> Result<u64, Error> {
-        let known = match self.versions(path, None).await {
-            Ok(history) => Some(history.current),
-            Err(error @ Error::Unreachable { .. }) => return Err(error),
-            // The token may allow only writing. Otherwise the write reports the same cause.
-            Err(_) => None,
-        };
-        self.shelve(verb, path, known).await
-    }
-
-    /// Archives or unarchives any version. Once a response has been lost, it changes only the
-    /// `known` one, because a later version may have been written after the first attempt.
-    pub(crate) async fn shelve(
-        &self,
-        verb: Verb,
-        path: &DocPath,
-        known: Option<u64>,
-    ) -> Result<u64, Error> {
-        let mut request = self.request(verb, path.as_str());
-        let mut tries = Tries::new();
-        let mut lost = None;
-        let answer = loop {
-            let encoded = request.encode().map_err(RequestError::from)?;
-            let answer = self.send(&request, encoded).await;
-            let Some(pause) = tries.after(&answer) else {
-                break answer;
-            };
-            if let (Err(cause), Some(version)) = (answer, known)
-                && !cause.is_unbegun()
-            {
-                request.metadata.set("if-version", version.to_string());
-                lost = Some(cause);
+    /// Checks whether the document is in the state that `verb` leads to.
+    async fn look_at_shelf(&self, verb: Verb, path: &DocPath) -> Result<Look, Error> {
+        let is_archiving = verb == Verb::Archive;
+        let version = match self.read_past_cache(path, Which::Current).await {
+            Ok(document) => document.version.filter(|_| !is_archiving),
+            Err(error) if is_archiving && error.status() == Some(Status::Archived) => {
+                Some(self.versions(path, None).await?.current)
             }
-            tokio::time::sleep(pause).await;
+            Err(error) => return Err(error),
         };
-        self.forget(path);
-        let response = answer.map_err(|error| self.failed(error))?;
-        match (response.status, lost) {
-            (Status::Ok, _) => self.number(&response.metadata, "version"),
-            (Status::Conflict, Some(cause)) => Err(Error::UnknownOutcome {
-                path: path.clone(),
-                cause,
-            }),
-            _ => Err(Refusal::of(&response).into()),
-        }
+        Ok(version.map_or(Look::Unclear, Look::Landed))
     }
 
     async fn write(
@@ -254,6 +266,26 @@ impl Client {
             crate::Fetched::NotModified => Err(self.lie(AnswerError::Key("status"))),
         }
     }
+}
+
+/// Repeats `look` while the server is unreachable: what has lost the response may last for seconds.
+async fn keep_looking<F>(path: &DocPath, look: impl Fn() -> F) -> Look
+where
+    F: Future<Output = Result<Look, Error>>,
+{
+    let mut pauses = Backoff::new(LOOK_PAUSE, LOOK_PAUSE * 16);
+    for _ in 0..LOOKS_MAX {
+        let error = match look().await {
+            Ok(look) => return look,
+            Err(error) => error,
+        };
+        tracing::debug!(%path, %error, "cannot verify an unacknowledged write");
+        if !matches!(error, Error::Unreachable { .. }) || error.is_untrusted() {
+            break;
+        }
+        tokio::time::sleep(pauses.pause()).await;
+    }
+    Look::Unclear
 }
 
 /// What version N+1 holds if the write landed.
@@ -383,25 +415,14 @@ impl Attempt<'_> {
         request
     }
 
-    /// Looks, and looks again while nobody answers: what took the answer away may last for seconds.
     async fn look(&self) -> Look {
-        let mut pauses = Backoff::new(LOOK_PAUSE, LOOK_PAUSE * 16);
-        for _ in 0..LOOKS_MAX {
-            let looked = match self.expected {
+        let look_once = || async move {
+            match self.expected {
                 Some(expected) => self.look_after(expected).await,
                 None => self.look_at_current().await,
-            };
-            let error = match looked {
-                Ok(look) => return look,
-                Err(error) => error,
-            };
-            tracing::debug!(path = %self.path, %error, "cannot verify an unacknowledged write");
-            if !matches!(error, Error::Unreachable { .. }) || error.is_untrusted() {
-                break;
             }
-            tokio::time::sleep(pauses.pause()).await;
-        }
-        Look::Unclear
+        };
+        keep_looking(self.path, look_once).await
     }
 
     /// Looks for the version after the one that was expected.

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use jiff::Timestamp;
 use tokio::time::Instant;
 use wire::limits::{PUBLISHER_KEYS_MAX, PUBLISHER_LEN_MAX};
-use wire::{DocPath, Metadata, Op, Status, Verb};
+use wire::{DocPath, Metadata, Op, Status};
 
 use super::changes::Changes;
 use super::clock::ServerClock;
@@ -250,9 +250,7 @@ impl Mailbox {
             MessageState::Failed if !state.is_marked_failed() => state.end_lease(),
             MessageState::Closed => {
                 // Its worker has not archived it yet, and may have crashed.
-                self.client
-                    .shelve(Verb::Archive, path, Some(stored.version))
-                    .await?;
+                self.client.archive_final(path, stored.version).await?;
                 return Ok(Outcome::Unavailable);
             }
             MessageState::Claimed | MessageState::Failed | MessageState::Unknown => {

@@ -4,7 +4,7 @@ use std::num::NonZeroU32;
 use std::time::Duration;
 
 use bytes::Bytes;
-use wire::{DocPath, Metadata, Status, Verb};
+use wire::{DocPath, Metadata, Status};
 
 use super::state::{Holder, MessageState, Rejection, State};
 use super::stored::{Stored, keyed_write_id};
@@ -88,7 +88,7 @@ impl<'a> Message<'a> {
 
     /// Finishes the message and archives it. Its holder can repeat this safely.
     pub async fn close(&self) -> Result<u64, MailboxError> {
-        // ARCHIVE takes no expected version, so the write before it decides who closes.
+        // Archiving creates no version, so the write before it decides who closes.
         let closed = self.write(b"close", |state, _| {
             state.authorize(self.holder)?;
             Ok(match std::mem::replace(&mut state.is_closed, true) {
@@ -97,9 +97,7 @@ impl<'a> Message<'a> {
             })
         });
         let version = closed.await?;
-        self.client
-            .shelve(Verb::Archive, self.path, Some(version))
-            .await?;
+        self.client.archive_final(self.path, version).await?;
         Ok(version)
     }
 

@@ -366,6 +366,30 @@ async fn a_failed_batch_reports_whether_it_may_have_been_applied() {
 }
 
 #[tokio::test]
+async fn an_archive_whose_response_is_lost_does_not_undo_an_unarchive() {
+    for expected in [None, Some(1)] {
+        // Another client has restored the document when this one next contacts the server.
+        let store = store(&["tea"]);
+        let archives = Arc::new(Mutex::new(0));
+        let counted = Arc::clone(&archives);
+        let server = FakeServer::start(move |call| match call.request.verb {
+            Verb::Archive => {
+                *counted.lock().unwrap() += 1;
+                vec![Part::Reset]
+            }
+            _ => vec![store.lock().unwrap().fetch(call.path()).into()],
+        });
+        let client = server.client();
+        let archived = match expected {
+            Some(version) => client.archive_at(&tea(), version).await,
+            None => client.archive(&tea()).await,
+        };
+        assert_eq!(*archives.lock().unwrap(), 1);
+        assert!(matches!(archived, Err(Error::UnknownOutcome { .. })));
+    }
+}
+
+#[tokio::test]
 async fn a_server_that_archives_another_version_than_expected_is_reported() {
     let server = FakeServer::start(|_| vec![Response::new(Status::Ok).with("version", "2").into()]);
     let client = server.client();
