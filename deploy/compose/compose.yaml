@@ -2,7 +2,7 @@
 # cluster on one machine. Only nginx publishes a port, on loopback.
 #
 #   docker compose up --build --detach
-#   docker compose exec node1 tidings token add --publish '/**'
+#   docker compose exec node1 tidings token add --read '/**' --publish '/**'
 #   curl -N 'http://127.0.0.1:8080/v1/watch?scope=/'
 #
 # NATS has no password here, and the other two have defaults. Set POSTGRES_PASSWORD and

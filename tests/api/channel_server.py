@@ -121,15 +121,17 @@ class ChannelServer:
         ask = f"http://127.0.0.1:{self.application.server_port}/"
         config = CONFIG.format(origin=ORIGIN, secret=SECRET, ask=ask)
         (folder / "tidings.toml").write_text(config + extra_config)
-        self.backend = {} if "--dev" in flags else self.add_token("--publish", "/**")
+        permissions = ["--publish=/**", "--publish=/.channels/*", "--publish=/.holds/**"]
+        self.backend = {} if "--dev" in flags else self.add_token(*permissions)
         self.start()
 
     def start(self):
         folder = self.folder
         command = [os.environ["TIDINGS_BIN"], "serve", *self.flags]
         command += [it for name in ("http", "mark", "admin") for it in (f"--{name}", "127.0.0.1:0")]
+        env = os.environ | {"TIDINGS_DOCUMENTS_PUBLIC": "/"}
         with (folder / "log").open("w") as log:
-            self.process = subprocess.Popen(command, cwd=folder, stderr=log)
+            self.process = subprocess.Popen(command, cwd=folder, env=env, stderr=log)
         found = wait_for(lambda: re.search(r"API +(http://[\d.:]+)", (folder / "log").read_text()))
         self.url = found[1]
         self.http = httpx.Client(base_url=self.url, timeout=PATIENCE_S, verify=TLS)

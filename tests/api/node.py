@@ -21,13 +21,14 @@ class Node:
 
     @contextlib.contextmanager
     def running(self, *command):
-        """Runs it until the block ends, and then kills it."""
+        """Runs it until the block ends, and then kills it. Unprotected documents are public."""
+        env = os.environ | ({"TIDINGS_DOCUMENTS_PUBLIC": "/"} if command[0] == "serve" else {})
         log = self.folder / "log"
         flags = ["--data", "data", "--http", "127.0.0.1:0"]
         flags += ["--mark", "127.0.0.1:0", "--admin", "127.0.0.1:0"]
         with log.open("w") as output:
             command = [os.environ["TIDINGS_BIN"], *command, *flags]
-            process = subprocess.Popen(command, cwd=self.folder, stderr=output)
+            process = subprocess.Popen(command, cwd=self.folder, env=env, stderr=output)
         try:
             self.url, self.mark, self.admin = (
                 wait_for(lambda pattern=pattern: re.search(pattern, log.read_text()))[1]

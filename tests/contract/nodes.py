@@ -158,7 +158,9 @@ class Node(App):
 
     def add_token(self, label: str) -> Caller:
         """A backend that can read and write everything."""
-        permissions = ["--publish=/**", "--publish=/.pusher/*", "--read=/**"]
+        paths = ["/**", "/.events*/**", "/.holds/**"]
+        permissions = [f"--{flag}={path}" for flag in ["read", "publish"] for path in paths]
+        permissions += ["--publish=/.channels/*", "--publish=/.pusher/*"]
         code, output = self.run("token", "add", "--label", label, *permissions)
         assert code == 0, output
         return Caller(label, re.search(r"\b[0-9a-f]{64}\b", output)[0])

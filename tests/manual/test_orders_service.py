@@ -46,7 +46,7 @@ class Service:
         self.reader = self.connect_log(reader)
         self.acme = self.connect_log(acme)
         self.operator = self.connect_log(self.operator_token)
-        self.admin = self.connect_log(self.add_token("--read '/**' --publish '/**'"))
+        self.admin = self.connect_log(self.add_token("--read /.events/ --publish '/.events*/**'"))
         self.start_server()
         self.db = self.connect()
         self.db.execute((SERVICE / "schema.sql").read_text())

@@ -149,7 +149,7 @@ def compose(tmp_path: Path) -> Iterator[Cluster]:
         for node in nodes:
             wait_for(lambda node=node: subprocess.run(health, env=node).returncode == 0)
         cluster.http.base_url = f"http://127.0.0.1:{cluster.start_balancer()}"
-        add_token = [os.environ["TIDINGS_BIN"], "token", "add", "--publish", "/**"]
+        add_token = [os.environ["TIDINGS_BIN"], "token", "add", "--read=/**", "--publish=/**"]
         token = run(*add_token, env=nodes[0]).splitlines()[0]
         cluster.http.headers["Authorization"] = f"Bearer {token}"
         for node in nodes:
@@ -178,7 +178,8 @@ def test_the_compose_file_runs_a_cluster(compose: Cluster) -> None:
     wait_for(lambda: "Water the plants" in http.get("/v1/queries/open_tasks").text)
 
     with socket.create_connection(("127.0.0.1", http.base_url.port), PATIENCE_S) as client:
-        client.sendall(b"GET http://app.example/v1/documents/plan.md HTTP/1.0\r\n\r\n")
+        head = "GET http://app.example/v1/documents/plan.md HTTP/1.0\r\n"
+        client.sendall(f"{head}Authorization: {http.headers['Authorization']}\r\n\r\n".encode())
         assert client.makefile().readline() == "HTTP/1.1 200 OK\n"
 
     for name in NODES:

@@ -200,8 +200,9 @@ def series(tmp_path_factory):
     schema = "create table t (id integer primary key)"
     run(tidings, "sql", "--create", "--database", "app.db", schema, cwd=tmp_path)
     query = '[queries.q]\nsql = "select id from t"\npolicy = "true"\n'
+    public = '[documents]\npublic = ["/"]\n'
     receiver = Receiver()
-    (tmp_path / "tidings.toml").write_text(query + receiver.table("documents", "/"))
+    (tmp_path / "tidings.toml").write_text(public + query + receiver.table("documents", "/"))
     flags = [f"--{name}=127.0.0.1:0" for name in ["admin", "http", "mark"]]
     with log.open("w") as output:
         command = [tidings, "serve", "--database", "app.db", *flags]

@@ -49,7 +49,9 @@ class Server:
         self.app = app
         app.sql(SCHEMA)
         app.configure(DECLARATIONS + webhooks)
-        _, output = app.run("token", "add", "--publish=/**", "--read=/**", "--console")
+        paths = ["/**", "/.channels/*", "/.events*/**", "/.holds/**"]
+        permissions = [f"--{flag}={path}" for flag in ["read", "publish"] for path in paths]
+        _, output = app.run("token", "add", *permissions, "--console")
         self.headers = {"Authorization": f"Bearer {output.split()[0]}"}
         app.start()
         self.wait_until_subscribed()

@@ -50,6 +50,7 @@ test("an operator diagnoses two queries, and acts as a user", { skip }, async (t
   t.after(() => Promise.all([browser.close(), server.stop()]));
   const add = ["token", "--data", server.data, "add", "--console", "--sql", "--publish", "/**"];
   add.push("--read", "/.holds/**", "--publish", "/.pusher/shop");
+  for (const path of ["/.channels/*", "/.events*/**", "/.holds/**"]) add.push("--publish", path);
   const { stdout } = await promisify(execFile)(resolve(process.env.TIDINGS_BIN), add);
   const token = stdout.trim();
   const call = async (path, body, method = "POST") => {
@@ -207,7 +208,7 @@ test("a console token alone shows idle topics and the log's recent events", { sk
     return (await promisify(execFile)(resolve(process.env.TIDINGS_BIN), add)).stdout.trim();
   };
   const operator = await addToken("--console");
-  const backend = await addToken("--publish", "/**", "--publish", "/.events/**");
+  const backend = await addToken("--publish", "/.channels/*", "--publish", "/.events*/**");
   const send = (token, path, options) =>
     fetch(server.url + path, { headers: { authorization: `Bearer ${token}` }, ...options });
   const write = async (path, body, method = "POST") => {

@@ -306,7 +306,7 @@ for (const transport of TRANSPORTS) {
     const tokens = {};
     const args = ["serve", "--max-watch-subscribers", "2"];
     const server = await LibraryServer.start(args, async (starting) => {
-      const flags = ["--data", "data", "--read", "/.events/**", "--publish", "/**"];
+      const flags = ["--data", "data", "--read", "/.events/**", "--publish", "/.events/**"];
       for (const label of ["old", "new"]) {
         tokens[label] = await starting.run("token", "add", "--label", label, ...flags);
       }

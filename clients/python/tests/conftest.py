@@ -24,12 +24,18 @@ class Server:
         self.expected_warnings = []
         self._binary = os.environ["TIDINGS_BIN"]
         (directory / "tidings.toml").write_text(config)
-        self.token = self.add_token("--read", "/**", "--publish", "/**")
+        self.token = self.add_backend_token()
 
     def add_token(self, *flags):
         """Creates a token, which is valid from the next start."""
         command = [self._binary, "token", "add", *flags]
         return subprocess.check_output(command, cwd=self.directory, env=self._env).decode().strip()
+
+    def add_backend_token(self, *flags):
+        """Like `add_token`, for a token that can also write every source."""
+        paths = ["/**", "/.events*/**", "/.holds/**"]
+        permissions = [f"--{flag}={path}" for flag in ["read", "publish"] for path in paths]
+        return self.add_token(*permissions, "--publish=/.channels/*", *flags)
 
     def start(self):
         command = [self._binary, "serve", "--http", self.url.partition("://")[2]]

@@ -78,7 +78,6 @@ SCHEMA = "create table notes (id integer primary key, topic text, text text, col
 # The second deployment replaces the column `colour` with `label`.
 MIGRATION = "alter table notes add column label text; alter table notes drop column colour"
 ACCEPTS_OLD_CALLS = 'defaults = { label = "new" }\nignored_params = ["colour"]\n'
-PERMISSIONS = ("--sql", "--read", "/**", "--publish", "/**")
 
 OPAQUE = "The server stores its content without a schema."
 ADDED = [Event("added")]
@@ -473,14 +472,14 @@ class Runner:
         self._database = database
         self._run_sql(SCHEMA)
         self._server = start_server(CONFIG.format(database=database, column="colour"))
-        self._token = self._server.add_token(*PERMISSIONS)
+        self._token = self._server.add_backend_token("--sql")
         self.results = cache(self._start_column)
 
     def _start_column(self, column: str) -> dict[tuple[str, type], Future[None]]:
         results: dict[tuple[str, type], Future[None]] = {
             (method, client_type): Future() for each, method, client_type in TESTS if each == column
         }
-        token = self._server.add_token(*PERMISSIONS, "--label", column)
+        token = self._server.add_backend_token("--sql", "--label", column)
         events = {
             # The server treats an expired token and a revoked one alike.
             "credential_expires": lambda: self._revoke(column),

@@ -58,7 +58,7 @@ def server(start_server, tmp_path_factory):
         database.execute("create table tasks (id integer primary key, title text, rank integer)")
         database.row_factory = lambda cursor, row: dict(sqlite3.Row(cursor, row))
         server = start_server(CONFIG.format(path=path, top=TOP, secret=SECRET))
-        server.token = server.add_token("--read", "/**", "--publish", "/**", "--sql")
+        server.token = server.add_backend_token("--sql")
         server.restart()
         server.database = database
         server.client.mutate("move", {"id": 0, "by": 0})

@@ -155,7 +155,13 @@ impl From<Refusal> for Failure {
         let (code, fix) = match refusal.status {
             Status::Unauthorized => (
                 Code::Unauthorised,
-                "pass a token with --token or TIDINGS_TOKEN; create one with `tidings token add`",
+                "pass a token with --token or TIDINGS_TOKEN; create one with `tidings token add`, \
+                 or start the server with --dev",
+            ),
+            Status::NotPermitted if lacks_tokens(&refusal) => (
+                Code::Unauthorised,
+                "the server has no tokens; create one with `tidings token add`, or start the \
+                 server with --dev",
             ),
             Status::NotPermitted => (
                 Code::Unauthorised,
@@ -170,6 +176,12 @@ impl From<Refusal> for Failure {
         };
         Self::new(code, refusal).fix(fix)
     }
+}
+
+/// True if the server has no tokens. That has no status of its own, in Mark or over HTTP.
+fn lacks_tokens(refusal: &Refusal) -> bool {
+    let endings = ["requires auth configuration", "no tokens are configured"];
+    endings.iter().any(|end| refusal.message.ends_with(end))
 }
 
 /// The mailbox message that `refusal` reports as archived. Restoring it could run its task again.

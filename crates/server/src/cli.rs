@@ -63,7 +63,7 @@ pub(crate) enum Command {
     Proxy(Box<ProxyArgs>),
     /// Serve another server's documents to many watchers, over one upstream watch.
     Relay(Box<RelayArgs>),
-    /// Manage access tokens and protected paths.
+    /// Manage access tokens and public paths.
     Token(TokenCommand),
     /// Diagnose problems with a server's setup or a live page, and suggest fixes.
     Doctor(DoctorArgs),

@@ -18,6 +18,7 @@ mod key;
 mod keys;
 mod live;
 mod location;
+mod public;
 mod pusher;
 mod queries;
 mod read;
@@ -123,6 +124,8 @@ pub(crate) struct Settings {
     pub(crate) token_cookie: Option<String>,
     pub(crate) ring_len: usize,
     pub(crate) document_retention: Vec<documents::RetentionRule>,
+    /// The paths that anyone can read.
+    pub(crate) documents_public: Vec<String>,
     /// The server isn't ready without them.
     pub(crate) documents_required: bool,
     /// What the process may hold before it takes no more clients; 0 is no bound, `None` follows
@@ -220,6 +223,7 @@ impl Default for Settings {
             token_cookie: None,
             ring_len: documents::Config::default().ring_len,
             document_retention: Vec::new(),
+            documents_public: Vec::new(),
             documents_required: true,
             memory_bytes: None,
             limits: quic::Limits::default(),
@@ -484,6 +488,7 @@ impl Settings {
         self.limits.check()?;
         self.web_limits.check()?;
         self.origins()?;
+        self.public_paths()?;
         self.login()?;
         self.deployment.http()?;
         self.webtransport()?;

@@ -88,7 +88,7 @@ pub(crate) struct ServeArgs {
     /// Listen address for health checks and metrics; loopback only [default: 127.0.0.1:9309].
     #[arg(long, value_name = "ADDR")]
     admin: Option<String>,
-    /// Give every client full access; loopback only [default without configuration or tokens].
+    /// Give every client full access; loopback only.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
           default_missing_value = "true")]
     dev: Option<String>,
@@ -231,7 +231,7 @@ fn run_with<'a>(
     };
     let mut settings = load()?;
     let access = Access::decide(&settings);
-    if matches!(access, Ok(Access::Dev | Access::Unconfigured(_))) {
+    if matches!(access, Ok(Access::Dev)) {
         settings.relax_for_dev();
     }
     adapt(&mut settings)?;
@@ -554,8 +554,10 @@ fn open_authority(settings: &Settings, access: &Access) -> anyhow::Result<Author
             }
             Ok(Authority::dev())
         }
-        Access::Unconfigured(files) => Ok(Authority::dev_until_first_token(files.clone())),
-        Access::Tokens(files) => Ok(Authority::open(files.clone())?),
+        Access::Tokens(files) => {
+            let public = settings.public_paths()?;
+            Ok(Authority::open_with_public(files.clone(), public)?)
+        }
     }
 }
 

@@ -30,7 +30,7 @@ pub(crate) struct TokenCommand {
 enum Action {
     /// Create a token and print it. It cannot be shown again.
     Add(AddArgs),
-    /// List tokens and protected paths.
+    /// List tokens, protected paths and public paths.
     List {
         /// Print one JSON object.
         #[arg(long)]
@@ -42,8 +42,14 @@ enum Action {
         #[arg(value_name = "ID")]
         label: String,
     },
-    /// Make a protected path public.
+    /// Let anyone read the documents at a path.
     Open {
+        /// Path pattern. A directory, such as /blog/, includes everything below it.
+        #[arg(value_name = "GLOB")]
+        pattern: Pattern,
+    },
+    /// Undo `token open`.
+    Close {
         /// Path pattern, as shown by `token list`.
         #[arg(value_name = "GLOB")]
         pattern: Pattern,
@@ -53,7 +59,7 @@ enum Action {
 /// Arguments of `tidings token add`.
 #[derive(Args, Debug)]
 struct AddArgs {
-    /// Paths that the token can read. They become protected: reading them requires a token. A
+    /// Paths that the token can read. Those that were public now require a token. A
     /// directory, such as /private/, includes everything below it. /.channels/NAME is a channel,
     /// /.pusher/NAME a Pusher application, and /.events/ORG/TYPE/ID an aggregate of the event log.
     #[arg(long, value_name = "GLOB")]
@@ -101,7 +107,8 @@ pub(crate) fn run(command: &TokenCommand) -> anyhow::Result<()> {
     match &command.action {
         Action::Add(args) => add(&settings, args, Timestamp::now()),
         Action::List { json } => {
-            let listing = keyring()?.list()?;
+            let mut listing = keyring()?.list()?;
+            listing.public = public_paths(&listing, &settings)?;
             let now = Timestamp::now();
             let text = if *json {
                 printable_json(&as_json(&listing, now))
@@ -114,6 +121,7 @@ pub(crate) fn run(command: &TokenCommand) -> anyhow::Result<()> {
         }
         Action::Revoke { label } => revoke(&keyring()?, label),
         Action::Open { pattern } => open(&keyring()?, pattern),
+        Action::Close { pattern } => close(&keyring()?, pattern, &settings),
     }
 }
 
@@ -164,6 +172,11 @@ fn add(settings: &Settings, args: &AddArgs, now: Timestamp) -> anyhow::Result<()
             say!("It stays public on the other nodes until you copy both token files there.");
         }
     }
+    for public in public_paths(&listing, settings)? {
+        if added.closes.iter().any(|path| public.is_nested_in(path)) {
+            say!("{public} stays public.");
+        }
+    }
     say!("Copy the token now; it cannot be shown again:");
     writeln!(io::stdout(), "{}", added.token.expose())?;
     warn(&listing, &keyring.tokens);
@@ -177,7 +190,7 @@ fn revoke(keyring: &Keyring, label: &str) -> anyhow::Result<()> {
     for place in revoked
         .stay_closed
         .iter()
-        .filter(|path| path.as_str() != auth::RELAY_PATTERN)
+        .filter(|path| !path.is_reserved())
         .filter(|path| covering(&listing, path).is_none())
     {
         say!(
@@ -197,11 +210,49 @@ fn open(keyring: &Keyring, pattern: &Pattern) -> anyhow::Result<()> {
         &with_contents(pattern)
     };
     keyring.open(pattern)?;
-    match covering(&listing, pattern) {
-        Some(wider) => say!("{pattern} is removed, but {wider} still protects those documents."),
-        None => say!("{pattern} is now public."),
+    if pattern.is_reserved() {
+        say!("{pattern} is not a path of documents, so it still requires a token or a policy.");
+        return Ok(());
+    }
+    let protected = listing.places.iter().map(|path| &path.pattern);
+    let prevailing = protected.filter(|other| *other != pattern && !pattern.is_nested_in(other));
+    let exceptions = Vec::from_iter(prevailing.filter(|other| overlap(other, pattern)).cloned());
+    match exceptions.is_empty() {
+        true => say!("{pattern} is now public."),
+        false => say!(
+            "{pattern} is now public, except for {}.",
+            joined(&exceptions)
+        ),
     }
     Ok(())
+}
+
+fn close(keyring: &Keyring, pattern: &Pattern, settings: &Settings) -> anyhow::Result<()> {
+    let pattern = with_contents(pattern);
+    keyring.close(&pattern)?;
+    let mut remaining = public_paths(&keyring.list()?, settings)?;
+    remaining.retain(|other| overlap(other, &pattern));
+    match remaining.is_empty() {
+        true => say!("{pattern} now requires a token."),
+        false => say!(
+            "{pattern} is removed; still public: {}.",
+            joined(&remaining)
+        ),
+    }
+    Ok(())
+}
+
+/// The paths from `token open` and from `documents.public`.
+fn public_paths(listing: &Listing, settings: &Settings) -> anyhow::Result<Vec<Pattern>> {
+    Ok([listing.public.clone(), settings.public_paths()?].concat())
+}
+
+/// True if both patterns may match one document, to judge by the text before their wildcards.
+fn overlap(left: &Pattern, right: &Pattern) -> bool {
+    let starts = [left, right].map(|it| it.as_str().split(['*', '?', '[', '\\']).next());
+    let [first, second] = starts.map(Option::unwrap_or_default);
+    (first.starts_with(second) || second.starts_with(first))
+        && left.is_reserved() == right.is_reserved()
 }
 
 /// Another protected pattern that covers the whole directory of `pattern`.
@@ -217,11 +268,7 @@ fn with_contents(pattern: &Pattern) -> Pattern {
 }
 
 fn warn(listing: &Listing, path: &Path) {
-    for warning in listing
-        .pattern_warnings()
-        .into_iter()
-        .chain(listing.event_log_warnings())
-    {
+    for warning in listing.pattern_warnings() {
         say!("warning: {warning}");
     }
     if listing.exposed {
@@ -233,7 +280,7 @@ fn warn(listing: &Listing, path: &Path) {
 }
 
 /// Tab-separated lines: `token LABEL READ PUBLISH EXPIRES [sql] [console] [record]`, then
-/// `closed GLOB READERS`.
+/// `closed GLOB READERS`, then `public GLOB`.
 fn as_lines(listing: &Listing, now: Timestamp) -> String {
     let mut text = String::new();
     for token in &listing.tokens {
@@ -258,6 +305,9 @@ fn as_lines(listing: &Listing, now: Timestamp) -> String {
             readers => readers.join(" "),
         };
         text += &format!("closed\t{}\treaders {readers}\n", place.pattern);
+    }
+    for pattern in &listing.public {
+        text += &format!("public\t{pattern}\n");
     }
     text
 }
@@ -302,7 +352,7 @@ fn as_json(listing: &Listing, now: Timestamp) -> String {
         .collect();
     format!(
         "{}\n",
-        serde_json::json!({ "tokens": tokens, "closed": closed })
+        serde_json::json!({ "tokens": tokens, "closed": closed, "public": texts(&listing.public) })
     )
 }
 

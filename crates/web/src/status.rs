@@ -6,7 +6,6 @@
 
 use std::time::Duration;
 
-use auth::Operation;
 use bytes::Bytes;
 use gate::Phase;
 use hyper::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderMap, HeaderValue, LOCATION};
@@ -18,7 +17,7 @@ use tidings_http::origin;
 use tidings_http::route::{Content, Reply};
 use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval};
-use wire::{DocPath, DocumentScope};
+use wire::DocPath;
 
 use crate::app::{App, Call, Route};
 
@@ -117,14 +116,7 @@ fn may_look(call: &Call) -> Result<(), Fault> {
     if !grants.knows(&call.principal.caller, call.context.now()) {
         return Err(Code::Unauthorized.into());
     }
-    let everything = DocumentScope {
-        path: DocPath::root(),
-        subtree: true,
-    };
-    grants
-        .check_scope(&call.principal.caller, &everything, call.context.now())
-        .map_err(Fault::from)?;
-    call.check(Operation::Read, &everything.path)
+    Ok(grants.check_own(&call.principal.caller, &DocPath::root(), call.context.now())?)
 }
 
 /// Sends samples until the viewer or the server leaves.

@@ -15,7 +15,7 @@ pub(crate) const ROUTES: &[Route] = &[Route {
     template: "/v1/whoami",
     id: "whoami",
     summary: "Get the caller's identity and permissions",
-    about: "Returns the caller's claims and the path patterns that the token grants. Unprotected \
+    about: "Returns the caller's claims and the path patterns that the token grants. Public \
             paths are readable without a token.",
     answers: &[Reply {
         status: 200,

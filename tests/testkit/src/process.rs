@@ -22,11 +22,13 @@ const LOOK_AGAIN: Duration = Duration::from_millis(10);
 
 /// A server process. Killed when dropped.
 ///
-/// Whenever it ends, its log must pass [`server_log::assert_quiet`].
+/// Whenever it ends, its log must pass [`server_log::assert_quiet`]. It has `documents.public`
+/// set to `/`, unless [`with_private_documents`](Self::with_private_documents) is called.
 #[derive(Debug)]
 pub struct ServerProcess {
     binary: PathBuf,
     command: &'static str,
+    has_public_documents: bool,
     data: PathBuf,
     arguments: Vec<String>,
     environment: Vec<(String, String)>,
@@ -78,6 +80,7 @@ impl ServerProcess {
         Self {
             binary: binary.into(),
             command: "serve",
+            has_public_documents: !arguments.contains(&"--dev"),
             data: data.into(),
             arguments: arguments
                 .iter()
@@ -99,6 +102,13 @@ impl ServerProcess {
     #[must_use]
     pub fn into_relay(mut self) -> Self {
         self.command = "relay";
+        self.with_private_documents()
+    }
+
+    /// Leaves `documents.public` unset. Call it before [`spawn`](Self::spawn).
+    #[must_use]
+    pub fn with_private_documents(mut self) -> Self {
+        self.has_public_documents = false;
         self
     }
 
@@ -153,6 +163,7 @@ impl ServerProcess {
 
     fn launch(&self, more: &[&str]) -> Child {
         let log = self.open_log();
+        let public = ("TIDINGS_DOCUMENTS_PUBLIC", "/");
         Command::new(&self.binary)
             .arg(self.command)
             .arg("--data")
@@ -169,6 +180,7 @@ impl ServerProcess {
             .args(more)
             // Overrides a configuration file, whose level could hide warnings.
             .env("TIDINGS_SERVE_LOG", "info")
+            .envs(self.has_public_documents.then_some(public))
             .envs(self.environment.iter().cloned())
             .stdin(Stdio::null())
             .stdout(log.try_clone().expect("log is shared"))

@@ -92,7 +92,9 @@ export class SharedServer extends Tidings {
   async start() {
     await super.start(SCHEMA);
     this.log.expect("JWTs were all rejected");
-    this.backendToken = this.#addToken("--sql", "--read", "/**", "--publish", "/**");
+    const paths = ["/**", "/.events*/**", "/.holds/**"];
+    const permissions = paths.flatMap((path) => ["--read", path, "--publish", path]);
+    this.backendToken = this.#addToken("--sql", "--publish", "/.channels/*", ...permissions);
   }
 
   /** A change of the tokens file does at once what each connection's next heartbeat would. */

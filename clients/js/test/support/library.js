@@ -9,7 +9,7 @@ import { promisify } from "node:util";
 
 import { until } from "./clock.js";
 import { ServerLog } from "./server-log.js";
-import { LAUNCHER } from "./tidings.js";
+import { LAUNCHER, serverEnvironment } from "./tidings.js";
 
 export class LibraryServer {
   log = new ServerLog();
@@ -43,6 +43,7 @@ export class LibraryServer {
     const [program, ...rest] = [...LAUNCHER, binary(), ...args, "--data", "data", ...listeners];
     this.#process = spawn(program, rest, {
       cwd: this.#folder,
+      env: serverEnvironment(args[0]),
       stdio: ["ignore", "ignore", "pipe"],
     });
     this.log.record(this.#process.stderr);

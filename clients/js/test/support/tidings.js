@@ -39,6 +39,11 @@ const EXIT_TIMEOUT_MS = 60_000;
 /** Makes the kernel kill the server if the test process is killed at its deadline. */
 export const LAUNCHER = process.platform === "linux" ? ["setpriv", "--pdeathsig", "KILL"] : [];
 
+/** The environment of a subcommand. Documents are public until a token protects them. */
+export function serverEnvironment(command) {
+  return command === "serve" ? { ...process.env, TIDINGS_DOCUMENTS_PUBLIC: "/" } : process.env;
+}
+
 export class Tidings {
   url = process.env.TIDINGS_HTTP;
   /** Set to false before `start` to enforce access control. */
@@ -88,7 +93,8 @@ export class Tidings {
     flags.push("--mark", this.mark, "--admin", this.admin, "--log", "info");
     const stdio = ["ignore", "ignore", "pipe"];
     const [program, ...args] = [...LAUNCHER, resolve(process.env.TIDINGS_BIN), ...flags];
-    this.#process = spawn(program, args, { cwd: this.#folder, stdio });
+    const env = serverEnvironment(this.command[0]);
+    this.#process = spawn(program, args, { cwd: this.#folder, env, stdio });
     this.log.record(this.#process.stderr);
     this.#process.stderr.on("data", (text) => process.stderr.write(text));
     await until(

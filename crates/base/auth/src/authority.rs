@@ -27,7 +27,7 @@ use mutex::lock;
 use thiserror::Error;
 
 use crate::caller::TokenDigest;
-use crate::closed;
+use crate::closed::{self, Visibility};
 use crate::file;
 use crate::grants::{Access, Grants, Token};
 use crate::pattern::{Pattern, pattern_warnings};
@@ -100,7 +100,7 @@ pub struct Authority(Arc<Inner>);
 
 struct Inner {
     grants: ArcSwap<Grants>,
-    /// `None` in permanent dev mode and on a relay.
+    /// `None` in dev mode and on a relay.
     files: Option<Files>,
     is_explicit_dev: bool,
     /// Counts what `grants` held.
@@ -110,16 +110,18 @@ struct Inner {
     refreshed: Mutex<Refreshed>,
 }
 
-/// The last call of `refresh` that checked the tokens file.
+/// The last call of `refresh` that checked the files.
 #[derive(Default)]
 struct Refreshed {
     started: Option<Instant>,
-    identity: Option<file::Identity>,
+    identities: [Option<file::Identity>; 2],
 }
 
 /// What the grants in force were made of.
 #[derive(Default)]
 struct Taken {
+    /// The public paths of the configuration, which the file adds to.
+    public: Vec<Pattern>,
     tokens: Option<String>,
     closed: Option<String>,
     /// The places in force are not all in the file.
@@ -133,7 +135,7 @@ impl Authority {
     /// Everyone may do everything. Only for a server that nobody else's machine can reach.
     pub fn dev() -> Self {
         Self::with(
-            Grants::new(Access::Dev, Vec::new()),
+            Grants::new(Access::Dev, Visibility::default()),
             None,
             Taken::default(),
             true,
@@ -142,8 +144,7 @@ impl Authority {
 
     /// The permissions of a relay, which denies everything until [`Self::install`] is called.
     pub fn for_relay(is_explicit_dev: bool) -> Self {
-        let everything = "/**".parse().expect("the pattern is valid");
-        let grants = Grants::new(Access::NoTokens, vec![everything]);
+        let grants = Grants::new(Access::NoTokens, Visibility::default());
         Self::with(grants, None, Taken::default(), is_explicit_dev)
     }
 
@@ -155,25 +156,27 @@ impl Authority {
         Ok(())
     }
 
-    /// Dev mode that ends for good as soon as one of `files` exists.
-    pub fn dev_until_first_token(files: Files) -> Self {
-        Self::with(
-            Grants::new(Access::Dev, Vec::new()),
-            Some(files),
-            Taken::default(),
-            false,
-        )
-    }
-
-    /// True if dev mode was requested with [`Self::dev`] and is not just the default.
+    /// True if this server was started in dev mode, and has not just copied it from an origin.
     pub fn is_explicit_dev(&self) -> bool {
         self.0.is_explicit_dev
     }
 
-    /// Reads the files; blocks on the disk.
+    /// Reads the files; blocks on the disk. Only the paths from `token open` are public.
     pub fn open(files: Files) -> Result<Self, LoadError> {
-        let mut taken = Taken::default();
-        let nothing = Grants::new(Access::NoTokens, Vec::new());
+        Self::open_with_public(files, Vec::new())
+    }
+
+    /// Like [`Self::open`], with further `public` paths.
+    pub fn open_with_public(files: Files, public: Vec<Pattern>) -> Result<Self, LoadError> {
+        let visibility = Visibility {
+            closed: Vec::new(),
+            public: public.clone(),
+        };
+        let nothing = Grants::new(Access::NoTokens, visibility);
+        let mut taken = Taken {
+            public,
+            ..Taken::default()
+        };
         let grants = load(&files, &mut taken, &nothing)?.unwrap_or(nothing);
         if taken.unsaved {
             save(&files, &grants)?;
@@ -234,7 +237,7 @@ impl Authority {
             .collect()
     }
 
-    /// Reloads if the tokens file was created or replaced; otherwise costs one `stat`, at most
+    /// Reloads if one of the files was created or replaced; otherwise costs two `stat`s, at most
     /// every 250 µs. An edit in place is left to [`Self::poll`], which is less likely to find it
     /// half written.
     pub fn refresh(&self) {
@@ -249,9 +252,10 @@ impl Authority {
             return;
         }
         last.started = Some(now);
-        let current = file::identity(&files.tokens);
-        if current.is_some() && last.identity != current {
-            last.identity = current;
+        let current = [&files.tokens, &files.closed].map(|path| file::identity(path));
+        let mut pairs = current.iter().zip(&last.identities);
+        if pairs.any(|(current, last)| current.is_some() && current != last) {
+            last.identities = current;
             let outcome = self.poll();
             lock(&self.0.taken).unreported = Some(outcome);
         }
@@ -284,14 +288,11 @@ impl Authority {
         };
         let mut taken = lock(&self.0.taken);
         let mut outcome = Reload::Unchanged;
-        let mut install = |grants| {
-            self.0.grants.store(Arc::new(grants));
-            self.0.revision.fetch_add(1, Ordering::Release);
-            outcome = Reload::Taken;
-        };
         let result = load(files, &mut taken, &self.current()).and_then(|grants| {
             if let Some(grants) = grants {
-                install(grants);
+                self.0.grants.store(Arc::new(grants));
+                self.0.revision.fetch_add(1, Ordering::Release);
+                outcome = Reload::Taken;
             }
             if taken.unsaved {
                 save(files, &self.current())?;
@@ -299,10 +300,6 @@ impl Authority {
             }
             Ok(())
         });
-        // An invalid first tokens file must not leave the server writable.
-        if result.is_err() && self.current().is_dev() && files.tokens.exists() {
-            install(Grants::new(Access::NoTokens, Vec::new()));
-        }
         let problem = result.err().map(|error| error.to_string());
         let changed = outcome == Reload::Taken;
         if let Some(problem) = &problem {
@@ -344,19 +341,23 @@ fn load(files: &Files, taken: &mut Taken, now: &Grants) -> Result<Option<Grants>
         Some(text) => Access::Tokens(located(&files.tokens, tokens::parse(text))?),
         None => Access::NoTokens,
     };
-    let mut places = match &closed_text {
-        Some(text) => located(&files.closed, closed::parse(text))?,
-        None => now.closed().to_vec(),
+    let mut visibility = match &closed_text {
+        Some(text) => located(&files.closed, Visibility::parse(text))?,
+        None => Visibility {
+            closed: now.closed().to_vec(),
+            public: Vec::new(),
+        },
     };
-    let lost = closed_text.is_none() && !places.is_empty();
-    let joined = closed::join(&mut places, access.readable());
+    let lost = closed_text.is_none() && !visibility.closed.is_empty();
+    let joined = closed::join(&mut visibility.closed, access.readable());
+    closed::join(&mut visibility.public, &taken.public);
     if let (Access::Tokens(new), Access::Tokens(old)) = (&mut access, now.access()) {
         keep_refusals(new, old);
     }
     taken.tokens = tokens_text;
     taken.closed = closed_text;
     taken.unsaved = lost || joined;
-    Ok(Some(Grants::new(access, places)))
+    Ok(Some(Grants::new(access, visibility)))
 }
 
 /// A token refused for age stays refused unless its expiry was moved.
@@ -376,15 +377,15 @@ fn save(files: &Files, grants: &Grants) -> Result<(), LoadError> {
         source,
     };
     let _held = file::lock(&files.closed).map_err(failed)?;
-    let (mut places, wanted): (_, Vec<&Pattern>) = match read(&files.closed)? {
+    let (mut stored, wanted): (_, Vec<&Pattern>) = match read(&files.closed)? {
         Some(text) => (
-            located(&files.closed, closed::parse(&text))?,
+            located(&files.closed, Visibility::parse(&text))?,
             grants.access().readable().collect(),
         ),
-        None => (Vec::new(), grants.closed().iter().collect()),
+        None => (Visibility::default(), grants.closed().iter().collect()),
     };
-    if closed::join(&mut places, wanted) {
-        file::replace(&files.closed, &closed::encode(&places)).map_err(failed)?;
+    if closed::join(&mut stored.closed, wanted) {
+        file::replace(&files.closed, &stored.encode()).map_err(failed)?;
     }
     Ok(())
 }

@@ -1,23 +1,22 @@
 //! One state of the tokens and the closed places, and the decisions it gives.
 //!
-//! Reading is public until a place is closed; a place is closed by the first token with `read` on
-//! it and stays so when that token goes. Publishing always wants a token. `publish` doesn't
-//! imply `read`. Callers ask the current grants for every decision (P10) and hold none back.
+//! Reading needs a token unless the path is public ([`Visibility`]). Publishing always needs one,
+//! and does not imply reading. Callers ask the current grants for every decision.
 //!
 //! Paths are those of documents: a face takes `/notes/tea.md/v3` apart before it asks, and looks
 //! up the path behind a content hash.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use jiff::Timestamp;
 use thiserror::Error;
-use wire::attachment::is_attachment;
 use wire::{ContentHash, DocPath, DocumentScope};
 
 use crate::caller::{Caller, TokenDigest};
-use crate::pattern::{Pattern, event_log_warning};
+use crate::closed::Visibility;
+use crate::pattern::Pattern;
 use crate::snapshot::Snapshot;
 
 /// Paths that anyone may read, whatever is closed: what a client needs before it has a token.
@@ -105,7 +104,7 @@ pub struct Allowed<'a> {
 #[derive(Debug)]
 pub struct Grants {
     access: Access,
-    closed: Vec<Pattern>,
+    visibility: Visibility,
     /// What relays with and without a token copy, encoded on first use.
     pub(crate) relay_snapshot: OnceLock<(Snapshot, ContentHash)>,
     pub(crate) public_snapshot: OnceLock<(Snapshot, ContentHash)>,
@@ -137,10 +136,10 @@ impl Access {
 }
 
 impl Grants {
-    pub(crate) const fn new(access: Access, closed: Vec<Pattern>) -> Self {
+    pub(crate) const fn new(access: Access, visibility: Visibility) -> Self {
         Self {
             access,
-            closed,
+            visibility,
             relay_snapshot: OnceLock::new(),
             public_snapshot: OnceLock::new(),
         }
@@ -150,9 +149,18 @@ impl Grants {
         &self.access
     }
 
+    pub(crate) const fn visibility(&self) -> &Visibility {
+        &self.visibility
+    }
+
     /// The protected paths.
     pub fn closed(&self) -> &[Pattern] {
-        &self.closed
+        &self.visibility.closed
+    }
+
+    /// The public paths, from the configuration and from `token open`.
+    pub fn public(&self) -> &[Pattern] {
+        &self.visibility.public
     }
 
     /// The protected paths, and the read and publish patterns of each token.
@@ -166,15 +174,6 @@ impl Grants {
             );
         }
         lists
-    }
-
-    /// Warnings about tokens that a wildcard admits to the event log.
-    pub fn event_log_warnings(&self) -> BTreeSet<String> {
-        let Access::Tokens(tokens) = &self.access else {
-            return BTreeSet::new();
-        };
-        let warning = |token: &Token| event_log_warning(&token.label, &token.read, &token.publish);
-        tokens.values().filter_map(warning).collect()
     }
 
     /// True if the caller sent a token that is unknown, revoked or expired.
@@ -194,7 +193,7 @@ impl Grants {
 
     /// Places that are closed for reading.
     pub const fn closed_count(&self) -> usize {
-        self.closed.len()
+        self.visibility.closed.len()
     }
 
     /// True if everyone may do everything.
@@ -214,16 +213,18 @@ impl Grants {
             _ if self.is_dev() => Ok(()),
             Operation::Publish => self.check_publish(caller, path, now),
             Operation::Read if caller.is_vouched() || !self.is_closed(path) => Ok(()),
+            Operation::Read if self.visibility.leads_to(path, self.public()) => Ok(()),
             Operation::Read => {
                 let token = self.live_token(caller, now).ok_or(Denied::Unauthorized)?;
-                permit(token.read.iter().any(|own| own.matches_either(path)))
+                let is_granted = token.read.iter().any(|own| own.matches_either(path));
+                permit(is_granted || self.visibility.leads_to(path, &token.read))
             }
         }
     }
 
     /// Could `caller` read anything in `scope`? Admission of a watch, and each heartbeat.
     ///
-    /// A scope that is closed only piece by piece counts as readable: events are checked one by
+    /// A scope of which only a part is readable counts as readable: events are checked one by
     /// one all the same. A watch whose token was known when it was admitted must also end once
     /// [`Self::knows`] says otherwise, or it would go on as the public's without a word;
     /// [`WatchRight`] does both.
@@ -236,18 +237,14 @@ impl Grants {
         if !scope.subtree {
             return self.check(caller, Operation::Read, &scope.path, now);
         }
-        let covered = self
-            .closed
-            .iter()
-            .any(|place| place.covers_below(&scope.path));
-        if self.is_dev() || caller.is_vouched() || !covered {
+        if self.is_dev() || caller.is_vouched() || self.visibility.has_public_below(&scope.path) {
             return Ok(());
         }
         let token = self.live_token(caller, now).ok_or(Denied::Unauthorized)?;
         permit(token.read.iter().any(|own| own.reaches(scope)))
     }
 
-    /// May `caller` read at `path` by a token of its own, although the place is not closed?
+    /// May `caller` read at `path` by a token of its own, whether or not the path is public?
     ///
     /// For what nobody publishes for all to see, such as what is held for a back end.
     pub fn check_own(&self, caller: &Caller, path: &DocPath, now: Timestamp) -> Result<(), Denied> {
@@ -313,12 +310,7 @@ impl Grants {
 
     /// True if reading `path` wants a token.
     pub fn is_closed(&self, path: &DocPath) -> bool {
-        let matches = |path: &DocPath| self.closed.iter().any(|place| place.matches_either(path));
-        // A pattern such as `/private/*.md` also protects the attachments beside those notes.
-        let is_closed_as_note =
-            || DocPath::parse(&format!("{path}.md")).map_or(true, |note| matches(&note));
-        !ALWAYS_READABLE.contains(&path.as_str())
-            && (matches(path) || is_attachment(path.name()) && is_closed_as_note())
+        !ALWAYS_READABLE.contains(&path.as_str()) && !self.visibility.is_public(path)
     }
 
     /// True if `path` is protected for readers in a way that `other` is not: `other` is public, or

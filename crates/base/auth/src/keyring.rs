@@ -14,10 +14,10 @@ use toml_edit::{Array, DocumentMut, Item, Table, value};
 
 use crate::authority::{LoadError, located, read};
 use crate::caller::TokenDigest;
-use crate::closed;
+use crate::closed::{self, Visibility};
 use crate::file;
 use crate::grants::Token;
-use crate::pattern::{Pattern, event_log_warning, pattern_warnings};
+use crate::pattern::{Pattern, pattern_warnings};
 use crate::tokens;
 
 /// A token's label names it in the log and in commands; longer ones don't fit a line.
@@ -132,17 +132,13 @@ pub struct Listing {
     pub tokens: Vec<Listed>,
     /// The closed places.
     pub places: Vec<Place>,
+    /// The paths that [`Keyring::open`] has made public.
+    pub public: Vec<Pattern>,
     /// Others than the owner may read or write the tokens file.
     pub exposed: bool,
 }
 
 impl Listing {
-    /// Warnings about tokens that a wildcard admits to the event log.
-    pub fn event_log_warnings(&self) -> impl Iterator<Item = String> {
-        let tokens = self.tokens.iter();
-        tokens.filter_map(|token| event_log_warning(&token.label, &token.read, &token.publish))
-    }
-
     /// Warnings about patterns that match less than they appear to.
     pub fn pattern_warnings(&self) -> Vec<String> {
         let protected: Vec<_> = self
@@ -183,9 +179,9 @@ pub enum EditError {
     /// No token of that label.
     #[error("token `{0}` does not exist; see `tidings token list`")]
     Unknown(String),
-    /// The place isn't closed, or not by this pattern.
-    #[error("`{0}` is not a protected path; protected paths: {1}")]
-    NotClosed(Pattern, String),
+    /// The pattern is not in the file's list of public paths.
+    #[error("`{0}` was not opened with `tidings token open`; opened paths: {1}")]
+    NotOpened(Pattern, String),
     /// Tokens would close it again at once.
     #[error("`{0}` is still a read path of these tokens: {1}; revoke them first")]
     Held(Pattern, String),
@@ -236,7 +232,7 @@ impl Keyring {
         }
         let label = free_label(new.label.as_deref(), &tokens)?;
         let token = RawToken::make()?;
-        let closes = self.close(&new.read)?;
+        let closes = self.protect(&new.read)?;
         let entry = entry(TokenDigest::of(token.expose()), new);
         let table = document.entry("tokens").or_insert_with(implicit_table);
         if let Some(table) = table.as_table_like_mut() {
@@ -254,7 +250,10 @@ impl Keyring {
     pub fn list(&self) -> Result<Listing, EditError> {
         let (_, tokens) = self.read_tokens()?;
         let readers = |pattern: &Pattern| readers_of(&tokens, pattern);
-        let mut places = self.read_places()?;
+        let Visibility {
+            closed: mut places,
+            public,
+        } = self.read_visibility()?;
         closed::join(&mut places, tokens.iter().flat_map(|token| &token.read));
         let places = places
             .into_iter()
@@ -274,6 +273,7 @@ impl Keyring {
         };
         Ok(Listing {
             places,
+            public,
             tokens: tokens.into_iter().map(list).collect(),
             exposed: file::is_open_to_others(&self.tokens),
         })
@@ -287,7 +287,7 @@ impl Keyring {
             .iter()
             .find(|token| token.label == label)
             .ok_or_else(|| EditError::Unknown(label.to_owned()))?;
-        self.close(&revoked.read)?;
+        self.protect(&revoked.read)?;
         if let Some(table) = document.get_mut("tokens").and_then(Item::as_table_like_mut) {
             table.remove(label);
         }
@@ -302,7 +302,7 @@ impl Keyring {
         })
     }
 
-    /// Opens a closed place for everyone. Only the same pattern opens it.
+    /// Makes `pattern` public, and ends its protection. A reserved tree never becomes public.
     pub fn open(&self, pattern: &Pattern) -> Result<(), EditError> {
         let _held = self.lock()?;
         let (_, tokens) = self.read_tokens()?;
@@ -310,27 +310,34 @@ impl Keyring {
         if !readers.is_empty() {
             return Err(EditError::Held(pattern.clone(), readers.join(", ")));
         }
-        let mut places = self.read_places()?;
-        let Some(at) = places.iter().position(|place| place == pattern) else {
-            let closed: Vec<&str> = places.iter().map(Pattern::as_str).collect();
-            return Err(EditError::NotClosed(pattern.clone(), none_or(&closed)));
-        };
-        places.remove(at);
-        self.write(&self.closed, &closed::encode(&places))
+        let mut visibility = self.read_visibility()?;
+        visibility.closed.retain(|closed| closed != pattern);
+        if !pattern.is_reserved() {
+            closed::join(&mut visibility.public, [pattern]);
+        }
+        self.write_visibility(&visibility)
     }
 
-    /// Closes `patterns`; returns those that were public.
-    fn close(&self, patterns: &[Pattern]) -> Result<Vec<Pattern>, EditError> {
-        let mut places = self.read_places()?;
-        let before = places.len();
-        if !closed::join(&mut places, patterns) {
-            return Ok(Vec::new());
+    /// Removes `pattern` from the paths that [`Self::open`] has made public.
+    pub fn close(&self, pattern: &Pattern) -> Result<(), EditError> {
+        let _held = self.lock()?;
+        let mut visibility = self.read_visibility()?;
+        if !visibility.public.contains(pattern) {
+            let opened = Vec::from_iter(visibility.public.iter().map(Pattern::as_str));
+            return Err(EditError::NotOpened(pattern.clone(), none_or(&opened)));
         }
-        if places.len() > closed::CLOSED_MAX {
-            return Err(EditError::Full(closed::CLOSED_MAX, "protected paths"));
+        visibility.public.retain(|public| public != pattern);
+        self.write_visibility(&visibility)
+    }
+
+    /// Protects `patterns`; returns those that were not protected.
+    fn protect(&self, patterns: &[Pattern]) -> Result<Vec<Pattern>, EditError> {
+        let mut visibility = self.read_visibility()?;
+        let before = visibility.closed.len();
+        if closed::join(&mut visibility.closed, patterns) {
+            self.write_visibility(&visibility)?;
         }
-        self.write(&self.closed, &closed::encode(&places))?;
-        Ok(places.split_off(before))
+        Ok(visibility.closed.split_off(before))
     }
 
     /// Holds both files until the result is dropped.
@@ -355,11 +362,19 @@ impl Keyring {
         Ok((document, tokens))
     }
 
-    fn read_places(&self) -> Result<Vec<Pattern>, EditError> {
+    fn read_visibility(&self) -> Result<Visibility, EditError> {
         match read(&self.closed)? {
-            Some(text) => Ok(located(&self.closed, closed::parse(&text))?),
-            None => Ok(Vec::new()),
+            Some(text) => Ok(located(&self.closed, Visibility::parse(&text))?),
+            None => Ok(Visibility::default()),
         }
+    }
+
+    fn write_visibility(&self, visibility: &Visibility) -> Result<(), EditError> {
+        if visibility.closed.len().max(visibility.public.len()) > closed::CLOSED_MAX {
+            let unit = "protected or public paths";
+            return Err(EditError::Full(closed::CLOSED_MAX, unit));
+        }
+        self.write(&self.closed, &visibility.encode())
     }
 
     fn write(&self, path: &Path, text: &str) -> Result<(), EditError> {

@@ -4,8 +4,8 @@
 //! is for, the operations it allows and when it ends. Nothing here keeps or shows a raw token
 //! except [`RawToken`], which is made once and printed once.
 //!
-//! Without tokens nothing can be written. Reading is public until a place is closed by the first
-//! token that may read there, and closed places stay closed when that token goes.
+//! Without tokens nothing can be written. Reading needs a token too, unless the owner has made the
+//! path public.
 //!
 //! [`jwt`] checks the tokens of an identity provider and gives [`Claims`], which the expressions of
 //! [`policy`] are about.

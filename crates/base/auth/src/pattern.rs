@@ -11,6 +11,8 @@
 //! [`Pattern::matches_document`] takes it as written; [`Pattern::matches_either`] also as the
 //! directory `PATH/`, which is how reading is granted and closed: a bare directory is what its
 //! trailing slash is. Matching allocates nothing.
+//!
+//! A wildcard does not lead into the [`RESERVED`] trees, so `/**` means all documents.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -21,6 +23,18 @@ use wire::attachment::is_attachment;
 use wire::{DocPath, DocumentScope};
 
 use crate::glob::Segment;
+
+/// The top-level names that stand for other sources than documents, each with the text that a
+/// pattern must start with to match below it.
+const RESERVED: [(&str, &str); 7] = [
+    (".channels", "/.channels"),
+    (".events", "/.events"),
+    (".events-delete", "/.events"),
+    (".events-trim", "/.events"),
+    (".holds", "/.holds"),
+    (".pusher", "/.pusher"),
+    (".relay", "/.relay"),
+];
 
 /// One pattern over paths.
 #[derive(Clone, PartialEq, Eq)]
@@ -35,9 +49,47 @@ pub struct Pattern {
 }
 
 impl Pattern {
+    /// The pattern `/**`.
+    pub fn all_documents() -> Self {
+        Self {
+            text: "/**".to_owned(),
+            head: Vec::new(),
+            tail: Some(Vec::new()),
+            directory: false,
+        }
+    }
+
     /// The pattern as it was written.
     pub fn as_str(&self) -> &str {
         &self.text
+    }
+
+    /// True if it names another source than documents, as `/.events/**` does.
+    pub fn is_reserved(&self) -> bool {
+        let first = self.text.split(['/', '*']).nth(1);
+        RESERVED.iter().any(|(name, _)| first == Some(*name))
+    }
+
+    /// False if `first`, the first segment of a path, is reserved and the pattern does not name it.
+    fn can_enter(&self, first: Option<&str>) -> bool {
+        let reserved = RESERVED.iter().find(|(name, _)| first == Some(*name));
+        reserved.is_none_or(|(_, start)| self.text.starts_with(start))
+    }
+
+    /// True if it names something inside a directory that `wider` covers, as `/a/b/**` and
+    /// `/a/b.md` do for `/a/**`.
+    pub fn is_nested_in(&self, wider: &Self) -> bool {
+        let path = DocPath::parse(self.text.strip_suffix("/**").unwrap_or(&self.text));
+        let parent = path.ok().and_then(|path| path.parent());
+        parent.is_some_and(|parent| wider.covers_below(&parent))
+    }
+
+    /// True if it spells out the directory `dir` on the way to documents, as `/a/b/**` does for `/`
+    /// and `/a`. A wildcard does not count, or it would reveal the names of other directories.
+    pub(crate) fn passes_through(&self, dir: &DocPath) -> bool {
+        let is_document = dir.name().ends_with(".md") || is_attachment(dir.name());
+        let rest = self.text.strip_prefix(dir.as_str().trim_end_matches('/'));
+        rest.is_some_and(|rest| rest.starts_with('/')) && !is_document && !self.is_reserved()
     }
 
     /// True if it names a directory and matches none of the documents in it, as `/private/` and
@@ -63,12 +115,12 @@ impl Pattern {
 
     /// True if `path`, taken as the name of a document, is meant.
     pub fn matches_document(&self, path: &DocPath) -> bool {
-        self.matches_names(path.segments(), path.is_root())
+        self.matches_path(path, path.is_root())
     }
 
     /// True if `path` or `PATH/` is meant.
     pub fn matches_either(&self, path: &DocPath) -> bool {
-        self.matches_document(path) || self.matches_names(path.segments(), true)
+        self.matches_document(path) || self.matches_path(path, true)
     }
 
     /// True if some path below `dir` could match.
@@ -78,7 +130,9 @@ impl Pattern {
             .iter()
             .zip(dir.segments())
             .all(|(segment, name)| segment.matches(name));
-        agrees && (self.tail.is_some() || self.head.len() > dir.segments().count())
+        agrees
+            && self.can_enter(dir.segments().next())
+            && (self.tail.is_some() || self.head.len() > dir.segments().count())
     }
 
     /// True if every path below `dir` matches.
@@ -86,6 +140,7 @@ impl Pattern {
         let open_ended = self.tail.as_ref().is_some_and(Vec::is_empty);
         let mut names = dir.segments();
         open_ended
+            && self.can_enter(dir.segments().next())
             && self
                 .head
                 .iter()
@@ -104,6 +159,7 @@ impl Pattern {
         let tail = self.tail.iter().flatten().rev();
         has_length
             && !self.directory
+            && self.can_enter(names.first().copied().flatten())
             && self.head.iter().zip(names).all(covers)
             && tail.zip(names.iter().rev()).all(covers)
     }
@@ -115,6 +171,10 @@ impl Pattern {
         } else {
             self.matches_either(&scope.path)
         }
+    }
+
+    fn matches_path(&self, path: &DocPath, slash: bool) -> bool {
+        self.can_enter(path.segments().next()) && self.matches_names(path.segments(), slash)
     }
 
     fn matches_names<'a>(
@@ -138,38 +198,6 @@ impl Pattern {
         };
         begins && ends(&mut names) && (!tail.is_empty() || names.next().is_some())
     }
-}
-
-/// A warning if a token has access to the event log through a wildcard, such as `/**`.
-pub(crate) fn event_log_warning(
-    label: &str,
-    read: &[Pattern],
-    publish: &[Pattern],
-) -> Option<String> {
-    let operations = [
-        ("read", ".events", read),
-        ("append", ".events", publish),
-        ("trim", ".events-trim", publish),
-        ("delete", ".events-delete", publish),
-    ];
-    let mut granted = Vec::new();
-    for (operation, root, patterns) in operations {
-        let is_implicit = |pattern: &Pattern| !pattern.text.starts_with("/.events");
-        let covers_all = |pattern: &Pattern| pattern.covers(&[Some(root), None, None, None]);
-        if patterns
-            .iter()
-            .any(|pattern| is_implicit(pattern) && covers_all(pattern))
-        {
-            granted.push(operation);
-        }
-    }
-    (!granted.is_empty()).then(|| {
-        format!(
-            "a wildcard gives the token {label:?} access to the whole event log ({}); if it is \
-             only for documents, replace it with one that names their directories",
-            granted.join(", ")
-        )
-    })
 }
 
 /// A warning for each pattern that matches less than it appears to: one with braces, or one that
@@ -374,6 +402,30 @@ mod tests {
     fn case_counts_and_leading_dots_are_not_special() {
         assert!(!pattern("/Notes/*").matches_document(&path("/notes/a")));
         assert!(pattern("/notes/*").matches_document(&path("/notes/.hidden")));
+    }
+
+    #[test]
+    fn only_a_pattern_that_names_a_reserved_tree_matches_in_it() {
+        for (name, _) in RESERVED {
+            let inside = path(&format!("/{name}/a"));
+            let results = |glob: &str| {
+                let glob = pattern(glob);
+                [
+                    glob.matches_document(&inside),
+                    glob.matches_either(&inside),
+                    glob.covers(&[Some(name), Some("a")]),
+                    glob.covers_below(&inside),
+                    glob.reaches_below(&inside),
+                ]
+            };
+            for glob in ["/**", "/*/**", "/*/*", "/**/a", "/.*/**", "/[.]*/a"] {
+                assert_eq!(results(glob), [false; 5], "{glob} in {name}");
+            }
+            assert_eq!(results(&format!("/{name}/**")), [true; 5], "{name}");
+        }
+        assert!(pattern("/.events*/**").matches_document(&path("/.events-trim/a")));
+        assert!(pattern("/**").matches_document(&path("/.well-known/a.md")));
+        assert_eq!(pattern("/**"), Pattern::all_documents());
     }
 
     #[test]

@@ -2,6 +2,9 @@
 //!
 //! A snapshot reuses the formats of the tokens file and the file of protected paths. It contains
 //! token hashes, so only a relay token may read it. Publish permissions are left out.
+//!
+//! Release 0.6.0 knows only `closed`, and serves every other path to anyone. So `closed` also has
+//! `/**` unless the root is public, and later relays read `protected` and `public` in its place.
 
 use std::collections::HashMap;
 
@@ -10,7 +13,7 @@ use toml_edit::{Array, DocumentMut, Table, value};
 use wire::ContentHash;
 
 use crate::caller::{Caller, TokenDigest};
-use crate::closed;
+use crate::closed::{self, Visibility};
 use crate::grants::{Access, Denied, Grants, Token};
 use crate::pattern::Pattern;
 use crate::tokens::{self, FileFault, PATTERNS_PER_TOKEN_MAX};
@@ -29,8 +32,12 @@ pub struct Snapshot {
 
 impl Snapshot {
     /// Returns the snapshot and a hash that identifies its content.
-    fn new(tokens: Option<String>, protected: &[Pattern]) -> (Self, ContentHash) {
-        let protected = closed::encode(protected);
+    fn new(tokens: Option<String>, visibility: &Visibility) -> (Self, ContentHash) {
+        let mut closed = visibility.closed.clone();
+        closed.extend((!visibility.is_root_public()).then(Pattern::all_documents));
+        let protected = closed::encode_list("closed", &closed)
+            + &closed::encode_list("protected", &visibility.closed)
+            + &closed::encode_list("public", &visibility.public);
         let text = format!("{}\0{protected}", tokens.as_deref().unwrap_or_default());
         (Self { tokens, protected }, ContentHash::of(text.as_bytes()))
     }
@@ -38,7 +45,12 @@ impl Snapshot {
     pub(crate) fn parse(&self) -> Result<Grants, FileFault> {
         let tokens = self.tokens.as_deref().map(tokens::parse).transpose()?;
         let access = tokens.map_or(Access::Dev, Access::Tokens);
-        Ok(Grants::new(access, closed::parse(&self.protected)?))
+        let mut visibility = Visibility::parse(&self.protected)?;
+        match closed::parse_list(&self.protected, "protected")? {
+            Some(protected) => visibility.closed = protected,
+            None => visibility.public = vec![Pattern::all_documents()],
+        }
+        Ok(Grants::new(access, visibility))
     }
 }
 
@@ -57,8 +69,8 @@ impl Grants {
 
     /// Returns the permissions for the relay `caller`, and their hash.
     ///
-    /// A relay without a token is accepted only while no path is protected, because it could not
-    /// deliver protected changes to the watchers who may read them.
+    /// A relay without a token is accepted only while every document is public, because it could
+    /// not deliver other changes to the watchers who may read them.
     pub fn snapshot(
         &self,
         caller: &Caller,
@@ -69,11 +81,13 @@ impl Grants {
                 Access::Tokens(tokens) => Some(encode(tokens)),
                 Access::Dev | Access::NoTokens => None,
             };
-            let create = || Snapshot::new(tokens(), self.closed());
+            let create = || Snapshot::new(tokens(), self.visibility());
             return Ok(self.relay_snapshot.get_or_init(create));
         }
-        if caller.is_anonymous() && self.closed().iter().all(is_relay_pattern) {
-            let create = || Snapshot::new(Some(encode(&HashMap::new())), self.closed());
+        let is_all_public =
+            self.visibility().is_root_public() && self.closed().iter().all(is_relay_pattern);
+        if caller.is_anonymous() && is_all_public {
+            let create = || Snapshot::new(Some(encode(&HashMap::new())), self.visibility());
             return Ok(self.public_snapshot.get_or_init(create));
         }
         Err(match self.knows(caller, now) {
@@ -111,4 +125,30 @@ fn encode(tokens: &HashMap<TokenDigest, Token>) -> String {
     let mut document = DocumentMut::new();
     document.insert("tokens", entries.into());
     document.to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn patterns(texts: &[&str]) -> Vec<Pattern> {
+        Vec::from_iter(texts.iter().map(|text| text.parse().unwrap()))
+    }
+
+    #[test]
+    fn a_relay_of_either_release_serves_no_more_than_its_origin() {
+        let visibility = Visibility {
+            closed: patterns(&["/blog/drafts/**"]),
+            public: patterns(&["/blog/**"]),
+        };
+        let (mut snapshot, _) = Snapshot::new(None, &visibility);
+        assert_eq!(snapshot.parse().unwrap().visibility(), &visibility);
+        let for_earlier_relay = Visibility::parse(&snapshot.protected).unwrap().closed;
+        assert_eq!(for_earlier_relay, patterns(&["/blog/drafts/**", "/**"]));
+
+        snapshot.protected = "closed = [\"/private/**\"]".to_owned();
+        let of_earlier_origin = snapshot.parse().unwrap();
+        assert_eq!(of_earlier_origin.closed(), patterns(&["/private/**"]));
+        assert_eq!(of_earlier_origin.public(), patterns(&["/**"]));
+    }
 }

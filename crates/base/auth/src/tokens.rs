@@ -169,7 +169,7 @@ impl Reader<'_> {
             .get("operations")
             .ok_or_else(|| missing("operations"))?;
         let hash = self.hash(hash)?;
-        let paths = self.patterns("paths", paths)?;
+        let paths = self.token_patterns("paths", paths)?;
         let mut token = Token {
             label: label.to_owned(),
             publish: Vec::new(),
@@ -184,7 +184,7 @@ impl Reader<'_> {
             refused: AtomicBool::new(false),
         };
         if let Some(item) = fields.get("read_paths") {
-            token.read = self.patterns("read_paths", item)?;
+            token.read = self.token_patterns("read_paths", item)?;
         }
         for operation in self.operations(operations)? {
             match operation {
@@ -247,13 +247,22 @@ impl Reader<'_> {
             .collect()
     }
 
-    /// The patterns of the list `item`, which stands under `name`.
+    fn token_patterns(&self, name: &'static str, item: &Item) -> Result<Vec<Pattern>, FileFault> {
+        self.patterns(name, item, PATTERNS_PER_TOKEN_MAX, "patterns in one token")
+    }
+
+    /// The patterns of the list `item`, which stands under `name`. `unit` describes `len_max`.
     pub(crate) fn patterns(
         &self,
         name: &'static str,
         item: &Item,
+        len_max: usize,
+        unit: &'static str,
     ) -> Result<Vec<Pattern>, FileFault> {
         let texts = self.texts(name, item)?;
+        if texts.len() > len_max {
+            return Err(self.fault(item.span(), Fault::TooMany(len_max, unit)));
+        }
         let parse = |(text, span): Placed<'_>| {
             let pattern = text.parse::<Pattern>();
             pattern.map_err(|error| self.fault(span, Fault::Pattern(error)))
@@ -264,10 +273,6 @@ impl Reader<'_> {
     fn texts<'i>(&self, name: &'static str, item: &'i Item) -> Result<Vec<Placed<'i>>, FileFault> {
         let shape = |span| self.fault(span, Fault::Shape(name, "an array of strings"));
         let list = item.as_array().ok_or_else(|| shape(item.span()))?;
-        if name != "closed" && list.len() > PATTERNS_PER_TOKEN_MAX {
-            let fault = Fault::TooMany(PATTERNS_PER_TOKEN_MAX, "patterns in one token");
-            return Err(self.fault(item.span(), fault));
-        }
         list.iter()
             .map(|value| {
                 let text = value.as_str().ok_or_else(|| shape(value.span()))?;

@@ -49,8 +49,9 @@ impl Desk {
         }
     }
 
+    /// Documents are public until a token protects them.
     fn open(&self) -> Authority {
-        Authority::open(self.files()).unwrap()
+        Authority::open_with_public(self.files(), patterns(&["/**"])).unwrap()
     }
 
     /// Makes a token and returns its owner.
@@ -127,6 +128,59 @@ fn without_a_tokens_file_public_places_are_readable_and_nothing_is_writable() {
         Err(Denied::NoTokens)
     );
     assert!(!authority.current().is_dev());
+}
+
+#[test]
+fn a_document_is_private_until_its_path_is_opened() {
+    let desk = Desk::new();
+    let without_tokens = Authority::open(desk.files()).unwrap();
+    let editor = desk.add("editor", &[], &["/**"]);
+    let authority = Authority::open(desk.files()).unwrap();
+    let outcomes = |authority: &Authority, caller: &Caller| {
+        let reads = ["/blog/a.md", "/", "/b.md"].map(|path| read(authority, caller, path));
+        let watches = ["/blog/", "/", "/c/"].map(|scope| watch(authority, caller, scope));
+        assert_eq!(reads, watches);
+        reads
+    };
+    let denied = Err(Denied::Unauthorized);
+    assert_eq!(outcomes(&without_tokens, &ANYONE), [denied; 3]);
+    assert_eq!(outcomes(&authority, &ANYONE), [denied; 3]);
+    assert_eq!(
+        outcomes(&authority, &editor),
+        [Err(Denied::NotPermitted); 3]
+    );
+    assert!(authority.current().snapshot(&ANYONE, now()).is_err());
+
+    let blog = &patterns(&["/blog/**"])[0];
+    desk.keyring().open(blog).unwrap();
+    authority.refresh();
+    assert_eq!(outcomes(&authority, &ANYONE), [Ok(()), Ok(()), denied]);
+    desk.keyring().close(blog).unwrap();
+    authority.refresh();
+    assert_eq!(outcomes(&authority, &ANYONE), [denied; 3]);
+}
+
+#[test]
+fn a_token_can_list_only_the_directories_that_its_patterns_spell_out() {
+    let desk = Desk::new();
+    let tenant = desk.add("tenant", &["/tenants/acme/**", "/*/shared/**"], &[]);
+    let events = desk.add("events", &["/.events/**"], &[]);
+    let authority = Authority::open(desk.files()).unwrap();
+    for (path, is_readable) in [
+        ("/", true),
+        ("/tenants", true),
+        ("/tenants/globex", false),
+        ("/tenants/a.md", false),
+        ("/ten", false),
+        ("/secret", false),
+    ] {
+        assert_eq!(
+            read(&authority, &tenant, path).is_ok(),
+            is_readable,
+            "{path}"
+        );
+    }
+    assert_eq!(read(&authority, &events, "/"), Err(Denied::NotPermitted));
 }
 
 #[test]
@@ -308,11 +362,6 @@ fn only_a_command_opens_a_place_and_only_without_readers() {
     let held = keyring.open(place).unwrap_err().to_string();
     assert!(held.contains("reader"), "{held}");
     keyring.revoke("reader").unwrap();
-    let other = keyring
-        .open(&patterns(&["/private/"])[0])
-        .unwrap_err()
-        .to_string();
-    assert!(other.contains("protected paths: /private/**"), "{other}");
     keyring.open(place).unwrap();
     assert_eq!(authority.poll(), Reload::Taken);
     assert_eq!(read(&authority, &ANYONE, "/private/a.md"), Ok(()));

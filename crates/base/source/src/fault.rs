@@ -142,8 +142,8 @@ codes! {
         "requests from this origin are not allowed"
         "add the page's origin to `serve.origins`";
     ForwardedRequest "forwarded-request" FORBIDDEN
-        "a server without access control does not accept requests from a proxy"
-        "run `tidings token add`, or start with --dev to give the proxy's clients full access";
+        "a relay of a server in development mode does not accept requests from a proxy"
+        "run the origin with tokens, or the relay with --dev to give those clients full access";
     GrantExpired "grant-expired" UNAUTHORIZED
         "the signed URL has expired"
         "request a new URL from the application";
@@ -201,7 +201,7 @@ codes! {
         "correct the problem described in `detail`";
     NoTokens "no-tokens" FORBIDDEN
         "writes are disabled because no tokens are configured"
-        "create a token with `tidings token add`";
+        "create a token with `tidings token add`; for development, start the server with --dev";
     NobodyListens "nobody-listens" CONFLICT
         "the channel has no subscribers and `must_reach` is set"
         "retry later, or publish without `must_reach`";

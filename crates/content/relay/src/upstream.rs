@@ -27,7 +27,7 @@ pub enum Error {
     /// The origin has no access control, and other machines can connect to the relay.
     #[error(
         "the origin is in dev mode, so the relay must listen on loopback addresses; to serve \
-         other machines, run `tidings token add --relay` on the origin"
+         other machines, start the origin without --dev, and run `tidings token add --relay` there"
     )]
     DevExposed,
     /// The relay is its own upstream.

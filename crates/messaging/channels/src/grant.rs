@@ -2,7 +2,6 @@
 
 use auth::Pattern;
 use source::{Access, Principal};
-use wire::DocPath;
 
 /// A backend's permission for one channel. Each includes the ones before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -30,8 +29,7 @@ impl Grant {
             return Self::None;
         };
         let names = |pattern: &Pattern| names(pattern, ".channels", channel);
-        let covers_all = |pattern: &Pattern| pattern.covers_below(&DocPath::root());
-        if token.publish.iter().any(|it| names(it) || covers_all(it)) {
+        if token.publish.iter().any(names) {
             Self::Publish
         } else if token.console || token.read.iter().any(names) {
             Self::Read
@@ -40,8 +38,7 @@ impl Grant {
         }
     }
 
-    /// The caller's permission for `/FOLDER/NAME`, from only those patterns that name the folder.
-    /// Development mode grants everything.
+    /// The caller's permission for `/FOLDER/NAME`. Development mode grants everything.
     pub fn explicit(principal: &Principal, folder: &str, name: &str, access: &Access) -> Self {
         let names = |pattern: &Pattern| names(pattern, folder, name);
         match access.grants.allowed(&principal.caller, access.now) {
@@ -53,11 +50,7 @@ impl Grant {
     }
 }
 
-/// The folder must be literal, so that a document pattern such as `/*/*` opens no channel.
 fn names(pattern: &Pattern, folder: &str, name: &str) -> bool {
     let path = [Some(folder), Some(name), None];
-    let rest = pattern.as_str().strip_prefix('/');
-    let rest = rest.and_then(|rest| rest.strip_prefix(folder));
-    rest.is_some_and(|rest| rest.starts_with('/'))
-        && (pattern.covers(&path[..2]) || pattern.covers(&path))
+    pattern.covers(&path[..2]) || pattern.covers(&path)
 }

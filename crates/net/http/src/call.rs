@@ -3,7 +3,6 @@
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use auth::Operation;
 use gate::Sender;
 use hyper::header::HeaderMap;
 use hyper::http::request::Parts;
@@ -11,7 +10,6 @@ use hyper::{Method, Version};
 use source::{Fault, Principal};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
-use wire::DocPath;
 
 use crate::admission::Admitted;
 use crate::context::Context;
@@ -90,14 +88,6 @@ impl<S> Call<S> {
         self.head.version == Version::HTTP_11
             && self.head.method == Method::GET
             && self.body.is_empty()
-    }
-
-    /// Asks for a right against the grants of this moment.
-    pub fn check(&self, operation: Operation, path: &DocPath) -> Result<(), Fault> {
-        let grants = self.context.authority.current();
-        grants
-            .check(&self.principal.caller, operation, path, self.context.now())
-            .map_err(Fault::from)
     }
 
     /// Counts the request of a [signed](crate::route::Route::is_signed) route against the rate

@@ -49,6 +49,9 @@ pub(crate) enum ConfigError {
     /// Errors that start with their locations, one per line.
     #[error("{}", .0.join("\ntidings: "))]
     Problems(Vec<String>),
+    /// An entry of `documents.public` is invalid.
+    #[error("documents.public: {0}")]
+    PublicPath(String),
     /// Queries are served only over HTTP.
     #[error("database.url requires serve.http, which is off")]
     DatabaseWithoutHttp,

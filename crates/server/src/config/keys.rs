@@ -123,8 +123,7 @@ const SERVER: &[Key] = &[
         "serve",
         "dev",
         Kind::Switch(|s| &mut s.dev),
-        "Give every client full access; loopback only. If unset, enabled when there is no \
-         configuration file, `auth` setting or tokens file.",
+        "Give every client full access; loopback only. `tidings dev` and `--dev` set it.",
     ),
     key(
         "serve",
@@ -160,6 +159,13 @@ const SERVER: &[Key] = &[
     ),
     key(
         "documents",
+        "public",
+        Kind::List(|s| &mut s.documents_public),
+        "Paths that anyone can read, such as `/blog/` or `/`. A token's `--read` of the same path, \
+         or of one inside it, protects that path again.",
+    ),
+    key(
+        "documents",
         "ring_len",
         Kind::PowerOfTwo(16, 1 << 20, |s| &mut s.ring_len),
         "Number of recent changes kept for resuming watches. A slower watcher gets a `lapped` gap, \
@@ -183,8 +189,8 @@ const SERVER: &[Key] = &[
         "auth",
         "protected",
         Kind::OptionalPath(|s| &mut s.protected),
-        "File of protected paths, which must exist. Set it if nodes share a tokens file. If unset, \
-         `.tidings/closed.toml` in the data directory.",
+        "File of protected and opened paths, which must exist. Set it if nodes share a tokens \
+         file. If unset, `.tidings/closed.toml` in the data directory.",
     ),
     key(
         "auth",

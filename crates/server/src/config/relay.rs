@@ -38,7 +38,12 @@ impl Settings {
             return Ok(None);
         };
         let upstream = parse_upstream(url, self.mark).map_err(ConfigError::Relay)?;
-        let conflicts = ["auth.tokens", "bus.url", "documents.store"];
+        let conflicts = [
+            "auth.tokens",
+            "bus.url",
+            "documents.public",
+            "documents.store",
+        ];
         if let Some(key) = conflicts.iter().find(|key| self.configured.contains(**key)) {
             return Err(ConfigError::Relay(format!(
                 "cannot be combined with {key}, because a relay gets its documents and tokens from \

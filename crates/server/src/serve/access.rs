@@ -1,7 +1,6 @@
 //! Who may do what at start: by tokens, or everyone in dev mode.
 //!
-//! Dev mode is never an accident: it is the default only where nobody has configured
-//! anything, no tokens file and no closed place was ever made, and no other machine can connect.
+//! Dev mode must be requested, and is refused if another machine can connect.
 
 use auth::Files;
 
@@ -14,8 +13,6 @@ pub(super) enum Access {
     Dev,
     /// The tokens file says.
     Tokens(Files),
-    /// Dev mode by default, until the first token is created.
-    Unconfigured(Files),
 }
 
 impl Access {
@@ -33,14 +30,6 @@ impl Access {
             .into_iter()
             .flatten()
             .find(|address| !address.ip().is_loopback());
-        let untouched = settings.file.is_none()
-            && !settings
-                .configured
-                .iter()
-                .any(|key| key.starts_with("auth.") || key.starts_with("events.policy."))
-            && !tokens_required
-            && !tokens.exists()
-            && !settings.closed_path().exists();
         let files = Files {
             tokens: tokens.clone(),
             tokens_required,
@@ -50,7 +39,6 @@ impl Access {
             Some(true) if let Some(address) = exposed => Err(AccessError::DevExposed(address)),
             Some(true) if tokens_required => Err(AccessError::DevWithTokens(tokens)),
             Some(true) => Ok(Self::Dev),
-            None if untouched && exposed.is_none() => Ok(Self::Unconfigured(files)),
             Some(false) | None => Ok(Self::Tokens(files)),
         }
     }
@@ -78,43 +66,14 @@ mod tests {
     }
 
     fn is_dev(settings: &Settings) -> bool {
-        matches!(
-            Access::decide(settings),
-            Ok(Access::Dev | Access::Unconfigured(_))
-        )
+        matches!(Access::decide(settings), Ok(Access::Dev))
     }
 
     const ELSEWHERE: ([u8; 4], u16) = ([192, 0, 2, 1], 6309);
 
     #[test]
-    fn dev_is_the_default_only_where_nothing_was_configured() {
-        let fresh = place();
-        assert!(is_dev(&fresh.settings));
-        for file in ["tokens.toml", "closed.toml"] {
-            let touched = place();
-            fs::write(touched.settings.private_dir().join(file), "").unwrap();
-            assert!(!is_dev(&touched.settings), "{file}");
-        }
-        let configured = Settings {
-            file: Some("tidings.toml".into()),
-            ..fresh.settings.clone()
-        };
-        assert!(!is_dev(&configured));
-        let from_environment = Settings {
-            configured: ["auth.jwks".to_owned()].into(),
-            ..fresh.settings.clone()
-        };
-        assert!(!is_dev(&from_environment));
-        let exposed = Settings {
-            mark: ELSEWHERE.into(),
-            ..fresh.settings.clone()
-        };
-        assert!(!is_dev(&exposed));
-        let exposed = Settings {
-            http: Some(ELSEWHERE.into()),
-            ..fresh.settings
-        };
-        assert!(!is_dev(&exposed));
+    fn a_server_without_any_configuration_is_not_in_dev_mode() {
+        assert!(!is_dev(&place().settings));
     }
 
     #[test]

@@ -57,7 +57,7 @@ fn live_page_lines(settings: &Settings, access: &Access, addresses: Addresses) -
     settings.recordings()?;
     let url = page_url(settings, addresses, "")?;
     let token = match access {
-        Access::Dev | Access::Unconfigured(_) => "",
+        Access::Dev => "",
         Access::Tokens(_) => ", and TIDINGS_TOKEN from `tidings token add --record`",
     };
     Some(format!(
@@ -88,9 +88,6 @@ pub(super) fn warn(authority: &Authority) {
 pub(super) fn log_start(settings: &Settings, authority: &Authority) {
     warn(authority);
     settings.log_retention();
-    for notice in authority.current().event_log_warnings() {
-        tracing::info!("{notice}");
-    }
 }
 
 fn text(settings: &Settings, access: &Access, addresses: Addresses) -> String {
@@ -111,11 +108,10 @@ fn text(settings: &Settings, access: &Access, addresses: Addresses) -> String {
     let rights = match access {
         _ if settings.upstream().is_some() => "read-only, with the origin's tokens",
         Access::Dev => "dev: everyone on this machine has full access",
-        Access::Unconfigured(_) => {
-            "dev: everyone on this machine has full access, until the first token is added"
+        Access::Tokens(files) if files.tokens.exists() => "by token, except for public paths",
+        Access::Tokens(_) => {
+            "no tokens yet; add one, or start with --dev for full access on this machine"
         }
-        Access::Tokens(files) if files.tokens.exists() => "by token; unprotected paths are public",
-        Access::Tokens(_) => "no tokens file; unprotected paths are public, read-only",
     };
     let url = format!("mark://{mark}");
     let scheme = if settings.tls { "https" } else { "http" };
@@ -181,12 +177,17 @@ fn document_commands(settings: &Settings, access: &Access, mark: SocketAddr) -> 
         if let Some(tokens) = &settings.tokens {
             let _ = write!(flags, " --tokens '{}'", tokens.display());
         }
-        let _ = writeln!(lines, "  tidings token{flags} add --publish '/**'");
+        // `--read` would protect the paths that `documents.public` opens.
+        let read = match settings.documents_public.is_empty() {
+            true => " --read '/**'",
+            false => "",
+        };
+        let _ = writeln!(lines, "  tidings token{flags} add{read} --publish '/**'");
     }
     let token = if writes { "" } else { " --token TOKEN" };
     let _ = write!(
         lines,
-        "\x20 tidings watch /{own}\n\
+        "\x20 tidings watch /{own}{token}\n\
          \x20 echo '# Tea' | tidings publish /notes/tea.md{own}{token}\n\
          \n"
     );
@@ -247,12 +248,13 @@ mod tests {
         };
         let text = text(&settings, &access, everywhere);
         assert!(!text.contains("HTTP API"), "{text}");
+        assert!(text.contains("start with --dev"), "{text}");
         assert!(
-            text.contains("tidings token add --publish '/**'\n"),
+            text.contains("tidings token add --read '/**' --publish '/**'\n"),
             "{text}"
         );
         assert!(
-            text.contains("watch / --url mark://127.0.0.1:7000\n"),
+            text.contains("watch / --url mark://127.0.0.1:7000 --token TOKEN\n"),
             "{text}"
         );
         let settings = Settings {

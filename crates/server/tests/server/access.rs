@@ -6,13 +6,17 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
 
-use testkit::process::{ServerProcess, ask};
+use testkit::process::{ServerProcess, ask, wait_for};
 
+use crate::relay::relay;
 use crate::token::{printed, said, token};
 
 const TIDINGS: &str = env!("CARGO_BIN_EXE_tidings");
 const DOCUMENT: &str = "/v1/documents/private/deep/a.md";
 const NOBODY: u32 = 65534;
+
+/// The number of ways that [`anonymous_reads`] tries.
+const READS: usize = 12;
 
 pub(crate) fn add_token(data: &Path, label: &str, pattern: &str) -> String {
     let added = token(
@@ -39,11 +43,11 @@ fn token_commands_apply_to_the_next_request_of_a_default_server() {
         let server = ServerProcess::start(TIDINGS, &data, &[]);
         let get = |token: &str| server.web("GET", DOCUMENT, token, "").unwrap().0;
         let put = |token: &str| server.web("PUT", DOCUMENT, token, "text").unwrap().0;
-        assert_eq!(put(""), 201);
+        assert_eq!(put(""), 403);
         let first = add_token(&data, "first", pattern);
         assert_eq!(
-            [get(""), put(""), get(&first), put(&first)],
-            [401, 401, 200, 200],
+            [get(""), put(""), put(&first), get(&first)],
+            [401, 401, 201, 200],
             "{pattern}"
         );
 
@@ -92,15 +96,118 @@ fn a_directory_pattern_in_an_existing_file_causes_a_warning() {
     }
 }
 
+/// Reads the note `/blog/tea.md` without a token, in every way. Returns the ways that show it.
+fn anonymous_reads(server: &ServerProcess) -> Vec<String> {
+    let mut responses = Vec::new();
+    for path in [
+        "/v1/documents/blog/tea.md",
+        "/v1/documents/blog/",
+        "/v1/lookup",
+        "/v1/search?q=oolong",
+        "/library/blog/tea.md",
+    ] {
+        let (status, body) = server.web("GET", path, "", "").unwrap();
+        responses.push((path.to_owned(), status == 200, body));
+    }
+    let call = r#"{"jsonrpc":"2.0","id":1,"method":"tools/call",
+        "params":{"name":"read_document","arguments":{"path":"/blog/tea.md"}}}"#;
+    let headers = "content-type: application/json\r\n\
+                   accept: application/json, text/event-stream\r\n";
+    let (_, body) = ask(server.http(), "POST", "/mcp", headers, call).unwrap();
+    responses.push(("MCP".to_owned(), body.contains("Oolong"), body));
+    for url in [server.url(), server.http_url()] {
+        for line in ["fetch /blog/tea.md", "lookup", "watch / --until-caught-up"] {
+            let mut command = Command::new(TIDINGS);
+            command.args(line.split(' '));
+            let output = command
+                .args(["--insecure", "--url", &url])
+                .output()
+                .unwrap();
+            let way = format!("{line} {url}");
+            responses.push((way, output.status.success(), printed(&output)));
+        }
+    }
+    assert_eq!(responses.len(), READS);
+    assert!(responses.iter().all(|it| !it.2.contains("Salary")));
+    let shown = responses
+        .into_iter()
+        .filter(|it| it.1 || it.2.contains("Oolong"));
+    shown.map(|(way, ..)| way).collect()
+}
+
 #[test]
-fn only_an_explicit_dev_server_accepts_forwarded_requests() {
-    for (flags, expected) in [(&[][..], 403), (&["--dev"], 200)] {
-        let dir = tempfile::tempdir().unwrap();
-        let server = ServerProcess::start(TIDINGS, &dir.path().join("data"), flags);
-        assert_eq!(server.web("PUT", DOCUMENT, "", "text").unwrap().0, 201);
+fn a_server_without_configuration_grants_nothing_until_it_is_declared() {
+    let dir = tempfile::tempdir().unwrap();
+    let data = dir.path().join("data");
+    let mut server = ServerProcess::new(TIDINGS, &data, &[], &[]).with_private_documents();
+    server.restart();
+    let (status, body) = server.web("PUT", DOCUMENT, "", "text").unwrap();
+    assert!(status == 403 && body.contains("--dev"), "{body}");
+    for url in [server.url(), server.http_url()] {
+        let mut archive = Command::new(TIDINGS);
+        archive.args(["archive", "/a.md", "--insecure", "--url", &url]);
+        let refusal = said(&archive.output().unwrap());
+        assert!(refusal.contains("--dev"), "{refusal}");
+    }
+    let (status, body) = server.web("GET", DOCUMENT, "", "").unwrap();
+    assert!(status == 401 && body.contains("documents.public"), "{body}");
+
+    let writer = printed(&token(&data, &["add", "--publish", "/**"]));
+    for (path, text) in [("blog/tea.md", "# Oolong"), ("pay.md", "# Salary\nOolong")] {
+        let path = format!("/v1/documents/{path}");
+        assert_eq!(
+            server.web("PUT", &path, writer.trim(), text).unwrap().0,
+            201
+        );
+    }
+    let relay_token = printed(&token(&data, &["add", "--relay"]));
+    let flags = ["--upstream", &server.url(), "--token", &relay_token];
+    let mut relay = relay(&dir.path().join("relay"), &flags);
+    relay.wait_until_ready();
+    for server in [&server, &relay] {
+        assert_eq!(anonymous_reads(server), [""; 0]);
+    }
+    assert!(token(&data, &["open", "/blog/"]).status.success());
+    for server in [&server, &relay] {
+        wait_for("the public note", || anonymous_reads(server).len() == READS);
+    }
+}
+
+#[test]
+fn neither_a_public_root_nor_a_token_for_all_documents_opens_another_source() {
+    let dir = tempfile::tempdir().unwrap();
+    let all = add_token(&dir.path().join("data"), "all", "/**");
+    let config = dir.path().join("tidings.toml");
+    fs::write(&config, "[channels.room]\npolicy = 'false'\nevents = ['e']").unwrap();
+    let flags = ["--config", config.to_str().unwrap()];
+    let server = ServerProcess::start(TIDINGS, &dir.path().join("data"), &flags);
+    for line in [
+        "emit channel:room e",
+        "watch channel:room --until-caught-up",
+        "hold publish prices 1",
+        "watch hold:prices --until-caught-up",
+        "events list",
+    ] {
+        for token in ["", &all] {
+            let mut command = Command::new(TIDINGS);
+            command.args(line.split(' '));
+            command.args(["--url", &server.http_url(), "--token", token]);
+            let output = command.output().unwrap();
+            assert_eq!(output.status.code(), Some(4), "{line}: {output:?}");
+        }
+    }
+}
+
+#[test]
+fn a_dev_server_accepts_forwarded_requests_but_its_relay_needs_the_flag_too() {
+    let dir = tempfile::tempdir().unwrap();
+    let origin = ServerProcess::start(TIDINGS, &dir.path().join("data"), &["--dev"]);
+    let mut relay = relay(&dir.path().join("relay"), &["--upstream", &origin.url()]);
+    relay.wait_until_ready();
+    for (server, expected) in [(&relay, 403), (&origin, 200)] {
         for name in ["Forwarded", "X-Forwarded-For", "X-Real-IP", "Via"] {
             let header = format!("{name}: proxy\r\n");
-            let (status, body) = ask(server.http(), "PUT", DOCUMENT, &header, "text").unwrap();
+            let (status, body) = ask(server.http(), "GET", "/v1/whoami", &header, "").unwrap();
             assert_eq!(status, expected, "{name}: {body}");
         }
     }

@@ -40,7 +40,7 @@ fn with_few_files(dir: &Path) -> PathBuf {
 fn streams_use_the_hard_file_limit_and_leave_room_for_writes_and_probes() {
     let dir = tempfile::tempdir().unwrap();
     let (binary, data) = (with_few_files(dir.path()), dir.path().join("data"));
-    let server = ServerProcess::start(binary.to_str().unwrap(), &data, &[]);
+    let server = ServerProcess::start(binary.to_str().unwrap(), &data, &["--dev"]);
     let mut open = Vec::new();
     for _ in 0..450 {
         let mut connection = Connection::open(server.http());

@@ -473,7 +473,7 @@ fn a_clock_behind_the_files_is_told() {
 fn missing_links_are_reported_and_the_advice_restores_them() {
     let patient = Patient::used();
     fs::remove_file(patient.data().join("tea.md")).unwrap();
-    let mut server = ServerProcess::start(TIDINGS, &patient.data(), &[]);
+    let mut server = ServerProcess::start(TIDINGS, &patient.data(), &["--dev"]);
     server.expect_warnings(&["starting a new epoch", "without their symbolic link"]);
     assert_eq!(
         server

@@ -17,7 +17,7 @@ const FILES: [(&str, &str); 3] = [
 fn files_imported_in_place_are_exported_unchanged_and_nothing_is_overwritten() {
     let dir = tempfile::tempdir().unwrap();
     let (data, out) = (dir.path().join("data"), dir.path().join("out"));
-    let mut server = ServerProcess::start(TIDINGS, &data, &[]);
+    let mut server = ServerProcess::start(TIDINGS, &data, &["--dev"]);
     let url = server.url();
     let run = |arguments: &[&str], code: i32, message: &str| {
         let mut command = Command::new(TIDINGS);
@@ -68,14 +68,7 @@ fn an_invalid_token_is_refused_where_it_would_hide_documents() {
             .unwrap()
     };
     let added = run("token add --data data --read /private/** --publish /** --label old");
-    let warning = "the token \"old\" access to the whole event log (append, trim, delete)";
-    let listed = run("token list --data data");
-    assert!(
-        String::from_utf8_lossy(&listed.stderr).contains(warning),
-        "{listed:?}"
-    );
     let server = ServerProcess::start(TIDINGS, &dir.path().join("data"), &[]);
-    assert!(server.log().contains(warning), "{}", server.log());
     let valid = String::from_utf8(added.stdout).unwrap();
     for url in [server.url(), server.http_url()] {
         for command in [

@@ -57,7 +57,7 @@ fn a_place_is_closed_by_its_first_reader_listed_and_opened_by_a_command() {
     assert!(token(&data, &["open", "/private/**"]).status.success());
     assert_eq!(
         printed(&token(&data, &["list", "--json"])),
-        "{\"closed\":[],\"tokens\":[]}\n"
+        "{\"closed\":[],\"public\":[\"/private/**\"],\"tokens\":[]}\n"
     );
 }
 
@@ -81,8 +81,8 @@ fn what_is_not_there_or_good_for_nothing_is_refused() {
     let refusals: [(&[&str], &str); 4] = [
         (&["revoke", "nobody"], "token `nobody` does not exist"),
         (
-            &["open", "/notes/**"],
-            "is not a protected path; protected paths: none",
+            &["close", "/notes/**"],
+            "was not opened with `tidings token open`; opened paths: none",
         ),
         (&["add"], "pass --read GLOB, --publish GLOB or both"),
         (
@@ -110,6 +110,9 @@ fn messages_report_new_directories_braces_and_overlapping_patterns() {
     assert!(run("add --read /p/").contains("new data directory"));
     assert!(!run("add --read /p/d/ --label d").contains("now protected"));
     assert!(!run("revoke d").contains("no token can read"));
-    assert!(run("open /p/d/").contains("/p/** still protects"));
+    assert!(run("open /p/d/").contains("/p/d/** is now public."));
+    assert!(run("open /").contains("/** is now public, except for /p/**."));
+    assert!(run("add --read /").contains("/p/d/** stays public."));
+    assert!(run("close /p/d/").contains("still public: /**."));
     assert!(run("add --read /{a,b}/**").contains("match literally"));
 }

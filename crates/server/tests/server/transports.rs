@@ -71,8 +71,9 @@ fn transcript(scheme: &str) -> Vec<String> {
     }
     let permissions = [
         "add",
-        "--publish",
-        "/**",
+        "--publish=/**",
+        "--publish=/.channels/room",
+        "--publish=/.holds/**",
         "--read",
         "/private/",
         "--read",

@@ -4,6 +4,9 @@ use documents::{DraftError, MetadataError, ReadError, ServiceError, WriteError};
 use idempotency::KeyError;
 use source::{Code, Fault, RETRY_SOON};
 
+const NEEDS_TOKEN: &str = "outside development mode (`--dev`), documents need a token from \
+    `tidings token add`; `documents.public` lists the paths that anyone can read";
+
 pub(crate) fn fault(error: ServiceError) -> Fault {
     use ServiceError::{Contended, Denied, Idempotency, InvalidETag, Precondition, Read, Write};
     let detail = error.to_string();
@@ -13,6 +16,7 @@ pub(crate) fn fault(error: ServiceError) -> Fault {
         Contended | ServiceError::LinksNotIndexed | ServiceError::MoveUnfinished(_) => {
             detailed(Code::Busy).retry_after(RETRY_SOON)
         }
+        Denied(auth::Denied::Unauthorized) => Fault::detailed(Code::Unauthorized, NEEDS_TOKEN),
         Denied(denied) => Fault::from(denied),
         Idempotency(KeyError::Full(_)) => detailed(Code::Busy).retry_after(RETRY_SOON),
         Idempotency(KeyError::InProgress) => retry(Code::IdempotencyKeyInProgress),

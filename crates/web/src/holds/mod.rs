@@ -296,7 +296,8 @@ fn channel(call: &Call, name: &str) -> Result<Channel, Fault> {
         let path = holds::token_path(&channel)?;
         let now = call.context.now();
         let checked = grants.check(&call.principal.caller, auth::Operation::Publish, &path, now);
-        checked.map_err(Fault::from)?;
+        let detail = "this needs a token with `--publish '/.holds/**'`, or a narrower pattern";
+        checked.map_err(|denied| Fault::detailed(Fault::from(denied).code, detail))?;
     }
     Ok(channel)
 }

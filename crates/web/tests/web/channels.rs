@@ -71,7 +71,7 @@ async fn an_event_has_a_position_where_a_history_is_kept() {
 
 #[tokio::test]
 async fn what_is_denied_and_what_is_not_declared_are_one_refusal() {
-    let tokens = token("app", "/**", &["publish"]) + &token("editor", "/notes/**", &["publish"]);
+    let tokens = token("app", "/.channels/*", &["publish"]) + &token("editor", "/**", &["publish"]);
     let world = world(Some(&tokens)).await;
     let editor = [("Authorization", "Bearer editor")];
     let mut refusals = Vec::new();
@@ -131,7 +131,7 @@ async fn what_is_no_event_is_refused_by_name() {
 
 #[tokio::test]
 async fn a_roster_is_for_those_who_may_follow() {
-    let world = world(Some(&token("app", "/**", &["publish"]))).await;
+    let world = world(Some(&token("app", "/.channels/*", &["publish"]))).await;
     let roster = world.get("/v1/channels/open/presence").await;
     assert_eq!(roster.json()["total"], 0);
     assert_eq!(roster.json()["scope"], "channel:open");

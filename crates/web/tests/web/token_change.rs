@@ -11,7 +11,7 @@ use crate::listener::{Socket, tell};
 use crate::world::{World, limits, token};
 
 fn other_tokens() -> String {
-    token("equal", "/**", &["read"]) + &token("weaker", "/notes/**", &["read"])
+    token("equal", "/** /.holds/**", &["read"]) + &token("weaker", "/notes/**", &["read"])
 }
 
 /// A server and a socket that is signed in with the token `first`.
@@ -24,7 +24,7 @@ async fn connect() -> (World, holds::Hub, Socket) {
     };
     fs::write(
         &files.tokens,
-        token("first", "/**", &["read"]) + &other_tokens(),
+        token("first", "/** /.holds/**", &["read"]) + &other_tokens(),
     )
     .unwrap();
     let hub = holds::Hub::new(wire::Epoch::from_random([1; 6]), holds::Limits::default());

@@ -21,7 +21,7 @@ pub(super) fn advise(api: &Api, tool: &str, fault: Fault) -> Fault {
         _ => "check the path",
     };
     let fix = format!(
-        "{correction}. Of the protected paths, the token can read {}. It can write {}. If you \
+        "{correction}. Besides public paths, the token can read {}. It can write {}. If you \
          need more, ask the user for another token",
         document_paths(token.read),
         document_paths(token.publish)

@@ -182,13 +182,17 @@ pub(crate) struct Origin {
 
 impl Origin {
     pub(crate) async fn start(ring_len: usize) -> Self {
-        let mut origin = Self::dev(ring_len).await;
+        let mut origin = Self::launch(ring_len, false).await;
         origin.token = origin.add_token("relay", auth::RELAY_PATTERN);
         origin
     }
 
-    /// An origin that is in dev mode until it has a token.
     pub(crate) async fn dev(ring_len: usize) -> Self {
+        Self::launch(ring_len, true).await
+    }
+
+    /// Documents are public until a token protects them.
+    async fn launch(ring_len: usize, is_dev: bool) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let config = documents::Config {
             ring_len,
@@ -199,11 +203,17 @@ impl Origin {
             tokens: dir.path().join(".tidings/tokens.toml"),
             closed: dir.path().join(".tidings/closed.toml"),
         };
-        let authority = Authority::dev_until_first_token(Files {
+        let files = Files {
             tokens: keyring.tokens.clone(),
             tokens_required: false,
             closed: keyring.closed.clone(),
-        });
+        };
+        let authority = match is_dev {
+            true => Authority::dev(),
+            false => {
+                Authority::open_with_public(files, vec![auth::Pattern::all_documents()]).unwrap()
+            }
+        };
         let addr = ANY_PORT.parse().unwrap();
         Self {
             listener: Listener::bind(store.clone().into(), &authority, addr).await,

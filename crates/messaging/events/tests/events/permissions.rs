@@ -68,6 +68,8 @@ fn a_token_must_cover_the_whole_scope() {
         ("/.events-delete/a/**", [false, false, false, true]),
         ("/.events*/a/**", [true; 4]),
         ("/notes/**", [false; 4]),
+        ("/**", [false; 4]),
+        ("/*/*/*/*", [false; 4]),
     ] {
         let check = |action| {
             Policies::default()

@@ -83,7 +83,9 @@ fn deploy(project: &Project, server: &mut ServerProcess) {
 }
 
 fn add_token(project: &Project, label: &str) -> String {
-    let command = format!("token add --sql --read '/**' --publish '/**' --label {label}");
+    let patterns = ["/**", "/.events*/**", "/.holds/**"];
+    let paths = String::from_iter(patterns.map(|it| format!("--read '{it}' --publish '{it}' ")));
+    let command = format!("token add --sql {paths}--publish '/.channels/*' --label {label}");
     project.ok(&command).trim().to_owned()
 }
 

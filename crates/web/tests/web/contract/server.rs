@@ -221,7 +221,7 @@ fn authority(dir: &TempDir) -> Authority {
         tokens_required: true,
         closed: dir.path().join("closed.toml"),
     };
-    Authority::open(files).unwrap()
+    Authority::open_with_public(files, vec![auth::Pattern::all_documents()]).unwrap()
 }
 
 fn mark(web: &Config, store: &FileStore, authority: &Authority) -> MarkServer {
@@ -262,7 +262,9 @@ fn append(log: &EventLog, name: &str, count: usize) {
 }
 
 fn write_tokens(dir: &TempDir, readers: &[&str]) {
-    let readers = readers.iter().map(|name| token(name, "/**", &["read"]));
+    let readers = readers
+        .iter()
+        .map(|name| token(name, "/** /.events/** /.holds/**", &["read"]));
     let tokens = readers.collect::<String>()
         + &token("weak", "/other/**", &["read"])
         + &token("backend", "/.pusher/shop", &["publish"]);

@@ -56,9 +56,8 @@ pub fn limits() -> Limits {
 /// A tokens file in which `token` may do `operations` at `paths`.
 pub fn token(token: &str, paths: &str, operations: &[&str]) -> String {
     let hash = wire::ContentHash::of(token.as_bytes());
-    format!(
-        "[tokens.{token}]\nhash = \"{hash}\"\npaths = [\"{paths}\"]\noperations = {operations:?}\n"
-    )
+    let paths = Vec::from_iter(paths.split(' '));
+    format!("[tokens.{token}]\nhash = \"{hash}\"\npaths = {paths:?}\noperations = {operations:?}\n")
 }
 
 /// A running server with its store.
@@ -92,11 +91,12 @@ impl World {
     pub async fn with_tokens(tokens: &str) -> Self {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join("tokens.toml"), tokens).unwrap();
-        let authority = Authority::open(Files {
+        let files = Files {
             tokens: dir.path().join("tokens.toml"),
             tokens_required: true,
             closed: dir.path().join("closed.toml"),
-        });
+        };
+        let authority = Authority::open_with_public(files, vec![auth::Pattern::all_documents()]);
         let origins = Origins::parse(["https://app.example"]).unwrap();
         Self::start(dir, authority.unwrap(), limits(), origins, None).await
     }

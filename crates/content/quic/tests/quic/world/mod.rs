@@ -101,11 +101,12 @@ impl World {
     pub async fn with_tokens(tokens: &str, limits: Limits) -> Self {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join("tokens.toml"), tokens).unwrap();
-        let authority = Authority::open(Files {
+        let files = Files {
             tokens: dir.path().join("tokens.toml"),
             tokens_required: true,
             closed: dir.path().join("closed.toml"),
-        });
+        };
+        let authority = Authority::open_with_public(files, vec![auth::Pattern::all_documents()]);
         Self::start(dir, authority.unwrap(), limits, 4096).await
     }
 
