@@ -118,7 +118,7 @@ test("the schema and the reference list the reserved keys", options, async (t) =
 async function startIssuer(t) {
   const server = createServer(async (request, response) => {
     const form = new URLSearchParams(Buffer.concat(await request.toArray()).toString());
-    const token = tokenOf("ann", { iss: issuer, aud: form.get("resource") });
+    const token = tokenOf("ann", { iss: issuer, aud: [form.get("resource"), "shop"] });
     const metadata = {
       issuer,
       authorization_endpoint: `${issuer}/authorize`,
@@ -142,7 +142,7 @@ test("a host discovers the issuer and signs in", options, async (t) => {
   const issuer = await startIssuer(t);
   const server = new Tidings(`
     serve = { path_prefix = "/live" }
-    auth = { jwt_secret = "${SECRET}", issuer = "${issuer}" }
+    auth = { jwt_secret = "${SECRET}", issuer = "${issuer}", audience = "shop" }
     database = { url = "sqlite:app.db" }
     queries.mine = { sql = "select id from tasks order by id", policy = "owner = claims.sub" }
     queries.staff = { sql = "select id from tasks order by id", policy = "claims.staff" }

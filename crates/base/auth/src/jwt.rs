@@ -58,7 +58,8 @@ pub fn is_token_shaped(text: &str) -> bool {
 #[derive(Clone, Debug, Default)]
 pub struct Expected {
     /// An audience or a comma-separated list of them. The token's `aud` must contain one; a token
-    /// without `aud`, such as a Cognito access token, is checked by its `client_id`.
+    /// without `aud`, such as a Cognito access token, is checked by its `client_id`. If this is
+    /// `None`, a token with `aud` is rejected, as RFC 7519 requires.
     pub audience: Option<String>,
     /// The token's `iss`, if given.
     pub issuer: Option<String>,
@@ -188,8 +189,12 @@ impl Verifier {
         let is_ours = |list: &str| {
             is_or_has(claim, list) || list.split(',').any(|name| is_or_has(claim, name.trim()))
         };
-        if !audience.as_deref().is_none_or(is_ours) {
-            return Err(TokenError::Audience);
+        match audience {
+            Some(list) if !is_ours(list) => return Err(TokenError::Audience),
+            None if members.get("aud").is_some_and(|aud| !aud.is_null()) => {
+                return Err(TokenError::AudienceUnset);
+            }
+            Some(_) | None => {}
         }
         if !issuer
             .as_deref()
@@ -286,6 +291,9 @@ pub enum TokenError {
     /// The token is for somebody else.
     #[error("`aud` claim does not match the configured audience")]
     Audience,
+    /// The token names an audience, and nothing says that this is it.
+    #[error("it has an `aud` claim; to accept that audience, set `auth.audience` to it")]
+    AudienceUnset,
     /// The token ran out.
     #[error("expired")]
     Expired,

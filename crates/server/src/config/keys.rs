@@ -223,7 +223,8 @@ const SERVER: &[Key] = &[
         "auth",
         "audience",
         Kind::OptionalList(|s| &mut s.jwt.audience),
-        "Accepted audiences. A JWT must name one in `aud` or, if it has no `aud`, in `client_id`.",
+        "Accepted audiences. A JWT must name one in `aud` or, if it has no `aud`, in `client_id`. \
+         If unset, every JWT that has `aud` is rejected.",
     ),
     key(
         "auth",

@@ -85,6 +85,13 @@ pub(super) fn cause(error: TokenError, signed: &Map<String, Value>, expected: &E
             let claim = signed.get("aud").or_else(|| signed.get("client_id"));
             mismatch(claim, "audience", &expected.audience)
         }
+        TokenError::AudienceUnset => {
+            let found = signed.get("aud").map(Value::to_string).unwrap_or_default();
+            format!(
+                "the token has an `aud` claim; if such tokens are meant for signing in, add \
+                 `audience = {found:.CLAIM_LEN_MAX$}` to [auth]"
+            )
+        }
         TokenError::Algorithm | TokenError::Signature | TokenError::UnknownKey => format!(
             "{error}; check that `auth.jwt_secret`, `auth.jwt_public_key` or `auth.jwks` has the \
              issuer's current key"

@@ -197,7 +197,22 @@ fn audience_and_issuer_are_those_that_are_expected() {
     }
     let token = token(json!("tidings"), json!("https://evil.example"));
     assert_eq!(refused(&verifier, &token), TokenError::Issuer);
+    let token = hs256(&json!({ "exp": NOW + 9, "iss": "https://evil.example" }));
     assert!(by_secret().verify(&token, now()).is_ok());
+}
+
+#[test]
+fn a_token_with_an_audience_is_rejected_unless_one_is_configured() {
+    let verifier = by_secret();
+    for audience in [json!("password-reset"), json!(["app", "mail"])] {
+        let token = hs256(&json!({ "exp": NOW + 9, "aud": audience }));
+        for _ in 0..5 {
+            assert_eq!(refused(&verifier, &token), TokenError::AudienceUnset);
+        }
+        let warning = verifier.warning(now()).unwrap();
+        let line = format!("`audience = {audience}`");
+        assert!(warning.contains(&line), "{warning}");
+    }
 }
 
 #[test]
