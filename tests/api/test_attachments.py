@@ -69,7 +69,8 @@ def vault(tmp_path_factory):
 
 
 def test_files_survive_import_backup_restore_a_relay_and_export(tmp_path):
-    files = {"a.md": b"![[b.PNG]]", "img/b.PNG": b"---\n\xff\0\n---\n", "img/c d.pdf": LARGE}
+    note = b"![[b.PNG]] c d.pdf huge.jpg"
+    files = {"a.md": note, "img/b.PNG": b"---\n\xff\0\n---\n", "img/c d.pdf": LARGE}
     origin = Node(tmp_path / "origin")
     write_files(origin.folder / "in", {**files, "huge.jpg": bytes(LIMIT + 1), "film.mp4": b"x"})
     (origin.folder / "in/link.png").symlink_to("img/b.PNG")
@@ -97,17 +98,29 @@ def test_files_survive_import_backup_restore_a_relay_and_export(tmp_path):
             assert relay.request("GET", "/library/v/img/b.PNG").status_code == 404
 
 
-def test_unpublished_notes_are_counted_and_can_be_skipped(vault):
+def test_unpublished_notes_are_skipped_unless_they_are_included(vault):
     marks = ["---\ndraft: true\n---", "---\nPublish: 'False'\n---", "+++\ndraft = true\n+++"]
     others = ["---\ndraft: false\nx:\n  publish: false\n---", "draft: true"]
     files = {f"{number}.md": text.encode() for number, text in enumerate(marks + others)}
     write_files(vault.folder / "drafts", files)
-    output = command(vault, "import", "drafts", "/all")
+    output = command(vault, "import", "drafts", "/all", "--include-drafts")
     assert "5 imported" in output
     assert "included 3 notes marked as unpublished" in output
-    output = command(vault, "import", "drafts", "/some", "--skip-unpublished")
+    output = command(vault, "import", "drafts", "/some")
     assert "skipped 3 notes marked as unpublished" in output
     assert command(vault, "list", "/some").split() == ["3.md", "4.md"]
+
+
+def test_an_import_in_place_refuses_a_draft(tmp_path):
+    node = Node(tmp_path)
+    (tmp_path / "data/.tidings").mkdir(parents=True)
+    write_files(tmp_path / "data", {"a.md": b"---\ndraft: true\n---\nTea"})
+    with pytest.raises(subprocess.CalledProcessError) as refused:
+        node.run("import", "data", "--yes")
+    assert "--include-drafts" in refused.value.stderr
+    assert not (tmp_path / "data/a.md").is_symlink()
+    node.run("import", "data", "--yes", "--include-drafts")
+    assert (tmp_path / "data/a.md").is_symlink()
 
 
 def test_a_note_that_may_be_a_draft_is_skipped_and_named(vault):
@@ -131,19 +144,20 @@ def test_a_note_that_may_be_a_draft_is_skipped_and_named(vault):
     assert "ignored" not in output
 
 
-def test_an_attachment_that_only_drafts_use_is_skipped(vault):
+def test_an_attachment_that_no_imported_note_names_is_skipped(vault):
     notes = {
         "tea/index.md": "![](cover.gif) ![[both.gif]] ![[teacup.gif]] ![](my%20pot.gif)",
         "rye/index.md": "---\ndraft: true\nimage: front.gif\n---\n![](cover.gif) ![[both.gif|9]]"
         '![[CUP.gif]] <img src="../up.gif"> ![](caf%C3%A9.gif) ![[pot.gif]] ![[a/deep.gif]]',
     }
     skipped = ["rye/cover", "front", "img/cup", "up", "rye/cafe\u0301", "pot", "a/deep"]
-    imported = ["tea/cover", "both", "teacup", "rye/up", "tea/my pot", "rye/deep", "unused"]
+    skipped += ["rye/up", "rye/deep", "unused"]
+    imported = ["tea/cover", "both", "teacup", "tea/my pot"]
     files = {name: text.encode() for name, text in notes.items()}
     files |= {f"{name}.gif": GIF for name in skipped + imported}
     write_files(vault.folder / "bundles", files)
-    output = command(vault, "import", "bundles", "/bundles", "--skip-unpublished")
-    assert output.count("only skipped notes use it") == len(skipped)
+    output = command(vault, "import", "bundles", "/bundles")
+    assert output.count("no imported note names it") == len(skipped)
     for name in skipped + imported:
         response = vault.request("GET", f"/v1/documents/bundles/{name}.gif")
         assert response.is_success == (name in imported), name
@@ -152,8 +166,8 @@ def test_an_attachment_that_only_drafts_use_is_skipped(vault):
 def test_a_mirror_publishes_and_archives_an_attachment_with_its_note(vault):
     folder = vault.folder / "illustrated"
     note = b"![[a.gif]]"
-    write_files(folder, {"a.md": b"---\ndraft: true\n---\n" + note, "a.gif": GIF, "z.md": b"Tea"})
-    line = [os.environ["TIDINGS_BIN"], "import", "--watch", "--skip-unpublished", folder, "/i"]
+    write_files(folder, {"a.gif": GIF, "z.md": b"Tea"})
+    line = [os.environ["TIDINGS_BIN"], "import", "--watch", folder, "/i"]
     mirror = subprocess.Popen([*line, "--url", vault.url], stderr=subprocess.PIPE, text=True)
 
     def statuses():
@@ -175,7 +189,7 @@ def test_a_mirror_publishes_and_archives_an_attachment_with_its_note(vault):
 def test_a_mirror_follows_attachments_and_archives_a_note_that_becomes_a_draft(vault):
     folder = vault.folder / "mirrored"
     write_files(folder, {"a.md": b"Tea", "b.gif": GIF, "c.gif": GIF})
-    line = [os.environ["TIDINGS_BIN"], "import", "--watch", "--skip-unpublished", folder, "/m"]
+    line = [os.environ["TIDINGS_BIN"], "import", "--watch", "--include-unused", folder, "/m"]
     mirror = subprocess.Popen([*line, "--url", vault.url])
 
     def read(name):
@@ -288,7 +302,7 @@ def test_an_unreadable_attachment_is_like_a_missing_one_on_a_server_and_its_rela
 
 
 def test_a_pattern_for_markdown_protects_attachments_but_grants_none(guarded):
-    write_files(guarded.folder / "in", {"a.md": b"Tea", "b.gif": GIF, "c.pdf": LARGE})
+    write_files(guarded.folder / "in", {"a.md": b"b.gif c.pdf", "b.gif": GIF, "c.pdf": LARGE})
     output = command(guarded, "import", "in", "/in", "--token", guarded.notes_token)
     assert "1 imported, 0 unchanged, 0 refused, 2 skipped" in output
     assert output.count("not-permitted") == 2

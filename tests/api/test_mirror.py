@@ -314,3 +314,38 @@ def test_a_protected_note_gets_no_public_conflict_copy(tmp_path: Path, transport
         assert mirror.documents()["secret.md"] == "Start\nclassified"
         found = node.request("GET", "/v1/search", params={"q": "classified"}).json()
         assert found["matches"] == []
+
+
+def test_a_file_is_not_replaced_if_retention_keeps_one_version(tmp_path: Path) -> None:
+    node = Node(tmp_path)
+    (tmp_path / "tidings.toml").write_text('[[documents.retention]]\npath = "/"\nmax_versions = 1')
+    mirror = Mirror(node, "n", "--write-back")
+    write_files(mirror.folder, {"a.md": b"Start"})
+    with node.running("serve", "--dev"), mirror.running():
+        assert mirror.append("a.md", "agent")
+        mirror.expect("set `max_versions = 2`")
+        assert mirror.files() == {"a.md": "Start"}
+        mirror.edit("a.md", "person")
+        mirror.expect("kept as /n/a.conflict-2-")
+
+
+def test_a_draft_that_another_writer_has_published_is_not_archived(node: Node) -> None:
+    mirror = Mirror(node, "shared-draft", "--write-back")
+    write_files(mirror.folder, {"a.md": b"Start"})
+    with mirror.running():
+        node.write("/shared-draft/b.md", "---\ndraft: true\n---\nTea")
+        mirror.expect("written\t/shared-draft/b.md")
+        wait_for(lambda: read(node, "/shared-draft/b.md?version=2").is_success)
+    with mirror.running():
+        mirror.expect("not archived, because another writer has published it")
+        assert mirror.documents() == mirror.files()
+
+
+def test_a_token_that_cannot_list_the_prefix_ends_the_mirror(tmp_path: Path) -> None:
+    node = Node(tmp_path)
+    node.run("token", "add", "--data", "data", "--read", "/n/")
+    token = node.run("token", "add", "--data", "data", "--publish", "/n/")
+    write_files(tmp_path / "n", {"a.md": b"Start"})
+    with node.running("serve"), pytest.raises(subprocess.CalledProcessError) as ended:
+        node.run("import", "--watch", "n", "/n", "--url", node.url, "--token", token)
+    assert "the token cannot list /n" in ended.value.stderr

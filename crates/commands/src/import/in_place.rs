@@ -11,6 +11,7 @@ use documents::{DraftError, FileStore, ImportError, OpenError, Written};
 use wire::{DocPath, Target};
 
 use super::place::{Outcome, read_note};
+use super::unpublished::Selection;
 use super::walk::{Rejection, VERSIONS_DIR, walk};
 use super::{Tally, interrupt};
 use crate::failure::Failure;
@@ -42,6 +43,21 @@ impl Place {
             root: root.to_owned(),
             dir: target.path,
         }))
+    }
+
+    /// Fails if the folder has a draft, because an import in place cannot skip a note.
+    pub(super) fn refuse_drafts(&self, selection: Selection) -> Result<(), Failure> {
+        let is_draft = |file: &PathBuf| {
+            let body = read_note(file).unwrap_or_default();
+            selection.reason_to_skip(file, &body).is_some()
+        };
+        let items = walk(&self.folder(), &self.dir).items;
+        let Some(draft) = items.into_iter().map(|item| item.file).find(is_draft) else {
+            return Ok(());
+        };
+        let draft = printable(&draft.to_string_lossy());
+        let cause = format!("{draft} may be a draft, and an import in place cannot skip it");
+        Err(Failure::usage(cause).fix("move the drafts out, or pass --include-drafts"))
     }
 
     /// Warns that the files will be rewritten, and requires a confirmation.

@@ -7,7 +7,7 @@
 //! is 1.
 //!
 //! Images and PDFs become attachments. Files of other types, empty files and attachments that
-//! cannot be imported are skipped without failing.
+//! cannot be imported are skipped without failing. So are drafts: see `unpublished`.
 //!
 //! Without a prefix, a folder inside a data directory is imported where it is: see `in_place`.
 //! With `--watch`, the folder is followed: see `mirror`.
@@ -37,7 +37,7 @@ use in_place::Place;
 pub(super) use in_place::data_directory_of;
 use place::Outcome;
 use tally::Tally;
-use unpublished::Usage;
+use unpublished::{Selection, Usage};
 use upload::Uploader;
 use walk::{Rejection, walk};
 
@@ -57,9 +57,15 @@ pub struct ImportArgs {
     /// Update documents whose content differs.
     #[arg(long)]
     update: bool,
-    /// Skip notes whose front matter has `draft: true`, `publish: false` or `published: false`, or
-    /// cannot be read, and the attachments that only they use.
+    /// Also import drafts: notes whose front matter has `draft: true`, `publish: false` or
+    /// `published: false`, or cannot be read.
     #[arg(long)]
+    include_drafts: bool,
+    /// Also import the images and PDFs that no imported note names.
+    #[arg(long)]
+    include_unused: bool,
+    /// Skip drafts, which is the default.
+    #[arg(long, hide = true)]
     skip_unpublished: bool,
     /// Keep running, and mirror edits, renames and deletions. Writes to the folder only with
     /// --write-back.
@@ -78,6 +84,15 @@ pub struct ImportArgs {
     yes: bool,
     #[command(flatten)]
     connection: Connection,
+}
+
+impl ImportArgs {
+    const fn selection(&self) -> Selection {
+        Selection {
+            includes_drafts: self.include_drafts && !self.skip_unpublished,
+            includes_unused: self.include_unused,
+        }
+    }
 }
 
 /// A file and where it goes.
@@ -104,11 +119,8 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), Failure> {
     }
     let mut tally = Tally::new(args);
     let ended = match place {
-        Some(_) if args.skip_unpublished => {
-            let message = "--skip-unpublished cannot be used in a data directory";
-            return Err(Failure::usage(message).fix("serve another directory, and pass a prefix"));
-        }
         Some(place) => {
+            place.refuse_drafts(args.selection())?;
             place.confirm(args.yes)?;
             place.import(&mut tally)
         }
@@ -164,10 +176,7 @@ async fn import(
     client: &Client,
     tally: &mut Tally,
 ) -> Result<(), Failure> {
-    let skipped = match args.skip_unpublished {
-        true => draft_attachments(&items),
-        false => BTreeSet::new(),
-    };
+    let skipped = unused_attachments(&items, args.selection());
     refuse_twins(&mut items, args, client, tally).await?;
     let mut uploader = Uploader::new(client, tally, args, skipped);
     let mut directory = Directory::default();
@@ -201,15 +210,18 @@ async fn refuse_twins(
     Ok(())
 }
 
-/// Reads every note, to find the attachments that only drafts use.
-fn draft_attachments(items: &[Item]) -> BTreeSet<DocPath> {
+/// Reads every note, unless there is no attachment to decide about.
+fn unused_attachments(items: &[Item], selection: Selection) -> BTreeSet<DocPath> {
+    if selection.includes_unused || items.iter().all(|item| documents::is_markdown(&item.file)) {
+        return BTreeSet::new();
+    }
     let read = |item: &Item| match documents::is_markdown(&item.file) {
-        true => Usage::of(&item.file, &read_file(&item.file).unwrap_or_default()),
+        true => selection.usage(&item.file, &read_file(&item.file).unwrap_or_default()),
         false => Usage::default(),
     };
     let usages = Vec::from_iter(items.iter().map(read));
     let paths = items.iter().map(|item| &item.path);
-    unpublished::draft_attachments(&Vec::from_iter(paths.zip(&usages)))
+    selection.unused_attachments(&Vec::from_iter(paths.zip(&usages)))
 }
 
 /// What the server has in the directory that the files go to at the moment. Files come directory

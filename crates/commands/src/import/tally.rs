@@ -56,7 +56,7 @@ impl Tally {
             skipped: 0,
             too_large: 0,
             unpublished: 0,
-            skips_unpublished: args.skip_unpublished,
+            skips_unpublished: !args.include_drafts,
             others: BTreeMap::new(),
             is_verbose,
             output: Output::new(args.connection.json),
@@ -204,14 +204,11 @@ impl Tally {
             1 => "1 note".to_owned(),
             count => format!("{count} notes"),
         };
-        if self.skips_unpublished {
-            say!("tidings: skipped {notes} marked as unpublished");
-        } else {
-            say!(
-                "warning: included {notes} marked as unpublished, as by `draft: true` or \
-                 `publish: false`; --skip-unpublished skips such notes"
-            );
-        }
+        let verb = match self.skips_unpublished {
+            true => "skipped",
+            false => "included",
+        };
+        say!("tidings: {verb} {notes} marked as unpublished");
     }
 
     fn print(&mut self, record: &Record<'_>, is_shown: bool) -> Result<(), Failure> {

@@ -1,4 +1,4 @@
-//! What `--skip-unpublished` leaves out: drafts, and the attachments that only drafts use.
+//! What an import leaves out: drafts, and the attachments that no imported note uses.
 //!
 //! A note uses an attachment if it has the file's name anywhere, so that links, embeds, HTML,
 //! shortcodes and front matter all count. Among files of one name, it means the one with the
@@ -20,72 +20,88 @@ use wire::DocPath;
 use wire::attachment::is_attachment;
 
 /// The reason for skipping an attachment.
-pub(super) const ONLY_IN_DRAFTS: &str = "skipped, because only skipped notes use it";
+pub(super) const UNUSED: &str =
+    "skipped, because no imported note names it; --include-unused imports it";
 
 /// How much of the text before an extension is kept: a name of 255 bytes, and some directories.
 const MENTION_BYTES_MAX: usize = 512;
 
-/// Returns why `file` is skipped, if it is a note that is or may be a draft.
-pub(super) fn reason_to_skip(file: &Path, body: &[u8]) -> Option<String> {
-    match documents::is_markdown(file).then(|| Publication::of(body))? {
-        Publication::Published => None,
-        Publication::Unpublished => Some("skipped, because it is marked as unpublished".to_owned()),
-        Publication::Unknown(error) => Some(format!("skipped, because it may be a draft: {error}")),
-    }
+/// Which of the files that may be private are imported.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Selection {
+    pub(super) includes_drafts: bool,
+    pub(super) includes_unused: bool,
 }
 
-/// What one file contributes to [`draft_attachments`].
+/// What one file contributes to [`Selection::unused_attachments`].
 #[derive(Clone, Debug, Default)]
 pub(super) struct Usage {
-    pub(super) is_draft: bool,
+    pub(super) is_skipped: bool,
     /// The pieces of its text that end in the extension of an attachment, after [`fold`].
     mentions: Vec<String>,
 }
 
-impl Usage {
-    pub(super) fn of(file: &Path, body: &[u8]) -> Self {
-        if !documents::is_markdown(file) {
-            return Self::default();
-        }
-        let text = fold(&percent_decode(body).decode_utf8_lossy());
-        let mut mentions = Vec::new();
-        for line in text.lines() {
-            for (dot, _) in line.match_indices('.') {
-                let extension = line[dot + 1..]
-                    .bytes()
-                    .take_while(u8::is_ascii_alphanumeric);
-                let end = dot + 1 + extension.count();
-                if is_attachment(&line[dot..end]) {
-                    let start = line.ceil_char_boundary(end.saturating_sub(MENTION_BYTES_MAX));
-                    mentions.push(line[start..end].to_owned());
-                }
-            }
-        }
-        Self {
-            is_draft: reason_to_skip(file, body).is_some(),
+impl Selection {
+    /// Returns why `file` is skipped, if it is a note that is or may be a draft.
+    pub(super) fn reason_to_skip(self, file: &Path, body: &[u8]) -> Option<String> {
+        let is_checked = !self.includes_drafts && documents::is_markdown(file);
+        let cause = match is_checked.then(|| Publication::of(body))? {
+            Publication::Published => return None,
+            Publication::Unpublished => "it is marked as unpublished".to_owned(),
+            Publication::Unknown(error) => format!("it may be a draft: {error}"),
+        };
+        Some(format!(
+            "skipped, because {cause}; --include-drafts imports it"
+        ))
+    }
+
+    pub(super) fn usage(self, file: &Path, body: &[u8]) -> Usage {
+        let is_skipped = self.reason_to_skip(file, body).is_some();
+        let is_needed = !is_skipped && !self.includes_unused && documents::is_markdown(file);
+        let mentions = if is_needed {
+            mentions(body)
+        } else {
+            Vec::new()
+        };
+        Usage {
+            is_skipped,
             mentions,
         }
     }
+
+    /// Returns the attachments among `files` that are skipped, because no imported note uses them.
+    pub(super) fn unused_attachments(self, files: &[(&DocPath, &Usage)]) -> BTreeSet<DocPath> {
+        if self.includes_unused {
+            return BTreeSet::new();
+        }
+        let paths = files.iter().map(|(path, _)| *path);
+        let mut unused = BTreeSet::from_iter(paths.filter(|path| is_attachment(path.name())));
+        let attachments = Attachments::new(unused.iter().copied());
+        for (note, usage) in files.iter().filter(|(_, usage)| !usage.mentions.is_empty()) {
+            for path in attachments.used_by(note, usage) {
+                unused.remove(path);
+            }
+        }
+        unused.into_iter().cloned().collect()
+    }
 }
 
-/// Returns the attachments among `files` that a draft uses, and no other note.
-pub(super) fn draft_attachments(files: &[(&DocPath, &Usage)]) -> BTreeSet<DocPath> {
-    let mut found = BTreeSet::new();
-    let (drafts, others): (Vec<_>, Vec<_>) =
-        files.iter().copied().partition(|(_, usage)| usage.is_draft);
-    if drafts.is_empty() {
-        return found;
-    }
-    let attachments = Attachments::new(files.iter().map(|(path, _)| *path));
-    for (note, usage) in drafts {
-        found.extend(attachments.used_by(note, usage).into_iter().cloned());
-    }
-    for (note, usage) in others {
-        for path in attachments.used_by(note, usage) {
-            found.remove(path);
+fn mentions(body: &[u8]) -> Vec<String> {
+    let text = fold(&percent_decode(body).decode_utf8_lossy());
+    let mut mentions = Vec::new();
+    for line in text.lines() {
+        for (dot, _) in line.match_indices('.') {
+            let extension = line[dot + 1..]
+                .bytes()
+                .take_while(u8::is_ascii_alphanumeric);
+            let end = dot + 1 + extension.count();
+            if is_attachment(&line[dot..end]) {
+                let start = line.ceil_char_boundary(end.saturating_sub(MENTION_BYTES_MAX));
+                mentions.push(line[start..end].to_owned());
+            }
         }
     }
-    found
+    mentions
 }
 
 /// Each attachment's folded and original path, by its folded name.
@@ -94,7 +110,7 @@ struct Attachments<'a>(HashMap<String, Vec<(String, &'a DocPath)>>);
 impl<'a> Attachments<'a> {
     fn new(paths: impl Iterator<Item = &'a DocPath>) -> Self {
         let mut by_name = HashMap::<_, Vec<_>>::new();
-        for path in paths.filter(|path| is_attachment(path.name())) {
+        for path in paths {
             let namesakes = by_name.entry(fold(path.name())).or_default();
             namesakes.push((fold(path.as_str()), path));
         }

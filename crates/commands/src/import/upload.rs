@@ -14,7 +14,7 @@ use wire::limits::BODY_LEN_MAX;
 
 use super::place::{Outcome, place, read_note};
 use super::tally::Tally;
-use super::unpublished::{ONLY_IN_DRAFTS, reason_to_skip};
+use super::unpublished::UNUSED;
 use super::{ImportArgs, Item, UNDER_WAY_MAX};
 use crate::failure::Failure;
 
@@ -34,7 +34,7 @@ pub(super) struct Uploader<'a> {
     client: &'a Client,
     tally: &'a mut Tally,
     args: &'a ImportArgs,
-    draft_attachments: BTreeSet<DocPath>,
+    unused_attachments: BTreeSet<DocPath>,
     uses_batches: bool,
     unknown_outcomes: usize,
     batch: Vec<PendingFile>,
@@ -63,13 +63,13 @@ impl<'a> Uploader<'a> {
         client: &'a Client,
         tally: &'a mut Tally,
         args: &'a ImportArgs,
-        draft_attachments: BTreeSet<DocPath>,
+        unused_attachments: BTreeSet<DocPath>,
     ) -> Self {
         Self {
             client,
             tally,
             args,
-            draft_attachments,
+            unused_attachments,
             uses_batches: true,
             unknown_outcomes: 0,
             batch: Vec::new(),
@@ -117,12 +117,10 @@ impl<'a> Uploader<'a> {
     }
 
     fn reason_to_skip(&self, item: &Item, body: &[u8]) -> Option<String> {
-        if self.draft_attachments.contains(&item.path) {
-            Some(ONLY_IN_DRAFTS.to_owned())
-        } else if self.args.skip_unpublished {
-            reason_to_skip(&item.file, body)
+        if self.unused_attachments.contains(&item.path) {
+            Some(UNUSED.to_owned())
         } else {
-            None
+            self.args.selection().reason_to_skip(&item.file, body)
         }
     }
 

@@ -348,12 +348,14 @@ fn every_kind_of_import_warns_of_invalid_front_matter() {
     let note = "---\ntags: [work]\ntitle: Meeting: budget\n---\n# Heading";
     let mut setup = Setup::new("data", &[("a.md", note)]);
     let warning = "a.md: invalid front matter on line 3";
-    assert_contains(&setup.run("import notes", 0), &[warning, "1 imported"]);
-    setup.mirror("notes /m").expect(warning);
+    let imported = setup.run("import notes --include-drafts", 0);
+    assert_contains(&imported, &[warning, "1 imported"]);
+    setup.mirror("notes /m --include-drafts").expect(warning);
     setup.expect("/a.md=Heading /m/a.md=Heading");
     setup.server.stop();
     setup.shell("cp notes/a.md data/extra.md");
-    assert_contains(&setup.run("import data --yes", 0), &[warning, "1 imported"]);
+    let imported = setup.run("import data --yes --include-drafts", 0);
+    assert_contains(&imported, &[warning, "1 imported"]);
 }
 
 #[test]

@@ -22,7 +22,7 @@ use super::{FETCH_COMMAND, write_back};
 use crate::failure::Failure;
 use crate::import::ImportArgs;
 use crate::import::place::{Outcome, check_note, refusal_of};
-use crate::import::unpublished::{ONLY_IN_DRAFTS, reason_to_skip};
+use crate::import::unpublished::{Selection, UNUSED};
 use crate::output::printable;
 use crate::source::read_file;
 use crate::stderr::say;
@@ -36,6 +36,11 @@ const VERSIONS_COMPARED_MAX: u64 = 32;
 /// No document reaches this version, so a write that expects it changes nothing.
 const UNREACHABLE_VERSION: u64 = u32::MAX as u64;
 
+/// Why a file is not replaced. [`Syncer::is_stale`] needs the version before a write-back.
+const NO_HISTORY: &str = "not written back, because retention keeps only one version, so an \
+    editor's outdated save could replace it unnoticed; set `max_versions = 2` or more for this \
+    path in `documents.retention`";
+
 /// Runs the jobs of one mirror.
 pub(super) struct Syncer {
     client: Client,
@@ -44,7 +49,7 @@ pub(super) struct Syncer {
     id: ShortHash,
     root: PathBuf,
     policy: Policy,
-    skips_unpublished: bool,
+    selection: Selection,
     /// Held for a large attachment. Several that shared a slow link would all miss their deadlines.
     large_transfer: Mutex<()>,
 }
@@ -72,7 +77,7 @@ impl Syncer {
                 update: args.update,
                 write_back: args.write_back,
             },
-            skips_unpublished: args.skip_unpublished,
+            selection: args.selection(),
             large_transfer: Mutex::new(()),
         })
     }
@@ -128,8 +133,8 @@ impl Syncer {
         if job.is_removal {
             return self.remove(job, synced).await;
         }
-        if job.is_draft_attachment {
-            return Ok(Some(Outcome::Skipped(ONLY_IN_DRAFTS.to_owned())));
+        if job.is_unused_attachment {
+            return Ok(Some(Outcome::Skipped(UNUSED.to_owned())));
         }
         let read = read_file(&job.file);
         synced.local = read.as_deref().ok().map(ContentHash::of);
@@ -137,9 +142,7 @@ impl Syncer {
             Ok(body) => body,
             Err(outcome) => return Ok(Some(outcome)),
         };
-        if self.skips_unpublished
-            && let Some(reason) = reason_to_skip(&job.file, &body)
-        {
+        if let Some(reason) = self.selection.reason_to_skip(&job.file, &body) {
             return Ok(Some(Outcome::Skipped(reason)));
         }
         let draft = Draft {
@@ -201,6 +204,10 @@ impl Syncer {
                 synced.base = Some(hash);
                 return Ok(Outcome::Refused(ahead_of_file(job, remote)));
             }
+            Action::WriteBack if self.earlier_version(&job.path, remote).await?.is_none() => {
+                synced.base = Some(hash);
+                return Ok(Outcome::Refused(NO_HISTORY.to_owned()));
+            }
             Action::WriteBack => return self.write_back(job, existing, Some(hash), synced).await,
             Action::CopyAndPublish => {
                 if let Some(refusal) = self.keep_copy(job, &existing).await? {
@@ -260,6 +267,19 @@ impl Syncer {
             }
         }
         Ok(ancestry)
+    }
+
+    /// The version before `current`, or the first one itself. `None` if retention has removed it.
+    async fn earlier_version(
+        &self,
+        path: &DocPath,
+        current: Remote,
+    ) -> Result<Option<Document>, Error> {
+        let earlier = Which::Version(current.version.saturating_sub(1).max(1));
+        match self.client.fetch(path, earlier).await {
+            Err(error) if error.status() == Some(Status::NotFound) => Ok(None),
+            result => result.map(Some),
+        }
     }
 
     /// Returns true if `saved` undoes a change that was written back since the file's last save.
@@ -395,6 +415,10 @@ impl Syncer {
             return Ok(Some(Outcome::Refused(reason.to_owned())));
         }
         if self.own_marker(&existing).is_some() {
+            if self.is_written_back(job, remote).await? {
+                let reason = "not archived, because another writer has published it";
+                return Ok(Some(Outcome::Skipped(reason.to_owned())));
+            }
             self.client.archive_at(&job.path, remote.version).await?;
             remote.is_archived = true;
             synced.remote = Some(remote);
@@ -409,6 +433,18 @@ impl Syncer {
         );
         let was_mirrored = marker.is_some() || job.base.is_some();
         Ok(was_mirrored.then_some(Outcome::Skipped(reason)))
+    }
+
+    /// Returns true if the job's file is an unchanged copy of another writer's version. Such a file
+    /// can be a draft or an unused attachment, and skipping it must not archive their document.
+    async fn is_written_back(&self, job: &Job, current: Remote) -> Result<bool, Error> {
+        let is_copy = || read_file(&job.file).is_ok_and(|it| ContentHash::of(&it) == current.hash);
+        if !self.policy.write_back || !is_copy() {
+            return Ok(false);
+        }
+        let earlier = self.earlier_version(&job.path, current).await?;
+        Ok(earlier
+            .is_some_and(|it| it.content_hash == current.hash && self.own_marker(&it).is_none()))
     }
 
     /// Reads the current version, even if it is archived, and records it in `synced`.

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use unicode_normalization::UnicodeNormalization;
 use wire::{ContentHash, DocPath};
 
-use crate::import::unpublished::{Usage, draft_attachments};
+use crate::import::unpublished::{Selection, Usage};
 use crate::import::walk::{Rejection, walk};
 use crate::source::read_file;
 
@@ -29,12 +29,12 @@ pub(super) struct Folder {
     /// The directory on the server.
     pub(super) prefix: DocPath,
     pub(super) notes: BTreeMap<DocPath, Note>,
-    /// The attachments that only skipped notes use.
-    pub(super) draft_attachments: BTreeSet<DocPath>,
+    /// The attachments that are skipped, because no imported note uses them.
+    pub(super) unused_attachments: BTreeSet<DocPath>,
     pub(super) refused: Vec<(PathBuf, Rejection)>,
     pub(super) others: Vec<PathBuf>,
     pub(super) hidden: usize,
-    skips_unpublished: bool,
+    selection: Selection,
     /// Set if a scan has found notes in the directory that is now at `root`.
     populated: Option<DirectoryId>,
 }
@@ -45,9 +45,8 @@ pub(super) struct Note {
     pub(super) file: PathBuf,
     /// `None` if the file cannot be read.
     pub(super) hash: Option<ContentHash>,
-    /// Also true for a note that `--skip-unpublished` skips, so that its document is archived.
+    /// Also true for a draft that is skipped, so that its document is archived.
     pub(super) is_empty: bool,
-    /// Empty without `--skip-unpublished`.
     usage: Usage,
     /// `None` if the file must be read again by the next scan.
     stamp: Option<Stamp>,
@@ -55,16 +54,16 @@ pub(super) struct Note {
 
 impl Folder {
     /// A folder that has not been scanned.
-    pub(super) fn new(root: PathBuf, prefix: DocPath, skips_unpublished: bool) -> Self {
+    pub(super) fn new(root: PathBuf, prefix: DocPath, selection: Selection) -> Self {
         Self {
             root,
             prefix,
             notes: BTreeMap::new(),
-            draft_attachments: BTreeSet::new(),
+            unused_attachments: BTreeSet::new(),
             refused: Vec::new(),
             others: Vec::new(),
             hidden: 0,
-            skips_unpublished,
+            selection,
             populated: None,
         }
     }
@@ -77,28 +76,20 @@ impl Folder {
             .items
             .into_iter()
             .map(|item| {
-                let note = Note::read(
-                    item.file,
-                    self.notes.get(&item.path),
-                    self.skips_unpublished,
-                );
+                let note = Note::read(item.file, self.notes.get(&item.path), self.selection);
                 (item.path, note)
             })
             .collect();
         let id = directory_id(&self.root).filter(|after| before == Some(*after));
         let usages = Vec::from_iter(notes.iter().map(|(path, note)| (path, &note.usage)));
         Self {
-            draft_attachments: draft_attachments(&usages),
+            unused_attachments: self.selection.unused_attachments(&usages),
             populated: id.filter(|_| !notes.is_empty() || id == self.populated),
             notes,
             refused: found.refused,
             others: found.others,
             hidden: found.hidden,
-            ..Self::new(
-                self.root.clone(),
-                self.prefix.clone(),
-                self.skips_unpublished,
-            )
+            ..Self::new(self.root.clone(), self.prefix.clone(), self.selection)
         }
     }
 
@@ -110,7 +101,7 @@ impl Folder {
     /// Returns true if the scan proves that the document `path` has no file with content.
     pub(super) fn lacks(&self, path: &DocPath) -> bool {
         if let Some(note) = self.notes.get(path) {
-            return note.is_empty || self.draft_attachments.contains(path);
+            return note.is_empty || self.unused_attachments.contains(path);
         }
         let composed = |file: &Path| PathBuf::from(String::from_iter(file.to_string_lossy().nfc()));
         let file = composed(&self.file_of(path));
@@ -130,7 +121,7 @@ impl Folder {
 }
 
 impl Note {
-    fn read(file: PathBuf, previous: Option<&Self>, skips_unpublished: bool) -> Self {
+    fn read(file: PathBuf, previous: Option<&Self>, selection: Selection) -> Self {
         let settled = jiff::Timestamp::now().as_second() - TIMESTAMP_STEP_SECONDS;
         let metadata = fs::symlink_metadata(&file).ok();
         let stamp = metadata.filter(|it| it.ctime() < settled).map(|it| {
@@ -142,11 +133,8 @@ impl Note {
             return note.clone();
         }
         let body = read_file(&file).ok();
-        let usage = match &body {
-            Some(body) if skips_unpublished => Usage::of(&file, body),
-            _ => Usage::default(),
-        };
-        let is_empty = usage.is_draft || body.as_ref().is_some_and(Vec::is_empty);
+        let usage = selection.usage(&file, body.as_deref().unwrap_or_default());
+        let is_empty = usage.is_skipped || body.as_ref().is_some_and(Vec::is_empty);
         Self {
             file,
             hash: body.as_deref().map(ContentHash::of),

@@ -61,7 +61,7 @@ pub(super) async fn run(args: &ImportArgs, prefix: DocPath) -> Result<(), Failur
     let mut mirror = Mirror {
         client: client.clone(),
         syncer: Arc::new(syncer),
-        folder: Arc::new(Folder::new(root, prefix, args.skip_unpublished)),
+        folder: Arc::new(Folder::new(root, prefix, args.selection())),
         state: State::default(),
         tally: Tally::new(args),
         listed_at: None,
@@ -210,12 +210,24 @@ impl Mirror {
         let new_note = prefix.child("note.md").ok();
         for path in new_note.iter().chain(self.folder.notes.keys()) {
             if self.syncer.may_publish(path).await? {
+                self.check_listing().await?;
                 self.has_permission = true;
                 return Ok(());
             }
         }
         let cause = format!("not-permitted: the token cannot publish below {prefix}");
         let fix = "pass a token whose --publish covers it; `tidings token list` shows the patterns";
+        Err(Failure::unauthorised(cause).fix(fix).into())
+    }
+
+    /// Fails if the token cannot list the prefix, since deleted files would then stay published.
+    async fn check_listing(&self) -> Result<(), Interruption> {
+        let prefix = &self.folder.prefix;
+        if list(&self.client, prefix).await?.is_some() {
+            return Ok(());
+        }
+        let cause = format!("not-permitted: the token cannot list {prefix}");
+        let fix = "pass a token whose --read covers it, or add the path to `documents.public`";
         Err(Failure::unauthorised(cause).fix(fix).into())
     }
 

@@ -32,8 +32,8 @@ pub(super) struct Job {
     pub(super) is_removal: bool,
     /// This run has archived the document, so restoring it needs no warning.
     pub(super) was_removed: bool,
-    /// Only notes that `--skip-unpublished` skips use the file.
-    pub(super) is_draft_attachment: bool,
+    /// The file is an attachment that no imported note uses.
+    pub(super) is_unused_attachment: bool,
     pub(super) remote: Option<Remote>,
     /// The content that file and document last had in common during this run.
     pub(super) base: Option<ContentHash>,
@@ -188,9 +188,9 @@ impl State {
 
     /// Returns the job for `path`, unless nothing has changed since its last one.
     fn job(&self, folder: &Folder, path: &DocPath, is_removal: bool) -> Option<Job> {
-        let is_draft_attachment = folder.draft_attachments.contains(path);
+        let is_unused_attachment = folder.unused_attachments.contains(path);
         // Without a hash, the attachment counts as changed once a published note uses it.
-        let note = folder.notes.get(path).filter(|_| !is_draft_attachment);
+        let note = folder.notes.get(path).filter(|_| !is_unused_attachment);
         let local = note.and_then(|note| note.hash);
         let (remote, handled) = (self.remote.get(path).copied(), self.handled.get(path));
         let is_handled = handled.is_some_and(|it| it.contents == Some(contents(local, remote)));
@@ -199,7 +199,7 @@ impl State {
             file: folder.file_of(path),
             is_removal,
             was_removed: handled.is_some_and(|last| last.outcome == Some(Outcome::Archived)),
-            is_draft_attachment,
+            is_unused_attachment,
             remote,
             base: handled.and_then(|handled| handled.base),
             foreign_up_to: handled.map_or(0, |handled| handled.foreign_up_to),
@@ -213,6 +213,7 @@ mod tests {
     use std::fs;
 
     use super::*;
+    use crate::import::unpublished::Selection;
 
     #[test]
     fn a_document_is_removed_only_if_its_file_is_certainly_gone() {
@@ -237,7 +238,8 @@ mod tests {
             .join(" ")
         };
 
-        let missing = Folder::new(root.clone(), DocPath::parse("/n").unwrap(), false).rescan();
+        let prefix = DocPath::parse("/n").unwrap();
+        let missing = Folder::new(root.clone(), prefix, Selection::default()).rescan();
         fs::create_dir(&root).unwrap();
         let mount_point = missing.rescan();
         fs::write(root.join("a.md"), "x").unwrap();

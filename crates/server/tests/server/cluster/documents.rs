@@ -92,6 +92,7 @@ fn a_large_attachment_that_one_node_imports_is_exported_from_another() {
     let folder = tempfile::tempdir().unwrap();
     let body = Vec::from_iter((0..=u8::MAX).cycle().take(4_300_000));
     std::fs::write(folder.path().join("scan.PDF"), &body).unwrap();
+    std::fs::write(folder.path().join("a.md"), "![[scan.PDF]]").unwrap();
     for (node, verb, directory) in [(&a, "import", "."), (&b, "export", "out")] {
         let mut command = Command::new(BINARY);
         command.args([verb, directory, "/", "--insecure", "--url", &node.url()]);
