@@ -36,6 +36,18 @@ enum Action {
         #[arg(long)]
         json: bool,
     },
+    /// Create a successor of a token, with its permissions and idempotency keys, and print it.
+    Rotate {
+        /// The old token's ID. It stays valid until you revoke it.
+        #[arg(value_name = "ID")]
+        old: String,
+        /// Expiry, as for `token add` [default: that of the old token].
+        #[arg(long, value_name = "WHEN", value_parser = parse_expiry)]
+        expires: Option<Expiry>,
+        /// Name of the new token [default: generated].
+        #[arg(long, value_name = "L")]
+        label: Option<String>,
+    },
     /// Revoke a token. The paths that it could read stay protected.
     Revoke {
         /// The token's ID, as `token list` prints it.
@@ -119,6 +131,11 @@ pub(crate) fn run(command: &TokenCommand) -> anyhow::Result<()> {
             io::stdout().write_all(text.as_bytes())?;
             Ok(())
         }
+        Action::Rotate {
+            old,
+            expires,
+            label,
+        } => rotate(&keyring()?, old, label.clone(), *expires),
         Action::Revoke { label } => revoke(&keyring()?, label),
         Action::Open { pattern } => open(&keyring()?, pattern),
         Action::Close { pattern } => close(&keyring()?, pattern, &settings),
@@ -181,6 +198,23 @@ fn add(settings: &Settings, args: &AddArgs, now: Timestamp) -> anyhow::Result<()
     writeln!(io::stdout(), "{}", added.token.expose())?;
     warn(&listing, &keyring.tokens);
     Ok(())
+}
+
+fn rotate(
+    keyring: &Keyring,
+    old: &str,
+    label: Option<String>,
+    expires: Option<Expiry>,
+) -> anyhow::Result<()> {
+    let now = Timestamp::now();
+    let expires = expires.map(|expiry| expiry.instant(now)).transpose()?;
+    let added = keyring.rotate(old, label, expires, now)?;
+    say!(
+        "Added token `{}`. Once its users have it, run `tidings token revoke {old}`.",
+        added.label
+    );
+    say!("Copy the token now; it cannot be shown again:");
+    Ok(writeln!(io::stdout(), "{}", added.token.expose())?)
 }
 
 fn revoke(keyring: &Keyring, label: &str) -> anyhow::Result<()> {

@@ -59,6 +59,8 @@ pub enum Denied {
 #[derive(Debug)]
 pub(crate) struct Token {
     pub(crate) label: String,
+    /// The label of the token whose idempotency keys it has taken over.
+    pub(crate) keys_of: Option<String>,
     /// Where it may publish.
     pub(crate) publish: Vec<Pattern>,
     /// Where it may read.
@@ -75,6 +77,10 @@ pub(crate) struct Token {
 }
 
 impl Token {
+    pub(crate) fn key_owner(&self) -> &str {
+        self.keys_of.as_deref().unwrap_or(&self.label)
+    }
+
     /// True until the instant of expiry, and never again once that was seen to pass.
     fn is_live(&self, now: Timestamp) -> bool {
         let past = self.expires.is_some_and(|expires| now >= expires);
@@ -295,6 +301,11 @@ impl Grants {
     pub fn label(&self, caller: &Caller, now: Timestamp) -> Option<&str> {
         self.live_token(caller, now)
             .map(|token| token.label.as_str())
+    }
+
+    /// The label that owns the idempotency keys of the caller's token. It outlasts a rotation.
+    pub fn key_owner(&self, caller: &Caller, now: Timestamp) -> Option<&str> {
+        self.live_token(caller, now).map(Token::key_owner)
     }
 
     /// What the caller's token allows; none for unknown and expired ones.

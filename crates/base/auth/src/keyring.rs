@@ -176,6 +176,9 @@ pub enum EditError {
     /// More tokens, patterns or places than the limit.
     #[error("limit reached: {0} {1}")]
     Full(usize, &'static str),
+    /// The successor of this token would have expired too.
+    #[error("token `{0}` has expired; pass --expires for the new one")]
+    Expired(String),
     /// No token of that label.
     #[error("token `{0}` does not exist; see `tidings token list`")]
     Unknown(String),
@@ -210,6 +213,38 @@ pub struct Keyring {
 impl Keyring {
     /// Makes a token and closes what it may read.
     pub fn add(&self, new: &NewToken) -> Result<Added, EditError> {
+        self.insert(new, None)
+    }
+
+    /// Makes a token with the permissions and the idempotency keys of the token `old`, which stays
+    /// valid. Without `expires`, both end at the same time.
+    pub fn rotate(
+        &self,
+        old: &str,
+        label: Option<String>,
+        expires: Option<Timestamp>,
+        now: Timestamp,
+    ) -> Result<Added, EditError> {
+        let (_, tokens) = self.read_tokens()?;
+        let found = tokens.into_iter().find(|token| token.label == old);
+        let old = found.ok_or_else(|| EditError::Unknown(old.to_owned()))?;
+        let expires = expires.or(old.expires);
+        if expires.is_some_and(|expires| now >= expires) {
+            return Err(EditError::Expired(old.label));
+        }
+        let new = NewToken {
+            label,
+            read: old.read.clone(),
+            publish: old.publish.clone(),
+            sql: old.sql,
+            record: old.record,
+            console: old.console,
+            expires,
+        };
+        self.insert(&new, Some(old.key_owner()))
+    }
+
+    fn insert(&self, new: &NewToken, keys_of: Option<&str>) -> Result<Added, EditError> {
         let has_paths = !new.read.is_empty() || !new.publish.is_empty();
         if !has_paths && !new.sql && !new.record && !new.console {
             return Err(EditError::Nothing);
@@ -233,7 +268,10 @@ impl Keyring {
         let label = free_label(new.label.as_deref(), &tokens)?;
         let token = RawToken::make()?;
         let closes = self.protect(&new.read)?;
-        let entry = entry(TokenDigest::of(token.expose()), new);
+        let mut entry = entry(TokenDigest::of(token.expose()), new);
+        if let Some(owner) = keys_of {
+            entry.insert("keys_of", value(owner));
+        }
         let table = document.entry("tokens").or_insert_with(implicit_table);
         if let Some(table) = table.as_table_like_mut() {
             table.insert(&label, Item::Table(entry));

@@ -10,7 +10,8 @@
 //!
 //! `read_paths` adds places that may be read and not published to; other servers of the format
 //! don't know it. `sql = true` allows posting SQL, `record = true` making recordings, and
-//! `console = true` using the console.
+//! `console = true` using the console. `keys_of = "LABEL"` shares the idempotency keys of
+//! that label.
 //!
 //! A file is taken whole or not at all, and a fault is named by its line and never by what stands
 //! there: people paste raw tokens into the wrong place. A file without a `[tokens]` table is a
@@ -87,7 +88,8 @@ pub enum Fault {
     Unknown(&'static str),
 }
 
-const TOKEN_FIELDS: &str = "hash, paths, operations, read_paths, expires, sql, record, console";
+const TOKEN_FIELDS: &str =
+    "hash, paths, operations, read_paths, expires, sql, record, console, keys_of";
 
 /// A text and where it stands.
 type Placed<'a> = (&'a str, Option<Range<usize>>);
@@ -172,6 +174,7 @@ impl Reader<'_> {
         let paths = self.token_patterns("paths", paths)?;
         let mut token = Token {
             label: label.to_owned(),
+            keys_of: self.optional_text(fields, "keys_of")?,
             publish: Vec::new(),
             read: Vec::new(),
             sql: self.flag(fields, "sql")?,
@@ -200,6 +203,18 @@ impl Reader<'_> {
             let invalid = || self.fault(item.span(), Fault::Shape(name, "true or false"));
             item.as_bool().ok_or_else(invalid)
         })
+    }
+
+    fn optional_text(
+        &self,
+        fields: &dyn TableLike,
+        name: &'static str,
+    ) -> Result<Option<String>, FileFault> {
+        let read = |item: &Item| {
+            let invalid = || self.fault(item.span(), Fault::Shape(name, "a string"));
+            item.as_str().map(str::to_owned).ok_or_else(invalid)
+        };
+        fields.get(name).map(read).transpose()
     }
 
     fn only_known(

@@ -662,6 +662,23 @@ fn the_last_revocation_is_taken_and_not_read_as_a_lost_file() {
 }
 
 #[test]
+fn a_rotation_extends_an_expiry_only_on_request() {
+    let desk = Desk::new();
+    let (end, later) = (at("2026-07-01T00:00:00Z"), at("2026-08-01T00:00:00Z"));
+    desk.add_until("a", &[], &["/**"], Some(end));
+    let keyring = desk.keyring();
+    keyring.rotate("a", Some("b".into()), None, now()).unwrap();
+    let expired = keyring.rotate("a", None, None, end);
+    assert!(matches!(expired, Err(EditError::Expired(_))));
+    keyring
+        .rotate("a", Some("c".into()), Some(later), end)
+        .unwrap();
+    let tokens = keyring.list().unwrap().tokens;
+    let ends = Vec::from_iter(tokens.iter().filter_map(|token| token.expires));
+    assert_eq!(ends, [end, end, later]);
+}
+
+#[test]
 fn labels_are_unique_and_plain() {
     let desk = Desk::new();
     desk.add("editor", &[], &["/**"]);

@@ -46,7 +46,7 @@ impl ScopedKey {
         if !is_valid(text) {
             return None;
         }
-        let (owner, former_owner) = match access.grants.label(&principal.caller, access.now) {
+        let (owner, former_owner) = match access.grants.key_owner(&principal.caller, access.now) {
             Some(label) => (format!("token {label}"), None),
             None => {
                 let identity = identify(&principal.claims);

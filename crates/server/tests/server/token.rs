@@ -3,6 +3,8 @@
 use std::path::Path;
 use std::process::{Command, Output};
 
+use testkit::process::{ServerProcess, ask};
+
 pub(crate) fn token(data: &Path, arguments: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_tidings"))
         .arg("token")
@@ -115,4 +117,31 @@ fn messages_report_new_directories_braces_and_overlapping_patterns() {
     assert!(run("add --read /").contains("/p/d/** stays public."));
     assert!(run("close /p/d/").contains("still public: /**."));
     assert!(run("add --read /{a,b}/**").contains("match literally"));
+}
+
+#[test]
+fn a_rotated_token_has_the_permissions_and_the_idempotency_keys_of_its_predecessor() {
+    let dir = tempfile::tempdir().unwrap();
+    let data = dir.path().join("data");
+    let run = |line: &str| printed(&token(&data, &Vec::from_iter(line.split(' '))));
+    let first = run("add --publish /a/ --label first");
+    let other = run("add --publish /a/ --label other");
+    let second = run("rotate first --label second");
+    let third = run("rotate second");
+    let server = ServerProcess::start(env!("CARGO_BIN_EXE_tidings"), &data, &[]);
+    let write = |token: &str, path: &str| {
+        let token = token.trim();
+        let headers = format!("Authorization: Bearer {token}\r\nIdempotency-Key: k\r\n");
+        let path = format!("/v1/documents{path}?append");
+        ask(server.http(), "POST", &path, &headers, "x").unwrap()
+    };
+    let created = server.web("PUT", "/v1/documents/a/a.md", first.trim(), "a");
+    assert_eq!(created.unwrap().0, 201);
+    let appended = write(&first, "/a/a.md");
+    assert_eq!(appended.0, 201);
+    run("revoke first");
+    assert_eq!(write(&second, "/a/a.md"), appended);
+    assert_eq!(write(&third, "/a/a.md"), appended);
+    assert_ne!(write(&other, "/a/a.md"), appended);
+    assert_eq!(write(&third, "/b.md").0, 403);
 }

@@ -400,7 +400,9 @@ impl Call<'_> {
     fn scoped_key(&self, key: Option<String>) -> Option<String> {
         let key = given(key)?;
         let access = self.api.server.context.access();
-        let label = access.grants.label(&self.api.principal.caller, access.now);
+        let label = access
+            .grants
+            .key_owner(&self.api.principal.caller, access.now);
         Some(format!("{}\n{key}", label.unwrap_or_default()))
     }
 }
