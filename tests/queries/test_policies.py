@@ -57,7 +57,6 @@ def test_a_policy_gives_the_same_verdict_on_parameters_and_on_columns(app):
         config += query(f"p{number}", filtered, policy.format(a="params.a", b="params.b"))
         config += query(f"c{number}", "select id from t", policy.format(a="a", b="b"))
     app.start(config)
-    app.expected_warnings.append("a string claim was split")
     callers = [
         {},
         {"sub": "u"},
@@ -165,17 +164,15 @@ def test_a_claim_is_not_read_as_another_identity(app):
     config += query("admin", "select id from notes", "claims.groups contains 'Admins'")
     config += query("scope", "select id from notes", "claims.scope contains 'read'")
     claims = {"orgs": "acme labs", "groups": "Former Admins", "scope": "read write"}
-    app.expected_warnings.append("a string claim was split")
     app.start(config)
     for sub, expected in [("1", [1]), (1, [1]), ("true", 403), ("01", 403), ("+1", 403)]:
         assert ids(app.get("team", sub=sub)) == expected, sub
-    assert ids(app.get("orgs", **claims)) == [1]
-    assert "auth.split_claims = false" in app.log()
-    app.stop()
-    app.env["TIDINGS_AUTH_SPLIT_CLAIMS"] = "false"
-    app.start()
     results = [ids(app.get(name, **claims)) for name in ["orgs", "admin", "scope"]]
     assert results == [[2], 403, [1, 2, 3]]
+    for value, is_accepted in [("false", True), ("true", False)]:
+        app.env["TIDINGS_AUTH_SPLIT_CLAIMS"] = value
+        code, output = app.run("check")
+        assert (code == 0, "auth.split_claims" not in output) == (is_accepted, is_accepted), output
 
 
 def test_a_key_that_is_not_selected_is_hidden(app):

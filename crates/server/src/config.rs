@@ -112,7 +112,8 @@ pub(crate) struct Settings {
     pub(crate) protected: Option<PathBuf>,
     pub(crate) jwt: Jwt,
     pub(crate) session: SessionSettings,
-    pub(crate) split_claims: bool,
+    /// Only `false` is accepted.
+    split_claims: bool,
     pub(crate) tenant_claim: String,
     pub(crate) time_zone: Option<String>,
     pub(crate) row_security: row_security::RowSecurity,
@@ -212,7 +213,7 @@ impl Default for Settings {
             protected: None,
             jwt: Jwt::default(),
             session: SessionSettings::default(),
-            split_claims: true,
+            split_claims: false,
             tenant_claim: "tenant".to_owned(),
             time_zone: None,
             row_security: row_security::RowSecurity::default(),
@@ -520,6 +521,9 @@ impl Settings {
         }
         if !self.jwt.has_keys() && (self.jwt.audience.is_some() || self.jwt.issuer.is_some()) {
             return Err(ConfigError::NoKeys);
+        }
+        if self.split_claims {
+            return Err(ConfigError::SplitClaims);
         }
         if !self.admin.ip().is_loopback() {
             return Err(ConfigError::AdminExposed(self.admin));

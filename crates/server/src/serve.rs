@@ -376,7 +376,7 @@ pub(crate) fn check_settings(settings: &Settings) -> anyhow::Result<()> {
     settings.check_webhooks(None)?;
     settings.pusher_apps()?;
     holds::read_grip_key(settings)?;
-    Issuer::open(&settings.jwt, settings.split_claims).map(drop)
+    Issuer::open(&settings.jwt).map(drop)
 }
 
 /// A runtime whose threads nobody waits for at the end.
@@ -416,7 +416,7 @@ async fn serve(settings: &Settings, access: &Access, launch: Launch<'_>) -> anyh
     let authority = open_authority(settings, access)?;
     let certificate = open_certificate(settings)?;
     validity::warn(&certificate, Timestamp::now());
-    let issuer = Issuer::open(&settings.jwt, settings.split_claims)?;
+    let issuer = Issuer::open(&settings.jwt)?;
     let opening = open_sources(
         settings,
         prepared,

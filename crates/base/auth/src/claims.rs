@@ -1,7 +1,5 @@
 //! What is known of a caller: the claims that policies read.
 
-use std::sync::Once;
-
 use jiff::Timestamp;
 use serde_json::{Map, Value};
 
@@ -17,7 +15,6 @@ const SCOPE_CLAIMS: [&str; 2] = ["scope", "scp"];
 pub struct Claims {
     members: Map<String, Value>,
     expires: Option<Timestamp>,
-    splits_only_scopes: bool,
     tenant: Option<Box<Value>>,
 }
 
@@ -32,7 +29,6 @@ impl Claims {
         Self {
             members,
             expires,
-            splits_only_scopes: false,
             tenant: None,
         }
     }
@@ -44,34 +40,13 @@ impl Claims {
         self
     }
 
-    /// Makes every string claim except `scope` and `scp` a list of one element.
-    #[must_use]
-    pub const fn splitting_only_scopes(mut self, is_enabled: bool) -> Self {
-        self.splits_only_scopes = is_enabled;
-        self
-    }
-
-    /// The elements of `text`, the value of the claim at `path`, where a list is expected.
-    pub fn elements<'a>(&self, path: &[String], text: &'a str) -> Vec<&'a str> {
-        static WARNING: Once = Once::new();
-
-        let is_scope = path
-            .last()
-            .is_some_and(|name| SCOPE_CLAIMS.contains(&&**name));
-        if self.splits_only_scopes && !is_scope {
-            return vec![text];
+    /// The elements of `text`, the value of the claim at `path`, where a list is expected. Only a
+    /// scope is split at its spaces: the group `Former Admins` is not `Admins`.
+    pub fn elements<'a>(path: &[String], text: &'a str) -> Vec<&'a str> {
+        match path.last() {
+            Some(name) if SCOPE_CLAIMS.contains(&&**name) => text.split_whitespace().collect(),
+            _ => vec![text],
         }
-        let words: Vec<_> = text.split_whitespace().collect();
-        if words.len() > 1 && !is_scope {
-            WARNING.call_once(|| {
-                tracing::warn!(
-                    claim = path.join("."),
-                    "a string claim was split at its spaces, so each word grants access; if it is \
-                     one name, set `auth.split_claims = false`"
-                );
-            });
-        }
-        words
     }
 
     /// The claims of whoever showed a capability token with this label: `claims.token`.

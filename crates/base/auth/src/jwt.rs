@@ -75,7 +75,6 @@ pub struct Verifier {
     fetches: Mutex<Fetches>,
     rejections: Rejections,
     expected: Expected,
-    splits_only_scopes: bool,
 }
 
 impl Verifier {
@@ -88,15 +87,7 @@ impl Verifier {
             fetches: Mutex::default(),
             rejections: Rejections::default(),
             expected,
-            splits_only_scopes: false,
         }
-    }
-
-    /// Applies [`Claims::splitting_only_scopes`] to the claims of every token.
-    #[must_use]
-    pub const fn splitting_only_scopes(mut self, is_enabled: bool) -> Self {
-        self.splits_only_scopes = is_enabled;
-        self
     }
 
     /// The `iss` that tokens must have, if one is configured.
@@ -142,7 +133,7 @@ impl Verifier {
             .check_claims(&members, now)
             .inspect_err(|error| reject(error, &members))?;
         self.rejections.accept();
-        Ok(Claims::new(members, Some(expires)).splitting_only_scopes(self.splits_only_scopes))
+        Ok(Claims::new(members, Some(expires)))
     }
 
     /// For the operator: the cause and the fix, if all recent tokens were rejected.

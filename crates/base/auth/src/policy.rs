@@ -10,7 +10,7 @@
 //! | `claims.team.id` `claims["https://a/b"]` `params.id` | a member, or null where there is none |
 //! | `a == b` `a != b` | equality of JSON values; numbers by value; a param `7` also equals `"7"` |
 //! | `a < b` `a <= b` `a > b` `a >= b` | order of two numbers or two texts |
-//! | `a contains b` | a list has the element `b`, an object the member `b`, a text the word `b` |
+//! | `a contains b` | a list has the element `b`, an object the member `b`, a scope the word `b` |
 //! | `not a` `a and b` `a or b` `( … )` | in this order of strength |
 //!
 //! As in SQL, a condition is true, false or unknown, its negation keeps it unknown, and only true

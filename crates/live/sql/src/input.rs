@@ -433,7 +433,7 @@ impl Input {
             json @ Json::Object(members) if auth::json::long_number(json).is_none() => {
                 members.keys().map(String::as_str).collect()
             }
-            Json::String(text) => claims.elements(path, text).into(),
+            Json::String(text) => Claims::elements(path, text).into(),
             json => json.clone(),
         }
     }

@@ -25,8 +25,6 @@ pub struct Deployment {
     pub path_prefix: PathPrefix,
     /// Decides `/readyz`, which also fails during a drain.
     pub readiness: Option<Arc<dyn Readiness>>,
-    /// For the users whom an operator impersonates: see [`auth::Claims::splitting_only_scopes`].
-    pub splits_only_scopes: bool,
     /// The claim that names a caller's tenant.
     pub tenant_claim: String,
     /// The proxies that report their clients' addresses.

@@ -204,9 +204,7 @@ fn impersonate(context: &Context, text: &str) -> Result<Principal, Fault> {
     let json = query::decode(encoded).unwrap_or_default();
     let members = auth::json::from_slice(json.as_bytes())
         .map_err(|_| rejected("the claims of `as-user:` must be a percent-encoded JSON object"))?;
-    let claims = Claims::new(members, None)
-        .splitting_only_scopes(context.deployment.splits_only_scopes)
-        .with_tenant_from(&context.deployment.tenant_claim);
+    let claims = Claims::new(members, None).with_tenant_from(&context.deployment.tenant_claim);
     // Actions and authorisation endpoints receive this, so it omits the operator's token.
     let forwarded = format!("{AS_USER_PREFIX}{encoded}");
     // As an unknown token, it loses its connections when development mode ends.

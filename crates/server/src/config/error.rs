@@ -67,6 +67,12 @@ pub(crate) enum ConfigError {
          WAL for the cluster's replication slot while no node reads it; remove one of them"
     )]
     SleepInCluster,
+    /// Each word of a name would grant access.
+    #[error(
+        "auth.split_claims cannot be true, because \"Former Admins\" would contain `Admins`; \
+         remove it, and issue a claim with several values as a list"
+    )]
+    SplitClaims,
     /// A channel that can't be served as it is declared.
     #[error("[channels]")]
     Declaration(#[from] channels::DeclarationError),

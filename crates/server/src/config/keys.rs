@@ -236,7 +236,7 @@ const SERVER: &[Key] = &[
         "auth",
         "split_claims",
         Kind::Flag(|s| &mut s.split_claims),
-        "Whether `contains` splits every string claim at its spaces, or only `scope` and `scp`.",
+        "Can only be `false`: `contains` splits no claim at its spaces except `scope` and `scp`.",
     ),
     key(
         "auth",

@@ -47,7 +47,6 @@ impl Settings {
             cookies: self.session.cookies(self.token_cookie.as_ref())?,
             bearer: self.session.bearer,
             claims: self.session.claims()?,
-            split_claims: self.split_claims,
             tenant_claim: self.tenant_claim.clone(),
             ttl: self.session.ttl()?,
         }))

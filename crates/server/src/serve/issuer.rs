@@ -61,7 +61,7 @@ enum Source {
 
 impl Issuer {
     /// Reads what must be there at the start; `None` if no key is configured. Blocks on the disk.
-    pub(super) fn open(jwt: &Jwt, split_claims: bool) -> anyhow::Result<Option<Self>> {
+    pub(super) fn open(jwt: &Jwt) -> anyhow::Result<Option<Self>> {
         let mut own = Keys::default();
         if let Some(secret) = &jwt.secret {
             own = own.and(Keys::from_secret(secret.as_bytes()).context("auth.jwt_secret")?);
@@ -89,7 +89,7 @@ impl Issuer {
             audience: jwt.audience.clone(),
             issuer: jwt.issuer.clone(),
         };
-        let verifier = Verifier::new(own, expected).splitting_only_scopes(!split_claims);
+        let verifier = Verifier::new(own, expected);
         if source.is_some() {
             verifier.start_fetch();
         }

@@ -124,7 +124,6 @@ impl WebFaces {
         };
         let mut deployment = settings.deployment.http()?;
         deployment.readiness = Some(status.readiness());
-        deployment.splits_only_scopes = !settings.split_claims;
         deployment.tenant_claim.clone_from(&settings.tenant_claim);
         if let Some(login) = settings.login()? {
             deployment.logins = Some(Arc::new(web::Logins::new(login, registry)));

@@ -37,8 +37,6 @@ pub struct LoginConfig {
     pub bearer: bool,
     /// The dotted path in the response of each claim, including `sub`.
     pub claims: BTreeMap<String, String>,
-    /// `auth.split_claims`.
-    pub split_claims: bool,
     /// `auth.tenant_claim`.
     pub tenant_claim: String,
     /// How long a confirmation is valid.
@@ -147,9 +145,7 @@ impl Endpoint {
                 .try_fold(&json, |parent, key| parent.get(key));
             members.extend(found.map(|value| (name.clone(), value.clone())));
         }
-        let claims = Claims::new(members, None)
-            .splitting_only_scopes(!self.config.split_claims)
-            .with_tenant_from(&self.config.tenant_claim);
+        let claims = Claims::new(members, None).with_tenant_from(&self.config.tenant_claim);
         let has_subject = claims.id("sub").is_some();
         // `null`, `{}`, `{"user": null}` and `{"signedIn": false}` are usual after a sign-out.
         let is_data = |value: &Value| !value.is_null() && !value.is_boolean();

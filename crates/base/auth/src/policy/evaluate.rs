@@ -91,7 +91,7 @@ impl<'a> Context<'a> {
             (Value::Object(members), Value::String(name)) => Some(members.contains_key(name)),
             (Value::String(text), Value::String(wanted)) => Some(match list {
                 Node::Member(Root::Claims, path) => {
-                    self.claims.elements(path, text).contains(&&**wanted)
+                    Claims::elements(path, text).contains(&&**wanted)
                 }
                 _ => text.split_whitespace().any(|word| word == wanted),
             }),

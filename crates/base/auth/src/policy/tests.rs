@@ -18,6 +18,7 @@ fn allows(text: &str) -> bool {
         "rooms": [42, "lobby"],
         "team": { "id": 7 },
         "scope": "read write:all",
+        "groups": "Former Admins",
         "admin": "yes",
         "age": 17.5,
         "ids": { "text": "42", "padded": "042", "list": ["42"] },
@@ -116,6 +117,13 @@ fn a_part_of_a_word_does_not_count() {
     assert!(!allows("claims.scope contains 'write'"));
     assert!(!allows("claims.scope contains ''"));
     assert!(!allows("claims.sub contains 'a'"));
+}
+
+#[test]
+fn only_a_scope_is_split_at_its_spaces() {
+    assert!(!allows("claims.groups contains 'Admins'"));
+    assert!(allows("claims.groups contains 'Former Admins'"));
+    assert!(allows("claims.scope contains 'write:all'"));
 }
 
 #[test]
