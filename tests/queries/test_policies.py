@@ -77,7 +77,7 @@ def test_a_policy_gives_the_same_verdict_on_parameters_and_on_columns(app):
     assert 0.2 < sum(verdicts) / len(verdicts) / len(values) < 0.8
 
 
-def test_a_caller_without_a_token_passes_no_test_of_a_claim(app):
+def test_a_caller_without_a_claim_passes_no_comparison_of_it(app):
     app.sql(NOTES)
     optional = "select id from notes where (:owner is null or owner = :owner)"
     policies = [
@@ -108,8 +108,12 @@ policy = "claims.team == claims.group or not claims.banned"
     assert ids(app.get("guests")) == [1, 2, 3]
     for number, policy in enumerate(policies):
         # A policy that names a column filters rows, and any other refuses the request.
-        assert ids(app.get(f"q{number}")) == ([] if "contains id" in policy else 403), policy
-        assert ids(app.get(f"q{number}", sub="acme")) == [1, 2, 3], policy
+        denied = [] if "contains id" in policy else 403
+        assert ids(app.get(f"q{number}")) == denied, policy
+        expected = [1, 2, 3] if policy == "not claims.banned" else denied
+        assert ids(app.get(f"q{number}", other=1)) == expected, policy
+        claims = {"sub": "acme", "role": "editor", "hidden": []}
+        assert ids(app.get(f"q{number}", **claims)) == [1, 2, 3], policy
     assert app.mutate("clear", {}).status_code == 403
     for path in ["/v1/shape?table=notes&offset=-1", "/v1/watch?scope=channel:room"]:
         for claims, status in [({}, 403), ({"sub": "acme"}, 200)]:

@@ -20,9 +20,9 @@
 //! | condition | `x` is a claim, without a token | a claim, with a token | a param |
 //! |---|---|---|---|
 //! | `x == null` | true | true | true |
-//! | `x`, `x contains 1` | unknown | false | false |
-//! | `x == 1` | unknown | false | unknown |
-//! | `x == params.y`, `x < 1` | unknown | unknown | unknown |
+//! | `x` | unknown | false | false |
+//! | `x contains 1` | unknown | unknown | false |
+//! | `x == 1`, `x != 1`, `x < 1` | unknown | unknown | unknown |
 //!
 //! A general scripting language was rejected: it has to be bounded at run time, and its programs
 //! can't be read at a glance in a configuration.

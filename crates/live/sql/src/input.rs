@@ -424,7 +424,7 @@ impl Input {
         match json.unwrap_or(&Json::Null) {
             json if !self.is_list => json.clone(),
             // Membership in this list is unknown, so its negation grants nothing either.
-            _ if claims.is_anonymous() => Json::Array(vec![Json::Null]),
+            Json::Null => Json::Array(vec![Json::Null]),
             Json::Array(items) => items
                 .iter()
                 .filter(|item| !item.is_null())

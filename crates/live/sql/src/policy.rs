@@ -8,8 +8,9 @@
 //! - `params.t >= '2026-01-02'` holds for the text `2026-01-02 01:00+14`, which is an earlier time.
 //!   Postgres therefore also evaluates `CAST($1 AS timestamptz) >= '2026-01-02'`.
 //! - `NOT EXISTS (SELECT … WHERE name = claims.sub)` is true if the claim is NULL. The caller must
-//!   therefore also have a token.
+//!   therefore also have that claim.
 
+use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 use auth::Claims;
@@ -233,19 +234,34 @@ fn split_sql(expr: &mut Expr, grants_if: bool, inputs: &mut Inputs) -> Result<No
         } => *negated,
         _ => return Ok(Node::Sql),
     };
-    let mut reads_claim = false;
+    let grants_if_no_row = is_negated == grants_if;
+    let Some(has_claims) = claims_check(expr, inputs).filter(|_| grants_if_no_row) else {
+        return Ok(Node::Sql);
+    };
+    let not = if grants_if { "" } else { "not " };
+    let (input, check) = add_check(&format!("{not}({has_claims})"), inputs)?;
+    Ok(require(expr, input, grants_if, [Node::Sql, check]))
+}
+
+/// If `expr` reads claims, a check that is unknown for a caller who lacks one, and otherwise true.
+/// Any token will do for a claim that `expr` tests for NULL.
+fn claims_check(expr: &Expr, inputs: &Inputs) -> Option<String> {
+    let claim = |part: &Expr| {
+        let input = &inputs.all[index_of(part)?];
+        input
+            .path()
+            .filter(|_| matches!(input.source, Source::Claim(_)))
+    };
+    let mut read = BTreeSet::new();
+    let mut optional = BTreeSet::new();
     let _: ControlFlow<()> = visit_expressions(expr, |part| {
-        let source = index_of(part).map(|index| &inputs.all[index].source);
-        reads_claim |= matches!(source, Some(Source::Claim(_)));
+        read.extend(claim(part));
+        optional.extend(null_tested(part).and_then(claim));
         ControlFlow::Continue(())
     });
-    let grants_if_no_row = is_negated == grants_if;
-    if !(reads_claim && grants_if_no_row) {
-        return Ok(Node::Sql);
-    }
-    let not = if grants_if { "not " } else { "" };
-    let (input, check) = add_check(&format!("{not}{UNKNOWN_IF_ANONYMOUS}"), inputs)?;
-    Ok(require(expr, input, grants_if, [Node::Sql, check]))
+    let required = read.difference(&optional);
+    let required = String::from_iter(required.map(|path| format!(" and {path} == {path}")));
+    (!read.is_empty()).then(|| format!("not {UNKNOWN_IF_ANONYMOUS}{required}"))
 }
 
 fn add_check(text: &str, inputs: &mut Inputs) -> Result<(Expr, Node), String> {

@@ -238,7 +238,8 @@ impl Settings {
             .claims
             .iter()
             .map(|(name, value)| (name.clone(), json!(value)));
-        let claims = Claims::new(Map::from_iter(members), None).with_tenant_from(&self.tenant_claim);
+        let claims =
+            Claims::new(Map::from_iter(members), None).with_tenant_from(&self.tenant_claim);
         let scope = scope.to_owned();
         Ok(Webhook {
             selection: Selection { scope, claims },

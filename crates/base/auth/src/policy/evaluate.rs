@@ -60,11 +60,6 @@ impl<'a> Context<'a> {
             (other, Node::Literal(Value::Null)) | (Node::Literal(Value::Null), other) => {
                 self.is_null(other)
             }
-            // A token that lacks a claim does not have that value: `claims.role != 'guest'`.
-            (claim @ Node::Member(Root::Claims, _), Node::Literal(literal))
-            | (Node::Literal(literal), claim @ Node::Member(Root::Claims, _)) => {
-                Some(is_equal(self.term(claim).value()?, literal))
-            }
             _ => {
                 let left_value = self.term(left).non_null()?;
                 let right_value = self.term(right).non_null()?;
@@ -82,7 +77,8 @@ impl<'a> Context<'a> {
 
     fn contains(self, list: &'a Node, element: &'a Node) -> Option<bool> {
         match (self.term(list).value()?, self.term(element).value()?) {
-            (Value::Null, _) => Some(false),
+            // A missing param is an empty list, but a missing claim could have had any element.
+            (Value::Null, _) => matches!(list, Node::Member(Root::Params, _)).then_some(false),
             (Value::Array(items), Value::Null) => items.iter().all(Value::is_null).then_some(false),
             (Value::Array(items), wanted) => {
                 let is_equal = equality(list, element);

@@ -47,7 +47,7 @@ fn what_holds_allows() {
         "claims.sub < 'adb'",
         "false or not (claims.sub == 'bob') and true",
         "not claims.banned",
-        "not (claims.banned_rooms contains params.id)",
+        "claims.banned_rooms == null or not (claims.banned_rooms contains params.id)",
         "claims.nothing.at.all == null",
         "'it\\'s' == \"it's\"",
         "(claims.age < 18) == true",
@@ -102,8 +102,11 @@ fn missing_values_grant_nothing_unless_the_policy_tests_for_them() {
         ("params.team != 'admins'", None, None),
         ("claims.list contains params.team", None, None),
         ("not claims.banned", None, yes),
-        ("claims.role != 'guest'", None, yes),
-        ("not (claims.blocked contains 1)", None, yes),
+        ("claims.role != 'guest'", None, None),
+        ("not ('guest' == claims.role)", None, None),
+        ("claims.role == null or claims.role != 'guest'", yes, yes),
+        ("not (claims.blocked contains 1)", None, None),
+        ("not (params.blocked contains 1)", yes, yes),
     ] {
         let expression = Expression::parse(text).unwrap();
         let truth = |claims| expression.truth(claims, &Map::new());
