@@ -143,7 +143,8 @@ class Query:
         reference = reference.replace("claims.sub", literal(user))
         for name, value in params.items():
             reference = reference.replace(f":{name}", literal(value))
-        return Case(self.template.replace(" and POLICY", ""), params, self.policy, reference)
+        sql = self.template.replace(" and POLICY", "")
+        return Case(sql, params, self.policy, reference, f"unfiltered_tables = {list(KEYS)}")
 
 
 class Generator:

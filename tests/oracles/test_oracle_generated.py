@@ -252,9 +252,9 @@ class Generator:
             )
             for template in self.rng.choice(POLICIES)
         )
-        return Case(
-            sql.replace(" and POLICY", ""), self.params, policy, sql.replace("POLICY", meaning)
-        )
+        reference = sql.replace("POLICY", meaning)
+        options = f"unfiltered_tables = {list(TABLES)}"
+        return Case(sql.replace(" and POLICY", ""), self.params, policy, reference, options)
 
 
 def expected(app, case, user):

@@ -131,6 +131,28 @@ def test_declarations_of_version_0_1_work_with_a_warning(app):
     assert all(warning in output and warning in app.log() for warning in warnings), output
 
 
+@only("postgres")
+def test_check_prints_the_line_for_a_read_that_escapes_the_policy(app):
+    app.sql(f"""{FOLDERS}
+        create view latest as select id, owner, (select max(id) from docs) as last from docs;
+        create function last_id() returns int stable return (select max(id) from docs)""")
+    lateral = "select d.id, o.id as last from docs d, lateral (select id from docs where {}) o"
+    queries = [
+        lateral.format("id > d.id"),
+        "select d.id, d.last from latest d",
+        "select d.id, last_id() as last from docs d",
+    ]
+    policy = "d.owner = claims.sub"
+    line = 'unfiltered_tables = ["docs"]'
+    confined = Case(lateral.format("docs.owner = d.owner"), policy=policy)
+    app.configure(declare([*(Case(sql, policy=policy) for sql in queries), confined]))
+    status, output = app.run("check")
+    assert (status, output.count(f"or add `{line}`")) == (1, len(queries)), output
+    app.start(declare([Case(sql, policy=policy, options=line) for sql in queries]))
+    for number in range(len(queries)):
+        assert app.rows(f"q{number}", **CLAIMS) == [{"id": 1, "last": 2}]
+
+
 def create_issues(app):
     json_type = "jsonb" if app.is_postgres else "text"
     app.sql(f"""

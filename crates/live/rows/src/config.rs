@@ -167,6 +167,9 @@ pub struct QuerySpec {
     /// The tables that its functions read.
     #[serde(default, deserialize_with = "one_or_many")]
     pub reads: Option<Vec<String>>,
+    /// The tables whose rows it is meant to read without the policy.
+    #[serde(default, deserialize_with = "one_or_many")]
+    pub unfiltered_tables: Option<Vec<String>>,
     /// The types of columns for which the database has none.
     pub types: Option<BTreeMap<String, String>>,
     /// True if it is usable only while the server is in development mode.

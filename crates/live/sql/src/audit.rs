@@ -46,6 +46,8 @@ pub struct Audit {
     pub is_filtered: bool,
     /// True if the statement, a view or a row policy may read the clock.
     pub reads_clock: bool,
+    /// Its calls of functions that may read tables.
+    pub(crate) table_readers: Vec<Call>,
     /// The settings that it reads.
     pub(crate) settings: UsedSettings,
 }
@@ -92,6 +94,8 @@ impl Planner<'_> {
                     .get_or_insert_with(|| format!("`{}()` reads tables", call.function));
             }
         }
+        let readers = reads.calls.iter().filter(|call| may_read_tables(call));
+        audit.table_readers = readers.cloned().collect();
         let mut calls = reads.calls.iter().chain(&policies.policies.calls);
         audit.reads_clock = calls.any(|call| call.volatility == Volatility::Clock)
             || clock::may_convert_now(&prepared.text, tree);
@@ -445,6 +449,13 @@ impl Planner<'_> {
             return Err(format!("`{name}` is a view; list its tables instead").into());
         }
         Ok(id)
+    }
+}
+
+const fn may_read_tables(call: &Call) -> bool {
+    match call.volatility {
+        Volatility::KnownTables | Volatility::UnknownTables => true,
+        Volatility::Clock | Volatility::Unpredictable => false,
     }
 }
 

@@ -8,7 +8,8 @@
 //! 1. `placeholder` or `posted` replaces its parameters and claims with inputs. Before that,
 //!    `form` turns the lists and literals of a posted statement into parameters.
 //! 2. `bind` resolves its names and types. Every later step reads that tree.
-//! 3. `policy` and `clause` add the policy to the author's text.
+//! 3. `policy` and `clause` add the policy to the author's text. `escape` refuses a read that it
+//!    does not filter.
 //! 4. `audit` asks the database what the statement reads, and refuses what could go stale.
 //!    `polled` decides about the relations whose changes cannot be streamed.
 //! 5. `scan` and `routing` decide which changes affect the result. They evaluate a condition
@@ -29,6 +30,7 @@ mod clock;
 mod compile;
 mod convert;
 mod error;
+mod escape;
 mod exposure;
 mod form;
 mod gate;

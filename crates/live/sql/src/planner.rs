@@ -55,6 +55,8 @@ pub struct Options<'a> {
     pub capture: CaptureMode,
     /// The tables that its functions read.
     pub reads: Option<&'a [String]>,
+    /// The tables whose rows it is meant to read without the policy.
+    pub unfiltered_tables: &'a [String],
     /// The declared types of columns.
     pub types: Option<&'a BTreeMap<String, String>>,
     /// The declared types of an action's parameters.

@@ -48,6 +48,21 @@ impl CallerPolicy {
     pub fn admits(&self, claims: &Claims, params: Option<&Params>) -> bool {
         self.0.can_be(true, claims, params)
     }
+
+    /// The parameters that it tests.
+    pub(crate) fn params(&self) -> BTreeSet<&str> {
+        let mut params = BTreeSet::new();
+        let mut pending = vec![&self.0];
+        while let Some(node) = pending.pop() {
+            match node {
+                Node::All(nodes) | Node::Any(nodes) => pending.extend(nodes),
+                Node::Not(node) => pending.push(node),
+                Node::Check(check) => params.extend(check.params()),
+                Node::Sql => {}
+            }
+        }
+        params
+    }
 }
 
 impl Node {

@@ -105,6 +105,7 @@ impl Planner<'_> {
         let mut audit = self
             .audit_with_policy(&declared, restricted.as_ref())
             .await?;
+        self.check_escapes(&declared, restricted.as_ref(), &callers, &audit)?;
         let source_tables = source_tables(&declared.tree, &audit);
         let columns = self.output_columns(restricted.as_ref().unwrap_or(&declared))?;
         let origins = origin::find(&declared.tree, &columns, self.catalog);

@@ -316,8 +316,10 @@ pub(crate) fn plan_as(
         let mut planned = Vec::new();
         for &(name, policy, sql) in queries {
             let refresh = (name == "refreshed").then_some(Duration::from_secs(1));
+            let unfiltered = (name == "totals_beside_policy").then(|| "users".to_owned());
             let options = Options {
                 follows_clock: refresh.is_some(),
+                unfiltered_tables: unfiltered.as_slice(),
                 recorded,
                 ..Options::default()
             };

@@ -279,6 +279,7 @@ impl Loader<'_> {
             lacks_refresh_key: matches!(kind, QueryKind::Channel),
             capture: self.limits.database.capture,
             reads: spec.reads.as_deref(),
+            unfiltered_tables: spec.unfiltered_tables.as_deref().unwrap_or_default(),
             types: spec.types.as_ref(),
             settings: Some(&self.config.settings),
             role: spec.row_security.as_deref(),
