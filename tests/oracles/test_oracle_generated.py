@@ -355,7 +355,6 @@ def test_generated_queries_equal_the_database_through_writes_and_migrations(app)
     cases = generate(app, rng)
     declared = [*cases, Case("select version, id from schema_version left join migrations on true")]
     app.env["TIDINGS_DATABASE_VALUES"] = "json"
-    app.expected_warnings.append("would follow a column that a migration moves")
     app.start(declare(declared))
     subscribers = [Subscriber(app, cases, sub=user, teams=[1, 2]) for user in ["ann", "bob"]]
     failures = {}

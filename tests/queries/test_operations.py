@@ -186,20 +186,3 @@ def test_a_server_starts_on_a_full_disk(app, lasting_disk, lost):
     with closing(sqlite3.connect(app.folder / "resume.db")) as stored:
         [(watermark,)] = stored.execute("select max(watermark) from state, entries")
     assert watermark >= seq(client.cursors["query:notes"])
-
-
-@only("sqlite")
-def test_the_names_in_a_policy_stay_pinned_on_a_full_disk(app, lasting_disk):
-    app.expected_warnings += ["the policy would follow a column", *OUTDATED_QUERY]
-    app.sql(f"{SCHEMA}; create table folders (id integer primary key)")
-    app.start("""
-        [serve]
-        data = "disk"
-        [queries.mine]
-        sql = "select n.id from notes n join folders f on f.id = n.id"
-        policy = "author = claims.sub"
-        """)
-    app.stop(is_crash=False)
-    app.sql("alter table notes rename author to writer; alter table folders add author text")
-    start_on_full_disk(app, lasting_disk, "resume.db-shm")
-    assert "a name no longer means" in app.log()

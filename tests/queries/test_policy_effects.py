@@ -5,12 +5,9 @@ import json
 import pytest
 from live import OUTDATED_QUERY, Client, only, seq
 from query_cases import CLAIMS, FAILED, Case, Subscriber, assert_live, declare
-from shape_clients import Log
 from test_row_security import role  # noqa: F401
 from waiting import wait_for
 
-MOVABLE = "would follow a column that a migration moves"
-OUTER = "is a column of the outer row"
 FOLDERS = """
 create table folders (id integer primary key);
 create table docs (id integer primary key, folder integer, owner text, team_id integer);
@@ -19,7 +16,7 @@ insert into folders values (1);
 insert into docs values (1, 1, 'ann', 1), (2, 1, 'bob', 2);
 insert into members values (1, 1, 'ann'), (2, 2, 'bob');
 """
-MEMBER = "exists (select 1 from members m where m.team = team_id and m.who = claims.sub)"
+MEMBER = "exists (select 1 from members m where m.team = docs.team_id and m.who = claims.sub)"
 
 
 @only("postgres")
@@ -45,70 +42,69 @@ def test_a_policy_does_not_open_a_row_security_query_to_anonymous_callers(app, r
         assert statuses == [403 if letter == "-" else 200 for letter in expected], policy
 
 
-@pytest.mark.parametrize("is_running", [True, False])
-def test_a_name_does_not_follow_a_column_to_another_table(app, is_running):
+def test_a_name_that_a_migration_could_move_to_another_table_is_refused(app):
     app.sql(FOLDERS)
+    ids = "select id from docs"
     join = "select d.id from docs d join folders f on f.id = d.folder"
-    cases = [
-        Case(join, policy="owner = claims.sub"),
-        Case(f"{join} where owner = claims.sub"),
-        Case("select id from docs", policy=MEMBER),
-    ]
-    config = f"""{declare(cases)}
+    outer = MEMBER.replace("docs.", "")
+    cte = f"with mine as (select team from members where who = claims.sub) {ids}"
+    cases = {
+        "write `d.owner`": [
+            Case(join, policy="owner = claims.sub"),
+            Case(f"{join} where owner = claims.sub"),
+        ],
+        "write `docs.team_id`": [Case(ids, policy=outer), Case(f"{ids} where {outer}")],
+        "reads the CTE `mine`": [Case(cte, policy="team_id in (select team from mine)")],
+    }
+    if not app.is_postgres:
+        aliased = Case("select id, owner as author from docs", policy="author = claims.sub")
+        cases["is an alias in the select list"] = [aliased]
+    app.configure(f"""{declare([case for group in cases.values() for case in group])}
 [entities.docs]
-shape = "{MEMBER}"
+shape = "{outer}"
 [mutations.touch]
 sql = "update docs set folder = 1 where id = :id"
 policy = "params.id in ({join} where owner = claims.sub)"
-"""
-    app.expected_warnings += [MOVABLE, OUTER, *OUTDATED_QUERY]
-    app.start(config)
+""")
+    status, output = app.run("check")
+    expected = {message: len(group) for message, group in cases.items()}
+    expected["write `d.owner`"] += 1
+    expected["write `docs.team_id`"] += 1
+    assert (status, {message: output.count(message) for message in cases}) == (1, expected), output
+
+
+@pytest.mark.parametrize("is_running", [True, False])
+def test_a_name_does_not_follow_a_column_to_the_outer_row(app, is_running):
+    app.sql(FOLDERS)
+    member = "team_id in (select team from members where who = claims.sub)"
+    cases = [Case("select id from docs", policy=member), Case(f"select id from docs where {member}")]
+    app.expected_warnings += OUTDATED_QUERY
+    app.start(declare(cases))
     subscriber = Subscriber(app, cases)
-    assert subscriber.results() == [[{"id": 1}]] * 3
+    assert subscriber.results() == [[{"id": 1}]] * 2
     migration = """begin;
-        alter table docs rename column owner to author;
-        alter table folders add column owner text default 'ann';
-        alter table members add column team_id integer default 1;
+        alter table members rename column who to login;
+        alter table docs add column who text default 'ann';
         commit"""
     if is_running:
         app.migrate(migration)
-        assert [subscriber.next("error")["code"] for _ in cases] == [FAILED] * 3
+        assert [subscriber.next("error")["code"] for _ in cases] == [FAILED] * 2
         assert "'id': 2" not in str(subscriber.states)
+        assert Subscriber(app, cases).results() == [FAILED] * 2
     else:
         app.stop(is_crash=False)
         app.sql(migration)
-        app.start()
-    assert Subscriber(app, cases).results() == [FAILED] * 3
-    assert not app.mutate("touch", {"id": 2}, **CLAIMS).is_success
-    assert not Log(app, CLAIMS, table="docs").request().is_success
-    assert "no longer means `d.owner`" in app.log()
-
-    app.stop()
-    app.start(config.replace('"owner = claims.sub"', '"f.owner = claims.sub"'))
-    assert app.rows("q0", **CLAIMS) == [{"id": 1}, {"id": 2}]
+    status, output = app.run("check")
+    assert (status, output.count("write `docs.who`")) == (1, 2), output
 
 
-def test_declarations_of_version_0_1_work_with_a_warning(app):
+def test_forms_that_only_mislead_work_with_a_warning(app):
     app.sql(FOLDERS)
     ids = "select id from docs"
-    own = f"{ids} where team_id in (select team from members where who = 'ann') order by id"
-    nested = MEMBER.replace(
-        "m.who = claims.sub", "exists (select 1 from docs o where o.owner = who and o.id = 1)"
-    )
-    cte = "with mine as (select team from members where who = claims.sub)"
     warnings = {
-        OUTER: [Case(ids, policy=policy, reference=own) for policy in [MEMBER, nested]],
-        "reads the CTE `mine`": [
-            Case(
-                f"{cte} {ids} order by id",
-                policy="team_id in (select team from mine)",
-                reference=own,
-            )
-        ],
         "sorts by a constant": [Case(f"{ids} order by :sort", {"sort": "a"}, reference=ids)],
     }
     if not app.is_postgres:
-        aliased = "select id, owner as author from docs"
         warnings |= {
             "no `LIMIT ALL`": [Case(f"{ids} order by id limit all", reference=ids)],
             "no OFFSET before LIMIT": [
@@ -118,9 +114,6 @@ def test_declarations_of_version_0_1_work_with_a_warning(app):
                     reference=f"{ids} limit 1, 1",
                 )
                 for offset in [":n", "2 * :n - 1"]
-            ],
-            "is an alias in the select list": [
-                Case(aliased, policy="author = claims.sub", reference=f"{aliased} where id = 1")
             ],
         }
     app.expected_warnings += warnings

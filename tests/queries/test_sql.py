@@ -427,11 +427,10 @@ def test_ordinary_and_repeated_names_work_with_a_row_policy(app):
     cases = [
         Case(
             f"{sql} order by 1, title",
-            policy=MEMBER,
+            policy=f"docs.{MEMBER}" if "join" in sql else MEMBER,
             reference=f"{sql} and {ANNS_TEAMS} order by 1, title",
         )
         for sql in queries
     ]
-    app.expected_warnings.append("would follow a column that a migration moves")
     assert_live(app, cases, [*WRITES, "update docs set interval = id, top = -id"])
     assert list(app.rows("q4", **CLAIMS)[0]) == ["id", "id_2", "id_3"]

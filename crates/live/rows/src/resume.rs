@@ -64,7 +64,6 @@ pub(crate) async fn run_saves(shared: &Arc<Shared>) {
 /// Stores the changed histories, and returns the pause before the next call. Blocks.
 pub(crate) fn save(shared: &Shared) -> Duration {
     let progress = &mut *lock(&shared.saved);
-    shared.pins.save(progress.0);
     let (unsaved, watermark) =
         shared.matcher(|matcher| (matcher.take_unsaved(), matcher.watermark()));
     store_all(

@@ -3,7 +3,6 @@
 mod load;
 mod names;
 mod needs;
-mod pins;
 mod records;
 mod refusals;
 
@@ -16,7 +15,6 @@ use matcher::{KeySecret, Query};
 
 pub(crate) use self::load::definition_digest;
 pub use self::needs::Needs;
-pub(crate) use self::pins::Pins;
 pub use self::records::{RecordColumn, RecordTypes};
 use crate::config::Config;
 use crate::live::tables;

@@ -372,7 +372,7 @@ impl Rows {
             let catalog = database.catalog().await?;
             let catalog = catalog.with_ids_of(&schema.capture.catalog).into();
             let earlier = Some(schema);
-            let planned = Schema::plan(database, catalog, config, &self.0.limits, None, earlier);
+            let planned = Schema::plan(database, catalog, config, &self.0.limits, earlier);
             Ok::<_, Error>(planned.await?.locked)
         };
         if schema.locked > 0 {

@@ -26,7 +26,7 @@ use crate::mutations::outbox::Outbox;
 use crate::plans::Plans;
 use crate::quota::{Permit, Quota};
 use crate::recordings::Recordings;
-use crate::schema::{Pins, Schema};
+use crate::schema::Schema;
 use crate::sleep::Sleep;
 
 /// A running stream.
@@ -73,7 +73,6 @@ impl Status {
 pub(crate) struct Shared {
     pub(crate) database: Arc<dyn Database>,
     pub(crate) store: Arc<dyn ResumeStore>,
-    pub(crate) pins: Pins,
     pub(crate) config: watch::Sender<Config>,
     /// What the current or last stream covers. See [`crate::capture`].
     pub(crate) capture: tokio::sync::Mutex<Option<Capture>>,
@@ -124,7 +123,6 @@ impl Shared {
         let metrics = Arc::new(Metrics::register(registry));
         Self {
             database,
-            pins: Pins::new(store.clone()),
             store,
             config: watch::Sender::new(config),
             capture: tokio::sync::Mutex::default(),
@@ -165,15 +163,7 @@ impl Shared {
         if config.key_secret.is_none() && !config.is_clustered {
             config.key_secret = self.default_key.get().map(|key| key.digests.clone());
         }
-        Schema::plan(
-            &*self.database,
-            catalog,
-            &config,
-            &self.limits,
-            Some(&self.pins),
-            earlier,
-        )
-        .await
+        Schema::plan(&*self.database, catalog, &config, &self.limits, earlier).await
     }
 
     /// Uses the matcher, and wakes the tasks that it has left work for.

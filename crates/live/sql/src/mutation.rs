@@ -32,8 +32,6 @@ pub struct MutationPlan {
     pub steps: Vec<Step>,
     /// The tables and views that they read or write, apart from those of functions and triggers.
     pub tables: BTreeSet<TableId>,
-    /// See [`QueryPlan::resolved_names`](crate::QueryPlan::resolved_names).
-    pub resolved_names: BTreeSet<String>,
     /// The forms that work, but should be written differently.
     pub warnings: BTreeSet<String>,
 }
@@ -154,7 +152,6 @@ impl Planner<'_> {
             guard,
             steps,
             tables,
-            resolved_names: self.resolved_names,
             warnings: self.warnings,
         })
     }

@@ -32,8 +32,6 @@ pub struct Planner<'a> {
     pub(crate) catalog: &'a Catalog,
     pub(crate) options: Options<'a>,
     pub(crate) inputs: Inputs,
-    pub(crate) movable_columns: BTreeSet<String>,
-    pub(crate) resolved_names: BTreeSet<String>,
     pub(crate) warnings: BTreeSet<String>,
     pub(crate) resolved_objects: BTreeSet<String>,
     pub(crate) resolved_overloads: BTreeSet<String>,
@@ -132,8 +130,6 @@ impl<'a> Planner<'a> {
             catalog,
             options: Options::default(),
             inputs: Inputs::new(catalog.dialect),
-            movable_columns: BTreeSet::new(),
-            resolved_names: BTreeSet::new(),
             warnings: BTreeSet::new(),
             resolved_objects: BTreeSet::new(),
             resolved_overloads: BTreeSet::new(),
@@ -246,9 +242,7 @@ impl<'a> Planner<'a> {
         {
             return Err("the policy cannot be added to this SQL; move the SQL into a view".into());
         }
-        self.movable_columns = tree.movable_columns;
-        self.resolved_names.extend(tree.policy_names);
-        self.warnings.extend(tree.policy_warnings);
+        check_qualified(&tree.movable_columns)?;
         let edits = tree.qualifiers.iter().map(|(position, qualifier)| {
             let name = &text.lexemes[*position].spelling;
             text.edit(
@@ -429,6 +423,18 @@ pub(crate) fn describe_by_binder(tree: &Tree) -> Description {
         columns: tree.root.fields.iter().map(column).collect(),
         ..Description::default()
     }
+}
+
+/// Refuses `columns`, which decide about access, and which their author has not qualified.
+pub(crate) fn check_qualified(columns: &BTreeSet<String>) -> Result<(), PlanError> {
+    if columns.is_empty() {
+        return Ok(());
+    }
+    Err(PlanError::malformed(format!(
+        "an unqualified name would follow its column if a migration moved that to another table, \
+         and could then grant other rows; write `{}`",
+        Vec::from_iter(columns.iter().map(String::as_str)).join("` and `")
+    )))
 }
 
 /// Confirms with the parser that the policy, which was placed by keywords, restricts `select`.

@@ -15,7 +15,7 @@ use crate::gate::Gate;
 use crate::input::{Inputs, Source, Template};
 use crate::origin::{self, Origin};
 use crate::output::{self, OutputColumn};
-use crate::planner::{Planner, Prepared};
+use crate::planner::{Planner, Prepared, check_qualified};
 use crate::policy::CallerPolicy;
 use crate::recorded::RecordedPlan;
 use crate::routing::ReadPlan;
@@ -66,9 +66,6 @@ pub struct QueryPlan {
     pub audit: Audit,
     /// Returns the rows of `select` more slowly, but rows that the policy denies cannot fail it.
     pub policy_first: Option<Template>,
-    /// What the unqualified names that decide about access stand for. If an entry is missing after
-    /// a migration, one of them has changed its meaning.
-    pub resolved_names: BTreeSet<String>,
     /// The forms that work, but should be written differently.
     pub warnings: BTreeSet<String>,
 }
@@ -138,8 +135,7 @@ impl Planner<'_> {
             recorded: None,
             audit,
             policy_first: None,
-            resolved_names: self.resolved_names.clone(),
-            warnings: self.query_warnings(),
+            warnings: self.warnings.clone(),
         };
         let is_scan = self.optimize(&mut plan, &prepared, key).await?;
         if can_deny_rows && plan.window.is_err() {
@@ -214,7 +210,7 @@ impl Planner<'_> {
         }
         let prepared = self.prepare(text).await?;
         self.check_order(&prepared.tree);
-        self.note_filter_names(&prepared);
+        self.check_filter_names(&prepared)?;
         Ok(prepared)
     }
 
@@ -326,36 +322,26 @@ impl Planner<'_> {
 
     /// SQL that reads a claim decides about access, as a policy does. Only the columns that it
     /// returns or sorts by can follow a migration.
-    fn note_filter_names(&mut self, Prepared { tree, template, .. }: &Prepared) {
+    fn check_filter_names(&self, prepared: &Prepared) -> Result<(), PlanError> {
+        let Prepared { tree, template, .. } = prepared;
         let is_claim = |index: &usize| matches!(self.inputs.all[*index].source, Source::Claim(_));
         if !template.inputs.iter().any(is_claim) {
-            return;
+            return Ok(());
         }
         let shown = tree.root.branches.iter().flat_map(|select| {
             let order = select.order.iter().map(|term| &term.expr);
             select.items.iter().chain(order)
         });
         let shown = Vec::from_iter(shown.flat_map(|expr| expr.parts()));
-        for expr in &tree.unqualified_columns {
+        let mut names = BTreeSet::new();
+        for expr in &tree.movable_names {
             let is_shown = shown.iter().any(|part| std::ptr::eq(*part, &**expr));
             if let Some(column) = expr.column().filter(|_| !is_shown) {
                 let alias = &tree.occurrences[column.occurrence].alias;
-                self.resolved_names
-                    .insert(format!("`{alias}.{}`", expr.sql));
+                names.insert(format!("{alias}.{}", expr.sql));
             }
         }
-    }
-
-    fn query_warnings(&self) -> BTreeSet<String> {
-        let mut warnings = self.warnings.clone();
-        if !self.movable_columns.is_empty() {
-            warnings.insert(format!(
-                "on a server with a new data directory, the policy would follow a column that a \
-                 migration moves to another table of the join; write `{}`",
-                Vec::from_iter(self.movable_columns.iter().map(String::as_str)).join("` and `")
-            ));
-        }
-        warnings
+        check_qualified(&names)
     }
 }
 

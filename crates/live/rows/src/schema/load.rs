@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 use wire::is_channel_name;
 
 use super::names::names;
-use super::{Pins, Problem, Schema, listed_tables, refusals};
+use super::{Problem, Schema, listed_tables, refusals};
 use crate::config::{ChannelSpec, Config, DEV_POLICY, EntitySpec, MutationSpec, QuerySpec};
 use crate::live::tables;
 use crate::mutations::Mutation;
@@ -47,7 +47,7 @@ impl Schema {
         limits: &Limits,
     ) -> Result<Self, Error> {
         let catalog = database.catalog().await?.into();
-        Self::plan(database, catalog, config, limits, None, None).await
+        Self::plan(database, catalog, config, limits, None).await
     }
 
     /// Like [`load_unlocked`](Self::load_unlocked), with a catalog that was already read. It
@@ -57,7 +57,6 @@ impl Schema {
         catalog: Arc<Catalog>,
         config: &Config,
         limits: &Limits,
-        pins: Option<&Pins>,
         earlier: Option<&Self>,
     ) -> Result<Self, Error> {
         let warnings = tables::warnings(config, &catalog);
@@ -86,7 +85,6 @@ impl Schema {
             database,
             config,
             limits,
-            pins,
             earlier,
             refusals: Vec::new(),
         };
@@ -126,7 +124,6 @@ struct Loader<'a> {
     database: &'a dyn Database,
     config: &'a Config,
     limits: &'a Limits,
-    pins: Option<&'a Pins>,
     earlier: Option<&'a Schema>,
     /// The errors of the current declaration that do not end its planning. Any one disables it.
     refusals: Vec<PlanError>,
@@ -194,9 +191,7 @@ impl Loader<'_> {
             let refused = refusals::of_entity("shape", name, Some(spec), &shape.plan, catalog);
             self.refusals.extend(refused);
             let subject = format!("the shape `{name}`");
-            let texts = [spec.table.as_deref().unwrap_or(name), policy.as_str()];
-            let followed = self.follow(&subject, &texts, &shape.plan).await;
-            followed.map_err(|error| error.at("shape"))?;
+            self.follow(&subject, &shape.plan);
             if self.refusals.is_empty() {
                 self.schema.shapes.push(Arc::new(shape));
             }
@@ -234,8 +229,7 @@ impl Loader<'_> {
             .record_table
             .map_or_else(|| format!("query:{name}"), |it| self.schema.entity(it));
         let subject = format!("the query `{name}`");
-        let texts = [&*spec.sql, spec.policy.as_deref().unwrap_or_default()];
-        self.follow(&subject, &texts, &plan).await?;
+        self.follow(&subject, &plan);
         let is_persistent = self.is_persistent(&plan);
         let is_key_hidden = plan.is_key_hidden();
         let key_secret = self.config.key_secret.clone().filter(|_| is_key_hidden);
@@ -299,33 +293,16 @@ impl Loader<'_> {
         }
     }
 
-    /// Reports a plan's `warnings`, and checks its `names` against the pins of these `texts`.
-    async fn review(
-        &mut self,
-        subject: &str,
-        texts: &[&str],
-        names: &BTreeSet<String>,
-        warnings: &BTreeSet<String>,
-    ) -> Result<(), PlanError> {
-        if let Some(pins) = self.pins {
-            pins.check(subject, texts, names).await?;
-        }
+    fn add_warnings(&mut self, subject: &str, warnings: &BTreeSet<String>) {
         let warnings = warnings
             .iter()
             .map(|warning| format!("{subject}: {warning}"));
         self.schema.warnings.extend(warnings);
-        Ok(())
     }
 
-    /// Reviews `plan`, and adds what it reads to the change stream.
-    async fn follow(
-        &mut self,
-        subject: &str,
-        texts: &[&str],
-        plan: &QueryPlan,
-    ) -> Result<(), PlanError> {
-        self.review(subject, texts, &plan.resolved_names, &plan.warnings)
-            .await?;
+    /// Reports the warnings of `plan`, and adds what it reads to the change stream.
+    fn follow(&mut self, subject: &str, plan: &QueryPlan) {
+        self.add_warnings(subject, &plan.warnings);
         self.schema.capture.tables.extend(plan.streamed_tables());
         self.schema
             .capture
@@ -345,7 +322,6 @@ impl Loader<'_> {
         {
             self.schema.warnings.push(unconfirmed);
         }
-        Ok(())
     }
 
     fn require_key_secret(&mut self) {
@@ -485,9 +461,7 @@ impl Loader<'_> {
         let plan = planned?;
         self.check_mutation(spec, &plan);
         let subject = format!("the mutation `{name}`");
-        let texts = Vec::from_iter(spec.policy.as_deref());
-        self.review(&subject, &texts, &plan.resolved_names, &plan.warnings)
-            .await?;
+        self.add_warnings(&subject, &plan.warnings);
         match Mutation::new(spec, plan, &self.config.channels) {
             Ok(mutation) if self.refusals.is_empty() => {
                 let mutations = &mut self.schema.mutations;

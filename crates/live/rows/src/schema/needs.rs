@@ -39,7 +39,7 @@ impl Needs {
         let mut ids = BTreeSet::from_iter(all_ids.filter(|id| is_refused(&catalog.tables[*id])));
         if !schema.problems.is_empty() {
             let repaired = Arc::new(without_problems(&catalog));
-            schema = Schema::plan(database, repaired, config, limits, None, None).await?;
+            schema = Schema::plan(database, repaired, config, limits, None).await?;
         }
         ids.extend(&schema.capture.tables);
         ids.extend(schema.listed_tables.keys());

@@ -150,7 +150,7 @@ mod tests {
         for (spec, expected) in cases {
             let mut config: Config = serde_json::from_value(json!({section: {"a": spec}})).unwrap();
             config.is_clustered = is_clustered;
-            let planned = Schema::plan(&database, catalog.clone(), &config, &limits, None, None);
+            let planned = Schema::plan(&database, catalog.clone(), &config, &limits, None);
             let schema = Box::pin(planned).await.unwrap();
             let problems = &schema.problems;
             assert_eq!(problems.len(), expected.len(), "{spec}: {problems:#?}");

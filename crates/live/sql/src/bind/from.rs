@@ -68,8 +68,8 @@ impl Binder<'_> {
             let is_visible = if cte.is_policy { is_policy } else { sees_query };
             !is_qualified && is_visible && self.is_name(ident, &cte.name)
         });
-        if is_policy && cte.is_none_or(|index| !self.context.ctes[index].is_policy) {
-            self.pin_table(ident, cte.is_some());
+        if is_policy && cte.is_some_and(|index| !self.context.ctes[index].is_policy) {
+            self.refuse_cte(ident);
         }
         let Some(index) = cte else {
             return self.stored_table(name);

@@ -94,9 +94,6 @@ struct Context {
     /// 1 for the statement, 2 for its views, and so on.
     depth: usize,
     select_count: usize,
-    /// The outer row's columns that a policy's subquery names without their table, and has not
-    /// compared with one of its own so far. Each has the message that refuses it.
-    uncorrelated: Vec<(Arc<Expr>, String)>,
 }
 
 struct Cte {
@@ -125,9 +122,6 @@ impl Binder<'_> {
         let selects = (0..text.len()).filter(|index| text.is_keyword(*index, "select"));
         if selects.count() != self.context.select_count {
             self.unsupported("a subquery in this position");
-        }
-        if let Some((_, message)) = self.context.uncorrelated.pop() {
-            self.tree.policy_error.get_or_insert(message);
         }
         self.context = outer;
         query

@@ -7,46 +7,37 @@
 //! ```
 //!
 //! If `members.team` is renamed, the inner `team` becomes `docs.team`, and every member of any team
-//! sees every row. Three rules prevent that:
+//! sees every row. Two rules prevent that:
 //!
-//! 1. In a subquery, an unqualified name means the outer row only in a condition that also reads
-//!    the subquery's own tables, such as `m.team = team_id`.
-//! 2. Each name is then qualified, so that the database cannot resolve it differently in the moment
-//!    before we notice a migration.
-//! 3. The plan lists what each name stands for, so that it can be compared with an earlier plan.
-
-use std::ops::ControlFlow;
-use std::sync::Arc;
+//! 1. A name is refused if a migration could move it to another table: an unqualified column of a
+//!    join or of the outer row, an alias of the select list, and a CTE of the query.
+//! 2. Each remaining name is qualified, so that the database cannot resolve it differently in the
+//!    moment before we notice a migration.
 
 use database::Dialect;
-use sqlparser::ast::{self, Ident, SelectItem, visit_expressions};
+use sqlparser::ast::Ident;
 
 use super::scope::Found;
-use super::{Binder, Expr, OccurrenceId, Op, Select};
+use super::{Binder, ColumnRef, OccurrenceId};
 use crate::parse;
 
 impl Binder<'_> {
-    /// Applies the rules to a name that was found in the scope at `level`. Returns the message that
-    /// refuses it, if only [a correlation](Self::accept_correlations) can justify it.
+    /// Applies the rules to a name that was found in the scope at `level`.
     pub(super) fn pin(
         &mut self,
         qualifier: Option<&Ident>,
         name: &Ident,
         level: usize,
         found: &Found,
-    ) -> Option<String> {
+    ) {
         self.tree.has_bare_policy_names |= qualifier.is_none();
         let (owner, needs_qualifier) = match found {
-            Found::Alias(_) => {
-                self.pin_alias(name, level);
-                return None;
-            }
+            Found::Alias(_) => return self.pin_alias(name, level),
             Found::Column(sources) => (sources[0].occurrence, sources.len() == 1),
             Found::Hidden(id, _) => (*id, true),
             Found::Row(id) => (*id, false),
         };
         let alias = self.tree.occurrences[owner].alias.clone();
-        let mut doubt = None;
         if self.is_skipping(level, qualifier) {
             let is_shadowed = self.is_skipping(level, Some(&Ident::with_quote('"', &alias)));
             let fix = if is_shadowed {
@@ -56,99 +47,53 @@ impl Binder<'_> {
             };
             let message =
                 format!("the subquery's tables have no column `{name}`; for the outer row, {fix}");
-            let is_column = matches!(found, Found::Column(_)) && needs_qualifier;
-            if is_shadowed || alias.is_empty() || !is_column {
-                self.not_found(name, message);
-                return None;
-            }
-            let warning = format!("in the policy, `{name}` is a column of the outer row; {fix}");
-            self.tree.policy_warnings.insert(warning);
-            doubt = Some(message);
+            return self.not_found(name, message);
         }
         if qualifier.is_some() {
-            return None;
+            return;
         }
-        self.tree.policy_names.insert(format!("`{alias}.{name}`"));
         if self.is_unnameable(owner, level, found) {
             let message = format!("qualify `{name}` with the alias of its subquery or function");
             self.not_found(name, message);
         } else if needs_qualifier && !alias.is_empty() {
-            if self.context.scopes[level].occurrences.len() > 1 {
+            let is_merged = matches!(found, Found::Column(sources)
+                if self.is_merged(sources[0], level));
+            if self.context.scopes[level].occurrences.len() > 1 && !is_merged {
                 self.tree.movable_columns.insert(format!("{alias}.{name}"));
             }
             let position = parse::position(name.span);
             self.tree.qualifiers.push((position, alias));
         }
-        doubt
     }
 
-    /// Records whether a table's name in the policy stands for one of the query's CTEs.
-    pub(super) fn pin_table(&mut self, name: &Ident, is_cte: bool) {
-        let kind = if is_cte { "CTE" } else { "table" };
-        let meaning = format!("the {kind} `{name}`");
-        if is_cte {
-            let warning = format!("the policy reads {meaning} of the query; make that a view");
-            self.tree.policy_warnings.insert(warning);
-        }
-        self.tree.policy_names.insert(meaning);
+    /// True if a migration could make the unqualified name of `column` mean that of another table.
+    pub(super) fn is_movable(&self, column: ColumnRef, level: usize) -> bool {
+        let is_joined = self.context.scopes[level].occurrences.len() > 1;
+        !self.tree.occurrences[column.occurrence].alias.is_empty()
+            && (is_joined && !self.is_merged(column, level) || self.is_skipping(level, None))
     }
 
-    /// Accepts the outer columns that a condition of `select` compares with one of its own.
-    pub(super) fn accept_correlations(&mut self, select: &Select) {
-        if self.context.uncorrelated.is_empty() {
-            return;
-        }
-        let joins = select.joins.iter().flat_map(|join| &join.conditions);
-        let mut pending = Vec::from_iter(select.conditions.iter().chain(joins));
-        while let Some(condition) = pending.pop() {
-            if matches!(condition.op, Op::And | Op::Not | Op::Or) {
-                pending.extend(&condition.args);
-                continue;
-            }
-            let parts = condition.parts();
-            let mut columns = parts.iter().filter_map(|part| part.column());
-            if columns.any(|column| select.from.contains(&column.occurrence)) {
-                let is_part =
-                    |outer: &Arc<Expr>| parts.iter().any(|part| std::ptr::eq(*part, &**outer));
-                self.context
-                    .uncorrelated
-                    .retain(|(outer, _)| !is_part(outer));
-            }
-        }
+    /// Refuses a name in the policy that stands for a CTE of the query. A new table would hide it.
+    pub(super) fn refuse_cte(&mut self, name: &Ident) {
+        let message = format!("the policy reads the CTE `{name}` of the query; make that a view");
+        self.not_found(name, message);
     }
 
-    /// The aliases of the items that read a column. A policy on any other would judge a constant,
-    /// or the caller's own parameter.
-    pub(super) fn row_aliases(&self, items: &[SelectItem]) -> Vec<String> {
-        let stop_at_column = |part: &ast::Expr| match part {
-            ast::Expr::Identifier(_) | ast::Expr::CompoundIdentifier(_) => ControlFlow::Break(()),
-            _ => ControlFlow::Continue(()),
-        };
-        let aliases = items.iter().filter_map(|item| match item {
-            SelectItem::ExprWithAlias { expr, alias } => visit_expressions(expr, stop_at_column)
-                .is_break()
-                .then(|| self.spelling(alias)),
-            _ => None,
-        });
-        aliases.collect()
-    }
-
-    /// SQLite lets WHERE use an alias of the select list.
+    /// SQLite lets WHERE use an alias of the select list, unless a table has such a column.
     fn pin_alias(&mut self, name: &Ident, level: usize) {
-        let scope = &self.context.scopes[level];
         let is_innermost = level + 1 == self.context.scopes.len();
-        let is_own = scope.is_policy;
-        let mut aliases = scope.row_aliases.iter();
-        let reads_row = aliases.any(|alias| self.is_name(name, alias));
-        let message = format!("`{name}` is an alias in the select list; use the column");
-        if !is_innermost || !is_own && !reads_row {
-            return self.not_found(name, message);
+        if !is_innermost || !self.context.scopes[level].is_policy {
+            let message = format!("`{name}` is an alias in the select list; use the column");
+            self.not_found(name, message);
         }
-        if !is_own {
-            let warning = format!("in the policy, {message}");
-            self.tree.policy_warnings.insert(warning);
-        }
-        self.tree.policy_names.insert(format!("the alias `{name}`"));
+    }
+
+    /// True if USING or NATURAL equates `column` with its namesake.
+    fn is_merged(&self, column: ColumnRef, level: usize) -> bool {
+        self.context.scopes[level]
+            .merged
+            .as_flattened()
+            .contains(&column)
     }
 
     /// True if a scope inside the one at `level` has a table that `qualifier` could name.

@@ -24,8 +24,6 @@ pub(super) struct Scope {
     pub(super) has_aggregate: bool,
     /// The select list, whose aliases SQLite allows in the other clauses.
     pub(super) outputs: Vec<Field>,
-    /// The aliases of the items that read a column.
-    pub(super) row_aliases: Vec<String>,
     /// The columns that a condition keeps from being NULL.
     pub(super) required: Vec<ColumnRef>,
     pub(super) grouping: Grouping,
@@ -70,17 +68,18 @@ impl Binder<'_> {
             return self.node(Op::Name, Vec::new(), ValueType::UNKNOWN, sql);
         };
         let is_policy = self.is_policy(name.span);
-        let doubt = is_policy.then(|| self.pin(qualifier, name, level, &found));
+        if is_policy {
+            self.pin(qualifier, name, level, &found);
+        }
         self.tree.has_opaque_names |= matches!(found, Found::Alias(_) | Found::Hidden(..));
         let ty = match found {
             Found::Column(sources) => {
                 let column = self.merged_column(&sources, sql);
                 self.tree.has_opaque_names |=
                     qualifier.is_none() && self.may_mean_output(name, &column);
-                if let Some(message) = doubt.flatten() {
-                    self.context.uncorrelated.push((column.clone(), message));
-                } else if !is_policy && qualifier.is_none() && self.context.depth == 1 {
-                    self.tree.unqualified_columns.push(column.clone());
+                let is_bare = !is_policy && qualifier.is_none() && self.context.depth == 1;
+                if is_bare && self.is_movable(sources[0], level) {
+                    self.tree.movable_names.push(column.clone());
                 }
                 return column;
             }

@@ -144,7 +144,6 @@ impl Binder<'_> {
             Dialect::Mysql => Vec::new(),
             Dialect::Postgres | Dialect::Sqlite => Vec::from_iter(aliases),
         };
-        self.scope().row_aliases = self.row_aliases(&select.projection);
         self.from(&select.from);
     }
 
@@ -190,7 +189,6 @@ impl Binder<'_> {
             order,
             exprs: std::mem::replace(&mut self.exprs, enclosing_exprs),
         });
-        self.accept_correlations(&bound);
         self.tree.selects.push(bound.clone());
         bound
     }

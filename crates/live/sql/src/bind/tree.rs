@@ -41,16 +41,12 @@ pub(crate) struct Tree {
     pub(crate) qualifiers: Vec<(usize, String)>,
     /// The tables and views that the statement itself names without a schema, by position.
     pub(crate) unqualified_tables: BTreeMap<usize, String>,
-    /// Those of its columns that a migration could move to another table of the same join.
+    /// The policy's columns that a migration could move to another table of the same join.
     pub(crate) movable_columns: BTreeSet<String>,
-    /// What each unqualified name in the policy stands for.
-    pub(crate) policy_names: BTreeSet<String>,
     /// True if the policy names a column or an alias without a table.
     pub(crate) has_bare_policy_names: bool,
-    /// The forms in the policy that work, but have a safer spelling.
-    pub(crate) policy_warnings: BTreeSet<String>,
-    /// The columns that the statement itself names without their table.
-    pub(crate) unqualified_columns: Vec<Arc<Expr>>,
+    /// The statement's own unqualified columns that a migration could move to another table.
+    pub(crate) movable_names: Vec<Arc<Expr>>,
     /// The names in ORDER BY, GROUP BY and DISTINCT ON, which can mean a column of the result.
     pub(crate) output_references: BTreeSet<String>,
     /// The casts to types that only the database knows, such as domains, with each type's SQL.

@@ -303,7 +303,6 @@ impl Planner<'_> {
             read,
             audit,
             policy_first: None,
-            resolved_names: BTreeSet::new(),
             warnings: BTreeSet::new(),
         })
     }

@@ -6,14 +6,11 @@ use super::transcript::replay;
 use super::{create_sqlite, fixture, serve_copy};
 
 #[test]
-fn handles_tokens_pinned_names_and_indexes_are_used_as_they_are() {
+fn handles_tokens_and_indexes_are_used_as_they_are() {
     let dir = tempfile::tempdir().unwrap();
     let database = create_sqlite("1bc4ffb", &dir);
     let server = serve_copy("1bc4ffb", &dir, "tidings.toml", &database);
-    server.expect_warnings(&[
-        "would follow a column that a migration moves",
-        "no longer means `notes.editor`",
-    ]);
+    server.expect_warnings(&["`notes.editor` is unknown"]);
     replay(&server, "1bc4ffb/data.ndjson");
     let (_, metrics) = server.admin_get("/metrics").unwrap();
     assert!(metrics.contains("\ntidings_search_updates_total 0\n"));
