@@ -56,7 +56,10 @@ def test_a_name_that_a_migration_could_move_to_another_table_is_refused(app):
         "write `docs.team_id`": [Case(ids, policy=outer), Case(f"{ids} where {outer}")],
         "reads the CTE `mine`": [Case(cte, policy="team_id in (select team from mine)")],
     }
-    if not app.is_postgres:
+    if app.is_postgres:
+        beside_function = "team_id in (select team_id from folders, unnest(array[1]))"
+        cases["write `unnest.team_id`"] = [Case(ids, policy=beside_function)]
+    else:
         aliased = Case("select id, owner as author from docs", policy="author = claims.sub")
         cases["is an alias in the select list"] = [aliased]
     app.configure(f"""{declare([case for group in cases.values() for case in group])}
@@ -70,14 +73,17 @@ policy = "params.id in ({join} where owner = claims.sub)"
     expected = {message: len(group) for message, group in cases.items()}
     expected["write `d.owner`"] += 1
     expected["write `docs.team_id`"] += 1
-    assert (status, {message: output.count(message) for message in cases}) == (1, expected), output
+    assert (status, {message: output.count(message) for message in cases}) == (2, expected), output
 
 
 @pytest.mark.parametrize("is_running", [True, False])
 def test_a_name_does_not_follow_a_column_to_the_outer_row(app, is_running):
     app.sql(FOLDERS)
     member = "team_id in (select team from members where who = claims.sub)"
-    cases = [Case("select id from docs", policy=member), Case(f"select id from docs where {member}")]
+    cases = [
+        Case("select id from docs", policy=member),
+        Case(f"select id from docs where {member}"),
+    ]
     app.expected_warnings += OUTDATED_QUERY
     app.start(declare(cases))
     subscriber = Subscriber(app, cases)
@@ -95,7 +101,7 @@ def test_a_name_does_not_follow_a_column_to_the_outer_row(app, is_running):
         app.stop(is_crash=False)
         app.sql(migration)
     status, output = app.run("check")
-    assert (status, output.count("write `docs.who`")) == (1, 2), output
+    assert (status, output.count("write `docs.who`")) == (2, 2), output
 
 
 def test_forms_that_only_mislead_work_with_a_warning(app):
@@ -140,7 +146,7 @@ def test_check_prints_the_line_for_a_read_that_escapes_the_policy(app):
     confined = Case(lateral.format("docs.owner = d.owner"), policy=policy)
     app.configure(declare([*(Case(sql, policy=policy) for sql in queries), confined]))
     status, output = app.run("check")
-    assert (status, output.count(f"or add `{line}`")) == (1, len(queries)), output
+    assert (status, output.count(f"or add `{line}`")) == (2, len(queries)), output
     app.start(declare([Case(sql, policy=policy, options=line) for sql in queries]))
     for number in range(len(queries)):
         assert app.rows(f"q{number}", **CLAIMS) == [{"id": 1, "last": 2}]

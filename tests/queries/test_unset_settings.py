@@ -45,6 +45,7 @@ GRANTING = [
     ("text", f"return coalesce({WHO}, 'b')", "tenant = f()"),
     ("bool", f"return coalesce({WHO}, '') = ''", "f() or id = 1"),
     ("bool", f"-- True if it is null\nreturn coalesce({WHO} = 'b', true)", "f()"),
+    ("bool", f"return coalesce({WHO}, 'b') like 'b%'", "f() and id = 2"),
     ("text", f"return coalesce({WHO}, {ORG})", "coalesce(tenant = f(), true)"),
     ("bool", f"-- Callers set app.who\nreturn {WHO} is null", "f()"),
     ("bool", f"return '--' <> E'\\'--' and $q$--$q$ <> '' and {WHO} is null", "f()"),
@@ -132,6 +133,7 @@ def test_a_missing_claim_is_null_whoever_has_read_before(app, role, pool_mode, r
     [
         f"{ORG} is null or tenant = {ORG}",
         f"tenant like coalesce({ORG}, '%')",
+        *EQUIVALENT,
     ],
 )
 def test_a_missing_claim_that_can_grant_rows_is_refused_with_a_warning(app, role, condition):
@@ -145,27 +147,9 @@ def test_a_missing_claim_that_can_grant_rows_is_refused_with_a_warning(app, role
 
 
 @pytest.mark.parametrize("condition", EQUIVALENT)
-def test_a_compared_claim_that_may_grant_rows_gets_a_warning_with_the_fix(app, role, condition):
+def test_an_admitted_caller_without_a_claim_gets_the_rows_of_null(app, role, condition):
     app.sql(f"create policy own on notes using (id > 0 and {condition})")
-    config = f'[queries.notes]\nsql = "{IDS}"\nrow_security = "{role}"\n'
-    fix = '"request.jwt.claim.org" = "claims.org"'
-    app.configure(config)
-    code, output = app.run("check")
-    assert (code, fix in output) == (0, True), output
-    start(app, config, f"settings = {{ {fix} }}")
-    assert app.get("notes", sub="ann").status_code == 403
-
-
-@pytest.mark.parametrize(
-    ("condition", "settings"),
-    [
-        *((condition, "") for condition in EQUIVALENT),
-        (f"coalesce(tenant = {ORG}, true)", '"request.jwt.claim.org" = ""'),
-    ],
-)
-def test_an_admitted_caller_without_a_claim_gets_the_rows_of_null(app, role, condition, settings):
-    app.sql(f"create policy own on notes using (id > 0 and {condition})")
-    app.expected_warnings.append("cannot rule out")
+    settings = '"request.jwt.claim.org" = ""'
     config = f'[queries.notes]\nsql = "{IDS}"\nrow_security = "{role}"\n'
     start(app, config, f"connections = 1\nsettings = {{ {settings} }}")
     assert ids(app.rows("notes", sub="bob", org="b")) == [2]
@@ -201,21 +185,23 @@ def test_a_missing_setting_is_not_compared_as_an_empty_one(app, role, name, cond
         assert not is_claim or bool(app.rows("notes", sub="ann", org=value)) == bool(value)
 
 
-def test_a_computed_name_of_a_setting_gets_a_warning(app, role):
+def test_a_function_that_computes_the_name_of_a_setting_is_refused(app, role):
     names = ["'app.' || 'who'", "concat('app.who')", "'request.jwt.claim.' || 'sub'", "'app.who'"]
     cases = [("text", f"return current_setting({name}, true)", "tenant = f()") for name in names]
     app.configure(declare(app, role, cases)[0])
     code, output = app.run("check")
-    assert (code, set(re.findall(r"`(\w+)\(\)` computes", output))) == (0, {"f0", "f1"}), output
+    refused = re.findall(r"settings that `(\w+)\(\)` reads.*`reads_settings = ", output)
+    assert (code, set(refused)) == (2, {"f0", "f1"}), output
 
 
-def test_a_configured_setting_is_filled_for_a_function_that_computes_its_name(app, role):
+def test_a_listed_setting_is_required_for_a_function_that_computes_its_name(app, role):
     case = ("text", "return current_setting('app.' || 'org', true)", "f() is null or tenant = f()")
     config, names = declare(app, role, [case])
-    app.expected_warnings.append("computes the name of a setting")
+    config = config.replace("reads = []", 'reads = []\nreads_settings = ["app.org"]')
     start(app, config, 'settings = { "app.org" = "claims.org", "app.plan" = "claims.plan" }')
     for name in names:
         assert [ids(app.rows(name, sub="ann", org=org)) for org in "ab"] == [[1], [2]], name
+        assert app.get(name, sub="ann").status_code == 403, name
 
 
 def declare_policies(app: App, role: str, conditions: list[str]) -> str:
@@ -252,7 +238,11 @@ def test_a_negated_comparison_does_not_admit_a_caller_without_the_claim(
     start(app, declare_policies(app, role, conditions), "connections = 1")
     for number, condition in enumerate(conditions):
         assert ids(app.rows(f"t{number}", sub="bob", org="b")) == [1, 2], condition
-        assert app.rows(f"t{number}", sub="ann") == [], condition
+        if f"`t{number}`: callers without `claims.org` are refused" in app.log():
+            assert app.get(f"t{number}", sub="ann").status_code == 403, condition
+        else:
+            assert app.rows(f"t{number}", sub="ann") == [], condition
+    assert app.rows("t1", sub="ann") == []
 
 
 def start_showing_backends(app: App, role: str, condition: str) -> None:
@@ -308,20 +298,22 @@ def test_a_pooler_without_a_direct_address_serves_only_what_does_not_need_null(
     app.sql(f"""insert into notes values (3, '');
         create function org() returns text language plpgsql stable as
             $$ begin return nullif({ORG}, ''); end $$""")
-    config = declare_policies(app, role, [*served, f"not (tenant = {ORG})"])
+    refused = [f"not (tenant = {ORG})", "current_setting('app.org', true) is not null"]
+    config = declare_policies(app, role, [*served, *refused])
     app.database = pgbouncer_url.removesuffix("postgres") + app.db.info.dbname
     # The application has used more of the pooler's backends than Tidings needs.
     with ExitStack() as stack:
         for _ in range(10):
             connection = stack.enter_context(psycopg.connect(app.database))
-            connection.execute("set local request.jwt.claim.org = 'a'")
+            connection.execute("set local request.jwt.claim.org = 'a'; set local app.org = 'a'")
     request.addfinalizer(app.stop)
     app.expected_warnings.append("`database.replication_url`")
-    start(app, config, 'capture = "poll"\nconnections = 1')
+    start(app, config, 'capture = "poll"\nconnections = 1\nsettings = { "app.org" = "" }')
     for number, condition in enumerate(served):
         assert ids(app.rows(f"t{number}", sub="bob", org="b")) == [2], condition
         assert app.rows(f"t{number}", sub="ann") == [], condition
-    assert app.get(f"t{len(served)}", sub="ann").status_code == 500
+    for number, condition in enumerate(refused, len(served)):
+        assert app.get(f"t{number}", sub="ann").status_code == 500, condition
     assert "a caller lacks `request.jwt.claim.org`" in app.log()
 
 

@@ -23,7 +23,7 @@ pub struct Reads {
     pub settings: BTreeMap<String, SettingRead>,
     /// If there are such settings, the code through which they can affect the statement.
     pub code: Vec<Code>,
-    /// The functions that compute the name of a setting, which `settings` therefore lacks.
+    /// The functions that may read settings which `settings` lacks, as by computing their names.
     pub computed_setting_readers: BTreeSet<String>,
     /// True if row policies would apply to the role of the session.
     pub is_filtered: bool,

@@ -227,11 +227,14 @@ where not exists (select from source
     where code ~* ('(set_config\s*\(\s*''|\mset\s+(local\s+)?|[{,]"?)' || found[2] || '\M'))
 group by 1"#;
 
-/// The [`CALLEES`] that pass `current_setting` neither a literal nor the name of a claim's setting.
+/// The [`CALLEES`] that pass `current_setting` neither a literal nor the name of a claim's setting,
+/// and those whose language cannot be searched.
 const COMPUTED_SETTING_READERS: &str = r"
     select proname from callee join pg_proc p using (oid)
-    where coalesce(pg_get_function_sqlbody(oid), regexp_replace(prosrc, COMMENTS))
+    where (coalesce(pg_get_function_sqlbody(oid), regexp_replace(prosrc, COMMENTS))
             ~* '\mcurrent_setting\s*\((?![\s(]*''(request\.jwt\.claim\.|[^'']*''(::\w+)?\s*[,)]))'
+            or provolatile <> 'i' and prolang not in (select l.oid from pg_language l
+                where lanname in ('internal', 'sql', 'plpgsql')))
         and not exists (
             select from pg_depend where classid = p.tableoid and objid = p.oid and deptype = 'e')";
 

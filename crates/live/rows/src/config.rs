@@ -167,6 +167,9 @@ pub struct QuerySpec {
     /// The tables that its functions read.
     #[serde(default, deserialize_with = "one_or_many")]
     pub reads: Option<Vec<String>>,
+    /// The Postgres settings that its functions read by names that Tidings cannot list.
+    #[serde(default, deserialize_with = "one_or_many")]
+    pub reads_settings: Option<Vec<String>>,
     /// The tables whose rows it is meant to read without the policy.
     #[serde(default, deserialize_with = "one_or_many")]
     pub unfiltered_tables: Option<Vec<String>>,

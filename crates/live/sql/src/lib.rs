@@ -83,7 +83,7 @@ pub use routing::{
     Alternative, Conversion, Link, Partitioning, Path, Reach, ReadPlan, Selectivity, Trace,
     can_look_up,
 };
-pub use session::{Settings, UNSET_SETTING_REFUSAL};
+pub use session::Settings;
 pub use window::WindowPlan;
 
 #[cfg(test)]

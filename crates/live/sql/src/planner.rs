@@ -53,6 +53,8 @@ pub struct Options<'a> {
     pub capture: CaptureMode,
     /// The tables that its functions read.
     pub reads: Option<&'a [String]>,
+    /// The settings that its functions read by names that Tidings cannot list.
+    pub reads_settings: Option<&'a [String]>,
     /// The tables whose rows it is meant to read without the policy.
     pub unfiltered_tables: &'a [String],
     /// The declared types of columns.

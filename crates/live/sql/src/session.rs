@@ -20,10 +20,11 @@ use std::collections::BTreeMap;
 
 use auth::Claims;
 use database::{
-    Code, Description, Error, Reads, Row, Session, SettingRead, SettingUse, Value, WithoutNull,
+    Description, Error, Reads, Row, Session, SettingRead, SettingUse, Value, WithoutNull,
 };
 use serde_json::{Map, Value as Json};
 
+use crate::error::PlanError;
 use crate::input::{BindError, Inputs, Source};
 use crate::planner::Planner;
 use crate::text::Text;
@@ -32,8 +33,13 @@ use crate::unset::{self, Effect};
 const CLAIMS_PREFIX: &str = "request.jwt.";
 const CLAIM_PREFIX: &str = "request.jwt.claim.";
 
-/// Part of each refusal of a function that an earlier release may have served.
-pub const UNSET_SETTING_REFUSAL: &str = "cannot rule out that this grants rows";
+/// What is known of a setting that a declaration lists, because a function computes its name.
+const LISTED: SettingRead = SettingRead {
+    usage: SettingUse::Expression,
+    is_only_compared: false,
+    is_empty_like_null: false,
+    is_unmatched_like_null: false,
+};
 
 /// The settings of an application's connection by name, with `None` for one that is not set.
 pub type Settings = BTreeMap<String, Option<String>>;
@@ -67,8 +73,6 @@ enum Fallback {
     Null,
     /// NULL, for a caller who has the claim `sub`.
     NullForUsers,
-    /// NULL or, behind a pooler that cannot be bypassed, possibly `''`.
-    Unset,
     Refuse,
 }
 
@@ -89,7 +93,7 @@ impl Setting {
                 Ok(value.into())
             }
             _ if let Some(Some(empty)) = stated => Ok(empty.as_str().into()),
-            Fallback::OptionalClaim(_) | Fallback::Null | Fallback::Unset => Ok(Json::Null),
+            Fallback::OptionalClaim(_) | Fallback::Null => Ok(Json::Null),
             Fallback::NullForUsers if claim(claims.members(), "sub").is_some() => Ok(Json::Null),
             _ if stated.is_some() && self.can_null_grant => Err(BindError::Param(format!(
                 "the connection has not set `{name}`, and Tidings cannot rule out that NULL grants \
@@ -181,7 +185,7 @@ impl Planner<'_> {
         text: &Text,
         statement: &Reads,
         policies: &Reads,
-    ) -> Result<UsedSettings, String> {
+    ) -> Result<UsedSettings, PlanError> {
         let mut both = Reads {
             settings: policies.settings.clone(),
             ..Reads::default()
@@ -191,29 +195,35 @@ impl Planner<'_> {
             if read.usage == SettingUse::Expression && !is_filled_by_claims(name) {
                 return Err(format!(
                     "only a row policy can read the setting `{name}`; pass the value as a parameter"
-                ));
+                )
+                .into());
             }
             both.add_setting(name.clone(), read);
         }
-        let settings = both.settings;
         let readers = &statement.computed_setting_readers | &policies.computed_setting_readers;
-        for function in &readers {
-            self.warnings.insert(format!(
-                "`{function}()` computes the name of a setting, so Tidings cannot refuse a caller \
-                 who lacks it, and a condition that admits NULL then admits every row; list the \
-                 setting in `database.settings`, and write its name as one literal"
-            ));
+        if let Some(function) = readers.first()
+            && self.options.reads_settings.is_none()
+        {
+            return Err(PlanError::malformed(self.cannot_list_settings(function)));
         }
+        let listed = self.options.reads_settings.unwrap_or_default().iter();
+        let listed = Vec::from_iter(listed.map(|name| name.to_ascii_lowercase()));
+        for name in &listed {
+            both.add_setting(name.clone(), LISTED);
+        }
+        let settings = both.settings;
         let mut named = Vec::new();
-        if !readers.is_empty() {
-            named = self.configured_settings(&settings);
-        }
         // A function can append the name of any claim to the prefix.
         let any_claim = settings.get(CLAIM_PREFIX);
         let may_read_any =
             !readers.is_empty() || any_claim.is_some_and(|read| !read.is_empty_like_null);
         for (name, read) in settings {
-            named.extend(self.setting(name, read, text, &statement.code)?);
+            let effect = if listed.contains(&name) {
+                Effect::CanGrant
+            } else {
+                unset::effect(&name, text, &statement.code)
+            };
+            named.extend(self.setting(name, read, effect)?);
         }
         Ok(UsedSettings {
             named,
@@ -221,21 +231,17 @@ impl Planner<'_> {
         })
     }
 
-    /// Each setting of `database.settings` that is not among the `named` ones. Any of them may be
-    /// the one whose name a function computes, so none is required.
-    fn configured_settings(&self, named: &BTreeMap<String, SettingRead>) -> Vec<Setting> {
-        let setting = |(name, source): (&String, &String)| {
-            let name = name.to_ascii_lowercase();
-            let path = source.strip_prefix("claims.")?;
-            (!named.contains_key(&name)).then(|| Setting {
-                name,
-                fallback: Fallback::OptionalClaim(path.to_owned()),
-                can_null_grant: false,
-                without_null: Some(WithoutNull::Empty),
-            })
+    fn cannot_list_settings(&self, function: &str) -> String {
+        let is_query = self.options.posted.is_none() && !self.options.lacks_refresh_key;
+        let line = if is_query {
+            ", or list them, as in `reads_settings = [\"app.tenant\"]`"
+        } else {
+            ""
         };
-        let configured = self.options.settings.into_iter().flatten();
-        configured.filter_map(setting).collect()
+        format!(
+            "Tidings cannot list the settings that `{function}()` reads, and so cannot refuse a \
+             caller who lacks one; write each name as one literal, in SQL or PL/pgSQL{line}"
+        )
     }
 
     /// Returns `None` for a setting that needs no input, because the claims are one.
@@ -243,38 +249,33 @@ impl Planner<'_> {
         &mut self,
         name: String,
         read: SettingRead,
-        text: &Text,
-        code: &[Code],
-    ) -> Result<Option<Setting>, String> {
-        let effect = || unset::effect(&name, text, code);
+        effect: Effect,
+    ) -> Result<Option<Setting>, PlanError> {
         let mut configured = self.options.settings.into_iter().flatten();
         let fallback = match configured.find(|(key, _)| key.eq_ignore_ascii_case(&name)) {
             Some((_, source)) => match source.strip_prefix("claims.") {
                 Some(path) => Fallback::Claim(path.to_owned()),
-                None => Fallback::Unset,
+                None => Fallback::Null,
             },
             None if is_filled_by_claims(&name) && self.options.role.is_some() => {
                 let claim = name.strip_prefix(CLAIM_PREFIX);
                 match claim.filter(|claim| !is_always_set(claim)) {
-                    Some(claim) if !read.is_only_compared => self.claim_fallback(claim, effect()),
-                    Some(claim) if !read.is_empty_like_null => {
-                        self.compared_claim_fallback(claim, effect())
+                    Some(claim) if !read.is_only_compared || !read.is_empty_like_null => {
+                        self.claim_fallback(claim, effect)
                     }
-                    _ if self.options.posted.is_some() => Fallback::Unset,
+                    _ if self.options.posted.is_some() => Fallback::Null,
                     _ => return Ok(None),
                 }
             }
-            None => self.fallback(&name, read.usage, effect())?,
+            None => self.fallback(&name, read.usage, effect)?,
         };
         // A connection that has not set it passes such a test too.
         let is_test = read.usage == SettingUse::Test && fallback == Fallback::Refuse;
-        let can_null_grant = !read.is_only_compared && !is_test && effect() != Effect::Harmless;
+        let can_null_grant = !read.is_only_compared && !is_test && effect != Effect::Harmless;
         let without_null = if read.is_empty_like_null {
             None
         } else if read.is_unmatched_like_null {
             Some(WithoutNull::Unmatched)
-        } else if fallback == Fallback::Unset && !is_filled_by_claims(&name) {
-            Some(WithoutNull::Empty)
         } else {
             Some(WithoutNull::Fail)
         };
@@ -284,19 +285,6 @@ impl Planner<'_> {
             can_null_grant,
             without_null,
         }))
-    }
-
-    /// Like [`claim_fallback`](Self::claim_fallback), for a claim that is only compared, as in
-    /// `coalesce(org = CLAIM, true)`. Earlier releases served its callers, so none is refused.
-    fn compared_claim_fallback(&mut self, claim: &str, effect: Effect) -> Fallback {
-        if effect >= Effect::CanGrant {
-            self.warnings.insert(format!(
-                "Tidings cannot rule out that NULL grants rows to callers without \
-                 `claims.{claim}`; to refuse them, write \"{CLAIM_PREFIX}{claim}\" = \
-                 \"claims.{claim}\" in `database.settings`, or to admit them, = \"\""
-            ));
-        }
-        Fallback::Null
     }
 
     /// Decides about callers who lack `claim`. A refusal gets a warning, because it would otherwise
@@ -319,29 +307,28 @@ impl Planner<'_> {
         name: &str,
         usage: SettingUse,
         effect: Effect,
-    ) -> Result<Fallback, String> {
+    ) -> Result<Fallback, PlanError> {
         // A policy's own text shows that it needs the value, unless it only tries a claim's name.
         let is_required = usage == SettingUse::Expression && !name.starts_with(CLAIMS_PREFIX);
         let fallback = match (usage, effect) {
-            (SettingUse::Optional, _) => Fallback::Unset,
-            (SettingUse::Test, _) if effect != Effect::GrantsEveryRow => Fallback::Unset,
+            (SettingUse::Optional, _) => Fallback::Null,
             (_, Effect::Harmless) if !is_required => Fallback::Null,
             (_, Effect::NeedsSubject) if !is_required && self.options.role.is_some() => {
                 Fallback::NullForUsers
             }
             _ if self.options.posted.is_some() => return Ok(Fallback::Refuse),
             _ if self.options.settings.is_none() => {
-                return Err(format!(
+                return Err(PlanError::malformed(format!(
                     "a function reads the setting `{name}`, which only a query can fill, and \
-                     Tidings {UNSET_SETTING_REFUSAL}; use a claim in its place"
-                ));
+                     Tidings cannot rule out that this grants rows; use a claim in its place"
+                )));
             }
-            _ if is_required => return Err(unfilled(name)),
+            _ if is_required => return Err(unfilled(name).into()),
             _ => {
-                return Err(format!(
-                    "{}. Tidings {UNSET_SETTING_REFUSAL}",
+                return Err(PlanError::malformed(format!(
+                    "{}. Tidings cannot rule out that this grants rows",
                     unfilled(name)
-                ));
+                )));
             }
         };
         self.warnings.insert(unfilled(name));

@@ -139,7 +139,7 @@ impl Loader<'_> {
     ) -> Result<(), Error> {
         let refused = std::mem::take(&mut self.refusals);
         for error in result.err().into_iter().chain(refused) {
-            let is_malformed = matches!(error, PlanError::Malformed(..));
+            let is_fatal = matches!(error, PlanError::Malformed(..));
             match error {
                 PlanError::Database(Error::Locked) => self.schema.locked += 1,
                 PlanError::Database(error) => return Err(error),
@@ -149,8 +149,8 @@ impl Loader<'_> {
                         section,
                         name: name.to_owned(),
                         key,
-                        is_fatal: is_malformed || message.contains(sql::UNSET_SETTING_REFUSAL),
                         message,
+                        is_fatal,
                     });
                 }
             }
@@ -273,6 +273,7 @@ impl Loader<'_> {
             lacks_refresh_key: matches!(kind, QueryKind::Channel),
             capture: self.limits.database.capture,
             reads: spec.reads.as_deref(),
+            reads_settings: spec.reads_settings.as_deref(),
             unfiltered_tables: spec.unfiltered_tables.as_deref().unwrap_or_default(),
             types: spec.types.as_ref(),
             settings: Some(&self.config.settings),
