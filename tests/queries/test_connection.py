@@ -342,12 +342,15 @@ def test_a_setting_of_the_application_has_the_callers_value_or_is_named(app, rol
         create policy own on notes using (tenant() is null or tenant = tenant())""")
     declared = f'[queries.notes]\nsql = "{IDS}"\nrow_security = "{role}"\n'
     app.expected_warnings.append(DISABLED)
-    # A first start fails only for a function that an earlier release served.
     backend = start(app, declared if body == "expression" else "")
-    app.stop()
-    app.start(LIVE + declared)
-    assert app.get("notes", sub="ann").status_code == 500
-    assert "`app.tenant`" in app.log()
+    if body == "expression":
+        assert app.get("notes", sub="ann").status_code == 500
+        assert "`app.tenant`" in app.log()
+    else:
+        # A function whose unset setting can grant rows prevents a start.
+        app.configure(LIVE + declared)
+        code, output = app.run("check")
+        assert (code, "`app.tenant`" in output) == (2, True), output
     assert "`app.tenant`" in refusal(backend.post(IDS, role=role))
     pages = []
     with connect(app.database) as connection:
