@@ -16,13 +16,13 @@ EXPIRING_CHANNELS = """
 policy = "true"
 events = ["message"]
 history = 20
-history_age_ms = 200
+history_age_ms = "200ms"
 
 [channels.lasting]
 policy = "true"
 events = ["message"]
 history = 20
-history_age_ms = 3600000
+history_age_ms = "1h"
 """
 
 

@@ -17,7 +17,7 @@ use crate::queries::fixture::serve;
 use crate::report::{Figure, Section};
 use crate::soak::resources::visit;
 
-const EVENT_RETENTION: &str = "[[events.retention]]\nscope = 'acme/carts'\nmax_age_ms = 1000";
+const EVENT_RETENTION: &str = "[[events.retention]]\nscope = 'acme/carts'\nmax_age_ms = '1s'";
 const DOCUMENT_RETENTION: &str = "[[documents.retention]]\npath = '/logs/'\nmax_versions = 10";
 
 /// The age of [`EVENT_RETENTION`], and two of the server's passes.

@@ -4,6 +4,7 @@
 //! it. A key nobody knows and a value out of its range end the start and name the key, where it
 //! was set and what it should be. Nothing falls back to a default in silence.
 
+pub(crate) mod age;
 mod bucket;
 mod bus;
 mod capacity;
@@ -23,6 +24,7 @@ mod pusher;
 mod queries;
 mod read;
 mod recordings;
+mod refusals;
 mod relay;
 mod retention;
 mod row_security;
@@ -56,6 +58,7 @@ pub(crate) use key::LogFormat;
 use key::Shown;
 use location::Locations;
 use queries::QueryTables;
+use refusals::Refusals;
 use relay::RelaySettings;
 pub(crate) use secret::Secret;
 use session::SessionSettings;
@@ -170,6 +173,7 @@ pub(crate) struct Settings {
     /// Their values, which a reload compares. Any of them may be confidential.
     pub(crate) values: BTreeMap<String, Option<Secret>>,
     pub(crate) locations: Locations,
+    pub(crate) refusals: Refusals,
 }
 
 /// Who may issue JSON web tokens, and what these must say.
@@ -255,6 +259,7 @@ impl Default for Settings {
             configured: BTreeSet::new(),
             values: BTreeMap::new(),
             locations: Locations::default(),
+            refusals: Refusals::default(),
         }
     }
 }
@@ -288,14 +293,28 @@ impl Settings {
         flags: &[Flag<'_>],
         environment: impl IntoIterator<Item = (std::ffi::OsString, std::ffi::OsString)>,
     ) -> Result<Self, ConfigError> {
-        let mut settings = Self::default();
-        settings.read_file(files.config.as_deref())?;
-        settings.read_environment(environment)?;
+        let settings = Self::read(files, flags, environment)?;
+        settings.refusals.check()?;
+        Ok(settings)
+    }
+
+    /// Like [`load`](Self::load), but leaves the [`refusals`](Self::refusals) to the caller.
+    pub(crate) fn read(
+        files: &FileFlags,
+        flags: &[Flag<'_>],
+        environment: impl IntoIterator<Item = (std::ffi::OsString, std::ffi::OsString)>,
+    ) -> Result<Self, ConfigError> {
         let named = [
             Flag::new("--data", "serve.data", files.data.as_deref()),
             Flag::new("--tokens", "auth.tokens", files.tokens.as_deref()),
         ];
-        settings.with_flags(named.iter().chain(flags))
+        let mut settings = Self::default();
+        settings
+            .read_file(files.config.as_deref())
+            .and_then(|()| settings.read_environment(environment))
+            .and_then(|()| settings.apply_flags(named.iter().chain(flags)))
+            .map_err(|error| settings.after_refusals(error))?;
+        Ok(settings)
     }
 
     /// Like [`load`](Self::load), with `text` in place of the configuration file.
@@ -303,13 +322,15 @@ impl Settings {
         let mut settings = Self::default();
         settings.read_text(name, text)?;
         settings.read_environment(std::env::vars_os())?;
-        settings.with_flags(flags.iter())
+        settings.apply_flags(flags.iter())?;
+        settings.refusals.check()?;
+        Ok(settings)
     }
 
-    fn with_flags<'a>(
-        mut self,
+    fn apply_flags<'a>(
+        &mut self,
         flags: impl Iterator<Item = &'a Flag<'a>>,
-    ) -> Result<Self, ConfigError> {
+    ) -> Result<(), ConfigError> {
         for Flag { flag, key, value } in flags {
             if let Some(value) = value {
                 let key = keys::find(key).expect("every flag stands for a key of the table");
@@ -319,8 +340,7 @@ impl Settings {
         self.check_sectionless_variables()?;
         self.adopt_database_urls()?;
         self.expand_embedded_paths();
-        self.check().map_err(|error| self.locate_invalid(error))?;
-        Ok(self)
+        self.check().map_err(|error| self.locate_invalid(error))
     }
 
     /// True if other nodes can share this one's data.
@@ -468,7 +488,7 @@ impl Settings {
             };
             text += &format!("# {}\n{value}\n", key.about);
         }
-        let declarations = self.channels.print() + &self.queries.print();
+        let declarations = self.channels.with_units().print() + &self.queries.print();
         text += &self.print_retention();
         text + &declarations + &self.print_webhooks() + &self.pusher.print()
     }

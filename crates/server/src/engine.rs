@@ -29,15 +29,21 @@ pub(crate) struct DatabaseFlags {
 
 impl DatabaseFlags {
     pub(crate) fn settings(&self) -> Result<Settings, ConfigError> {
-        let files = FileFlags {
+        let flags = [Flag::database(self.database.as_deref())];
+        Settings::load(&self.files(), &flags, std::env::vars_os())
+    }
+
+    /// Like [`settings`](Self::settings), but leaves the refusals to the caller.
+    pub(crate) fn read(&self) -> Result<Settings, ConfigError> {
+        let flags = [Flag::database(self.database.as_deref())];
+        Settings::read(&self.files(), &flags, std::env::vars_os())
+    }
+
+    fn files(&self) -> FileFlags {
+        FileFlags {
             config: self.config.clone(),
             ..FileFlags::default()
-        };
-        Settings::load(
-            &files,
-            &[Flag::database(self.database.as_deref())],
-            std::env::vars_os(),
-        )
+        }
     }
 }
 

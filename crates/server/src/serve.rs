@@ -49,7 +49,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinSet;
 
 use crate::admin::{self, Audience, Parts, Status};
-use crate::config::{Capacity, ConfigError, FileFlags, Flag, Settings};
+use crate::config::{AccessError, Capacity, ConfigError, FileFlags, Flag, Settings};
 use crate::disks::Disks;
 use crate::engine::{self, Checked};
 use crate::event_log;
@@ -122,6 +122,7 @@ pub(crate) struct ServeArgs {
 }
 
 impl ServeArgs {
+    /// Leaves the refusals to the caller only with `--check`.
     fn settings(&self, front: &FrontFlags, more: Vec<Flag<'_>>) -> Result<Settings, ConfigError> {
         let to = front.to.join(",");
         let flags = [
@@ -160,7 +161,11 @@ impl ServeArgs {
             ),
         ];
         let flags = Vec::from_iter(flags.into_iter().chain(more));
-        Settings::load(&self.files, &flags, std::env::vars_os())
+        let settings = Settings::read(&self.files, &flags, std::env::vars_os())?;
+        if !self.check || self.print_config {
+            settings.refusals().check()?;
+        }
+        Ok(settings)
     }
 }
 
@@ -239,14 +244,12 @@ fn run_with<'a>(
         io::stdout().write_all(settings.print().as_bytes())?;
         return Ok(());
     }
-    settings.check_data_dir()?;
-    settings.check_webhooks(None)?;
-    settings.pusher_apps()?;
-    let access = access.map_err(|error| settings.locate(error))?;
+    let refusals = settings.refusals();
+    let access = check_basics(&settings, access).or_else(|error| refusals.before(Err(error)))?;
     let fallback = is_dev_command.then(|| dev::fall_back_to_polling(&mut settings));
     let fallback = fallback.flatten().unwrap_or_default();
     if args.check {
-        check(&settings, &access).map_err(|error| settings.locate(error))?;
+        refusals.before(check(&settings, &access).map_err(|error| settings.locate(error)))?;
         say!("{fallback}The configuration is valid.");
         return Ok(());
     }
@@ -278,6 +281,17 @@ fn run_with<'a>(
         }
     }
     outcome.map_err(|error| settings.locate(error))
+}
+
+/// Fails with the mistakes that can be found before anything is opened.
+fn check_basics(
+    settings: &Settings,
+    access: Result<Access, AccessError>,
+) -> anyhow::Result<Access> {
+    settings.check_data_dir()?;
+    settings.check_webhooks(None)?;
+    settings.pusher_apps()?;
+    access.map_err(|error| settings.locate(error))
 }
 
 /// Raises the open-file limit, fills in the defaults that depend on the machine or on other

@@ -6,18 +6,20 @@
 //! is none, as a text: the URL of a back end is another in every place.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use channels::{Declaration, Declarations, Right, Spec};
 use serde::Deserialize;
 use toml::{Table, Value};
 
 use super::error::in_toml_terms;
-use super::{ConfigError, value};
+use super::{ConfigError, age, value};
 
 /// The section, and what the variables of its keys begin with.
 pub(super) const SECTION: &str = "channels";
 const VARIABLES: &str = "TIDINGS_CHANNELS_";
 const RECORDS: &str = "records";
+pub(super) const HISTORY_AGE: &str = "history_age_ms";
 
 /// The channels as they are written, by name.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -27,9 +29,7 @@ impl ChannelTables {
     /// Takes the table of one channel. A boolean or a duration may have any form that others have.
     pub(super) fn insert(&mut self, name: &str, mut table: Table) {
         for (key, typed) in &mut table {
-            let text = typed
-                .as_str()
-                .map_or_else(|| typed.to_string(), str::to_owned);
+            let text = value::text(typed);
             let boolean = value::boolean(text.trim()).map(Value::Boolean);
             let mut readings = duration(key, &text).into_iter().chain(boolean);
             if let Some(reading) = readings.find(|reading| parse_key(name, key, reading).is_ok()) {
@@ -139,7 +139,19 @@ impl ChannelTables {
         specs.collect()
     }
 
-    /// The channels as a configuration file has them.
+    /// The same channels, with each age in the form that a configuration file needs.
+    pub(super) fn with_units(&self) -> Self {
+        let mut tables = self.0.clone();
+        for table in tables.values_mut() {
+            if let Some(age_ms) = table.get(HISTORY_AGE).and_then(Value::as_integer) {
+                let age = age::print(Duration::from_millis(age_ms.unsigned_abs()));
+                table.insert(HISTORY_AGE.to_owned(), age.into());
+            }
+        }
+        Self(tables)
+    }
+
+    /// The channels as TOML. Nodes compare this text, so its ages stay numbers.
     pub(super) fn print(&self) -> String {
         let section = BTreeMap::from([(SECTION, &self.0)]);
         let text = (!self.0.is_empty()).then(|| toml::to_string(&section));
@@ -164,6 +176,10 @@ fn parse_key(name: &str, key: &str, value: &Value) -> Result<(), ConfigError> {
 /// Adds the key, and the fix for a quoted number or boolean, to an error of [`parse_key`].
 fn name_key(mut error: ConfigError, key: &str, value: &Value) -> ConfigError {
     if let ConfigError::Channel { name, message } = &mut error {
+        if key == HISTORY_AGE {
+            *message = format!("{key}: expected {}, not {value}", age::WANTED);
+            return error;
+        }
         if !message.starts_with(key) && !message.contains(&format!("`{key}`")) {
             *message = format!("{key}: {}", in_toml_terms(message));
         }

@@ -12,7 +12,7 @@ use rows::{RouteConfig, Values};
 
 use super::error::BACKSLASH_FIX;
 use super::secret::{SECRET_LEN_MIN, Secret};
-use super::{ConfigError, NotifyRoot, Settings, recordings, value};
+use super::{ConfigError, NotifyRoot, Settings, age, recordings, value};
 
 pub(super) type Field<T> = fn(&mut Settings) -> &mut T;
 
@@ -27,6 +27,8 @@ pub(crate) struct Key {
 /// What a key may hold.
 pub(super) enum Kind {
     Address(Field<SocketAddr>),
+    /// The time after which data is deleted, and its maximum in milliseconds.
+    Age(u64, Field<Duration>),
     /// A list that differs from an empty one while it is unset.
     Allowlist(Field<Option<Vec<String>>>),
     Capture(Field<CaptureMode>),
@@ -132,6 +134,7 @@ impl Key {
             }
             Kind::Address(_) | Kind::Listener(_) => value::address(word),
             Kind::Flag(_) | Kind::Switch(_) => value::boolean(word).map(|it| it.to_string()),
+            Kind::Age(..) => Some(word.to_owned()),
             Kind::Capture(_)
             | Kind::Format(_)
             | Kind::Interval(..)
@@ -161,6 +164,14 @@ impl Key {
             Kind::OptionalPath(_) | Kind::Path(_) | Kind::Root(_)
         );
         is_path && plain.starts_with('$')
+    }
+
+    /// Why no server starts with a value that could be read.
+    pub(super) fn refusal(&self, plain: &str, location: &str) -> Option<String> {
+        match self.kind {
+            Kind::Age(..) => age::missing_unit(self.name, plain, location),
+            _ => None,
+        }
     }
 
     /// Why an accepted value may not do what its author expects.
@@ -203,6 +214,10 @@ impl Key {
     pub(super) fn set(&self, settings: &mut Settings, value: &str) -> Option<()> {
         match &self.kind {
             Kind::Address(field) => *field(settings) = value.parse().ok()?,
+            Kind::Age(max, field) => {
+                let age = value::milliseconds(value).filter(|age| (1..=*max).contains(age))?;
+                *field(settings) = Duration::from_millis(age);
+            }
             Kind::Capture(field) => *field(settings) = capture_mode(value)?,
             Kind::Count(min, max, field) => {
                 *field(settings) = usize::try_from(within(value, *min, *max)?).ok()?;
@@ -287,6 +302,7 @@ impl Key {
         let quoted = |text: String| toml::Value::String(text).to_string();
         Some(match &self.kind {
             Kind::Address(field) => quoted(field(settings).to_string()),
+            Kind::Age(_, field) => quoted(age::print(*field(settings))),
             Kind::Capture(field) => quoted(match field(settings) {
                 CaptureMode::Poll => "poll".to_owned(),
                 CaptureMode::Stream => "stream".to_owned(),
@@ -347,6 +363,10 @@ impl Key {
     pub(super) fn wanted(&self) -> String {
         match &self.kind {
             Kind::Address(_) => ADDRESS.to_owned(),
+            Kind::Age(max, _) => {
+                let max = age::print(Duration::from_millis(*max));
+                format!("{}, of up to {max}", age::WANTED)
+            }
             Kind::Capture(_) => "\"stream\" or \"poll\"".to_owned(),
             Kind::Count(min, max, _)
             | Kind::Count64(min, max, _)

@@ -13,7 +13,7 @@ use super::queries::{self, QueryTables};
 use super::{
     ChannelTables, ConfigError, DEFAULT_FILE, DatabaseUrl, LOG_VARIABLE, Secret, Settings,
 };
-use super::{channels, keys, pusher, recordings, retention, suggest, value, webhooks};
+use super::{age, channels, keys, pusher, recordings, retention, suggest, value, webhooks};
 
 impl Settings {
     pub(super) fn read_file(&mut self, named: Option<&Path>) -> Result<(), ConfigError> {
@@ -110,9 +110,20 @@ impl Settings {
                     },
                 }));
             };
+            if let Some(age) = table.get(channels::HISTORY_AGE) {
+                let key = format!("{}.{name}.{}", channels::SECTION, channels::HISTORY_AGE);
+                self.require_unit(&key, &value::text(age));
+            }
             self.channels.insert(name, table.clone());
         }
         Ok(())
+    }
+
+    /// Refuses a bare number as the history's age, which has the full name `key`.
+    fn require_unit(&mut self, key: &str, typed: &str) {
+        let location = self.location_of(key);
+        let refusal = age::missing_unit(channels::HISTORY_AGE, typed, &location);
+        self.refusals.set(key, &location, refusal);
     }
 
     /// Reads `TIDINGS_SECTION_KEY` for the known sections, and ignores other variables.
@@ -181,7 +192,10 @@ impl Settings {
     fn set_channel_variable(&mut self, name: &str, value: &OsStr) -> Result<(), ConfigError> {
         let value = value.to_str().map(value::without_line_ending);
         if let Some(key) = value.and_then(|value| self.channels.set_variable(name, value)) {
-            self.locations.insert(key, name);
+            self.locations.insert(key.clone(), name);
+            if key.ends_with(channels::HISTORY_AGE) {
+                self.require_unit(&key, value.unwrap_or_default());
+            }
             return Ok(());
         }
         let declared: Vec<&str> = self.channels.names().collect();
@@ -211,6 +225,8 @@ impl Settings {
         if let Some(warning) = key.warning(typed, &plain) {
             say!("warning: {location}: {} {warning}", key.full_name());
         }
+        let refusal = key.refusal(&plain, location);
+        self.refusals.set(&key.full_name(), location, refusal);
         self.configured.insert(key.full_name());
         self.values.insert(key.full_name(), Secret::shared(&plain));
         self.locations.insert(key.full_name(), location);

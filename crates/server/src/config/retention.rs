@@ -6,7 +6,7 @@ use std::time::Duration;
 use toml::{Table, Value};
 use wire::DocPath;
 
-use super::{ConfigError, Secret, Settings, value};
+use super::{ConfigError, Secret, Settings, age, value};
 
 pub(super) const DOCUMENTS: &str = "documents.retention";
 pub(super) const EVENTS: &str = "events.retention";
@@ -15,9 +15,6 @@ const MAX_VERSIONS: &str = "max_versions";
 
 /// 100 years. A longer age is a mistake in its unit, and could overflow a timestamp.
 const AGE_MS_MAX: u64 = 36_500 * 24 * 3_600_000;
-
-/// A smaller number without a unit probably means days or hours, and would remove everything.
-const BARE_AGE_MS_MIN: u64 = 1000;
 
 /// What the two lists call the parts of a rule.
 struct List {
@@ -97,13 +94,13 @@ impl Settings {
     pub(crate) fn log_retention(&self) {
         for rule in &self.document_retention {
             let path = rule.path.to_string();
-            let archived_max_age = rule.archived_max_age.map(value::print_duration);
+            let archived_max_age = rule.archived_max_age.map(age::print);
             let max_versions = rule.max_versions;
             tracing::info!(path, max_versions, archived_max_age, "documents expire");
         }
         for rule in &self.events.retention {
             let scope = rule.scope.to_string();
-            let max_age = rule.max_age.map(value::print_duration);
+            let max_age = rule.max_age.map(age::print);
             let max_versions = rule.max_versions;
             tracing::info!(scope, max_versions, max_age, "events expire");
         }
@@ -146,6 +143,7 @@ impl Settings {
             }
             rules.push(rule);
         }
+        self.require_units(list, tables);
         let mut printed = Vec::from_iter(rules.iter().map(|rule| list.print(rule)));
         printed.sort_unstable();
         if !printed.is_empty() {
@@ -154,6 +152,16 @@ impl Settings {
                 .insert(name.to_owned(), Secret::shared(&printed.concat()));
         }
         Ok(rules)
+    }
+
+    fn require_units(&mut self, list: &List, tables: &Value) {
+        for (index, table) in tables.as_array().into_iter().flatten().enumerate() {
+            let typed = table.get(list.age_key).map(value::text);
+            if let Some(problem) = age::missing_unit(list.age_key, &typed.unwrap_or_default(), "") {
+                let message = self.rule_error(list, index, (list.age_key, problem));
+                self.refusals.add(message.to_string());
+            }
+        }
     }
 
     fn rule_error(&self, list: &List, index: usize, (key, problem): Mistake<'_>) -> ConfigError {
@@ -193,9 +201,8 @@ impl List {
             )
         })?;
         let max_versions = limit(table, MAX_VERSIONS, value::integer, "a positive integer")?;
-        let wanted =
-            "a duration of up to 36500d with its unit, such as \"7d\", \"2h\" or \"500ms\"";
-        let max_age_ms = limit(table, self.age_key, parse_age_ms, wanted)?;
+        let wanted = format!("{}, of up to 36500d", age::WANTED);
+        let max_age_ms = limit(table, self.age_key, parse_age_ms, &wanted)?;
         if max_versions.is_none() && max_age_ms.is_none() {
             let problem = format!(
                 "the rule has no limit; set `{MAX_VERSIONS}` or `{}`, or remove the rule",
@@ -244,8 +251,7 @@ fn limit(
 }
 
 fn parse_age_ms(text: &str) -> Option<u64> {
-    let lacks_unit = value::integer(text).is_some_and(|age| age < BARE_AGE_MS_MIN);
-    value::milliseconds(text).filter(|age| !lacks_unit && *age <= AGE_MS_MAX)
+    value::milliseconds(text).filter(|age| *age <= AGE_MS_MAX)
 }
 
 fn parse_path(text: &str) -> Result<DocPath, String> {
@@ -361,7 +367,7 @@ mod tests {
                 "6: documents.retention.archived_max_age_ms: expected a duration",
             ),
             (
-                "path = '/a'\narchived_max_age_ms = 30",
+                "path = '/a'\narchived_max_age_ms = '1y'",
                 "6: documents.retention.archived_max_age_ms: expected a duration",
             ),
             (

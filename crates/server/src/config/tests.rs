@@ -5,6 +5,7 @@ use std::ffi::OsString;
 use super::*;
 
 mod input;
+mod refusals;
 
 fn load(text: &str, variables: &[(&str, &str)], flags: &[Flag<'_>]) -> Result<Settings, String> {
     let dir = tempfile::tempdir().unwrap();

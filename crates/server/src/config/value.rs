@@ -8,6 +8,13 @@ use bytesize::ByteSize;
 pub(crate) use commands::value::{duration, path, without_line_ending};
 use jiff::SignedDuration;
 
+/// A string without its quotes, and any other value as TOML.
+pub(super) fn text(value: &toml::Value) -> String {
+    value
+        .as_str()
+        .map_or_else(|| value.to_string(), str::to_owned)
+}
+
 pub(super) fn boolean(text: &str) -> Option<bool> {
     match &*text.to_ascii_lowercase() {
         "true" | "yes" | "on" | "1" => Some(true),

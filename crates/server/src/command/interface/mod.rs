@@ -33,7 +33,7 @@ pub(crate) struct CheckArgs {
 
 pub(super) async fn check(args: &CheckArgs) -> anyhow::Result<()> {
     let old = args.against.as_deref().map(read).transpose()?;
-    let loaded = load(&args.database, true).await;
+    let loaded = load_for_check(&args.database).await;
     let mut output = Output::new(args.json);
     if args.json
         && let Err(error) = &loaded
@@ -84,7 +84,7 @@ fn fix(old: &Interface, current: &Interface) -> String {
 }
 
 pub(super) async fn types(flags: &DatabaseFlags) -> anyhow::Result<()> {
-    let (interface, _) = load(flags, false).await?;
+    let (interface, _) = load(flags.settings()?, false).await?;
     let module = typescript::module(&interface);
     Ok(Output::new(false).bytes(module.as_bytes())?)
 }
@@ -104,9 +104,15 @@ pub(crate) fn typescript(
     Ok(typescript::module(&Interface::new(manifest, settings)?))
 }
 
+/// Fails with every refused setting, and then with the problems of the declarations.
+async fn load_for_check(flags: &DatabaseFlags) -> anyhow::Result<(Interface, usize)> {
+    let settings = flags.read()?;
+    let refusals = settings.refusals();
+    refusals.before(load(settings, true).await)
+}
+
 /// Also counts the webhooks, if it is to `diagnose` them.
-async fn load(flags: &DatabaseFlags, diagnose: bool) -> anyhow::Result<(Interface, usize)> {
-    let settings = flags.settings()?;
+async fn load(settings: Settings, diagnose: bool) -> anyhow::Result<(Interface, usize)> {
     anyhow::ensure!(
         settings.file.is_some() || settings.uses_database(),
         ConfigError::NoFile

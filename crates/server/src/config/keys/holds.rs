@@ -184,7 +184,7 @@ pub(super) const KEYS: &[Key] = &[
     key(
         "holds",
         "replay_age_ms",
-        Kind::Millis(1, 365 * DAY_MS, |s| &mut s.holds.limits.replay_age),
+        Kind::Age(365 * DAY_MS, |s| &mut s.holds.limits.replay_age),
         "Maximum age of a message kept for replay.",
     ),
     key(

@@ -47,7 +47,7 @@ fn values_are_read_as_people_type_them() {
         ("limits.heartbeat_ms", "1.5 seconds", "1500"),
         ("limits.heartbeat_ms", "250ms", "250"),
         ("limits.lifetime_ms", "1h30m", "5400000"),
-        ("holds.replay_age_ms", "7d", "604800000"),
+        ("holds.replay_age_ms", "168h", "7d"),
         ("limits.memory_bytes", "512MB", "512000000"),
         ("limits.memory_bytes", "512Mi", "536870912"),
         ("holds.journal_bytes", "1.5 gib", "1610612736"),

@@ -46,7 +46,7 @@ max_versions = 5
 
 [[events.retention]]
 scope = "check/aging"
-max_age_ms = 2000
+max_age_ms = '2s'
 
 [[documents.retention]]
 path = "/check/bounded/"

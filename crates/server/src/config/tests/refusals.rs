@@ -1,0 +1,62 @@
+//! Settings that can be read, and that prevent a start.
+
+use super::load;
+
+const ROOM: &str = "[channels.room]\npolicy = 'true'\nhistory = 5\n";
+
+#[test]
+fn an_age_that_deletes_data_needs_a_unit_and_either_line_works() {
+    for (table, key) in [
+        ("[[events.retention]]\nscope = 'a'\n", "max_age_ms"),
+        (
+            "[[documents.retention]]\npath = '/a'\n",
+            "archived_max_age_ms",
+        ),
+        (ROOM, "history_age_ms"),
+        ("[holds]\n", "replay_age_ms"),
+    ] {
+        for (number, readings) in [
+            ("30", ["30ms", "30s"]),
+            ("'3600'", ["3s 600ms", "1h"]),
+            ("2_592_000", ["43m 12s", "30d"]),
+            ("90000", ["1m 30s", "1d 1h"]),
+        ] {
+            let error = load(&format!("{table}{key} = {number}"), &[], &[]).unwrap_err();
+            let line = table.lines().count() + 1;
+            assert!(error.starts_with(&format!("FILE:{line}: ")), "{error}");
+            for reading in readings {
+                let line = format!("{key} = \"{reading}\"");
+                assert!(error.contains(&format!("`{line}`")), "{error}");
+                let settings = load(&format!("{table}{line}"), &[], &[]).unwrap();
+                let printed = load(&settings.print(), &[], &[]).unwrap();
+                assert_eq!(printed.print(), settings.print());
+            }
+        }
+        for unknown in ["30M", "1y"] {
+            let error = load(&format!("{table}{key} = '{unknown}'"), &[], &[]).unwrap_err();
+            assert!(error.contains("a duration with its unit"), "{error}");
+        }
+    }
+}
+
+#[test]
+fn the_age_in_force_is_the_one_that_needs_a_unit() {
+    let text = format!("{ROOM}history_age_ms = 30\n[holds]\nreplay_age_ms = 30");
+    let names = [
+        "TIDINGS_CHANNELS_ROOM_HISTORY_AGE_MS",
+        "TIDINGS_HOLDS_REPLAY_AGE_MS",
+    ];
+    load(&text, &names.map(|name| (name, "1h")), &[]).unwrap();
+    let error = load(ROOM, &names.map(|name| (name, "90000")), &[]).unwrap_err();
+    for name in names {
+        assert!(error.contains(&format!("`{name}=1d1h`")), "{error}");
+    }
+}
+
+#[test]
+fn refusals_precede_an_error_that_ends_the_reading() {
+    let error = load("holds.replay_age_ms = 30\nserve.mrak = 1", &[], &[]).unwrap_err();
+    let lines = Vec::from_iter(error.lines());
+    assert!(lines[0].contains("needs a unit"), "{error}");
+    assert!(lines[1].contains("unknown key"), "{error}");
+}
