@@ -149,7 +149,7 @@ fn limits(directory: &Path) -> anyhow::Result<String> {
     let path = directory.join("tidings.toml");
     std::fs::write(
         &path,
-        "[limits]\nwatches = 200000\nconnections_per_address = 20000\n\
+        "[limits.mark]\nwatches = 200000\nconnections_per_address = 20000\n\
          rate_per_second = 0\naccepts_per_second = 0\n",
     )?;
     Ok(path.to_str().context("the path is UTF-8")?.to_owned())

@@ -19,6 +19,7 @@ mod key;
 mod keys;
 mod live;
 mod location;
+mod moved;
 mod public;
 mod pusher;
 mod queries;
@@ -497,7 +498,7 @@ impl Settings {
     /// import by a rate that protects from strangers, unless somebody set one.
     pub(crate) fn relax_for_dev(&mut self) {
         self.allows_database_reset = true;
-        if !self.configured.contains("limits.rate_per_second") {
+        if !self.configured.contains("limits.mark.rate_per_second") {
             self.limits.rate_per_second = 0;
         }
         if !self.configured.contains("limits.web.rate_per_second") {

@@ -155,7 +155,7 @@ pub enum EndpointError {
     #[error("the TLS provider lacks TLS_AES_128_GCM_SHA256, which QUIC requires")]
     CipherSuite(#[from] NoInitialCipherSuite),
     /// QUIC can't express the idle timeout.
-    #[error("idle timeout of {0:?} is too long; lower `limits.idle_timeout_ms`")]
+    #[error("idle timeout of {0:?} is too long; lower `limits.mark.idle_timeout_ms`")]
     IdleTimeout(Duration),
     /// The socket couldn't be made or bound.
     #[error("cannot listen on {addr} (UDP)")]

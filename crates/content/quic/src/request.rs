@@ -76,7 +76,11 @@ pub(crate) async fn serve(
     let received = receive(&mut recv, deadline, &client, &mut charge).await;
     if let Err(sender) = charge.settle(received.as_ref().ok().map(|it| &it.request)) {
         drop(received);
-        let answer = rate_limited(face, Limit::Rate, &face.rates.describe(sender, "limits"));
+        let answer = rate_limited(
+            face,
+            Limit::Rate,
+            &face.rates.describe(sender, "limits.mark"),
+        );
         answer_early(&client, &mut reply, &mut recv, &answer).await;
         return;
     }
@@ -120,7 +124,7 @@ async fn receive(
     loop {
         if upload.is_none() && len >= SMALL_REQUEST_BYTES {
             if !charge.allows_upload() {
-                let message = face.rates.describe(Sender::Client, "limits");
+                let message = face.rates.describe(Sender::Client, "limits.mark");
                 return Err(Fault::Over(Limit::Rate, message));
             }
             upload = Some(upload_place(client, deadline).await?);
@@ -179,7 +183,8 @@ async fn upload_place(client: &Client, deadline: Instant) -> Result<UploadPlace,
     let over = || {
         let max = client.face.limits.uploads;
         let message = format!(
-            "at most {max} concurrent uploads (`limits.uploads`), of which one address has a share"
+            "at most {max} concurrent uploads (`limits.mark.uploads`), of which one address has a \
+             share"
         );
         Fault::Over(Limit::Uploads, message)
     };
@@ -238,8 +243,9 @@ async fn answer(received: Received, mut reply: Reply, deadline: Instant, client:
     let face = &client.face;
     let Ok(Ok(_turn)) = timeout_at(deadline, client.requests.acquire()).await else {
         let max = face.limits.requests_per_connection;
-        let message =
-            format!("at most {max} requests per connection (`limits.requests_per_connection`)");
+        let message = format!(
+            "at most {max} requests per connection (`limits.mark.requests_per_connection`)"
+        );
         let refused = rate_limited(face, Limit::RequestsPerConnection, &message);
         send(client, &mut reply, &refused).await;
         return;
@@ -310,7 +316,7 @@ async fn request_slot<'a>(
     let max = face.limits.requests;
     let Ok(Ok(share)) = timeout_at(deadline, client.network_requests.acquire()).await else {
         return Err(format!(
-            "one address can have a quarter of {max} concurrent requests (`limits.requests`)"
+            "one address can have a quarter of {max} concurrent requests (`limits.mark.requests`)"
         ));
     };
     let is_attachment = request.reads_attachment();
@@ -328,7 +334,7 @@ async fn request_slot<'a>(
             "at most {ATTACHMENT_READS_MAX} concurrent reads of attachments"
         )),
         _ => Err(format!(
-            "at most {max} concurrent requests (`limits.requests`)"
+            "at most {max} concurrent requests (`limits.mark.requests`)"
         )),
     }
 }

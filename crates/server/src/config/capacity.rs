@@ -68,11 +68,11 @@ impl Settings {
         let subscriptions = capacity.fitting(SUBSCRIPTION_BYTES);
         let quic_connections = capacity.fitting(QUIC_CONNECTION_BYTES);
         derive(
-            "limits.connections",
+            "limits.mark.connections",
             &mut quic.connections,
             quic_connections,
         );
-        derive("limits.watches", &mut quic.watches, subscriptions);
+        derive("limits.mark.watches", &mut quic.watches, subscriptions);
         derive(
             "limits.web.streams",
             &mut web.streams.streams,

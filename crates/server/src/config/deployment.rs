@@ -75,7 +75,7 @@ impl Settings {
             is_set(general) && !is_set(specific)
         };
         let (backend, rate) = ("backend_rate_per_second", "rate_per_second");
-        if inherits("limits", backend, rate) {
+        if inherits("limits.mark", backend, rate) {
             self.deployment.quic_backend_rate = self.limits.rate_per_second;
         }
         if inherits("limits.web", backend, rate) {

@@ -106,7 +106,7 @@ pub(crate) enum ConfigError {
     )]
     HalfGrant,
     /// Limits that can't work, alone or together.
-    #[error("[limits]")]
+    #[error("[limits.mark]")]
     Limits(#[from] quic::LimitsError),
     /// The filter of the log can't be read.
     #[error("invalid log filter `{text}` in serve.log or TIDINGS_LOG: {message}")]

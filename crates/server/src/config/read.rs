@@ -87,6 +87,9 @@ impl Settings {
     }
 
     fn read_key(&mut self, name: &str, value: &toml::Value) -> Result<(), ConfigError> {
+        if self.refuse_moved_key(name) {
+            return Ok(());
+        }
         let location = self.location_of(name);
         let key = keys::find(name).ok_or_else(|| ConfigError::unknown(&location, name))?;
         let refused = || key.refuse("a list or a table", &location);
@@ -156,6 +159,7 @@ impl Settings {
                 None if name.starts_with(pusher::VARIABLE_PREFIX) => {
                     self.set_pusher_variable(&name, &value.to_string_lossy());
                 }
+                None if self.refuse_moved_variable(&name) => {}
                 None if keys::is_in_a_section(&name) => {
                     return Err(ConfigError::unknown_variable(&name));
                 }

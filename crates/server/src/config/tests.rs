@@ -84,10 +84,10 @@ fn an_unknown_key_is_refused_and_the_nearest_named() {
 
 #[test]
 fn an_unknown_variable_of_a_section_is_refused_and_others_are_left_alone() {
-    let refused = load("", &[("TIDINGS_LIMITS_WATCHS", "1")], &[]).unwrap_err();
+    let refused = load("", &[("TIDINGS_LIMITS_MARK_WATCHS", "1")], &[]).unwrap_err();
     assert_eq!(
         refused,
-        "unknown variable TIDINGS_LIMITS_WATCHS; did you mean TIDINGS_LIMITS_WATCHES?"
+        "unknown variable TIDINGS_LIMITS_MARK_WATCHS; did you mean TIDINGS_LIMITS_MARK_WATCHES?"
     );
     load(
         "",
@@ -99,7 +99,7 @@ fn an_unknown_variable_of_a_section_is_refused_and_others_are_left_alone() {
 
 #[test]
 fn a_number_out_of_its_range_is_refused_with_option_and_range() {
-    let range = "FILE:2: limits.watches must be an integer from 1 to 1073741824, not";
+    let range = "FILE:2: limits.mark.watches must be an integer from 1 to 1073741824, not";
     // TOML itself has no numbers beyond 64 bits.
     let syntax = "FILE:2: watches: ";
     for (value, expected) in [
@@ -113,7 +113,7 @@ fn a_number_out_of_its_range_is_refused_with_option_and_range() {
         ("\"many\"", range),
         ("[]", range),
     ] {
-        let error = load(&format!("[limits]\nwatches = {value}\n"), &[], &[]).unwrap_err();
+        let error = load(&format!("[limits.mark]\nwatches = {value}\n"), &[], &[]).unwrap_err();
         assert!(error.starts_with(expected), "{value}: {error}");
     }
     let error = load("[documents]\nring_len = 1000\n", &[], &[]).unwrap_err();
@@ -150,11 +150,11 @@ fn every_number_refuses_what_no_number_can_be() {
 fn combinations_that_cannot_work_are_refused() {
     for (text, expected) in [
         (
-            "[limits]\nheartbeat_ms = 31000\n",
+            "[limits.mark]\nheartbeat_ms = 31000\n",
             "heartbeat_ms must be shorter than idle_timeout_ms",
         ),
         (
-            "[limits]\nstreams_initial = 300\n",
+            "[limits.mark]\nstreams_initial = 300\n",
             "streams_initial must not be above streams_max",
         ),
         (
@@ -252,7 +252,7 @@ fn the_short_name_for_the_log_yields_to_the_full_one() {
 #[test]
 fn what_is_printed_reads_back() {
     let text = "[serve]\ndata = 'a\"b'\nhttp = \"off\"\norigins = [\"https://a.example\"]\n\
-                [limits]\nheartbeat_ms = 5\n[limits.web]\nstreams = 7\n";
+                [limits.mark]\nheartbeat_ms = 5\n[limits.web]\nstreams = 7\n";
     let settings = load(&format!("{text}{ROOM}"), &[], &[]).unwrap();
     assert_eq!(
         (settings.http, settings.web_limits.streams.streams),

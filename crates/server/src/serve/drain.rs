@@ -2,7 +2,7 @@
 //!
 //! Readiness says no before anything else changes, so that nobody new is sent here. Then each face
 //! tells its watches to leave, each at its own moment, and finishes what is under way, both within
-//! the bounds of `[limits]`; then the store is closed, which ends the feed and notes what is known
+//! their limits; then the store is closed, which ends the feed and notes what is known
 //! of the tree. The second signal gives all that up and keeps what was acknowledged: that is
 //! durable already, and the next opening compares journal and tree.
 

@@ -87,12 +87,12 @@ fn the_effective_limits_are_printed_and_diagnosed() {
     let output = run(&["serve", "--print-config"], memory);
     let config: toml::Table = printed(&output).parse().unwrap();
     let limits = &config["limits"];
-    assert_eq!(limits["watches"].as_integer(), Some(524_288));
+    assert_eq!(limits["mark"]["watches"].as_integer(), Some(524_288));
     assert_eq!(limits["events"]["subscribers"].as_integer(), Some(524_288));
     assert_eq!(limits["channels"]["topics"].as_integer(), Some(131_072));
     assert_eq!(limits["web"]["connections"].as_integer(), Some(300));
 
-    let too_many = "[limits]\nwatches = 7\n[limits.web]\nconnections = 1000\n";
+    let too_many = "[limits.mark]\nwatches = 7\n[limits.web]\nconnections = 1000\n";
     let output = run(&["serve", "--print-config"], too_many);
     assert!(printed(&output).contains("\nwatches = 7\n"));
     assert!(
@@ -157,7 +157,7 @@ async fn only_a_valid_capability_token_gets_the_backend_rate() {
         let auth = format!("[auth]\njwt_secret = '{SECRET}'\n");
         let server = start(
             &dir,
-            &format!("{auth}[limits]\n{rates}[limits.web]\n{rates}"),
+            &format!("{auth}[limits.mark]\n{rates}[limits.web]\n{rates}"),
         );
         for other in others {
             assert_eq!(is_limited(&server, other).await, [true; 2], "{other}");
@@ -175,7 +175,7 @@ async fn a_backend_is_not_rate_limited_by_default() {
     let token = add_token(&dir.path().join("data"), "backend", "/**");
     let server = start(
         &dir,
-        "[limits]\nrate_burst = 1\n[limits.web]\nrate_burst = 1\n",
+        "[limits.mark]\nrate_burst = 1\n[limits.web]\nrate_burst = 1\n",
     );
     assert_eq!(is_limited(&server, &token).await, [false; 2]);
 }

@@ -306,7 +306,7 @@ fn a_port_that_another_process_has_is_told_with_that_process() {
 #[test]
 fn buffers_that_the_kernel_does_not_grant_are_told_with_the_command() {
     let mut patient = Patient::fresh();
-    patient.set("TIDINGS_LIMITS_UDP_BUFFER_BYTES", "1073741824");
+    patient.set("TIDINGS_LIMITS_MARK_UDP_BUFFER_BYTES", "1073741824");
     let mend = "sysctl -w net.core.rmem_max=1073741824";
     patient
         .examine()

@@ -62,7 +62,7 @@ async fn all_follow(watches: Vec<Watch>, version: u64) -> Vec<Watch> {
 async fn five_thousand_watchers_are_back_after_a_kill_and_miss_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let configuration = dir.path().join("tidings.toml");
-    let limits = "[limits]\nrate_per_second = 0\nwatches = 5000\n";
+    let limits = "[limits.mark]\nrate_per_second = 0\nwatches = 5000\n";
     std::fs::write(&configuration, limits).unwrap();
     let flags = ["--dev", "--config", configuration.to_str().unwrap()];
     let binary = env!("CARGO_BIN_EXE_tidings");

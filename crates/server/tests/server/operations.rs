@@ -165,7 +165,7 @@ async fn in_dev_mode_a_burst_is_not_slowed_unless_somebody_set_a_rate() {
     assert!(burst(&server).await.contains(free));
     let file = dir.path().join("tidings.toml");
     // Low enough that a busy machine exceeds it too.
-    fs::write(&file, "[limits]\nrate_per_second = 10\n").unwrap();
+    fs::write(&file, "[limits.mark]\nrate_per_second = 10\n").unwrap();
     let arguments = ["--dev", "--config", file.to_str().unwrap()];
     let server = ServerProcess::start(TIDINGS, &dir.path().join("bound"), &arguments);
     assert!(!burst(&server).await.contains(free));

@@ -89,7 +89,7 @@ fn a_draining_server_is_not_ready_and_a_second_signal_ends_it_at_once() {
     // One watch a second: so slow that the second signal comes first.
     fs::write(
         &limits,
-        "[limits]\nclosing_step_ms = 1000\nclosing_window_max_ms = 60000\n",
+        "[limits.mark]\nclosing_step_ms = 1000\nclosing_window_max_ms = 60000\n",
     )
     .unwrap();
     let arguments = ["--dev", "--config", limits.to_str().unwrap()];

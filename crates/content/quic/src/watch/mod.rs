@@ -160,10 +160,10 @@ fn place<'a>(
 ) -> Result<SemaphorePermit<'a>, Response> {
     places.try_acquire().map_err(|_| {
         let (max, key) = match limit {
-            Limit::Watches => (face.limits.watches, "`limits.watches`"),
+            Limit::Watches => (face.limits.watches, "`limits.mark.watches`"),
             _ => (
                 face.limits.watches_per_connection(),
-                "half of `limits.streams_max`",
+                "half of `limits.mark.streams_max`",
             ),
         };
         let message = format!("limit reached: {max} {} ({key})", limit.as_str());

@@ -297,7 +297,7 @@ async fn over_the_limit_a_watch_is_refused_by_name_and_requests_go_on() {
             .metadata
             .get("message")
             .unwrap()
-            .ends_with(" watches (`limits.watches`)"),
+            .ends_with(" watches (`limits.mark.watches`)"),
         "{sixth:?}"
     );
     watches.pop().unwrap().cancel();

@@ -1,4 +1,4 @@
-//! The bounds of the Mark face, and of the process.
+//! The limits of the process, and of the QUIC listener.
 
 use super::super::key::{Key, Kind, key};
 
@@ -14,95 +14,8 @@ const MEMORY_MAX: u64 = 1 << 50;
 /// A transport counts its streams in 62 bits; each costs memory at once, so far fewer make sense.
 pub(super) const STREAMS_MAX: u32 = 65_536;
 
-/// `[limits]`.
+/// `[limits]` and `[limits.mark]`.
 pub(super) const KEYS: &[Key] = &[
-    key(
-        "limits",
-        "accepts_per_second",
-        Kind::Count32(0, MANY_32, |s| &mut s.limits.accepts_per_second),
-        "New connections per second, above which they are refused. 0 disables the limit.",
-    ),
-    key(
-        "limits",
-        "answer_bytes",
-        Kind::Count(4 << 20, MANY, |s| &mut s.limits.answer_bytes),
-        "Total size of buffered responses, above which responses wait until their deadline. One \
-         address may use a quarter.",
-    ),
-    key(
-        "limits",
-        "backend_rate_per_second",
-        Kind::Count32(0, MANY_32, |s| &mut s.deployment.quic_backend_rate),
-        "Replaces `rate_per_second` for requests with a capability token. 0 disables the limit. If \
-         only `rate_per_second` is set, it applies here too.",
-    ),
-    key(
-        "limits",
-        "closing_step_ms",
-        Kind::Millis(0, 1000, |s| &mut s.limits.closing_step),
-        "Time that each watch adds to the window over which a drain closes watches.",
-    ),
-    key(
-        "limits",
-        "closing_window_max_ms",
-        Kind::Millis(0, 10 * 60 * 1000, |s| &mut s.limits.closing_window_max),
-        "Maximum length of the drain window.",
-    ),
-    key(
-        "limits",
-        "connections",
-        Kind::Count(1, MANY, |s| &mut s.limits.connections),
-        "Open connections, above which new ones are refused.",
-    ),
-    key(
-        "limits",
-        "connections_per_address",
-        Kind::Count(1, MANY, |s| &mut s.limits.connections_per_address),
-        "Open connections of one address, above which its new ones are refused.",
-    ),
-    key(
-        "limits",
-        "drain_timeout_ms",
-        Kind::Millis(0, 10 * 60 * 1000, |s| &mut s.limits.drain_timeout),
-        "Time after which a drain aborts unfinished requests.",
-    ),
-    key(
-        "limits",
-        "handshake_timeout_ms",
-        Kind::Millis(1, DAY_MS, |s| &mut s.limits.handshake_timeout),
-        "Time after which an unfinished handshake is dropped.",
-    ),
-    key(
-        "limits",
-        "handshakes",
-        Kind::Count(1, MANY, |s| &mut s.limits.handshakes),
-        "Concurrent handshakes, above which new connections are refused. One address may use half.",
-    ),
-    key(
-        "limits",
-        "handshakes_unproved",
-        Kind::Count(0, MANY, |s| &mut s.limits.handshakes_unproved),
-        "Concurrent handshakes at which clients must validate their address (QUIC Retry).",
-    ),
-    key(
-        "limits",
-        "heartbeat_ms",
-        Kind::Millis(1, DAY_MS, |s| &mut s.limits.heartbeat),
-        "Interval at which an idle watch is sent its cursor.",
-    ),
-    key(
-        "limits",
-        "idle_timeout_ms",
-        Kind::Millis(1, DAY_MS, |s| &mut s.limits.idle_timeout),
-        "Time without incoming packets after which a connection is closed.",
-    ),
-    key(
-        "limits",
-        "lifetime_ms",
-        Kind::Millis(1000, DAY_MS, |s| &mut s.limits.lifetime),
-        "Age at which a connection's watches end with `closing`, and it closes once its requests \
-         finish. Randomly shortened by up to a fifth.",
-    ),
     key(
         "limits",
         "memory_bytes",
@@ -112,77 +25,164 @@ pub(super) const KEYS: &[Key] = &[
          the machine's or cgroup's memory.",
     ),
     key(
-        "limits",
+        "limits.mark",
+        "accepts_per_second",
+        Kind::Count32(0, MANY_32, |s| &mut s.limits.accepts_per_second),
+        "New connections per second, above which they are refused. 0 disables the limit.",
+    ),
+    key(
+        "limits.mark",
+        "answer_bytes",
+        Kind::Count(4 << 20, MANY, |s| &mut s.limits.answer_bytes),
+        "Total size of buffered responses, above which responses wait until their deadline. One \
+         address may use a quarter.",
+    ),
+    key(
+        "limits.mark",
+        "backend_rate_per_second",
+        Kind::Count32(0, MANY_32, |s| &mut s.deployment.quic_backend_rate),
+        "Replaces `rate_per_second` for requests with a capability token. 0 disables the limit. If \
+         only `rate_per_second` is set, it applies here too.",
+    ),
+    key(
+        "limits.mark",
+        "closing_step_ms",
+        Kind::Millis(0, 1000, |s| &mut s.limits.closing_step),
+        "Time that each watch adds to the window over which a drain closes watches.",
+    ),
+    key(
+        "limits.mark",
+        "closing_window_max_ms",
+        Kind::Millis(0, 10 * 60 * 1000, |s| &mut s.limits.closing_window_max),
+        "Maximum length of the drain window.",
+    ),
+    key(
+        "limits.mark",
+        "connections",
+        Kind::Count(1, MANY, |s| &mut s.limits.connections),
+        "Open connections, above which new ones are refused.",
+    ),
+    key(
+        "limits.mark",
+        "connections_per_address",
+        Kind::Count(1, MANY, |s| &mut s.limits.connections_per_address),
+        "Open connections of one address, above which its new ones are refused.",
+    ),
+    key(
+        "limits.mark",
+        "drain_timeout_ms",
+        Kind::Millis(0, 10 * 60 * 1000, |s| &mut s.limits.drain_timeout),
+        "Time after which a drain aborts unfinished requests.",
+    ),
+    key(
+        "limits.mark",
+        "handshake_timeout_ms",
+        Kind::Millis(1, DAY_MS, |s| &mut s.limits.handshake_timeout),
+        "Time after which an unfinished handshake is dropped.",
+    ),
+    key(
+        "limits.mark",
+        "handshakes",
+        Kind::Count(1, MANY, |s| &mut s.limits.handshakes),
+        "Concurrent handshakes, above which new connections are refused. One address may use half.",
+    ),
+    key(
+        "limits.mark",
+        "handshakes_unproved",
+        Kind::Count(0, MANY, |s| &mut s.limits.handshakes_unproved),
+        "Concurrent handshakes at which clients must validate their address (QUIC Retry).",
+    ),
+    key(
+        "limits.mark",
+        "heartbeat_ms",
+        Kind::Millis(1, DAY_MS, |s| &mut s.limits.heartbeat),
+        "Interval at which an idle watch is sent its cursor.",
+    ),
+    key(
+        "limits.mark",
+        "idle_timeout_ms",
+        Kind::Millis(1, DAY_MS, |s| &mut s.limits.idle_timeout),
+        "Time without incoming packets after which a connection is closed.",
+    ),
+    key(
+        "limits.mark",
+        "lifetime_ms",
+        Kind::Millis(1000, DAY_MS, |s| &mut s.limits.lifetime),
+        "Age at which a connection's watches end with `closing`, and it closes once its requests \
+         finish. Randomly shortened by up to a fifth.",
+    ),
+    key(
+        "limits.mark",
         "rate_addresses",
         Kind::Count(1, MANY, |s| &mut s.limits.rate_addresses),
         "Maximum addresses tracked by the rate limiter. Further addresses share one budget.",
     ),
     key(
-        "limits",
+        "limits.mark",
         "rate_burst",
         Kind::Count32(1, MANY_32, |s| &mut s.limits.rate_burst),
         "Maximum burst of requests per client address.",
     ),
     key(
-        "limits",
+        "limits.mark",
         "rate_per_second",
         Kind::Count32(0, MANY_32, |s| &mut s.limits.rate_per_second),
         "Requests per second per address, above which they get `rate-limited`. 0, the default in \
          dev mode, disables the limit.",
     ),
     key(
-        "limits",
+        "limits.mark",
         "request_timeout_ms",
         Kind::Millis(1, DAY_MS, |s| &mut s.limits.request_timeout),
         "Timeout for reading a request, which then gets `server-error`, and separately for sending \
          its response, whose stream is then reset.",
     ),
     key(
-        "limits",
+        "limits.mark",
         "requests",
         Kind::Count(1, MANY, |s| &mut s.limits.requests),
         "Concurrent requests. Further ones wait until their deadline, then get `rate-limited`. One \
          address may use a quarter.",
     ),
     key(
-        "limits",
+        "limits.mark",
         "requests_per_connection",
         Kind::Count(1, MANY, |s| &mut s.limits.requests_per_connection),
         "Concurrent requests per connection. Further ones wait, as for `requests`.",
     ),
     key(
-        "limits",
+        "limits.mark",
         "streams_initial",
         Kind::Count32(1, STREAMS_MAX, |s| &mut s.limits.streams_initial),
         "Initial allowance of QUIC streams per connection, which grows with use.",
     ),
     key(
-        "limits",
+        "limits.mark",
         "streams_max",
         Kind::Count32(1, STREAMS_MAX, |s| &mut s.limits.streams_max),
         "QUIC streams per connection, above which the client waits. Watches can use half.",
     ),
     key(
-        "limits",
+        "limits.mark",
         "udp_buffer_bytes",
         Kind::Count(0, MANY, |s| &mut s.limits.udp_buffer_bytes),
         "Size of the UDP send and receive buffers. The kernel may grant less; the log shows the \
          actual size.",
     ),
     key(
-        "limits",
+        "limits.mark",
         "uploads",
         Kind::Count(1, MANY, |s| &mut s.limits.uploads),
         "Concurrent uploads larger than a few KiB. Further ones wait, as for `requests`.",
     ),
     key(
-        "limits",
+        "limits.mark",
         "watches",
         Kind::Count(1, MANY, |s| &mut s.limits.watches),
         "Watches across all connections, above which new ones get `rate-limited`.",
     ),
     key(
-        "limits",
+        "limits.mark",
         "write_stall_ms",
         Kind::Millis(1, DAY_MS, |s| &mut s.limits.write_stall),
         "Time after which a watch is closed if its client stops reading.",

@@ -60,3 +60,20 @@ fn refusals_precede_an_error_that_ends_the_reading() {
     assert!(lines[0].contains("needs a unit"), "{error}");
     assert!(lines[1].contains("unknown key"), "{error}");
 }
+
+#[test]
+fn a_limit_of_quic_outside_its_section_fails_with_its_new_name() {
+    let mut keys = super::keys::all().filter(|key| key.section == "limits.mark");
+    let first = keys.next().unwrap();
+    for key in keys.chain([first]) {
+        let error = load(&format!("[limits]\n{} = 5", key.name), &[], &[]).unwrap_err();
+        assert!(error.starts_with("FILE:2: "), "{error}");
+        assert!(error.contains(&key.full_name()), "{error}");
+        let old = key.variable().replace("_MARK", "");
+        let error = load("", &[(&old, "5")], &[]).unwrap_err();
+        assert!(error.contains(&key.variable()), "{error}");
+    }
+    let error = load("limits.connections = 5", &[], &[]).unwrap_err();
+    assert!(error.ends_with("in [limits.web] for HTTP"), "{error}");
+    load("limits.memory_bytes = '1GiB'", &[], &[]).unwrap();
+}

@@ -199,7 +199,7 @@ fn an_outage_fails_writes_and_readiness_and_ends_subscriptions_which_then_resume
     let minio = Minio::shared();
     let cluster = cluster(
         &minio,
-        "[limits]\nheartbeat_ms = 200\n[limits.web]\nheartbeat_ms = 200",
+        "[limits.mark]\nheartbeat_ms = 200\n[limits.web]\nheartbeat_ms = 200",
     );
     let link = Link::to(minio.address());
     let endpoint = format!("http://{}", link.address());

@@ -41,7 +41,7 @@ impl World {
     fn start(configuration: &str, arguments: &[&str]) -> Self {
         let dir = TempDir::new().unwrap();
         let file = dir.path().join("tidings.toml");
-        let limits = "[limits]\nrate_per_second = 0\nclosing_window_max_ms = 200\n";
+        let limits = "[limits.mark]\nrate_per_second = 0\nclosing_window_max_ms = 200\n";
         std::fs::write(&file, format!("{configuration}\n{limits}")).unwrap();
         let mut all = vec!["--config", file.to_str().unwrap()];
         all.extend(arguments);
