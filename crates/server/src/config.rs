@@ -20,6 +20,7 @@ mod keys;
 mod live;
 mod location;
 mod moved;
+mod placeholder;
 mod public;
 mod pusher;
 mod queries;

@@ -116,7 +116,8 @@ fn findings(settings: &Settings) -> Vec<Finding> {
         holder,
     };
     server::examine(&around, &mut found);
-    if let Err(error) = crate::serve::check_settings(settings) {
+    let checked = crate::serve::check_settings(settings);
+    if let Err(error) = settings.refusals().before(checked) {
         let fix = "tidings serve --check   # after correcting this";
         found.push(Finding::bad("settings", format!("{error:#}"), fix));
     }

@@ -12,7 +12,7 @@ use rows::{RouteConfig, Values};
 
 use super::error::BACKSLASH_FIX;
 use super::secret::{SECRET_LEN_MIN, Secret};
-use super::{ConfigError, NotifyRoot, Settings, age, recordings, value};
+use super::{ConfigError, NotifyRoot, Settings, age, placeholder, recordings, value};
 
 pub(super) type Field<T> = fn(&mut Settings) -> &mut T;
 
@@ -158,7 +158,7 @@ impl Key {
     }
 
     /// True for a path such as `$HOME/data`, which would name a directory called `$HOME`.
-    pub(super) fn is_unexpanded_path(&self, plain: &str) -> bool {
+    fn is_unexpanded_path(&self, plain: &str) -> bool {
         let is_path = matches!(
             self.kind,
             Kind::OptionalPath(_) | Kind::Path(_) | Kind::Root(_)
@@ -170,6 +170,15 @@ impl Key {
     pub(super) fn refusal(&self, plain: &str, location: &str) -> Option<String> {
         match self.kind {
             Kind::Age(..) => age::missing_unit(self.name, plain, location),
+            Kind::Secret(_) | Kind::SecretList(_) | Kind::SharedKey(_) => {
+                placeholder::problem(plain, &self.variable())
+            }
+            _ if self.is_unexpanded_path(plain) => Some(format!(
+                "variables are not expanded in the path {plain:?}; set {} instead, or write \
+                 \"./{plain}\" for a directory of that name",
+                self.variable()
+            )),
+            _ if plain.contains("://") => placeholder::problem(plain, &self.variable()),
             _ => None,
         }
     }

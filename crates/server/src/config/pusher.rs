@@ -9,7 +9,7 @@ use pusher::{APP_NAME_BYTES_MAX, AppConfig, DATA_BYTES_MAX};
 use toml::{Table, Value};
 use wire::is_channel_name;
 
-use super::webhooks::{Headers, set_proxy, table_variable};
+use super::webhooks::{Headers, TableSecret, set_proxy, table_variable};
 use super::{ConfigError, Secret, Settings, queries, value};
 
 pub(super) const SECTION: &str = "pusher";
@@ -47,6 +47,16 @@ impl PusherTables {
     /// The names of all applications.
     pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
         self.0.keys().map(String::as_str)
+    }
+
+    pub(super) fn secrets(&self) -> impl Iterator<Item = TableSecret<'_>> {
+        self.0.iter().flat_map(|(name, table)| {
+            TableSecret::all(
+                (SECTION, name),
+                &table.values,
+                (HEADERS_KEY, &table.headers),
+            )
+        })
     }
 
     fn set(&mut self, name: &str, key: &str, text: &str) {

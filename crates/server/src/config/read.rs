@@ -10,6 +10,7 @@ use commands::stderr::say;
 use super::key::Key;
 use super::location::Locations;
 use super::queries::{self, QueryTables};
+use super::secret::SECRET_LEN_MIN;
 use super::{
     ChannelTables, ConfigError, DEFAULT_FILE, DatabaseUrl, LOG_VARIABLE, Secret, Settings,
 };
@@ -216,20 +217,18 @@ impl Settings {
         location: &str,
     ) -> Result<(), ConfigError> {
         let plain = key.normalise(typed);
-        if key.is_unexpanded_path(&plain) {
-            return Err(ConfigError::Problems(vec![format!(
-                "{location}: {}: variables are not expanded in the path {plain:?}; set {} instead, \
-                 or write \"./{plain}\" for a directory of that name",
-                key.full_name(),
-                key.variable(),
-            )]));
+        let refusal = key.refusal(&plain, location);
+        if key.set(self, &plain).is_none() {
+            // A placeholder is usually too short for a secret, which is not what is wrong with it.
+            let padded = format!("{plain:SECRET_LEN_MIN$}");
+            let is_read = refusal.is_some() && key.set(self, &padded).is_some();
+            if !is_read {
+                return Err(key.refuse(typed, location));
+            }
         }
-        key.set(self, &plain)
-            .ok_or_else(|| key.refuse(typed, location))?;
         if let Some(warning) = key.warning(typed, &plain) {
             say!("warning: {location}: {} {warning}", key.full_name());
         }
-        let refusal = key.refusal(&plain, location);
         self.refusals.set(&key.full_name(), location, refusal);
         self.configured.insert(key.full_name());
         self.values.insert(key.full_name(), Secret::shared(&plain));

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{ConfigError, Settings};
+use super::{ConfigError, Settings, placeholder};
 
 /// The message for each refused setting, by its full name. A message starts with its location.
 #[derive(Clone, Debug, Default)]
@@ -60,7 +60,15 @@ impl Refusals {
 impl Settings {
     /// Everything that prevents a server's start, although it could be read.
     pub(crate) fn refusals(&self) -> Refusals {
-        self.refusals.clone()
+        let mut refusals = self.refusals.clone();
+        // Only a server needs these, so that `tidings backup` works without their variables.
+        for secret in self.webhook_secrets().chain(self.pusher.secrets()) {
+            if let Some(problem) = placeholder::problem(secret.value.as_str(), &secret.variable) {
+                let error = self.table_error(secret.section, secret.table, &secret.key, &problem);
+                refusals.add(error.to_string());
+            }
+        }
+        refusals
     }
 
     /// Puts the refusals so far in front of an `error` that has ended the reading.

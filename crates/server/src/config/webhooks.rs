@@ -22,6 +22,37 @@ pub(super) const VARIABLE_PREFIX: &str = "TIDINGS_WEBHOOKS_";
 /// The keys whose value is a string, and which a variable can set.
 const TEXT_KEYS: [&str; 4] = ["scope", "url", "secret", "proxy"];
 
+/// A value in `[SECTION.TABLE]` that can be confidential.
+pub(super) struct TableSecret<'a> {
+    pub(super) section: &'static str,
+    pub(super) table: &'a str,
+    /// That of a header is like `headers.authorization`.
+    pub(super) key: String,
+    pub(super) variable: String,
+    pub(super) value: &'a Secret,
+}
+
+impl<'a> TableSecret<'a> {
+    /// The `values` of a table, and the `headers` that it has under `headers_key`.
+    pub(super) fn all(
+        (section, table): (&'static str, &'a str),
+        values: &'a BTreeMap<String, Secret>,
+        (headers_key, headers): (&'static str, &'a Headers),
+    ) -> impl Iterator<Item = Self> {
+        let headers = headers.0.iter().filter_map(move |(name, value)| {
+            Some((format!("{headers_key}.{name}"), value.as_ref()?))
+        });
+        let values = values.iter().map(|(key, value)| (key.clone(), value));
+        values.chain(headers).map(move |(key, value)| Self {
+            section,
+            table,
+            variable: table_variable(section, table, &key.replace('.', "_")),
+            key,
+            value,
+        })
+    }
+}
+
 /// Further headers of a webhook's requests, by their names in lower case.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Headers(BTreeMap<String, Option<Secret>>);
@@ -159,6 +190,12 @@ impl Settings {
             "warning: {variable} is ignored; it names no `scope`, `url`, `secret`, `proxy` or \
              header of a [webhooks.NAME] in the configuration file"
         );
+    }
+
+    pub(super) fn webhook_secrets(&self) -> impl Iterator<Item = TableSecret<'_>> {
+        self.webhooks.iter().flat_map(|(name, table)| {
+            TableSecret::all((SECTION, name), &table.texts, ("headers", &table.headers))
+        })
     }
 
     /// The webhooks by name, if all are valid as far as the configuration shows.
@@ -306,10 +343,10 @@ impl Settings {
         let table = format!("{section}.{name}");
         let path = format!("{table}.{key}");
         let path = path.trim_end_matches('.');
-        let location = self
-            .locations
-            .get(path)
-            .or_else(|| self.locations.get(&table));
+        // A header is located at the table of headers.
+        let parent = path.rsplit_once('.').map_or(path, |parts| parts.0);
+        let mut names = [path, parent, &table].into_iter();
+        let location = names.find_map(|name| self.locations.get(name));
         let location = location.unwrap_or_default();
         ConfigError::Problems(vec![format!("{location}: {path}: {problem}")])
     }

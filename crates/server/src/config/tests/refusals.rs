@@ -77,3 +77,74 @@ fn a_limit_of_quic_outside_its_section_fails_with_its_new_name() {
     assert!(error.ends_with("in [limits.web] for HTTP"), "{error}");
     load("limits.memory_bytes = '1GiB'", &[], &[]).unwrap();
 }
+
+/// Every line that prevents a start.
+fn refusals(text: &str, variables: &[(&str, &str)]) -> String {
+    let refused = load(text, variables, &[]).map(|settings| settings.refusals().check().err());
+    refused.map_or_else(
+        |error| error,
+        |error| error.as_ref().map(ToString::to_string).unwrap_or_default(),
+    )
+}
+
+#[test]
+fn a_placeholder_in_any_secret_is_refused_with_the_variable_to_set() {
+    let is_secret = |key: &&super::key::Key| {
+        let mut settings = super::Settings::default();
+        key.set(&mut settings, &"s".repeat(32));
+        matches!(key.show(&settings), super::Shown::Hidden)
+    };
+    let keys = super::keys::all().filter(is_secret);
+    let mut cases = Vec::from_iter(keys.map(|key| (key.full_name(), key.variable())));
+    assert!(cases.len() > 10);
+    for name in [
+        "pusher.shop.key",
+        "pusher.shop.secret",
+        "pusher.shop.webhook_headers.X-Key",
+        "webhooks.all.secret",
+        "webhooks.all.proxy",
+        "webhooks.all.headers.Authorization",
+    ] {
+        let variable = format!("TIDINGS_{}", name.replace(['.', '-'], "_").to_uppercase());
+        cases.push((name.to_owned(), variable));
+    }
+    for (name, variable) in cases {
+        for value in [
+            "${A}",
+            "$APP_SECRET",
+            "$(APP_SECRET)",
+            "${app_secret:-none}",
+            "Bearer ${TOKEN}",
+            "new,$OLD",
+            "postgres://app:${PASSWORD}@db/app",
+            "http://app:$PASSWORD@proxy",
+        ] {
+            let text = format!("{name} = '{value}'");
+            let refused = refusals(&text, &[]);
+            assert!(
+                refused.contains(&format!("set {variable} to")),
+                "{text}: {refused}"
+            );
+            let replaced = refusals(&text, &[(&variable, &"s".repeat(32))]);
+            assert!(!replaced.contains("placeholder"), "{text}: {replaced}");
+        }
+    }
+}
+
+#[test]
+fn a_secret_may_have_a_dollar_sign() {
+    for secret in [
+        "$ecret",
+        "$2B$12$ABC",
+        "a$BC",
+        "a:$BC/d",
+        "$",
+        "${}",
+        "x${A}y",
+    ] {
+        assert_eq!(
+            refusals(&format!("pusher.shop.secret = '{secret}'"), &[]),
+            ""
+        );
+    }
+}
