@@ -4,7 +4,7 @@
 //! it. A key nobody knows and a value out of its range end the start and name the key, where it
 //! was set and what it should be. Nothing falls back to a default in silence.
 
-pub(crate) mod age;
+mod age;
 mod bucket;
 mod bus;
 mod capacity;
@@ -60,8 +60,9 @@ pub(crate) use key::LogFormat;
 use key::Shown;
 use location::Locations;
 use queries::QueryTables;
-use refusals::Refusals;
+pub(crate) use refusals::Refusals;
 use relay::RelaySettings;
+pub(crate) use retention::DescribedRule;
 pub(crate) use secret::Secret;
 use session::SessionSettings;
 

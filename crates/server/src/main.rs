@@ -23,6 +23,7 @@ mod new_epoch;
 mod open_files;
 mod outcome;
 mod reload;
+mod retention;
 mod rollback;
 mod serve;
 mod sources;

@@ -49,13 +49,14 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinSet;
 
 use crate::admin::{self, Audience, Parts, Status};
-use crate::config::{AccessError, Capacity, ConfigError, FileFlags, Flag, Settings};
+use crate::config::{AccessError, Capacity, ConfigError, FileFlags, Flag, Refusals, Settings};
 use crate::disks::Disks;
 use crate::engine::{self, Checked};
 use crate::event_log;
 use crate::log;
 use crate::metrics;
 use crate::open_files;
+use crate::retention;
 use crate::rollback;
 use crate::sources::Sources;
 use crate::validity;
@@ -244,7 +245,10 @@ fn run_with<'a>(
         io::stdout().write_all(settings.print().as_bytes())?;
         return Ok(());
     }
-    let refusals = settings.refusals();
+    let refusals = match args.check {
+        true => engine::block_on(async { Ok(retention::review(&settings).await) })?,
+        false => Refusals::default(),
+    };
     let access = check_basics(&settings, access).or_else(|error| refusals.before(Err(error)))?;
     let fallback = is_dev_command.then(|| dev::fall_back_to_polling(&mut settings));
     let fallback = fallback.flatten().unwrap_or_default();

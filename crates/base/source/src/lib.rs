@@ -12,6 +12,7 @@ mod login;
 mod principal;
 mod reader;
 mod replay;
+pub mod retention;
 mod share_key;
 mod source;
 mod subscription;

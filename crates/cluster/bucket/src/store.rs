@@ -14,6 +14,7 @@ use documents::{
 use feed::Feed;
 use jiff::Timestamp;
 use source::BoxFuture;
+use source::retention::Survey;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::{Instant, timeout};
@@ -146,6 +147,15 @@ impl BucketStore {
             queue,
             runtime: Handle::current(),
         })
+    }
+
+    /// Reads what is known about the bucket's documents, if it has any. It writes nothing.
+    pub async fn inspect(bucket: &Bucket) -> Result<Option<Arc<Catalog>>, Error> {
+        let Some(stored) = StoredHead::read(bucket).await? else {
+            return Ok(None);
+        };
+        let follower = Follower::load(bucket, Config::default(), stored).await?;
+        Ok(Some(follower.catalog))
     }
 
     /// Follows the number of this node's last commit, which the other nodes need as a hint.
@@ -296,6 +306,10 @@ impl Store for BucketStore {
             }
         }
         Ok(count)
+    }
+
+    fn survey(&self, now: Timestamp) -> Survey {
+        self.shared.catalog.survey(&self.shared.retention, now)
     }
 
     fn sequencer(&self) -> Option<&dyn Sequencer> {

@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
 use journal::Inspected;
+use source::retention::Survey;
 use storage::{Disk, Storage};
 use wire::{Epoch, Seq};
 
@@ -20,7 +21,8 @@ use crate::index::Removed;
 use crate::layout::{self, CHECKPOINT, JOURNAL_DIR, LinkTarget, OWN_DIR, Place, VERSIONS_DIR};
 use crate::open::scan::{self, Names};
 use crate::record::{Record, WriteKind, WriteRecord};
-use crate::{OpenError, Progress, checkpoint, redo, version_file};
+use crate::retention::Stored;
+use crate::{OpenError, Progress, Retention, checkpoint, redo, version_file};
 
 /// How often a read is repeated because the server deleted a file that it needed.
 const ATTEMPTS_MAX: usize = 16;
@@ -99,6 +101,27 @@ impl Backup {
     /// The files and links that belong to no document, and are not copied.
     pub fn ignored(&self) -> &[PathBuf] {
         &self.ignored
+    }
+
+    /// What `retention` would do to these documents at `now`.
+    pub fn survey(&self, retention: &Retention, now: Timestamp) -> Result<Survey, OpenError> {
+        let mut survey = Survey::new();
+        for (link, document) in &self.documents {
+            let Some(path) = layout::path_of(link) else {
+                continue;
+            };
+            let sidecar = match document.archived {
+                Some(true) => read(&self.disk, &document.place.sidecar())?,
+                Some(false) | None => None,
+            };
+            let stored = Stored {
+                path: &path,
+                numbers: version_numbers(&self.list(&document.place.versions())?),
+                archived_at: sidecar.map(|file| file.modified),
+            };
+            retention.count(&mut survey, &stored, now);
+        }
+        Ok(survey)
     }
 
     /// Passes every file and link of the copy to `visit`.

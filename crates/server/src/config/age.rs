@@ -26,7 +26,7 @@ pub(super) fn missing_unit(key: &str, typed: &str, location: &str) -> Option<Str
 }
 
 /// Prints an age as it can be written, such as `30d` or `1d 12h`.
-pub(crate) fn print(age: Duration) -> String {
+pub(super) fn print(age: Duration) -> String {
     let days = age.as_secs() / DAY_SECONDS;
     let rest = Duration::new(age.as_secs() % DAY_SECONDS, age.subsec_nanos());
     match (days, rest.is_zero()) {

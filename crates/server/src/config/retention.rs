@@ -1,5 +1,7 @@
 //! The lists `[[documents.retention]]` and `[[events.retention]]`.
 
+mod report;
+
 use std::num::NonZeroU64;
 use std::time::Duration;
 
@@ -7,6 +9,7 @@ use toml::{Table, Value};
 use wire::DocPath;
 
 use super::{ConfigError, Secret, Settings, age, value};
+pub(crate) use report::DescribedRule;
 
 pub(super) const DOCUMENTS: &str = "documents.retention";
 pub(super) const EVENTS: &str = "events.retention";
@@ -23,6 +26,8 @@ struct List {
     target_key: &'static str,
     target_example: &'static str,
     age_key: &'static str,
+    /// What has versions.
+    item: &'static str,
 }
 
 const DOCUMENT_LIST: List = List {
@@ -30,6 +35,7 @@ const DOCUMENT_LIST: List = List {
     target_key: "path",
     target_example: "/agents/logs/",
     age_key: "archived_max_age_ms",
+    item: "document",
 };
 
 const EVENT_LIST: List = List {
@@ -37,6 +43,7 @@ const EVENT_LIST: List = List {
     target_key: "scope",
     target_example: "acme/telemetry",
     age_key: "max_age_ms",
+    item: "aggregate",
 };
 
 /// A rule of either list. It has at least one limit.

@@ -25,6 +25,7 @@ mod lost_answers;
 mod notes;
 mod operations;
 mod relay;
+mod retention_report;
 mod serve;
 mod server_log;
 mod silence;

@@ -20,6 +20,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use feed::Feed;
 use jiff::Timestamp;
+use source::retention::Survey;
 use wire::{ContentHash, Cursor, DocPath, Epoch, Seq};
 
 use self::record::{Entry, KeyRecord, Text};
@@ -138,6 +139,11 @@ impl Catalog {
         let is_due = |document: &Document| retention.due(document, now).is_some();
         let paths = index::select(|| self.index(), is_due).into_iter();
         paths.map(|path| Submission::expire(path, now)).collect()
+    }
+
+    /// What `retention` does to the documents at `now`.
+    pub fn survey(&self, retention: &Retention, now: Timestamp) -> Survey {
+        retention.survey(|| self.index(), now)
     }
 
     /// Takes over the state of `other`.

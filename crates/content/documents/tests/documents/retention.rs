@@ -371,3 +371,43 @@ fn a_backup_has_the_numbers_of_removed_documents_and_the_age_of_archived_ones() 
     let created = publish(&restored, "/tasks/removed.md", "new").unwrap();
     assert_eq!(created.version, 3);
 }
+
+#[test]
+fn a_wider_rule_spares_what_a_narrower_one_matches_only_loosely() {
+    let rule = |at: &str, max_versions| RetentionRule {
+        path: path(at),
+        max_versions: NonZeroU64::new(max_versions),
+        archived_max_age: Some(HOUR),
+    };
+    let at = "/logs/my notes/a.md";
+    for typed in [
+        "/logs/My Notes",
+        "/Logs/my notes",
+        "/logs/my%20notes",
+        "/logs/my notes/ ",
+        "/logs/mynotes",
+    ] {
+        let disk = CrashingDisk::new();
+        let open = |rules: &[RetentionRule]| {
+            let config = Config {
+                retention: Retention::new(rules),
+                ..without_rules()
+            };
+            open_disk(&disk, config).unwrap()
+        };
+        let store = open(&[rule("/logs", 1), rule(typed, 2)]);
+        write_versions(&store, at, 3);
+        write_versions(&store, "/logs/my notes 2/a.md", 3);
+        archive(&store, at).unwrap();
+        assert_eq!(store.expire(much_later()).unwrap(), 0, "{typed}");
+        assert_eq!(stored(&store, at), [1, 2, 3], "{typed}");
+        assert_eq!(stored(&store, "/logs/my notes 2/a.md"), [3], "{typed}");
+        let survey = store.survey(much_later());
+        assert_eq!(survey[typed].correction(), Some("/logs/my notes"));
+        store.close().unwrap();
+
+        let store = open(&[rule("/logs", 1), rule(typed, 9), rule("/logs/my notes", 2)]);
+        assert_eq!(stored(&store, at), [2, 3], "{typed}");
+        assert!(!store.survey(much_later()).contains_key(typed));
+    }
+}

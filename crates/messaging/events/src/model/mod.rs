@@ -12,6 +12,7 @@ mod layout;
 mod record;
 mod retention;
 mod scope;
+pub(crate) mod survey;
 mod time_range;
 mod transaction;
 

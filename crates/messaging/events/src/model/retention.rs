@@ -72,6 +72,22 @@ impl RetentionRule {
             && self.names_ids() == other.names_ids()
     }
 
+    /// If this rule matches `key` only [loosely](source::retention), and would otherwise replace
+    /// `wider`, returns the scope that it would need. Like a replacement, that holds for all
+    /// aggregates that share a horizon.
+    pub(super) fn spares_from(&self, wider: &Self, key: &str) -> Option<Scope> {
+        // A sweep calls this for every rule and change, so it first compares only lengths.
+        let mut lists = self.scope.names.iter().zip(&wider.scope.names);
+        let may_be_narrower =
+            lists.any(|(own, other)| !own.is_empty() && !(1..=own.len()).contains(&other.len()));
+        if !may_be_narrower || self.names_ids() != wider.names_ids() {
+            return None;
+        }
+        let scope = self.scope.respelled(key)?;
+        let respelled = Self { scope, ..*self };
+        respelled.replaces(wider).then_some(respelled.scope)
+    }
+
     const fn names_ids(&self) -> bool {
         !self.scope.names[2].is_empty()
     }
@@ -82,6 +98,16 @@ impl RetentionRule {
         let by_age = self.max_age.map(Target::Older);
         by_count.into_iter().flatten().chain(by_age)
     }
+}
+
+/// The `rules` that match the aggregate `key`, and that no other one replaces.
+pub(super) fn narrowest<'r>(
+    rules: &'r [RetentionRule],
+    key: &str,
+) -> impl Iterator<Item = &'r RetentionRule> {
+    let matching = rules.iter().filter(move |rule| rule.scope.has_names(key));
+    let all = matching.clone();
+    all.filter(move |rule| !matching.clone().any(|narrower| narrower.replaces(rule)))
 }
 
 /// What a sweep removes.
@@ -232,13 +258,9 @@ impl Sweep {
 
     /// The rules that apply to the aggregate `key`, and have this sweep's target.
     fn rules_of(&self, key: &str) -> impl Iterator<Item = &RetentionRule> {
-        let matching = self
-            .rules
-            .iter()
-            .filter(move |rule| rule.scope.has_names(key));
-        matching.clone().filter(move |rule| {
-            rule.targets().any(|target| target == self.target)
-                && !matching.clone().any(|narrower| narrower.replaces(rule))
+        narrowest(&self.rules, key).filter(move |rule| {
+            let is_spared = |other: &RetentionRule| other.spares_from(rule, key).is_some();
+            rule.targets().any(|target| target == self.target) && !self.rules.iter().any(is_spared)
         })
     }
 

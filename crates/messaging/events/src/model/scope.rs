@@ -4,6 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
+use source::retention::loose_form;
 use source::{Code, Fault};
 use wire::events::Op;
 
@@ -86,6 +87,24 @@ impl Scope {
     pub(crate) fn has_name(&self, level: usize, name: &str) -> bool {
         let names = &self.names[level];
         names.is_empty() || names.binary_search_by(|own| (**own).cmp(name)).is_ok()
+    }
+
+    /// If the lists include the names of `key` only in their [`loose_form`], returns the scope with
+    /// the spelling of `key`.
+    pub(super) fn respelled(&self, key: &str) -> Option<Self> {
+        let mut respelled: Option<Self> = None;
+        for (level, name) in segments(key).into_iter().enumerate() {
+            if self.has_name(level, name) {
+                continue;
+            }
+            let loose = loose_form(name);
+            let mut listed = self.names[level].iter();
+            let index = listed.position(|own| loose_form(own) == loose)?;
+            let names = &mut respelled.get_or_insert_with(|| self.clone()).names[level];
+            names[index] = name.into();
+            names.sort_unstable();
+        }
+        respelled
     }
 
     /// True if every aggregate that `other` names is also named by this scope.

@@ -3,14 +3,17 @@
 use std::path::Path;
 use std::{fs, io};
 
+use jiff::Timestamp;
 use journal::log::{self, LogError};
+use source::retention::Survey;
 use storage::Disk;
 use wire::{Cursor, Seq};
 
 use super::index::{Checkpoint, Index, SharedCaches};
 use super::manifest::{Epochs, read_layout};
 use super::open::OpenError;
-use crate::model::{Layout, Record};
+use crate::model::survey::Surveyor;
+use crate::model::{Layout, Record, RetentionRule};
 use crate::{Config, EventLog};
 
 impl EventLog {
@@ -41,6 +44,30 @@ impl EventLog {
             return Err(OpenError::Layout(layout.to_string()));
         }
         Ok(heads)
+    }
+
+    /// What `rules` would do at `now` to the log in the directory `dir` of `root`: [`Self::DIR`],
+    /// or a node's cache. It reads every record. Blocks.
+    pub fn inspect_retention(
+        root: &Path,
+        dir: &Path,
+        rules: &[RetentionRule],
+        now: Timestamp,
+    ) -> Result<Survey, OpenError> {
+        let disk = Disk::open(root).map_err(LogError::at(root))?;
+        let file = read_layout(&disk, dir)?.filter(|file| !file.creating);
+        let mut survey = Survey::new();
+        for number in 0..file.map_or(0, |file| file.layout.shards) {
+            let mut surveyor = Surveyor::new(rules, now.as_millisecond());
+            let shard = dir.join(number.to_string());
+            log::verify(&disk, &shard, Seq::ZERO, &mut |stored| {
+                if let Some(record) = Record::decode(stored.payload) {
+                    surveyor.pass(&record);
+                }
+            })?;
+            surveyor.finish(&mut survey);
+        }
+        Ok(survey)
     }
 
     /// True if the log in `root` was created with other shards or another routing than `config`

@@ -107,7 +107,7 @@ pub(crate) fn typescript(
 /// Fails with every refused setting, and then with the problems of the declarations.
 async fn load_for_check(flags: &DatabaseFlags) -> anyhow::Result<(Interface, usize)> {
     let settings = flags.read()?;
-    let refusals = settings.refusals();
+    let refusals = crate::retention::review(&settings).await;
     refusals.before(load(settings, true).await)
 }
 

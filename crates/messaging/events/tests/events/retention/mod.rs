@@ -8,8 +8,9 @@ use std::hash::{BuildHasher, RandomState};
 use std::path::Path;
 use std::sync::Arc;
 
-use events::{Command, Config, Effect, EventLog, IdempotencyKey, Recovery, Write};
+use events::{Command, Config, Effect, EventLog, IdempotencyKey, Recovery, RetentionRule, Write};
 use jiff::Timestamp;
+use source::retention::RuleEffect;
 use source::{Code, ReadStatus, Since};
 use testkit::disk::{CrashingDisk, Survives};
 use testkit::process::wait_for;
@@ -277,6 +278,29 @@ fn a_scope_has_matched_if_it_names_an_aggregate_that_exists_or_has_expired() {
     for scope in ["c", "a/age", "b/z", "*/y", "b/x/2,3,7", "b,b-c/*/4"] {
         assert!(!has_matched(scope), "{scope}");
     }
+}
+
+#[test]
+fn a_wider_rule_spares_what_a_narrower_one_matches_only_loosely() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut config = with_retention();
+    let rule = |scope: &str| RetentionRule {
+        scope: scope.parse().unwrap(),
+        max_age: Some(AGE * 100),
+        max_versions: None,
+    };
+    config
+        .retention
+        .extend(["A/Audit", "a/my%20carts", "a/aged/X"].map(rule));
+    let log = open(dir.path(), &config);
+    for name in ["a/audit/1", "a/my carts/1", "a/aged/x", "a/audits/1"] {
+        append(&log, name, "1").unwrap();
+    }
+    expire_all(&log);
+    let survey = log.survey(&config.retention).unwrap();
+    let corrections = Vec::from_iter(survey.values().filter_map(RuleEffect::correction));
+    assert_eq!(corrections, ["events:a/audit/*", "events:a/my carts/*"]);
+    assert_eq!(survey["events:a/*/*"].matched, 2);
 }
 
 #[test]
