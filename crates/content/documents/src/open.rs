@@ -165,6 +165,12 @@ impl Past {
             Opened::Absent => (None, Some("the journal is missing".to_owned())),
             Opened::Unusable { reason } => (None, Some(format!("unusable journal: {reason}"))),
         };
+        if journal.is_none() {
+            // Opening stops at the first segment of a copy, whose removals still count.
+            journal::read(&**storage, Path::new(JOURNAL_DIR), &mut |record| {
+                replay.take(record.seq, record.payload);
+            })?;
+        }
         if reason.is_none() {
             reason = misfit(journal.as_ref(), &replay, checkpoint.as_ref());
         }

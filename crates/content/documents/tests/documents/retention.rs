@@ -191,6 +191,20 @@ fn a_removed_document_leaves_nothing_but_its_numbers() {
 }
 
 #[test]
+fn a_copy_after_a_crash_keeps_the_numbers_of_removed_documents() {
+    let dir = tempfile::tempdir().unwrap();
+    let (original, copy) = (dir.path().join("original"), dir.path().join("copy"));
+    fs::create_dir(&original).unwrap();
+    let store = open(&original);
+    close_task(&store, "/tasks/a.md");
+    assert_eq!(store.expire(much_later()).unwrap(), 1);
+    testkit::process::copy("-a", &original, &copy);
+    let store = open(&copy);
+    assert!(store.report().new_epoch.is_some());
+    assert_eq!(publish(&store, "/tasks/a.md", "new").unwrap().version, 3);
+}
+
+#[test]
 fn the_age_counts_from_the_last_archiving_across_restarts() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
