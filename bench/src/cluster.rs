@@ -37,7 +37,10 @@ impl Deployment {
     ) -> anyhow::Result<Self> {
         let (nats, directory) = (Nats::start(NODES), TempDir::new()?);
         let config = directory.path().join("tidings.toml");
-        let bus = format!("[bus]\nurl = {:?}\nreplicas = {NODES}\n", nats.url());
+        let bus = format!(
+            "[bus]\nurl = {:?}\nreplicas = {NODES}\nassume_sync_always = true\n",
+            nats.url()
+        );
         fs::write(&config, format!("{settings}\n{bus}"))?;
         let (binary, config) = (binary.to_string_lossy(), config.to_string_lossy());
         let start = |index| {

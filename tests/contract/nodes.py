@@ -203,7 +203,8 @@ def start_cluster(
     stack: ExitStack, folder: Path, backend: Backend, postgres: Postgres
 ) -> list[Node]:
     bus = stack.enter_context(nats_server.running(folder))
-    variables = {"TIDINGS_BUS_URL": bus, **start_bucket(stack, folder)}
+    variables = {"TIDINGS_BUS_URL": bus, "TIDINGS_BUS_ASSUME_SYNC_ALWAYS": "true"}
+    variables |= start_bucket(stack, folder)
     first = Node(folder / "first", backend, postgres)
     second = Node(folder / "second", backend)
     second.database = first.database

@@ -42,6 +42,8 @@ EVERY_OPTION = {
     "tlsSecret": "certificate",
     "tokensSecret": "tokens",
 }
+# The chart cannot know this about your NATS.
+SYNCED = {"TIDINGS_BUS_ASSUME_SYNC_ALWAYS": "true"}
 SECRETS = {
     "auth": {"jwt": "a secret that is at least 32 bytes long"},
     "nats": {"url": "tls://user:password@127.0.0.1:4222", "nats.creds": ""},
@@ -114,7 +116,7 @@ def test_the_chart_renders_valid_manifests_and_a_valid_configuration(values, che
             kubernetes_validate.validate(manifest, "1.37", strict=True)
     kinds = {it["kind"]: it for it in manifests}
     pod = kinds["Deployment"]["spec"]["template"]["spec"]
-    config = check(mount(pod, kinds["ConfigMap"], tmp_path))
+    config = check(mount(pod, kinds["ConfigMap"], tmp_path) | SYNCED)
 
     ports = {it["name"]: it for it in pod["containers"][0]["ports"]}
     listeners = {name: config["serve"][name] for name in ["http", "mark", "metrics"]}
@@ -141,7 +143,7 @@ def test_a_cluster_needs_no_bucket(check, tmp_path):
     manifests = yaml.safe_load_all(helm("template", "app", values={"documents": {"store": ""}}))
     kinds = {manifest["kind"]: manifest for manifest in manifests}
     pod = kinds["Deployment"]["spec"]["template"]["spec"]
-    variables = mount(pod, kinds["ConfigMap"], tmp_path)
+    variables = mount(pod, kinds["ConfigMap"], tmp_path) | SYNCED
     assert "TIDINGS_BUS_URL" in variables and "store" not in check(variables)["documents"]
 
 

@@ -75,6 +75,7 @@ class App:
         self.database = f"sqlite:{folder}/app.db"
         # A stall of the machine must not make a recorded statement count as slow.
         self.env = os.environ | {"TIDINGS_DATABASE_SLOW_READ_MS": "60000"}
+        self.env["TIDINGS_BUS_ASSUME_SYNC_ALWAYS"] = "true"
         # The command through which Tidings is run.
         self.wrapper = []
         self.expected_warnings = []

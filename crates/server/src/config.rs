@@ -520,6 +520,7 @@ impl Settings {
         self.events.config()?;
         self.bucket.check()?;
         self.bus.config()?;
+        self.bus.monitor_urls()?;
         self.relay_config()?;
         self.front.routes()?;
         self.front.signed_urls()?;

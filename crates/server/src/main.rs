@@ -19,6 +19,7 @@ mod holder;
 mod log;
 mod metrics;
 mod migrate;
+mod nats_sync;
 mod new_epoch;
 mod open_files;
 mod outcome;

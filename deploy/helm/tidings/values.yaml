@@ -19,6 +19,8 @@ image:
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
+# A node starts only if NATS syncs every write. In `config`, set `bus.monitor_urls` so that it can
+# verify that, or else `bus.assume_sync_always`.
 bus:
   # Without credentials. To use a password or a token, set TIDINGS_BUS_URL in `secretEnv`.
   url: nats://nats:4222

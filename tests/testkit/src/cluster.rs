@@ -88,6 +88,7 @@ impl Deployment {
             let mut environment = Minio::environment_at(own.bucket.address());
             environment.extend(variables(index));
             let settings = [
+                ("BUS_ASSUME_SYNC_ALWAYS", "true".to_owned()),
                 ("BUS_URL", urls.join(",")),
                 ("DATABASE_URL", database),
                 ("DOCUMENTS_STORE", format!("s3://{BUCKET}/documents")),

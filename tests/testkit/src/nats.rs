@@ -100,6 +100,12 @@ impl Nats {
         running.map(Child::id).collect()
     }
 
+    /// The monitoring URLs of all servers, comma-separated.
+    pub fn monitor_urls(&self) -> String {
+        let servers = self.servers.iter();
+        Vec::from_iter(servers.map(|server| format!("http://{}", server.monitor))).join(",")
+    }
+
     /// The body of a server's monitoring page, such as `/jsz?streams=true`.
     pub fn monitor(&self, index: usize, path: &str) -> Option<String> {
         let (status, body) = ask(self.servers[index].monitor, "GET", path, "", "").ok()?;

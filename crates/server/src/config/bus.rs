@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use ::bus::{Bus, Config};
+use client::http::HttpUrl;
 
 use super::{ConfigError, Secret};
 
@@ -11,6 +12,8 @@ use super::{ConfigError, Secret};
 pub(crate) struct BusSettings {
     pub(super) url: Option<Secret>,
     pub(super) name: String,
+    pub(super) monitor_urls: Vec<String>,
+    pub(super) assumes_sync_always: bool,
     pub(super) replicas: Option<u64>,
     pub(super) shard_bytes: Option<u64>,
     pub(super) storage_bytes: Option<u64>,
@@ -26,6 +29,8 @@ impl Default for BusSettings {
         Self {
             url: None,
             name: "tidings".to_owned(),
+            monitor_urls: Vec::new(),
+            assumes_sync_always: false,
             replicas: None,
             shard_bytes: None,
             storage_bytes: None,
@@ -42,6 +47,27 @@ impl BusSettings {
     /// True if this node is part of a cluster.
     pub(crate) const fn is_enabled(&self) -> bool {
         self.url.is_some()
+    }
+
+    /// The monitoring URL of each NATS server.
+    pub(crate) fn monitor_urls(&self) -> Result<Vec<HttpUrl>, ConfigError> {
+        let urls: Result<_, _> = self
+            .monitor_urls
+            .iter()
+            .map(|url| url.parse::<HttpUrl>())
+            .collect();
+        urls.map_err(|error| ConfigError::Bus(format!("bus.monitor_urls: {error}")))
+    }
+
+    /// Why no node starts, if nothing says whether NATS syncs its writes.
+    pub(super) fn refusal(&self) -> Option<String> {
+        let is_known = self.assumes_sync_always || !self.monitor_urls.is_empty();
+        (self.is_enabled() && !is_known).then(|| {
+            "NATS loses acknowledged writes in a power cut unless it has `sync_interval: always`, \
+             which its clients cannot see; in [bus], list each server's monitoring port, as in \
+             `monitor_urls = [\"http://nats1:8222\"]`, or add `assume_sync_always = true`"
+                .to_owned()
+        })
     }
 
     /// The checked configuration, if there is a bus.

@@ -61,6 +61,7 @@ impl Settings {
     /// Everything that prevents a server's start, although it could be read.
     pub(crate) fn refusals(&self) -> Refusals {
         let mut refusals = self.refusals.clone();
+        refusals.set("bus", &self.location_of("bus.url"), self.bus.refusal());
         // Only a server needs these, so that `tidings backup` works without their variables.
         for secret in self.webhook_secrets().chain(self.pusher.secrets()) {
             if let Some(problem) = placeholder::problem(secret.value.as_str(), &secret.variable) {

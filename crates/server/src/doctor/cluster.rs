@@ -42,7 +42,7 @@ pub(super) fn examine(settings: &Settings, found: &mut Vec<Finding>) {
 }
 
 async fn bus(settings: &Settings) -> anyhow::Result<Vec<Finding>> {
-    let bus = settings.bus.connect().await?;
+    let bus = crate::nats_sync::connect(settings).await?;
     let bus = bus.expect("the bus is enabled");
     bus.probe_permissions().await?;
     let mut found = vec![match bus.probe().await.and(bus.probe_logs().await) {

@@ -94,7 +94,9 @@ pub(super) async fn prepare(
         Err(error) if startup.can_outlast(&error) => DatabaseState::Unreachable,
         Err(error) => return Err(error),
     };
-    let bus = startup.reach("bus", || settings.bus.connect()).await?;
+    let bus = startup
+        .reach("bus", || crate::nats_sync::connect(settings))
+        .await?;
     let probe = || super::bucket::probe(settings);
     startup.reach("documents", probe).await?;
     // This releases the lock, which the document store takes for itself.

@@ -19,6 +19,20 @@ pub(super) const KEYS: &[Key] = &[
     ),
     key(
         "bus",
+        "monitor_urls",
+        Kind::List(|s| &mut s.bus.monitor_urls),
+        "The monitoring URL of each NATS server, such as `http://nats1:8222`. A node starts only \
+         if they show `sync_interval: always`. Required, unless `assume_sync_always` is set.",
+    ),
+    key(
+        "bus",
+        "assume_sync_always",
+        Kind::Flag(|s| &mut s.bus.assumes_sync_always),
+        "Start without `monitor_urls`. If NATS does not sync every write, a power cut can then \
+         lose acknowledged ones.",
+    ),
+    key(
+        "bus",
         "replicas",
         Kind::OptionalCount(1, 5, |s| &mut s.bus.replicas),
         "Copies of each new stream. If unset, 3 if NATS is clustered, else 1.",

@@ -48,7 +48,7 @@ impl Cluster {
         let directory = tempfile::Builder::new().prefix("t").tempdir().unwrap();
         let name = directory.path().file_name().unwrap().display().to_string();
         let config = format!(
-            "{settings}\n[bus]\nurl = {:?}\nname = {name:?}\n",
+            "{settings}\n[bus]\nurl = {:?}\nname = {name:?}\nassume_sync_always = true\n",
             nats.url()
         );
         let cluster = Self {
