@@ -384,9 +384,10 @@ def test_the_index_follows_writes_and_is_rebuilt_only_if_it_is_unusable(tmp_path
 
 
 @pytest.mark.parametrize(
-    ("version", "filler", "updates"), [(1, "", 1), (2, "Warm the pot. " * 400, 0)], ids=["1", "2"]
+    ("version", "title_revision", "updates"), [(1, 0, 1), (2, 0, 0), (2, 3, 1), (2, 4, 0)]
 )
-def test_a_stored_index_is_upgraded_or_used_as_it_is(tmp_path, version, filler, updates):
+def test_a_stored_index_is_upgraded_or_used_as_it_is(tmp_path, version, title_revision, updates):
+    filler = "Warm the pot. " * 400 if version == 2 else ""
     text = f"# Teapots\n\n## Brewing\n\n{filler}Serve with crème brûlée in 京都.\n"
     with Node(tmp_path).running("serve", "--dev") as node:
         node.write("/tea.md", f"---\naliases: [Chai]\ntags: [drink]\n---\n{text}")
@@ -395,6 +396,7 @@ def test_a_stored_index_is_upgraded_or_used_as_it_is(tmp_path, version, filler, 
         shutil.copy(TESTDATA / f"search-{version}/index.db", node.index)
         with contextlib.closing(sqlite3.connect(node.index, isolation_level=None)) as database:
             database.execute("update origin set epoch = ?", [epoch])
+            database.execute(f"pragma application_id = {title_revision}")
         for query in ("chai", "drink", "brewing", "pots", '"creme brulee"', "京都"):
             assert node.paths(query, filter="tag=drink") == ["/tea.md"]
         [match] = node.search("京都")["matches"]

@@ -1,4 +1,4 @@
-//! `tidings lookup`: searches titles and tags.
+//! `tidings lookup`: searches titles, file names and tags.
 
 use clap::Args;
 use client::live::RowChange;

@@ -20,7 +20,7 @@
 //!                    32     stamp: length, modified, inode, changed
 //! …              for each document again, absent in files of release 0.1.0:
 //!                  2+n    tags of its front matter and text
-//! …       1      revision of the titles and tags, 3; absent before inline tags were read
+//! …       1      revision of the titles and tags, 4; absent before inline tags were read
 //! …              for each path of a removed document, or merged directory:
 //!                  1      format, 1
 //!                  2+n    path
@@ -244,7 +244,8 @@ fn decode(bytes: &[u8]) -> Option<Checkpoint> {
             let (tags, old) = (input.text()?, document.description());
             if !tags.is_empty() {
                 let metadata = Arc::clone(old.metadata());
-                let description = Description::from_parts(metadata, old.title(), tags);
+                let description =
+                    Description::from_parts(document.path(), metadata, old.title(), tags);
                 Arc::make_mut(document).describe(description);
             }
         }
@@ -389,7 +390,7 @@ impl<'a> Reader<'a> {
         for _ in 0..self.u16()? {
             metadata.insert(self.text()?.to_owned(), self.text()?.to_owned());
         }
-        let mut description = Description::from_parts(Arc::new(metadata), title, "");
+        let mut description = Description::from_parts(&path, Arc::new(metadata), title, "");
         description.share_metadata(pool);
         let mut versions = Vec::with_capacity(1);
         for _ in 0..self.u32()? {

@@ -1,5 +1,5 @@
 //! A document's title: its `title` metadata, else the title in its front matter, else its first
-//! level-1 heading, else the heading that it starts with, else its file name.
+//! level-1 heading, else a leading heading above all its others, else its file name.
 //!
 //! Titles are stored. A change of these rules needs a new [`DESCRIPTION_REVISION`].
 
@@ -12,8 +12,9 @@ use crate::PublisherMetadata;
 use crate::front_matter::FrontMatter;
 
 /// The revision of the rules by which titles and tags are read. Stored ones of another revision
-/// are read again. Revision 2 added inline tags, and 3 leading headings below level 1.
-pub const DESCRIPTION_REVISION: u8 = 3;
+/// are read again. Revision 2 added inline tags, 3 leading headings below level 1, and 4 excludes
+/// those that are one of several sections.
+pub const DESCRIPTION_REVISION: u8 = 4;
 
 /// The longest title that is kept, in bytes: a heading costs no more memory than a title could.
 const TITLE_LEN_MAX: usize = PUBLISHER_LEN_MAX;
@@ -54,7 +55,7 @@ pub(crate) fn title_of(
 }
 
 /// The text of the first level-1 heading outside code and comments, or else of a heading that
-/// nothing visible precedes.
+/// nothing visible precedes. That is only a section if a later heading is of equal or higher rank.
 pub(crate) fn title_heading(text: &[u8]) -> Option<String> {
     let text = String::from_utf8_lossy(text);
     let text = match text.contains("%%") {
@@ -69,11 +70,12 @@ pub(crate) fn title_heading(text: &[u8]) -> Option<String> {
         match scanner.heading_ended_by(line) {
             Some((_, heading)) if heading.is_empty() => {}
             Some((1, heading)) => return Some(heading),
-            Some((_, heading)) if is_leading => leading = Some(heading),
-            _ => {}
+            Some(heading) if is_leading => leading = Some(heading),
+            Some((level, _)) => leading = leading.filter(|(first, _)| *first < level),
+            None => {}
         }
     }
-    leading
+    leading.map(|(_, heading)| heading)
 }
 
 /// Finds the headings in the lines of a text.
@@ -307,9 +309,9 @@ mod tests {
     #[test]
     fn a_leading_heading_of_any_level_is_the_title_without_a_level_1_heading() {
         for body in [
-            "## Tea\ntext\n## Later",
+            "## Tea\ntext\n### Later",
             "\n\n###### Tea ##",
-            "Tea\n---\n## Later",
+            "Tea\n---\n### Later",
             "---\ntags: [hot]\n---\n\n### Tea",
             "<!-- old -->\n\n<a id=\"old\"></a>\n<a name='older'/>\n\n## Tea",
             "<!--\n# Licence\n\n    text -->\nTea\n-",
@@ -343,6 +345,17 @@ mod tests {
             "<a href=\"x\">text</a>\n\n## Section",
             "####### seven",
             "##tag",
+        ] {
+            assert_eq!(title(body), "tea.md", "{body:?}");
+        }
+    }
+
+    #[test]
+    fn the_first_of_several_sections_is_not_the_title() {
+        for body in [
+            "## Ingredients\n### Spices\n## Steps",
+            "Ingredients\n---\n## Steps",
+            "### Ingredients\n## Steps",
         ] {
             assert_eq!(title(body), "tea.md", "{body:?}");
         }

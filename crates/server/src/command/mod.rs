@@ -57,7 +57,7 @@ pub(crate) enum ClientCommand {
     Init(init::InitArgs),
     /// List the contents of a directory.
     List(list::ListArgs),
-    /// Search titles and tags.
+    /// Search titles, file names and tags.
     Lookup(lookup::LookupArgs),
     /// Send, claim, answer and close the tasks of agents.
     #[command(subcommand)]

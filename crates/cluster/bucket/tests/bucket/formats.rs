@@ -107,7 +107,7 @@ fn a_title_that_an_earlier_release_logged_is_read_again() {
     node(&objects).put("/a.md", "## Rye");
     let head = RUNTIME.block_on(async { objects.get(&"head".into()).await?.bytes().await });
     let head = String::from_utf8(head.unwrap().into()).unwrap();
-    let old = head.replace("Rye", "a.md").replace(r#","revision":3"#, "");
+    let old = head.replace("Rye", "a.md").replace(r#","revision":4"#, "");
     assert!(head.contains("Rye") && !old.contains("revision"));
     RUNTIME
         .block_on(objects.put(&"head".into(), old.into()))

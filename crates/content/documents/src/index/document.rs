@@ -55,8 +55,8 @@ pub(crate) struct Description {
     title: Box<str>,
     /// The comma-separated tags of the front matter and the text.
     body_tags: Box<str>,
-    /// The tags, each between two line feeds, then the title; all folded. One text, so
-    /// that a search through all documents touches one place in memory for each.
+    /// The tags, each between two line feeds, then the title and the file name; all folded. One
+    /// text, so that a search through all documents touches one place in memory for each.
     folded: Box<str>,
     /// Where the title begins in `folded`.
     title_start: usize,
@@ -69,18 +69,19 @@ impl Description {
     /// Reads what LOOKUP needs out of a version's metadata and body.
     pub(crate) fn of(path: &DocPath, metadata: Arc<PublisherMetadata>, body: &[u8]) -> Self {
         if is_attachment(path.name()) {
-            return Self::from_parts(metadata, path.name(), "");
+            return Self::from_parts(path, metadata, path.name(), "");
         }
         let (front_matter, text) = FrontMatter::split(body);
         let title = title::title_of(path, &metadata, &front_matter, text);
         let mut body_tags = front_matter.tags;
         let published = metadata.get("tags").map_or("", String::as_str);
         inline_tags::append(&mut body_tags, published, text);
-        Self::from_parts(metadata, &title, &body_tags)
+        Self::from_parts(path, metadata, &title, &body_tags)
     }
 
     /// Builds a description from a title and tags that a checkpoint stored.
     pub(crate) fn from_parts(
+        path: &DocPath,
         metadata: Arc<PublisherMetadata>,
         title: &str,
         body_tags: &str,
@@ -92,6 +93,10 @@ impl Description {
         }
         let title_start = folded.len();
         folded.push_str(&fold(title));
+        // Without its extension, which almost every document shares.
+        let name = path.name();
+        folded.push('\n');
+        folded.push_str(&fold(name.rsplit_once('.').map_or(name, |parts| parts.0)));
         Self {
             title: title.into(),
             body_tags: body_tags.into(),
@@ -128,7 +133,7 @@ impl Description {
         &self.body_tags
     }
 
-    /// True if `term` is one of the tags or part of the title.
+    /// True if `term` is one of the tags, or part of the title or the file name.
     pub(crate) fn answers(&self, term: &Term) -> bool {
         term.may_be_in(self.pairs)
             && (self.folded[self.title_start..].contains(term.as_str()) || self.has_tag(term))

@@ -1,11 +1,11 @@
-//! LOOKUP: which documents have these terms as a tag or in their title.
+//! LOOKUP: which documents have these terms as a tag, or in their title or file name.
 //!
 //! Rights come first: what a reader may not read is in no row and no count, and changes no
 //! other row's place. Terms are literal, apart from case, accents and Unicode form. The
 //! order is total, so the same question on the same tree has the same answer: terms matched,
 //! importance, modification (newer first), path.
 //!
-//! Every document below the scope is looked at; nothing but tags and titles is searched, so a
+//! Every document below the scope is looked at; only tags, titles and names are searched, so a
 //! hundred thousand take milliseconds. They are looked at in parts, and a write waits for one part
 //! at most. An index of terms was rejected: a term may lie anywhere within a title, so it would not
 //! spare the walk.
@@ -81,7 +81,7 @@ impl Lookup {
         metadata: PublisherMetadata,
         modified: Timestamp,
     ) -> Option<Match> {
-        let description = Description::from_parts(metadata.into(), title, tags);
+        let description = Description::from_parts(path, metadata.into(), title, tags);
         let is_selected = self.filter.admits(&description, modified);
         is_selected.then(|| row(path, &description))
     }

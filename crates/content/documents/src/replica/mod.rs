@@ -117,7 +117,7 @@ impl Catalog {
                 summary,
                 keep_from,
             } => {
-                if !index.insert_version(path, version.into(), summary.into()) {
+                if !index.insert_version(path, version.into(), summary.to_description(path)) {
                     return Err(Inconsistent(path.clone()));
                 }
                 obsolete = trim(&mut index, path, *keep_from);

@@ -113,6 +113,11 @@ impl Summary {
         !self.has_inline_tags || self.revision < DESCRIPTION_REVISION
     }
 
+    pub(super) fn to_description(&self, path: &DocPath) -> Description {
+        let metadata = self.metadata.clone().into();
+        Description::from_parts(path, metadata, &self.title, &self.body_tags)
+    }
+
     /// Makes every release that reads this summary read its document again.
     pub(super) const fn set_outdated(&mut self) {
         self.has_inline_tags = false;
@@ -128,13 +133,6 @@ impl From<&Description> for Summary {
             has_inline_tags: true,
             revision: DESCRIPTION_REVISION,
         }
-    }
-}
-
-impl From<&Summary> for Description {
-    fn from(summary: &Summary) -> Self {
-        let metadata = summary.metadata.clone().into();
-        Self::from_parts(metadata, &summary.title, &summary.body_tags)
     }
 }
 

@@ -118,7 +118,8 @@ impl Catalog {
             outdated: HashSet::new(),
         };
         for stored in snapshot.documents {
-            let (path, description) = (stored.path.0, (&stored.summary).into());
+            let path = stored.path.0;
+            let description = stored.summary.to_description(&path);
             let versions: Vec<_> = stored.versions.iter().map(VersionEntry::from).collect();
             history.versions += versions.len();
             history.record_summary(&path, &stored.summary);

@@ -178,7 +178,7 @@ fn a_removed_document_leaves_nothing_but_its_numbers() {
 
     store.close().unwrap();
     let checkpoint = fs::read(dir.path().join(".tidings/index")).unwrap();
-    let entry = b"\x03\x01\x15\0/tasks/ann/inbox/a.md\x02\0\0\0\0\0\0\0";
+    let entry = b"\x04\x01\x15\0/tasks/ann/inbox/a.md\x02\0\0\0\0\0\0\0";
     assert!(checkpoint[..checkpoint.len() - 4].ends_with(entry));
 
     let store = open(dir.path());

@@ -64,12 +64,15 @@ const FROM_FORMAT_1: &str = "
     drop table texts;
     update documents set hash = zeroblob(32);";
 
-/// Has the documents read again whose title may be another by the current rules. A title that the
-/// text starts with is right.
-const FROM_EARLIER_TITLES: &str = "
+/// Has the documents read again whose title may be another by the current rules. Only a level-1
+/// heading was a title, so one that the text starts with is right.
+const FROM_UNVERSIONED_TITLES: &str = "
     update documents set hash = zeroblob(32) where not exists (
         select 1 from passages
         where passages.id = documents.id << 32 and instr(text, title || char(10)) = 1);";
+
+/// Has every document read again, because the index does not know the level of a heading.
+const FROM_OTHER_TITLES: &str = "update documents set hash = zeroblob(32);";
 
 const FTS_TABLES: [&str; 3] = ["names", "terms", "phrases"];
 
@@ -135,7 +138,11 @@ impl Database {
         let revision: u8 = connection.query_row("pragma application_id", [], |row| row.get(0))?;
         if revision != DESCRIPTION_REVISION {
             let set_revision = format!("pragma application_id = {DESCRIPTION_REVISION};");
-            let upgrade = format!("begin; {FROM_EARLIER_TITLES} {set_revision} commit");
+            let clear = match revision {
+                0 => FROM_UNVERSIONED_TITLES,
+                _ => FROM_OTHER_TITLES,
+            };
+            let upgrade = format!("begin; {clear} {set_revision} commit");
             connection.execute_batch(&upgrade)?;
         }
         let stored: String =
