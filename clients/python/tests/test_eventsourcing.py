@@ -3,7 +3,7 @@
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from itertools import islice, product
-from uuid import uuid4
+from uuid import NAMESPACE_URL, uuid4, uuid5
 
 import httpx
 import pytest
@@ -63,6 +63,44 @@ def test_a_cached_aggregate_that_outlives_its_events_is_not_taken_for_the_curren
         server.client.events.delete(f"Application/events/{aggregate.id}")
         with pytest.raises(OperationalError, match="a cached copy may be outdated"):
             app.repository.get(aggregate.id)
+
+
+class Named(Aggregate):
+    def __init__(self, name, colour):
+        self.name, self.colour = name, colour
+
+    @staticmethod
+    def create_id(name):
+        return uuid5(NAMESPACE_URL, name)
+
+
+@pytest.mark.parametrize("continue_versions", [False, True])
+def test_an_id_is_not_reused_while_it_has_a_snapshot(server, continue_versions):
+    with Application(server.environment() | {"IS_SNAPSHOTTING_ENABLED": "y"}) as app:
+        old = Named(str(uuid4()), "red")
+        app.save(old)
+        app.take_snapshot(old.id)
+        name = f"Application/events/{old.id}"
+        server.client.events.delete(name, recreate=True, continue_versions=continue_versions)
+        with pytest.raises(IntegrityError, match="its ID has a snapshot"):
+            app.save(Named(old.name, "blue"))
+            assert app.repository.get(old.id).colour == "blue"
+
+
+def test_a_cached_aggregate_is_not_taken_for_a_new_one_with_its_id(server):
+    with Application(server.environment() | {"AGGREGATE_CACHE_MAXSIZE": "10"}) as app:
+        old = Named(str(uuid4()), "red")
+        app.save(old)
+        for _ in range(2):
+            assert app.repository.get(old.id) == old
+            assert app.repository.get(old.id) == old
+            old.trigger_event(Aggregate.Event)
+            app.save(old)
+        server.client.events.delete(f"Application/events/{old.id}", recreate=True)
+        app.save(Named(old.name, "blue"))
+        assert app.repository.get(old.id, version=1).colour == "blue"
+        with pytest.raises(OperationalError, match="was created again"):
+            app.repository.get(old.id)
 
 
 def test_readers_of_notifications_report_events_that_were_deleted(recorder):

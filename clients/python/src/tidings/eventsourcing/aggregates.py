@@ -3,6 +3,9 @@
 Batch versions start at 1, and originator versions at 0 or 1. The difference is the aggregate's
 *offset*. It never changes, so it is cached, and an insert can then compute the expected version
 that makes the server reject a duplicate.
+
+An ID can be used again after its events have expired. The library would then apply the new events
+to a snapshot or a cached copy of the old aggregate, so both are detected here.
 """
 
 from collections.abc import Collection, Sequence
@@ -19,7 +22,7 @@ from eventsourcing.persistence import (
     StoredEvent,
 )
 
-from ..messages import Append
+from ..messages import Append, Batch
 from ..process_local import ProcessLocal
 from .encoding import to_event, to_stored_event
 from .snapshots import TidingsSnapshotRecorder
@@ -36,6 +39,8 @@ class TidingsAggregateRecorder(AggregateRecorder):
         self._purpose = purpose
         # The cache has a lock.
         self._offsets = ProcessLocal(lambda: LRUCache[str, int](_OFFSETS_MAX))
+        # The first that was read of each aggregate, which the application may have cached.
+        self._incarnations = ProcessLocal(lambda: LRUCache[str, int](_OFFSETS_MAX))
 
     def insert_events(
         self, stored_events: Sequence[StoredEvent], **kwargs: Any
@@ -53,6 +58,8 @@ class TidingsAggregateRecorder(AggregateRecorder):
         limit: int | None = None,
     ) -> Sequence[StoredEvent]:
         name = self.store.name(self._purpose, originator_id)
+        if gt is not None and self.store.has_cache and self._is_current(name, gt):
+            return []
         # These bounds hold for either offset, at the cost of one extra batch.
         low = 1 if gt is None else max(gt + 1, 1)
         high = None if lte is None else max(lte + 1, 1)
@@ -65,6 +72,8 @@ class TidingsAggregateRecorder(AggregateRecorder):
             return []
         events = [to_stored_event(batch.events[0]) for batch in batches]
         if events:
+            if self.store.has_cache:
+                self._check_incarnation(name, batches[0], is_update=gt is not None)
             self._offsets.get().put(name, batches[0].version - events[0].originator_version)
         return [
             event
@@ -73,13 +82,37 @@ class TidingsAggregateRecorder(AggregateRecorder):
             and (lte is None or event.originator_version <= lte)
         ][:limit]
 
+    def _is_current(self, name: str, version: int) -> bool:
+        """Returns whether a cached copy at `version` is known to lack no event."""
+        for batch in self.store.read(name, backwards=True, limit=1) or []:
+            self._check_incarnation(name, batch, is_update=True)
+            return to_stored_event(batch.events[0]).originator_version <= version
+        return False
+
+    def _check_incarnation(self, name: str, batch: Batch, *, is_update: bool) -> None:
+        """Fails if `batch` is to update a copy that may be of an earlier aggregate."""
+        try:
+            first = self._incarnations.get().get(name)
+        except KeyError:
+            self._incarnations.get().put(name, batch.incarnation)
+            return
+        if is_update and first != batch.incarnation:
+            raise OperationalError(
+                f"{name} was created again, so a cached copy may be of the earlier aggregate; "
+                "restart this process, and do not reuse IDs"
+            )
+
+    def _has_snapshot(self, originator_id: UUID | str) -> bool:
+        snapshots = TidingsSnapshotRecorder(self.store)
+        return bool(snapshots.select_events(originator_id, desc=True, limit=1))
+
     def _reject_outdated_state(self, originator_id: UUID | str, name: str) -> None:
         """Fails if the repository may be updating a cached aggregate or a snapshot.
 
         It would take an empty list of later events as proof that its state is current.
         """
         problem = f"the events of {name} have expired or were deleted"
-        if TidingsSnapshotRecorder(self.store).select_events(originator_id, desc=True, limit=1):
+        if self._has_snapshot(originator_id):
             raise OperationalError(
                 f"{problem}, so its snapshot may be outdated; "
                 f"remove its snapshots from {self.store.org}/snapshots too"
@@ -110,6 +143,11 @@ class TidingsAggregateRecorder(AggregateRecorder):
                 offsets[name] = self._offset(name, version, name in conflicted)
             if (expect := version + offsets[name] - 1) < 0:
                 raise IntegrityError(f"version {version} precedes the first version of {name}")
+            if expect == 0 and self.store.has_snapshots and self._has_snapshot(event.originator_id):
+                raise IntegrityError(
+                    f"{name} cannot be created, because its ID has a snapshot; use another ID, "
+                    f"or remove its snapshots from {self.store.org}/snapshots"
+                )
             appends.append(Append(name, [to_event(event)], expect))
         return appends
 

@@ -1,5 +1,6 @@
 """Creates an application's recorders from its environment."""
 
+from eventsourcing.application import Application
 from eventsourcing.persistence import (
     AggregateRecorder,
     ApplicationRecorder,
@@ -24,6 +25,7 @@ class TidingsFactory(InfrastructureFactory[TidingsTrackingRecorder]):
 
     def aggregate_recorder(self, purpose: str = "events") -> AggregateRecorder:
         if purpose == "snapshots":
+            self._store.has_snapshots = True
             return TidingsSnapshotRecorder(self._store)
         return TidingsAggregateRecorder(self._store, purpose)
 
@@ -53,6 +55,7 @@ class TidingsFactory(InfrastructureFactory[TidingsTrackingRecorder]):
             self._client = Client(self.env.get("TIDINGS_URL"), self.env.get("TIDINGS_TOKEN"))
         if self._cached_store is None:
             self._cached_store = Store(self._client, self.env.name)
+            self._cached_store.has_cache = bool(self.env.get(Application.AGGREGATE_CACHE_MAXSIZE))
         return self._cached_store
 
     def _recorder_class[T](self, key: str, default: type[T]) -> type[T]:

@@ -22,12 +22,18 @@ _RETRY_DELAYS = (0.0, 0.25, 1.0)
 
 
 class Store:
-    """The org of the application `name`. Fails unless the whole org is on one shard."""
+    """The org of the application `name`. Fails unless the whole org is on one shard.
+
+    `has_snapshots` and `has_cache` say where the application keeps states that can outlive their
+    events.
+    """
 
     def __init__(self, client: Client, name: str) -> None:
         self.log = client.events
         self.org = segment(name)
         self.epoch = ""
+        self.has_snapshots = False
+        self.has_cache = False
         self.head()
 
     def name(self, type: str, id: UUID | str) -> str:
