@@ -170,7 +170,7 @@ pub(crate) struct Settings {
     pub(crate) webhooks: BTreeMap<String, webhooks::WebhookTable>,
     pub(crate) pusher: pusher::PusherTables,
     /// The `TIDINGS_` variables that name no section.
-    sectionless_variables: Vec<String>,
+    pub(crate) sectionless_variables: Vec<String>,
     /// The keys that somebody set, by their full names.
     pub(crate) configured: BTreeSet<String>,
     /// Their values, which a reload compares. Any of them may be confidential.
@@ -340,7 +340,7 @@ impl Settings {
                 self.set(key, value, flag)?;
             }
         }
-        self.check_sectionless_variables()?;
+        self.check_sectionless_variables();
         self.adopt_database_urls()?;
         self.expand_embedded_paths();
         self.check().map_err(|error| self.locate_invalid(error))

@@ -172,8 +172,7 @@ impl Settings {
 
     /// Reports the variables such as `TIDINGS_DATA` whose key nothing else has set. Ignoring one
     /// for the data directory or for access could store data outside its volume, or admit callers.
-    pub(super) fn check_sectionless_variables(&self) -> Result<(), ConfigError> {
-        let mut problems = Vec::new();
+    pub(super) fn check_sectionless_variables(&mut self) {
         for name in &self.sectionless_variables {
             let Some(key) = suggest::key_of_sectionless(name) else {
                 continue;
@@ -183,15 +182,12 @@ impl Settings {
                 continue;
             }
             if setting == "serve.data" || setting.starts_with("auth.") {
-                problems.push(format!("unknown variable {name}; did you mean {meant}?"));
+                let message = format!("unknown variable {name}; did you mean {meant}?");
+                self.refusals.add(message);
             } else {
                 say!("warning: {name} is ignored; did you mean {meant}?");
             }
         }
-        if problems.is_empty() {
-            return Ok(());
-        }
-        Err(ConfigError::Problems(problems))
     }
 
     fn set_channel_variable(&mut self, name: &str, value: &OsStr) -> Result<(), ConfigError> {
