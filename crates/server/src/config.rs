@@ -119,7 +119,7 @@ pub(crate) struct Settings {
     pub(crate) jwt: Jwt,
     pub(crate) session: SessionSettings,
     /// Only `false` is accepted.
-    split_claims: bool,
+    pub(crate) split_claims: bool,
     pub(crate) tenant_claim: String,
     pub(crate) time_zone: Option<String>,
     pub(crate) row_security: row_security::RowSecurity,
@@ -341,6 +341,10 @@ impl Settings {
             }
         }
         self.check_sectionless_variables();
+        if self.split_claims {
+            let error = self.locate_invalid(ConfigError::SplitClaims);
+            self.refusals.add(error.to_string());
+        }
         self.adopt_database_urls()?;
         self.expand_embedded_paths();
         self.check().map_err(|error| self.locate_invalid(error))
@@ -545,9 +549,6 @@ impl Settings {
         }
         if !self.jwt.has_keys() && (self.jwt.audience.is_some() || self.jwt.issuer.is_some()) {
             return Err(ConfigError::NoKeys);
-        }
-        if self.split_claims {
-            return Err(ConfigError::SplitClaims);
         }
         if !self.admin.ip().is_loopback() {
             return Err(ConfigError::AdminExposed(self.admin));
