@@ -5,12 +5,11 @@ use std::time::Duration;
 
 use anyhow::Context;
 use commands::stderr;
-use events::{Config, EventLog, OpenError, Progress, Recovery, RetentionRule, Scope};
+use events::{Config, EventLog, OpenError, Progress, Recovery, Scope};
 use jiff::Timestamp;
 use source::Code;
 
-use crate::config::{ConfigError, Settings};
-use crate::retention;
+use crate::config::Settings;
 
 /// An aggregate can exceed its `max_versions` for this long.
 const RETENTION_INTERVAL: Duration = Duration::from_secs(1);
@@ -42,23 +41,10 @@ pub(crate) async fn open_for_server(
     };
     let log = opened.with_context(|| format!("open {}", settings.data.display()))?;
     if !rule_scopes.is_empty() {
-        tokio::task::block_in_place(|| check_rules(settings, &log))?;
         tokio::spawn(report_unmatched_rules(log.clone(), rule_scopes));
         tokio::spawn(apply_retention(log.clone()));
     }
     Ok(Some(log))
-}
-
-/// Fails if a rule of retention is misspelled, which only matters beside a wider one. Blocks.
-fn check_rules(settings: &Settings, log: &EventLog) -> Result<(), ConfigError> {
-    let rules = settings.events.config()?.retention;
-    // A failed read is logged where it occurs.
-    let has_matched = |rule: &RetentionRule| log.has_matched(&rule.scope).unwrap_or(true);
-    if rules.len() < 2 || rules.iter().all(has_matched) {
-        return Ok(());
-    }
-    let survey = log.survey(&rules).unwrap_or_default();
-    retention::refuse_misspelled(settings, &settings.event_rules(), &survey)
 }
 
 /// Runs for as long as the server does.

@@ -144,6 +144,12 @@ mod tests {
     }
 
     #[test]
+    fn stored_data_of_revision_2_has_public_paths() {
+        let stored = Visibility::parse(include_str!("../testdata/closed-v2.toml")).unwrap();
+        assert_eq!(stored, visibility("/blog/drafts/**", "/blog/**"));
+    }
+
+    #[test]
     fn a_truncated_file_is_a_fault() {
         let fault = Visibility::parse("").unwrap_err().fault;
         assert_eq!(fault, Fault::Missing("closed"));

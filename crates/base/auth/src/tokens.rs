@@ -308,6 +308,13 @@ mod tests {
     }
 
     #[test]
+    fn stored_data_of_revision_2_names_the_owner_of_the_keys() {
+        let tokens = parse(include_str!("../testdata/tokens-v2.toml")).unwrap();
+        let owners = Vec::from_iter(tokens.values().map(Token::key_owner));
+        assert_eq!(owners, ["acme"]);
+    }
+
+    #[test]
     fn a_character_from_a_word_processor_is_named() {
         let fault = fault_of("[tokens.a]\nhash =\u{a0}\"x\"\n").to_string();
         assert!(fault.contains("non-breaking space"), "{fault}");

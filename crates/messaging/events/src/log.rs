@@ -7,7 +7,6 @@ use std::thread::{self, JoinHandle};
 
 use jiff::Timestamp;
 use mutex::lock;
-use source::retention::Survey;
 use source::{Code, Fault};
 use storage::{Disk, Lock, Storage};
 use tokio::sync::oneshot;
@@ -18,9 +17,7 @@ use wire::events::{ListPage, LogPage};
 use crate::cluster::Replica;
 use crate::config::Config;
 use crate::limits::Limits;
-use crate::model::{
-    Command, IdempotencyKey, Key, Layout, RetentionRule, Scope, Sweep, fault, segment,
-};
+use crate::model::{Command, IdempotencyKey, Key, Layout, Scope, Sweep, fault, segment};
 use crate::output::{AggregatePage, Committed, LogStats};
 use crate::permission::Policies;
 use crate::store::{
@@ -260,15 +257,6 @@ impl EventLog {
             }
         }
         Ok(false)
-    }
-
-    /// What `rules` match. It reads the whole index, which has no times, so it ignores their ages.
-    pub fn survey(&self, rules: &[RetentionRule]) -> Result<Survey, Fault> {
-        let mut survey = Survey::new();
-        for shard in &self.0.shards {
-            shard.survey(rules, &mut survey)?;
-        }
-        Ok(survey)
     }
 
     /// Frees everything that was trimmed or deleted or has expired, also in a cluster's streams.

@@ -1,12 +1,11 @@
 //! Lists orgs, types and aggregates.
 
 use source::Fault;
-use source::retention::Survey;
 use wire::events::{ListPage, Listed};
 use wire::{Cursor, Seq};
 
 use super::shard::Shard;
-use crate::model::{Aggregate, Lookup, RetentionRule, Scope, segments, survey};
+use crate::model::{Aggregate, Lookup, Scope, segments};
 
 /// The character after `/`. A name followed by it sorts after everything below that name.
 const AFTER_SLASH: char = '0';
@@ -62,16 +61,6 @@ impl Shard {
             }
         }
         Ok((items, self.cursor(Seq::new(snapshot.totals.last))))
-    }
-
-    /// Adds every aggregate to `totals`, as if no batch had reached an age.
-    pub(crate) fn survey(&self, rules: &[RetentionRule], totals: &mut Survey) -> Result<(), Fault> {
-        let snapshot = self.index.snapshot();
-        for stored in snapshot.aggregates("") {
-            let (key, aggregate) = stored?;
-            survey::count(totals, rules, (&key, &aggregate), &[]);
-        }
-        Ok(())
     }
 
     /// True if `scope` names an aggregate, also one that was deleted or has expired.
