@@ -248,7 +248,7 @@ mod tests {
             jwks: Some(path.display().to_string()),
             ..Jwt::default()
         };
-        let issuer = Issuer::open(&jwt, true).unwrap().unwrap();
+        let issuer = Issuer::open(&jwt).unwrap().unwrap();
         let WebTokens {
             verifier,
             unknown_key,
@@ -270,12 +270,12 @@ mod tests {
 
     #[test]
     fn without_a_key_there_is_no_issuer_and_a_bad_one_is_named() {
-        assert!(Issuer::open(&Jwt::default(), true).unwrap().is_none());
+        assert!(Issuer::open(&Jwt::default()).unwrap().is_none());
         let missing = Jwt {
             public_key: Some("nowhere.pem".into()),
             ..Jwt::default()
         };
-        let error = Issuer::open(&missing, true).err().unwrap();
+        let error = Issuer::open(&missing).err().unwrap();
         assert!(
             format!("{error:#}").contains("auth.jwt_public_key nowhere.pem"),
             "{error:#}"
