@@ -1,8 +1,8 @@
 //! Compares the rules of retention with the stored data, which it never changes.
 //!
 //! The stores never apply a wider rule to data that a narrower one [almost
-//! matches](source::retention). A rule that matches nothing else is refused here, so that its owner
-//! learns of the mistake.
+//! matches](source::retention). A check refuses a rule that matches nothing else, so that its owner
+//! learns of the mistake. A start does not, or any writer could prevent it by choosing a name.
 
 use std::path::{Path, PathBuf};
 
@@ -13,7 +13,7 @@ use events::EventLog;
 use jiff::Timestamp;
 use source::retention::Survey;
 
-use crate::config::{ConfigError, DescribedRule, Refusals, Settings};
+use crate::config::{DescribedRule, Refusals, Settings};
 use crate::outcome::told;
 
 /// The rules of one list, and what they do to the data.
@@ -33,26 +33,6 @@ pub(crate) async fn review(settings: &Settings) -> Refusals {
         }
     }
     refusals
-}
-
-/// Like [`refuse_misspelled`], before the stores are open. Data that cannot be read is left to
-/// their opening. Blocks on the disk.
-pub(crate) async fn check_stored(settings: &Settings) -> Result<(), ConfigError> {
-    for (rules, survey) in survey_stored(settings).await {
-        refuse_misspelled(settings, &rules, &survey.unwrap_or_default())?;
-    }
-    Ok(())
-}
-
-/// Fails if one of the `rules` matches nothing but data that is spelled otherwise.
-pub(crate) fn refuse_misspelled(
-    settings: &Settings,
-    rules: &[DescribedRule],
-    survey: &Survey,
-) -> Result<(), ConfigError> {
-    let mut refusals = Refusals::default();
-    settings.refuse_misspelled(rules, survey, &mut refusals);
-    refusals.check()
 }
 
 async fn survey_stored(settings: &Settings) -> Vec<Surveyed> {

@@ -14,7 +14,6 @@ use documents::{
 use feed::Feed;
 use jiff::Timestamp;
 use source::BoxFuture;
-use source::retention::Survey;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::{Instant, timeout};
@@ -306,10 +305,6 @@ impl Store for BucketStore {
             }
         }
         Ok(count)
-    }
-
-    fn survey(&self, now: Timestamp) -> Survey {
-        self.shared.catalog.survey(&self.shared.retention, now)
     }
 
     fn sequencer(&self) -> Option<&dyn Sequencer> {

@@ -17,7 +17,6 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGua
 
 use feed::Feed;
 use jiff::Timestamp;
-use source::retention::Survey;
 use storage::{Disk, Lock, Storage};
 use wire::{ContentHash, DocPath};
 
@@ -284,11 +283,6 @@ impl Store for FileStore {
 
     fn expire(&self, now: Timestamp) -> Result<usize, WriteError> {
         self.parts.expire(now)
-    }
-
-    fn survey(&self, now: Timestamp) -> Survey {
-        let retention = &self.parts.config.retention;
-        retention.survey(|| self.parts.index(), now)
     }
 
     fn close(&self) -> Result<(), OpenError> {

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use feed::Feed;
 use jiff::Timestamp;
 use source::BoxFuture;
-use source::retention::Survey;
 use wire::{ContentHash, DocPath};
 
 use crate::relay::RelayStore;
@@ -84,11 +83,6 @@ pub trait Store: std::fmt::Debug + Send + Sync {
     /// the number of documents that were due. Whatever fails is due again in the next call.
     fn expire(&self, _now: Timestamp) -> Result<usize, WriteError> {
         Ok(0)
-    }
-
-    /// What that retention does to the stored documents at `now`. It changes nothing.
-    fn survey(&self, _now: Timestamp) -> Survey {
-        Survey::new()
     }
 
     /// Returns the interface through which the [`Service`](crate::Service) writes to a store that

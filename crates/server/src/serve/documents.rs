@@ -12,9 +12,8 @@ use storage::Lock;
 use tokio::task::JoinSet;
 
 use crate::admin::Status;
-use crate::config::{ConfigError, Settings};
+use crate::config::Settings;
 use crate::migrate::marker;
-use crate::retention;
 use crate::sources::Documents;
 
 /// Opens the store that the settings select. Cancelling it may leave the opening running.
@@ -51,7 +50,6 @@ pub(super) async fn open(
     }
     if let Some(interval) = Retention::new(&settings.document_retention).interval() {
         if files.is_some() || store.sequencer().is_some() {
-            check_rules(settings, &*store)?;
             tasks.spawn(expire(store.clone(), interval));
         } else {
             tracing::warn!("`documents.retention` is ignored: this server stores no documents");
@@ -64,15 +62,6 @@ pub(super) async fn open(
         _lock: data_lock,
         _tasks: tasks,
     })
-}
-
-/// Fails if a rule of retention is misspelled, which only matters beside a wider one.
-fn check_rules(settings: &Settings, store: &dyn Store) -> Result<(), ConfigError> {
-    let rules = settings.document_rules();
-    if rules.len() < 2 {
-        return Ok(());
-    }
-    retention::refuse_misspelled(settings, &rules, &store.survey(Timestamp::now()))
 }
 
 /// Applies retention until the store is closed. Cancelling it leaves the current pass running.

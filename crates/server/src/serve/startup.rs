@@ -105,7 +105,6 @@ pub(super) async fn prepare(
     if take_over {
         // The running server must not be stopped for one that cannot start.
         tokio::task::block_in_place(|| check_files(settings, access))?;
-        crate::retention::check_stored(settings).await?;
         make_free(settings).await?;
     }
     tokio::task::block_in_place(|| rollback::detect(settings))?;

@@ -82,14 +82,15 @@ fn a_check_counts_what_each_rule_removes_and_a_misspelled_rule_is_refused() {
     assert_eq!(send("GET", "/v1/documents/agents/b.md/v1", ""), 200);
 
     server.stop();
-    let only_events = RULES.replace("agents/Audit", "agents/audit");
-    for (config, correction) in [RULES, &only_events].into_iter().zip(corrections) {
-        assert_has(&run(dir, config, &["serve"]).1, &[correction]);
+    let config = dir.join("tidings.toml");
+    fs::write(&config, RULES).unwrap();
+    let flags = ["--dev", "--config", config.to_str().unwrap()];
+    let server = ServerProcess::start(TIDINGS, &dir.join("tidings-data"), &flags);
+    server.expect_warnings(&["matches no aggregate"]);
+    for (name, status) in [("audit/a.md", 200), ("b.md", 404)] {
+        let url = format!("/v1/documents/agents/{name}/v1");
+        assert_eq!(server.web("GET", &url, "", "").unwrap().0, status, "{name}");
     }
-    assert!(
-        dir.join("tidings-data/agents/audit/versions/a.md/v1")
-            .exists()
-    );
 }
 
 #[test]

@@ -401,27 +401,32 @@ fn a_wider_rule_spares_what_a_narrower_one_matches_only_loosely() {
         "/logs/my notes/ ",
         "/logs/mynotes",
     ] {
-        let disk = CrashingDisk::new();
+        let dir = tempfile::tempdir().unwrap();
+        let survey = |rules: &[RetentionRule]| {
+            let backup = Backup::take(dir.path()).unwrap();
+            backup.survey(&Retention::new(rules), much_later()).unwrap()
+        };
         let open = |rules: &[RetentionRule]| {
             let config = Config {
                 retention: Retention::new(rules),
                 ..without_rules()
             };
-            open_disk(&disk, config).unwrap()
+            FileStore::open(dir.path(), config, &mut |_| {}).unwrap()
         };
-        let store = open(&[rule("/logs", 1), rule(typed, 2)]);
+        let rules = [rule("/logs", 1), rule(typed, 2)];
+        let store = open(&rules);
         write_versions(&store, at, 3);
         write_versions(&store, "/logs/my notes 2/a.md", 3);
         archive(&store, at).unwrap();
         assert_eq!(store.expire(much_later()).unwrap(), 0, "{typed}");
         assert_eq!(stored(&store, at), [1, 2, 3], "{typed}");
         assert_eq!(stored(&store, "/logs/my notes 2/a.md"), [3], "{typed}");
-        let survey = store.survey(much_later());
-        assert_eq!(survey[typed].correction(), Some("/logs/my notes"));
+        assert_eq!(survey(&rules)[typed].correction(), Some("/logs/my notes"));
         store.close().unwrap();
 
-        let store = open(&[rule("/logs", 1), rule(typed, 9), rule("/logs/my notes", 2)]);
+        let rules = [rule("/logs", 1), rule(typed, 9), rule("/logs/my notes", 2)];
+        let store = open(&rules);
         assert_eq!(stored(&store, at), [2, 3], "{typed}");
-        assert!(!store.survey(much_later()).contains_key(typed));
+        assert!(!survey(&rules).contains_key(typed));
     }
 }

@@ -69,7 +69,7 @@ impl<'r> Surveyor<'r> {
 
 /// Adds one aggregate to `survey`. `expired` can have, for each of the `rules`, the last version
 /// that has reached its age.
-pub(crate) fn count(
+fn count(
     survey: &mut Survey,
     rules: &[RetentionRule],
     (key, aggregate): (&str, &Aggregate),

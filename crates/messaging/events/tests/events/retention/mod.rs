@@ -297,7 +297,9 @@ fn a_wider_rule_spares_what_a_narrower_one_matches_only_loosely() {
         append(&log, name, "1").unwrap();
     }
     expire_all(&log);
-    let survey = log.survey(&config.retention).unwrap();
+    let (rules, now) = (&config.retention, Timestamp::now());
+    let survey =
+        EventLog::inspect_retention(dir.path(), EventLog::DIR.as_ref(), rules, now).unwrap();
     let corrections = Vec::from_iter(survey.values().filter_map(RuleEffect::correction));
     assert_eq!(corrections, ["events:a/audit/*", "events:a/my carts/*"]);
     assert_eq!(survey["events:a/*/*"].matched, 2);
