@@ -1,15 +1,32 @@
-//! Refuses QUIC's limits in `[limits]`, where they look as if they also applied to HTTP.
+//! Refuses the keys of the previous release that have moved, and names their new place.
 
 use super::key::Key;
 use super::{Settings, keys};
 
+/// Each such key, apart from QUIC's limits, with what to do.
+const REPLACED: [(&str, &str); 2] = [
+    (
+        "database.bypass_row_security",
+        "remove it; each declaration that bypasses row-level security now states that itself",
+    ),
+    ("live.accept_secret_columns", "it is now live.allow_columns"),
+];
+
+/// What to do about the key `name`, if it has moved. `spell` writes a key as its user would.
+fn problem(name: &str, spell: fn(&Key) -> String) -> Option<String> {
+    match REPLACED.iter().find(|(old, _)| *old == name) {
+        Some((_, fix)) => Some((*fix).to_owned()),
+        None => Some(QuicLimit::find(name.strip_prefix("limits.")?)?.problem(spell)),
+    }
+}
+
 impl Settings {
     /// Returns true, and names the right key, if `name` is such a key of the file.
     pub(super) fn refuse_moved_key(&mut self, name: &str) -> bool {
-        let Some(moved) = name.strip_prefix("limits.").and_then(Moved::find) else {
+        let spell = |key: &Key| format!("`{}` in [{}]", key.name, key.section);
+        let Some(problem) = problem(name, spell) else {
             return false;
         };
-        let problem = moved.problem(|key| format!("`{}` in [{}]", key.name, key.section));
         let location = self.location_of(name);
         self.refusals.set(name, &location, Some(problem));
         true
@@ -17,23 +34,22 @@ impl Settings {
 
     /// Returns true, and names the right variable, if `name` is the variable of such a key.
     pub(super) fn refuse_moved_variable(&mut self, name: &str) -> bool {
-        let key = name.strip_prefix("TIDINGS_LIMITS_").map(str::to_lowercase);
-        let Some(moved) = key.as_deref().and_then(Moved::find) else {
+        let key = name.trim_start_matches("TIDINGS_").to_lowercase();
+        let Some(problem) = problem(&key.replacen('_', ".", 1), Key::variable) else {
             return false;
         };
-        let problem = moved.problem(Key::variable);
         self.refusals.add(format!("{name}: {problem}"));
         true
     }
 }
 
-/// The keys of one name.
-struct Moved {
+/// The keys of one name. In `[limits]`, it would look as if it also applied to HTTP.
+struct QuicLimit {
     mark: &'static Key,
     web: Option<&'static Key>,
 }
 
-impl Moved {
+impl QuicLimit {
     fn find(name: &str) -> Option<Self> {
         Some(Self {
             mark: keys::find(&format!("limits.mark.{name}"))?,

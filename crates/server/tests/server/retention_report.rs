@@ -97,6 +97,8 @@ fn a_check_counts_what_each_rule_removes_and_a_misspelled_rule_is_refused() {
 fn one_check_lists_every_refused_setting_and_then_the_declarations() {
     let home = tempfile::tempdir().unwrap();
     let config = "database.url = 'sqlite:app.db'
+        database.bypass_row_security = ['notes']
+        live.accept_secret_columns = ['token']
         limits.watches = 5
         holds.replay_age_ms = 3600
         auth.jwt_secret = '$JWT'
@@ -110,6 +112,6 @@ fn one_check_lists_every_refused_setting_and_then_the_declarations() {
             .lines()
             .filter_map(|line| line.strip_prefix("tidings: tidings.toml:"));
         let lines = String::from_iter(problems.map(|problem| &problem[..1]));
-        assert_eq!((is_valid, &*lines), (false, "234567"), "{text}");
+        assert_eq!((is_valid, &*lines), (false, "23456789"), "{text}");
     }
 }
