@@ -9,7 +9,7 @@ use database::{Catalog, TableId};
 use sql::{Exposure, MutationPlan, PlanError, QueryPlan};
 
 use crate::config::{EntitySpec, MutationSpec, QuerySpec};
-use crate::secret_columns::SecretColumns;
+use crate::secret_columns::{SecretColumns, looks_secret};
 
 pub(super) fn of_query(spec: &QuerySpec, plan: &QueryPlan, catalog: &Catalog) -> Vec<PlanError> {
     let is_bypass_allowed = spec.bypass_row_security || plan.inputs.role().is_some();
@@ -17,7 +17,8 @@ pub(super) fn of_query(spec: &QuerySpec, plan: &QueryPlan, catalog: &Catalog) ->
     let bypass = bypassed.map(|tables| {
         format!(
             "it would bypass the row-level security of {tables}; add `row_security = \"ROLE\"` to \
-             apply it, or `bypass_row_security = true` if the query's own policy is enough"
+             apply it, or repeat its conditions, such as the tenant, in the query's `policy` and \
+             add `bypass_row_security = true`"
         )
     });
     let secrets = SecretColumns::find(&plan.exposure.names, &spec.allow_columns);
@@ -34,8 +35,8 @@ pub(super) fn of_mutation(
     let bypassed = secured_tables(&plan.tables, catalog).filter(|_| !spec.bypass_row_security);
     let bypass = bypassed.map(|tables| {
         format!(
-            "it would bypass the row-level security of {tables}; restrict the rows in its SQL, \
-             and add `bypass_row_security = true`"
+            "it would bypass the row-level security of {tables}; repeat its conditions, such as \
+             the tenant, in each statement, and add `bypass_row_security = true`"
         )
     });
     let returned = plan.steps.iter().flat_map(|step| &step.returning);
@@ -62,8 +63,9 @@ pub(super) fn of_entity(
     let bypassed = secured_tables(&plan.source_tables, catalog).filter(|_| !is_bypass_allowed);
     let bypass = bypassed.map(|tables| {
         format!(
-            "it would bypass the row-level security of {tables}; if its own policy is enough, add \
-             `bypass_row_security = true` to [entities.{name}]"
+            "it would bypass the row-level security of {tables}; repeat its conditions, such as \
+             the tenant, in the policy, and add `bypass_row_security = true` to \
+             [entities.{name}]"
         )
     });
     let allowed = spec.map_or(&[][..], |spec| &spec.allow_columns);
@@ -85,10 +87,14 @@ pub(super) fn of_hidden_key() -> PlanError {
     )
 }
 
+/// The message is meant to be pasted, so it leaves out the columns that look secret.
 fn wildcard(exposures: &[&Exposure]) -> Option<String> {
     let lists = exposures.iter().map(|exposure| &exposure.wildcard_columns);
     let lists = lists.filter(|columns| !columns.is_empty());
-    let lists = Vec::from_iter(lists.map(|columns| columns.join(", ")));
+    let is_plain = |sql: &&str| !sql.rsplit('.').take(1).any(looks_secret);
+    let lists = Vec::from_iter(lists.map(|columns| {
+        Vec::from_iter(columns.iter().map(String::as_str).filter(is_plain)).join(", ")
+    }));
     (!lists.is_empty()).then(|| {
         format!(
             "`*`, or a whole row as JSON, would also send each column that a migration adds; list \
@@ -208,7 +214,11 @@ mod tests {
     #[tokio::test]
     async fn a_wildcard_that_a_migration_can_widen_is_refused_with_its_columns() {
         let case = |sql| with(public(sql), "bypass_row_security", json!(true));
-        let cases: [(_, &[_]); 8] = [
+        let cases: [(_, &[_]); 9] = [
+            (
+                case("select * from users"),
+                &["columns: id, name, token_count", ALLOW_KEY],
+            ),
             (case("select * from secured"), &[r#"columns: id, "order""#]),
             (case("select l.* from log l, users"), &["columns: l.line"]),
             (
