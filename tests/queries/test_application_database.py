@@ -58,13 +58,13 @@ def suggestions(text: str) -> list[str]:
         ("sqlite:///{folder}/srv/app.db", ["srv/app.db"]),
         ("sqlite+aiosqlite:///./app.db", ["app.db"]),
         ("sqlite:///app.db", ["instance/app.db"]),
-        ("sqlite:///app.db", ["app.db", "instance/app.db"]),
+        ("sqlite:///app.db", ["app.db"]),
         ("sqlite:///my%20app.db", ["my app.db"]),
         ("sqlite:///%kernel.project_dir%/var/data.db", ["var/data.db"]),
         ("sqlite3:dev.db?timeout=5000", ["dev.db"]),
         ("file:./dev.db?connection_limit=1", ["prisma/dev.db"]),
-        ("file:./dev.db", ["dev.db", "prisma/dev.db"]),
-        ("file:odd.db?a=b", ["odd.db?a=b", "odd.db"]),
+        ("file:./dev.db", ["dev.db"]),
+        ("file:odd.db?a=b", ["odd.db?a=b"]),
         ("jdbc:sqlite:app.db", ["app.db"]),
         (' "sqlite:app.db"\r\n', ["app.db"]),
     ],
@@ -310,11 +310,15 @@ def test_an_empty_file_does_not_hide_the_database(tmp_path):
     assert result.returncode == 0
 
 
-def test_a_url_that_can_mean_two_databases_is_refused(tmp_path):
-    create(tmp_path, {"dev.db": None, "prisma/dev.db": None})
-    result = tidings(tmp_path, "sql", "--database", "file:dev.db", "select * from notes")
+@pytest.mark.parametrize(
+    ("url", "first", "second"),
+    [("file:dev.db", "dev.db", "prisma/dev.db"), ("sqlite:///app.db", "app.db", "instance/app.db")],
+)
+def test_a_url_that_can_mean_two_databases_is_refused(tmp_path, url, first, second):
+    create(tmp_path, {first: None, second: None})
+    result = tidings(tmp_path, "sql", "--database", url, "select * from notes")
     assert result.returncode == 2
-    assert 'can mean "dev.db" or "prisma/dev.db"' in result.stderr
+    assert f'can mean "{first}" or "{second}"' in result.stderr
 
 
 def test_the_env_file_can_be_at_the_root_of_the_repository(tmp_path):

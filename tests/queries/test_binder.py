@@ -52,10 +52,13 @@ def test_order_by_a_merged_column_follows_the_rules_of_each_database(app):
         create table b (k integer primary key, v text);
         insert into a values (1, 1), (2, 1), (3, 1), (4, 1), (6, 1);
         insert into b values (1, 'a'), (2, 'b'), (3, 'c'), (4, 'd'), (6, 'f')""")
+    rest = "where a.g = :g order by k"
     cases = [
-        Case(f"select {items} from a left join b using (k) where a.g = :g order by k", {"g": 1})
-        for items in ["b.k, b.v", "(b.k), b.v", "b.k as k, b.v", "b.*", "k, b.v"]
+        Case(f"select {items} from a left join b using (k) {rest}", {"g": 1})
+        for items in ["b.k, b.v", "(b.k), b.v", "b.k as k, b.v", "k, b.v"]
     ]
+    listed = "(select k, v from b) b"
+    cases.append(Case(f"select b.* from a left join {listed} using (k) {rest}", {"g": 1}))
     assert_live(app, cases, ["delete from b where k = 2"])
 
 

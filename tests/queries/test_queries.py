@@ -250,14 +250,15 @@ def test_limits_end_only_the_subscription_that_exceeds_them(app):
 
 
 def test_a_migration_ends_only_the_queries_that_it_breaks(app):
-    start(app)
-    client = Client(app, TOP, "mine", sub="b")
-    client.settle()
+    start(app, '[queries.owner]\nsql = "select id, owner from tasks where id = 2"\npolicy = "true"')
+    broken, kept = Client(app, TOP), Client(app, "owner")
+    broken.settle()
+    kept.settle()
     app.expected_warnings += OUTDATED_QUERY
     app.sql("alter table tasks rename column rank to weight")
-    frames = {(it := client.next("snapshot", "error"))["scope"]: it for _ in range(2)}
-    assert frames["query:mine"]["rows"][0]["row"]["weight"] == 20
-    assert frames[f"query:{TOP}"]["code"] == "query-failed"
+    assert broken.next("error")["code"] == "query-failed"
+    app.sql("update tasks set owner = 'c' where id = 2")
+    assert kept.settle() == [[{"id": 2, "owner": "c"}]]
     app.sql("alter table tasks rename column weight to rank")
     wait_for(lambda: app.get(TOP).is_success)
 
@@ -271,11 +272,12 @@ def test_a_migration_does_not_wait_for_open_transactions(app):
     client.settle()
     with app.connect() as other, other.transaction():
         other.execute("insert into notes values (2)")
-        app.sql("alter table tasks add column n int; update tasks set n = 1")
-        assert client.next("snapshot")["rows"][0]["row"]["n"] == 1
-    app.sql("update tasks set n = 2")
+        app.sql("alter table tasks add column n int; update tasks set rank = 1")
+        client.next("snapshot", "patch")
+        assert client.states["query:mine"][-1][0]["rank"] == 1
+    app.sql("update tasks set rank = 2")
     notes, mine = client.settle()
-    assert (len(notes), mine[0]["n"], app.metric("database_interruptions_total")) == (2, 2, 1)
+    assert (len(notes), mine[0]["rank"], app.metric("database_interruptions_total")) == (2, 2, 1)
 
 
 @pytest.mark.parametrize("app", ["postgres"], indirect=True)

@@ -251,7 +251,7 @@ def test_a_lock_delays_only_the_queries_on_its_table(app, pool, is_planning):
             app.sql("alter table notes add added_column integer")
         app.sql("insert into notes (id, task) values (1, 1)")
         if is_planning:
-            wait_for(lambda: "added_column" in app.get("all_notes").text)
+            wait_for(lambda: app.get("all_notes").json().get("rows"))
         assert thread.settle(is_reconnecting=is_planning) == [[{"total": 1}]]
         assert app.rows("thread?id=2") == [{"total": 0}]
     allowed = {None, "database-unavailable"} if is_planning else {None}
