@@ -253,7 +253,7 @@ def test_values_mean_what_they_do_as_literals(app, rows_of):
         assert_stays_equal(
             app, queries, lambda name: result(connection, statements[name]), rows_of, 1
         )
-        compiled = [adapter._compile(connection, statement) for statement in statements.values()]
+        compiled = [adapter._compile(connection, each, False) for each in statements.values()]
         assert_followed_exactly(app, [(statement.sql, statement.params) for statement in compiled])
 
         # These drivers bind their values, and SQLAlchemy casts them.

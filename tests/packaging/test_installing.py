@@ -226,7 +226,7 @@ def test_the_python_package_runs_its_first_program(install, session):
     assert (project / "packages/tidings/py.typed").is_file()
 
     session.env |= {"PWD": str(project), "PYTHONPATH": "packages"}
-    session.step("start server /readyz", "sh", "tidings\n")
+    session.step("start server /readyz", "sh", "tidings dev\n")
     session.step(
         "file first.py", "python", first_block(ROOT / "clients/python/README.md", "python")
     )
