@@ -218,7 +218,7 @@ def test_what_would_differ_is_refused(app, session, live):
         (select(orm.Bundle("pair", Issue.id, Issue.title)), "bundle"),
         (select(sa.type_coerce(Issue.title, Reversed).label("a")), "'a': Reversed converts"),
         (select(sa.literal(b"1", sa.PickleType).label("a"), Issue.id), "pickle"),
-        (select(Person.id, sa.literal_column("name, login")), "3 columns"),
+        (select(Person.id, sa.literal_column("name, id")), "3 columns"),
         (select(Person).from_statement(sa.text("select * from person").columns()), "columns"),
         *([] if app.is_postgres else [(ids.where(Issue.title.regexp_match("a")), "regexp")]),
     ]:
