@@ -78,6 +78,20 @@ def test_a_crash_is_a_gap_and_its_departures_are_reported(
     assert {event["name"] for event in events[-2:]} == {"member_removed", "channel_vacated"}
 
 
+def test_an_event_that_its_escapes_make_too_large_is_a_gap(
+    running, application, connect, name, monkeypatch
+):
+    channel = f"private-{name}"
+    monkeypatch.setenv("TIDINGS_PUSHER_SHOP_DATA_BYTES", "65536")
+    monkeypatch.setattr(application, "gaps", [])
+    with running() as (node, _):
+        node.expected_warnings += ["too large for a webhook", LOST_EVENTS]
+        socket = connect(node).subscribe(channel)
+        application.webhooks(channel, until="channel_occupied")
+        socket.send("client-quotes", ['"' * 20_000], channel=channel)
+        wait_for(lambda: application.gaps)
+
+
 def test_a_rejected_event_becomes_a_gap(running, application, connect, name, monkeypatch):
     channel = f"private-{name}"
     monkeypatch.setenv("TIDINGS_PUSHER_SHOP_WEBHOOK_HEADERS_AUTHORIZATION", "Bearer abc")

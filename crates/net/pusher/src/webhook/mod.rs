@@ -62,9 +62,10 @@ impl Pusher {
             return;
         }
         let topic = self.webhook_topic(&app.config.id);
-        let Some(event) = self.webhook_event(topic, &event()) else {
+        let Some(event) = self.webhook_event(topic.clone(), &event()) else {
             let webhook = app.webhook_name();
-            return warn!(webhook, "a client event is too large for a webhook");
+            warn!(webhook, "a client event is too large for a webhook");
+            return self.hub().log_gap(&topic);
         };
         let hub = self.hub().clone();
         let stored = hub.publish_all(vec![event.clone()], None);
