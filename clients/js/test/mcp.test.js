@@ -43,7 +43,7 @@ for (const revision of [MODERN, LEGACY]) {
       // A query whose columns change starts a new epoch.
       await host.subscribe(doc("/unchanged.md"), "tidings://queries/tasks");
       await subscription.close();
-      await server.sql("alter table tasks add column note text");
+      await server.sql("alter table tasks drop column owner; alter table tasks add owner integer");
       await host.expect(doc("/unchanged.md"), "tidings://queries/tasks");
       assert.ok((await server.metric("gaps_total")) > 0);
 
