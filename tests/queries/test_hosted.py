@@ -275,8 +275,8 @@ def test_the_default_root_and_the_common_name_verify_a_server(small_app, small_s
     assert connects("a.db.example", "require")
     root = small_app.folder / ".postgresql/root.crt"
     root.parent.mkdir()
-    stranger = "openssl req -new -x509 -nodes -subj /CN=stranger -newkey ed25519 -keyout /dev/null"
-    subprocess.run([*stranger.split(), "-out", root], check=True, capture_output=True)
+    create_root = "openssl req -new -x509 -nodes -subj /CN=other -newkey ed25519 -keyout /dev/null"
+    subprocess.run([*create_root.split(), "-out", root], check=True, capture_output=True)
     assert not connects("a.db.example", "require")
     shutil.copy(Path(small_server.folder, "root.crt"), root)
     assert connects("other.example", "require")

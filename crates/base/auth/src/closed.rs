@@ -70,8 +70,8 @@ impl Visibility {
         reaching.any(|public| !is_overridden(public))
     }
 
-    /// True if `dir` is not protected, and one of `patterns` names a path below it. Whoever can
-    /// read `/tenants/acme/**` can therefore list and search `/`, and finds only those documents.
+    /// True if `dir` is not protected, and one of `patterns` names a path below it. A caller who
+    /// can read `/tenants/acme/**` can list and search `/`, and finds only those documents.
     pub(crate) fn leads_to(&self, dir: &DocPath, patterns: &[Pattern]) -> bool {
         patterns.iter().any(|pattern| pattern.passes_through(dir))
             && !self.closed.iter().any(|closed| closed.matches_either(dir))

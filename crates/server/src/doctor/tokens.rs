@@ -58,8 +58,8 @@ fn absent(path: &Path, is_named: bool) -> Finding {
     let shown = path.display();
     if is_named {
         let what = format!("tokens file {shown} is missing; the server cannot start");
-        let mend = format!("tidings token --tokens '{shown}' add --read '/**' --publish '/**'");
-        return Finding::bad(SUBJECT, what, mend);
+        let fix = format!("tidings token --tokens '{shown}' add --read '/**' --publish '/**'");
+        return Finding::bad(SUBJECT, what, fix);
     }
     let what = format!("{shown} does not exist; only public paths are readable");
     Finding::ok(SUBJECT, what)
