@@ -84,6 +84,7 @@ def test_a_write_updates_the_components_and_what_is_around_them(page: Page) -> N
     page.assert_follows(SECOND)
 
 
+@pytest.mark.parametrize("page", ["off"], indirect=True)
 def test_typed_text_is_kept_and_only_an_action_sends_it(page: Page) -> None:
     page.type("typed")
     page.assert_follows(FIRST)
@@ -128,8 +129,7 @@ def test_a_lazy_component_is_live(page: Page) -> None:
     page.assert_follows(SECOND)
 
 
-@pytest.mark.parametrize("page", ["wait"], indirect=True)
-def test_a_refresh_can_wait_for_a_draft(page: Page) -> None:
+def test_a_refresh_waits_for_a_draft(page: Page) -> None:
     page.type("typed")
     title = page.backend.change("notes", "title", SECOND)
     page.wait_until(f"{STATE} === 'stale'")

@@ -7,7 +7,7 @@ import { currentRecording } from "./backend/record/context.js";
 import { wholeServer } from "./backend/record/handlers/node.js";
 import { publicUrl } from "./backend/record/settings.js";
 import { warnOnce } from "./backend/record/warnings.js";
-import { type CommonOptions, checkOptions } from "./pages/refetch/options.js";
+import { type CommonOptions, checkOptions, waitsForDrafts } from "./pages/refetch/options.js";
 
 export type LiveProps = Pick<CommonOptions, "drafts">;
 
@@ -17,7 +17,7 @@ export type LiveProps = Pick<CommonOptions, "drafts">;
  */
 export function Live({ drafts }: LiveProps = {}): ReactElement {
   checkOptions({ url: publicUrl() || "/", drafts });
-  const url = drafts && isRecorded() ? publicUrl() : undefined;
+  const url = waitsForDrafts({ drafts }) && isRecorded() ? publicUrl() : undefined;
   return createElement(Boundary, { url }, createElement(CurrentRecording, { drafts }));
 }
 

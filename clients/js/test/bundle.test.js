@@ -24,7 +24,6 @@ const LIMITS = [
   ["the page's script", 61_700, () => served("crates/web/assets/page.js")],
   ["the Livewire script", 26_700, () => served("clients/php/src/livewire.js")],
   ["/page", 31_600, () => atStart(allOf("page"))],
-  ["/page with /fallback", 32_000, () => atStart(allOf("fallback", "page"))],
   ["/tanstack-query with /trpc", 31_300, () => atStart(allOf("tanstack-query", "trpc"))],
   ["/swr", 30_300, () => atStart(allOf("swr"))],
   ["the main entry", 23_300, () => atStart(allOf("index"))],

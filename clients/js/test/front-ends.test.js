@@ -282,7 +282,7 @@ step(
   },
 );
 
-describe("withFallback", { skip, concurrency: true }, () => {
+describe("the fallback", { skip, concurrency: true }, () => {
   before(() => bundle("fallback.js"));
 
   /** With `hasReload`, a refresh updates the heading, but not the form or the notes. */

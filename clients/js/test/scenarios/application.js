@@ -117,7 +117,7 @@ export class Application {
     await this.tidings.start();
     this.url = await this.#listen();
     const otherOrigin = await this.#listen();
-    this.settings = { url: this.tidings.url, otherOrigin, drafts: "wait", ...settings };
+    this.settings = { url: this.tidings.url, otherOrigin, ...settings };
     return this;
   }
 

@@ -70,7 +70,7 @@ const livewire = {
       const snapshot = JSON.stringify({ data: {}, memo: { id: request.id, name: "record" } });
       const body = `<main data-version="4">
         <div wire:id="${request.id}" wire:snapshot='${snapshot}'>${view(record)}</div></main>`;
-      const head = `${settings.drafts ? '<meta name="tidings-drafts" content="wait">' : ""}
+      const head = `${settings.drafts ? '<meta name="tidings-drafts" content="off">' : ""}
         <script src="/settings.js"></script><script src="/tidings.js"></script>${MAIN}`;
       return livePage(request, body, head);
     },
@@ -88,7 +88,7 @@ export const FRONT_ENDS = {
   "page script": pageScript,
   fragments,
   connectPage: { ...singlePage(page("connect-page.js")), canReadAgain: true },
-  withFallback: { ...singlePage(page("with-fallback.js")), onlyReloads: true },
+  "connectPage without refresh": { ...singlePage(page("without-refresh.js")), onlyReloads: true },
   "TanStack Query": { ...singlePage(page("tanstack-query.jsx")), canReadAgain: true },
   SWR: { ...singlePage(page("swr.jsx")), canReadAgain: true },
   "Next.js": next,

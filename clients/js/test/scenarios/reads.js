@@ -107,13 +107,12 @@ function renderedWith(embed) {
 
 /** Its refresh also requests something that the reader may not see. */
 const throwingRefresh = pageWith(async (tools) => {
-  const { connectPage, withFallback, url, drafts, readRecord, show } = tools;
+  const { connectPage, url, drafts, readRecord, show } = tools;
   const loadPrivate = async () => {
     if (!(await fetch("/private")).ok) throw new Error("Not allowed");
   };
   const loadTitle = async () => show("h1", (await readRecord()).title);
-  const options = { url, drafts, refresh: () => Promise.all([loadPrivate(), loadTitle()]) };
-  connectPage(drafts ? options : withFallback(options));
+  connectPage({ url, drafts, refresh: () => Promise.all([loadPrivate(), loadTitle()]) });
   show("output", (await (await fetch("/count")).json()).count);
   loadTitle();
 });
@@ -169,9 +168,9 @@ export const READS = [
     },
   },
   {
-    name: "without `drafts`, an omitted read makes the page stale, with no notice or reload",
+    name: "with `drafts` off, an omitted read makes the page stale, with no notice or reload",
     frontEnd: partialRefresh,
-    settings: { drafts: undefined },
+    settings: { drafts: "off" },
     async run({ app, tab }) {
       app.change({ count: 2 });
       await tab.keeps({ state: "stale", hasNotice: false, output: "1" });
@@ -221,9 +220,9 @@ export const READS = [
     },
   },
   {
-    name: "without `drafts`, a refresh that throws for a 4xx response is repeated",
+    name: "with `drafts` off, a refresh that throws for a 4xx response is repeated",
     frontEnd: throwingRefresh,
-    settings: { drafts: undefined },
+    settings: { drafts: "off" },
     async run({ app, tab }) {
       const requests = app.count("/private");
       app.change();
@@ -592,8 +591,8 @@ export const READS = [
   },
   {
     name: "a repeated request to another origin has its cookies",
-    frontEnd: pageWith(async ({ connectPage, withFallback, url, otherOrigin, show }) => {
-      connectPage(withFallback({ url, isRead: (request) => request.url.startsWith(otherOrigin) }));
+    frontEnd: pageWith(async ({ connectPage, url, otherOrigin, show }) => {
+      connectPage({ url, isRead: (request) => request.url.startsWith(otherOrigin) });
       Reflect.set(document, "cookie", "session=1");
       const response = await fetch(`${otherOrigin}/private`, { credentials: "include" });
       show("h1", (await response.json()).title);
@@ -607,8 +606,8 @@ export const READS = [
   },
   {
     name: "a GET that was given a body is repeated",
-    frontEnd: pageWith(({ connectPage, withFallback, url, show }) => {
-      connectPage(withFallback({ url }));
+    frontEnd: pageWith(({ connectPage, url, show }) => {
+      connectPage({ url });
       const request = new XMLHttpRequest();
       request.open("GET", "/record");
       request.onload = () => show("h1", JSON.parse(request.response).title);
@@ -641,8 +640,8 @@ export const READS = [
   {
     name: "a slow first load causes no warning, and no request counts as a refetch",
     frontEnd: pageWith(
-      async ({ connectPage, withFallback, url, drafts, post, readRecord, show }) => {
-        connectPage(withFallback({ url, drafts }));
+      async ({ connectPage, url, drafts, post, readRecord, show }) => {
+        connectPage({ url, drafts });
         await new Promise((resolve) => addEventListener("load", resolve));
         show("h1", (await readRecord()).title);
         for (const seconds of [1, 2, 3, 4, 5]) {

@@ -415,27 +415,27 @@ scenario(
 );
 
 scenario(
-  "without `drafts`, the notice offers text that a refresh removed",
+  "with `drafts` off, the notice offers text that a refresh removed",
   async ({ app, tab }) => {
     await tab.type("Notes", DRAFT);
     app.change({ title: "New title", isLocked: true });
     await tab.keeps({ ...NEW, notes: undefined, offered: DRAFT });
   },
   {
-    settings: { drafts: undefined },
+    settings: { drafts: "off" },
     appliesTo: ({ morphs, onlyReloads }) => !morphs && !onlyReloads,
   },
 );
 
 scenario(
-  "without `drafts`, a morph or a reload still waits",
+  "with `drafts` off, a morph or a reload still waits",
   async ({ app, tab }) => {
     await tab.type("Notes", DRAFT);
     app.change({ title: "New title", isLocked: true });
     await tab.keeps({ ...STALE, notes: DRAFT });
   },
   {
-    settings: { drafts: undefined },
+    settings: { drafts: "off" },
     appliesTo: ({ morphs, onlyReloads }) => morphs || onlyReloads,
   },
 );

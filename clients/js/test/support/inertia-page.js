@@ -14,4 +14,4 @@ const reload = (onFinish) => {
   const reset = Object.keys(page.props).filter(isLive);
   router.reload({ reset, deferredProps: true, preserveErrors: true, onFinish });
 };
-connectPage({ url: "http://127.0.0.1:8080", refresh: () => new Promise(reload), drafts: "wait" });
+connectPage({ url: "http://127.0.0.1:8080", refresh: () => new Promise(reload) });

@@ -35,9 +35,9 @@ const client = new QueryClient({ defaultOptions: { queries: { retry: false } } }
 
 // This client is connected once, as in the manual. The other is connected twice, by `StrictMode`.
 const queryClient = new QueryClient();
-connectQueryClient(queryClient, { url, drafts: "wait" });
+connectQueryClient(queryClient, { url });
 
-const swrOptions = { use: [liveSWR({ url, drafts: "wait" })] };
+const swrOptions = { use: [liveSWR({ url })] };
 
 function App() {
   useEffect(() => connectQueryClient(client, { url: `${url}/` }), []);

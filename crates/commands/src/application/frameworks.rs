@@ -172,7 +172,7 @@ export function register() {
             (
                 "In the layout",
                 r#"import { Live } from "@tidings/client/next";
-<Live drafts="wait" />"#,
+<Live />"#,
             ),
         ],
         files: &["package.json"],

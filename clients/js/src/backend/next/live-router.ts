@@ -12,7 +12,7 @@
  */
 
 import { PREFETCH_PAUSE_MS } from "../../pages/refetch/delays.js";
-import type { CommonOptions } from "../../pages/refetch/options.js";
+import { type CommonOptions, waitsForDrafts } from "../../pages/refetch/options.js";
 import { watchInput } from "../../pages/refetch/reader/input.js";
 import { RecordingRefetcher } from "../../pages/refetch/recording-refetcher.js";
 import type { Refetcher } from "../../pages/refetch/refetcher.js";
@@ -80,9 +80,11 @@ export class LiveRouter implements Observer {
 
   /** Returns the function that unmounts. */
   mount({ url, drafts }: CommonOptions, refresh: () => void): () => void {
-    this.#waitsForDrafts = drafts === "wait";
-    if (drafts) watchCopies();
-    if (drafts) followPlainReads(url);
+    this.#waitsForDrafts = waitsForDrafts({ drafts });
+    if (this.#waitsForDrafts) {
+      watchCopies();
+      followPlainReads(url);
+    }
     const refetcher: RecordingRefetcher =
       this.#refetcher ??
       new RecordingRefetcher(url, {

@@ -15,7 +15,7 @@ let disconnect: (() => void) | undefined;
 /** A change to such a response makes the page stale. It does nothing a second time. */
 export function followPlainReads(url: string): void {
   watchReads();
-  disconnect ??= connect({ url, drafts: "wait", isRead }, WITHOUT_RELOAD);
+  disconnect ??= connect({ url, isRead }, WITHOUT_RELOAD);
 }
 
 export function stopPlainReads(): void {

@@ -132,7 +132,7 @@ export class Components {
 }
 
 function waitsForDrafts(): boolean {
-  return document.querySelector("meta[name=tidings-drafts][content=wait i]") !== null;
+  return document.querySelector("meta[name=tidings-drafts][content=off i]") === null;
 }
 
 /**

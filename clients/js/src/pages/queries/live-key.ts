@@ -1,6 +1,11 @@
 /** One key of a query library: it follows the calls whose results it shows, while it is in use. */
 
-import { type CommonOptions, checkOptions, type PageRequest } from "../refetch/options.js";
+import {
+  type CommonOptions,
+  checkOptions,
+  type PageRequest,
+  waitsForDrafts,
+} from "../refetch/options.js";
 import { QUIET_MAX_MS } from "../refetch/quiet.js";
 import { RecordingRefetcher } from "../refetch/recording-refetcher.js";
 import { TURN_MAX_MS } from "../refetch/turns.js";
@@ -38,8 +43,8 @@ const activeKeys = new Set<LiveKey>();
 /** Prepares the page for keys with these options. */
 export function configure(options: LiveOptions): void {
   checkOptions(options);
-  const { origins = [], isRead, drafts } = options;
-  if (drafts) watchCopies();
+  const { origins = [], isRead } = options;
+  if (waitsForDrafts(options)) watchCopies();
   for (const origin of origins) activity.origins.add(new URL(origin, location.href).origin);
   activity.isRead = isRead ?? activity.isRead;
   observeQueries();
@@ -62,13 +67,13 @@ export class LiveKey {
   #isAmbiguous = false;
   readonly #waitsForDrafts: boolean;
 
-  constructor({ url, drafts }: LiveOptions, source: Source) {
+  constructor(options: LiveOptions, source: Source) {
     this.#source = source;
-    this.#waitsForDrafts = drafts === "wait";
+    this.#waitsForDrafts = waitsForDrafts(options);
     // Writes can follow each other without a pause.
     const waitsForWrite = (waitedMs: number) =>
       waitedMs < WRITE_WAIT_MS && (isWriting() || isAnyTabWriting());
-    this.#refetcher = new RecordingRefetcher(url, {
+    this.#refetcher = new RecordingRefetcher(options.url, {
       kind: () => (this.#waitsForDrafts ? "protected" : "refresh"),
       refetch: () => this.#refetch(),
       isBusy: (waitedMs) => source.isBusy() || waitsForWrite(waitedMs) || this.#waitsForTurn(),

@@ -2,7 +2,7 @@
 
 import { FOLLOW_UP_MS, RENDER_MS } from "../refetch/delays.js";
 import { visibleText } from "../refetch/dom.js";
-import type { PageRequest } from "../refetch/options.js";
+import { type PageRequest, waitsForDrafts } from "../refetch/options.js";
 import { isQuiet, noteActivity, QUIET_MAX_MS, waitForQuiet } from "../refetch/quiet.js";
 import { currentRoute } from "../refetch/reader/use.js";
 import { Refetcher } from "../refetch/refetcher.js";
@@ -22,7 +22,7 @@ import {
   retireOmitted,
   unseenRead,
 } from "./followed.js";
-import { type ConnectOptions, noRefresh } from "./options.js";
+import type { ConnectOptions } from "./options.js";
 
 export interface Refresh {
   /** Those of its reads. */
@@ -67,9 +67,9 @@ export class Connection {
 
   constructor(options: ConnectOptions, hasMissedRequest: boolean, overrides?: HazardOverrides) {
     this.options = options;
-    this.hasRefresh = (options.refresh ?? noRefresh) !== noRefresh;
+    this.hasRefresh = Boolean(options.refresh);
     this.refetcher = new Refetcher(options.url, {
-      kind: () => (options.drafts === "wait" || options.isBusy?.() ? "protected" : "refresh"),
+      kind: () => (waitsForDrafts(options) ? "protected" : "refresh"),
       refetch: (reason) => this.#refetch(reason),
       subscriptions: () => this.#subscriptions(),
       unrecordedCounts: () =>
@@ -78,7 +78,8 @@ export class Connection {
       isBusy: (waitedMs) => options.isBusy?.() || !isQuiet(waitedMs) || this.#isStarting(waitedMs),
     });
     this.refetcher.resume();
-    if (options.drafts || options.hasFallback || !this.hasRefresh)
+    // An application's tests can mock a document without elements.
+    if (document.documentElement && (waitsForDrafts(options) || !this.hasRefresh))
       this.fallback = new Fallback(this, overrides);
     this.#watchNavigation();
 
@@ -109,7 +110,7 @@ export class Connection {
 
   /** Call when the page receives a response to `refresh`. */
   noteResponse(refresh: Refresh): void {
-    if (this.options.drafts) this.#answered = { refresh, at: performance.now() };
+    if (waitsForDrafts(this.options)) this.#answered = { refresh, at: performance.now() };
   }
 
   /**
@@ -330,7 +331,7 @@ export class Connection {
       } catch (error) {
         console.warn("Tidings:", error);
         // HTTP clients throw for a 404. The fallback covers any reads that this has prevented.
-        hasWorked = Boolean(this.options.drafts && refresh.hasClientError);
+        hasWorked = Boolean(this.fallback && refresh.hasClientError);
         if (!hasWorked) this.refresh = undefined;
       }
     };

@@ -86,7 +86,7 @@ class ObservedRead implements Observation {
     this.#refresh = refresh;
     const isUnseen = (read: Read) =>
       !read.target && connection.due.has(read) && read.route === this.#route;
-    this.#replacesDocument = Boolean(options.drafts) && !previous && [...reads].some(isUnseen);
+    this.#replacesDocument = Boolean(connection.fallback) && !previous && [...reads].some(isUnseen);
     this.#read = {
       target,
       key,
@@ -115,7 +115,7 @@ class ObservedRead implements Observation {
   }
 
   onBody(reply: Received, body: string, canRepeat: boolean): Promise<void> | undefined {
-    const { refetcher, held, isClosed, options, fallback } = this.#connection;
+    const { refetcher, held, isClosed, fallback } = this.#connection;
     const { target } = this.#read;
     const previous = this.#previous;
     const verdict = verdictOf(reply);
@@ -131,7 +131,7 @@ class ObservedRead implements Observation {
 
     refetcher.endRetries(this);
     // A 4xx response leads to another page, as Inertia's 409 does after a deployment.
-    const endsPage = verdict === "refused" && (fallback || options.isBusy);
+    const endsPage = verdict === "refused" && fallback;
     const find = () => (endsPage ? findDraft() : refetcher.draft);
     if (isAwaited && find()) {
       held.set(target, this.#request);

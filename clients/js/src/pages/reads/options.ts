@@ -20,13 +20,4 @@ export interface ConnectOptions<Keys = string[]> extends CommonOptions {
   key?: ((request: PageRequest) => string) | undefined;
   /** True if a response with status 200 reports a fault. By default, if it has GraphQL's `errors`. */
   isFailure?: ((body: string) => boolean) | undefined;
-  /** Set by `withFallback`. `drafts` and a missing `refresh` imply it. */
-  hasFallback?: boolean;
 }
-
-export interface PageOptions extends ConnectOptions {
-  refresh(keys: string[]): unknown;
-}
-
-/** Stands for a missing `refresh` in `PageOptions`. */
-export function noRefresh(): void {}

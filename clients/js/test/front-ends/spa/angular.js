@@ -54,7 +54,7 @@ Component({
 
 const live = provideAppInitializer(() => {
   const { team, notes } = inject(TeamService);
-  connectPage({ url, refresh: () => [team.reload(), notes.reload()], drafts: "wait" });
+  connectPage({ url, refresh: () => [team.reload(), notes.reload()] });
 });
 
 bootstrapApplication(Page, { providers: [provideHttpClient(), live] });

@@ -14,6 +14,6 @@ function refresh(names) {
   const onQueryUpdated = (query) => isAll || names.includes(query.queryName);
   return client.refetchQueries({ include: "active", onQueryUpdated });
 }
-connectPage({ url, key, refresh, drafts: "wait" });
+connectPage({ url, key, refresh });
 
 renderWith(client);

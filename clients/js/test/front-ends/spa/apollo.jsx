@@ -9,6 +9,6 @@ const cache = new InMemoryCache();
 const watchQuery = { fetchPolicy: "network-only", notifyOnNetworkStatusChange: false };
 const client = new ApolloClient({ link, cache, defaultOptions: { watchQuery } });
 const refresh = () => client.refetchQueries({ include: "active" });
-connectPage({ url, refresh, drafts: "wait" });
+connectPage({ url, refresh });
 
 renderWith(client);

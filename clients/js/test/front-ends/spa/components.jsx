@@ -8,7 +8,7 @@ const url = globalThis.TIDINGS_URL;
 
 const loaders = new Set();
 const refresh = () => Promise.all([...loaders].map((load) => load()));
-connectPage({ url, refresh, drafts: "wait" });
+connectPage({ url, refresh });
 
 function useRefresh(load) {
   useEffect(() => {

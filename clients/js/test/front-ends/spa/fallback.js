@@ -1,6 +1,5 @@
 /** A page that fetches its data once. Its own reload, if it has one, reaches only the heading. */
 
-import { withFallback } from "@tidings/client/fallback";
 import { connectPage } from "@tidings/client/page";
 
 const url = globalThis.TIDINGS_URL;
@@ -15,9 +14,9 @@ async function loadHeading() {
 }
 
 if (globalThis.hasReload) {
-  connectPage(withFallback({ url, refresh: loadHeading }));
+  connectPage({ url, refresh: loadHeading });
 } else {
-  connectPage({ url, drafts: "wait" });
+  connectPage({ url });
 }
 
 sessionStorage.loads = `${sessionStorage.loads ?? ""}x`;

@@ -21,7 +21,7 @@ const store = configureStore({
 });
 
 setupListeners(store.dispatch, (dispatch, { onOnline }) =>
-  connectPage({ url, refresh: () => dispatch(onOnline()), drafts: "wait" }),
+  connectPage({ url, refresh: () => dispatch(onOnline()) }),
 );
 
 const hooks = {

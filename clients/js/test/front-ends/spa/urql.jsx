@@ -22,7 +22,7 @@ const exchanges = [mapExchange({ onOperation }), cacheExchange, fetchExchange];
 const client = new Client({ url: "/graphql", exchanges, requestPolicy: "cache-and-network" });
 const reload = (op) =>
   client.reexecuteOperation({ ...op, context: { ...op.context, requestPolicy: "network-only" } });
-connectPage({ url, refresh: () => active.forEach(reload), drafts: "wait" });
+connectPage({ url, refresh: () => active.forEach(reload) });
 
 function useField(field, query, id) {
   const [{ data, fetching, error }] = useQuery({ query, variables: { id } });

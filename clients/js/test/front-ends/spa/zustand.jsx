@@ -28,7 +28,6 @@ const reloads = {
 const reload = (key) => reloads[key]?.(useStore.getState());
 connectPage({
   url,
-  drafts: "wait",
   isRead: ({ method, url }) => method === "GET" && url.startsWith(API),
   key: ({ url }) => url.slice(API.length).split(/[/?]/)[0],
   refresh: (keys) => Promise.all((keys.length ? keys : Object.keys(reloads)).flatMap(reload)),

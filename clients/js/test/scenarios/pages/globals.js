@@ -1,6 +1,5 @@
 /** What the pages in `reads.js` use. */
 
-import { withFallback } from "@tidings/client/fallback";
 import { connectPage } from "@tidings/client/page";
 import { post, readRecord } from "./api.js";
 
@@ -11,4 +10,4 @@ function show(tag, text) {
   element.textContent = text;
 }
 
-globalThis.tools = { ...globalThis.settings, connectPage, withFallback, post, readRecord, show };
+globalThis.tools = { ...globalThis.settings, connectPage, post, readRecord, show };

@@ -2,7 +2,7 @@
 <html>
 <head>
   @tidingsScript
-  @if (request()->has('wait')) <meta name="tidings-drafts" content="wait"> @endif
+  @if (request()->has('off')) <meta name="tidings-drafts" content="off"> @endif
 </head>
 <body>
   <main id="content" data-live>

@@ -9,7 +9,6 @@ export const middleware = [liveHandler((_args, next) => next())];
 const router = () => globalThis.__reactRouterDataRouter;
 connectPage({
   url,
-  drafts: "wait",
   refresh: () => router().revalidate(),
   isBusy: () => router()?.state.navigation.state !== "idle",
   isRead: ({ method, url }) =>

@@ -6,7 +6,6 @@ const url = globalThis.TIDINGS_URL;
 
 connectPage({
   url,
-  drafts: "wait",
   refresh: refreshAll,
   isBusy: () => !page.route.id || Boolean(navigating.to),
   isFailure: (body) => /"error":[{[]/.test(body) && !/"status":4\d\d}/.test(body),

@@ -5,7 +5,6 @@ const url = globalThis.TIDINGS_URL;
 export default defineNuxtPlugin((nuxtApp) => {
   connectPage({
     url,
-    drafts: "wait",
     refresh: () => nuxtApp.hooks.callHookParallel("app:data:refresh"),
     isBusy: () => nuxtApp.isHydrating,
     isRead: ({ method, url }) => method === "GET" && url.startsWith(`${location.origin}/api/`),

@@ -22,7 +22,7 @@ export default async function Layout({ children }) {
       </form>
       <input aria-label="draft" data-tidings-draft="off" />
       {children}
-      <Live drafts="wait" />
+      <Live />
     </>
   );
 }

@@ -4,6 +4,5 @@ const url = process.env.NEXT_PUBLIC_TIDINGS_URL;
 
 connectPage({
   url,
-  drafts: "wait",
   isRead: (request) => request.method === "GET" && request.url.includes("/api/"),
 });
