@@ -440,6 +440,93 @@ scenario(
   },
 );
 
+// Writes without input
+
+const REFRESHES = { appliesTo: ({ morphs, onlyReloads }) => !morphs && !onlyReloads };
+
+/** Makes the page send `requests` for each new heading, as a watcher would. */
+async function writeOnRefresh(page, requests) {
+  await page.route("**/written/*", (route) => {
+    const wrote = /wrote=(\d)/.exec(route.request().url())?.[1];
+    return route.fulfill({ headers: wrote ? { "tidings-wrote": wrote } : {} });
+  });
+  await page.evaluate((requests) => {
+    const heading = () => document.querySelector("h1")?.textContent;
+    let shown = heading();
+    globalThis.responseCount = 0;
+    globalThis.write = async () => {
+      for (const [path, init] of requests) {
+        fetch(path, init).finally(() => globalThis.responseCount++);
+      }
+    };
+    new MutationObserver(() => {
+      if (heading() !== shown) globalThis.write();
+      shown = heading();
+    }).observe(document.body, { subtree: true, childList: true, characterData: true });
+  }, requests);
+  return (count) => until(() => page.evaluate((count) => responseCount === count, count));
+}
+
+const SAVES = {
+  "a PUT": ["/written/record", { method: "PUT" }],
+  "a POST that has written": ["/written/record?wrote=1", { method: "POST" }],
+};
+
+for (const [name, request] of Object.entries(SAVES)) {
+  scenario(
+    `refreshes stop once one has caused ${name}`,
+    async ({ app, tab, page }) => {
+      const awaitResponses = await writeOnRefresh(page, [request]);
+      app.change();
+      await tab.shows(NEW);
+      await awaitResponses(1);
+      app.change({ title: "Third title" });
+      await tab.keeps({ ...STALE, ...NEW });
+      assert.match(tab.warnings.join(), /written\/record has followed a refresh/);
+    },
+    REFRESHES,
+  );
+}
+
+scenario(
+  "analytics after a refresh do not stop refreshes",
+  async ({ app, tab, page }) => {
+    const awaitResponses = await writeOnRefresh(page, [
+      ["/written/event", { method: "POST" }],
+      ["/written/event?wrote=1", { method: "POST", keepalive: true }],
+      ["/written/preview?wrote=0", { method: "PUT" }],
+      [`${app.settings.otherOrigin}/written/event`, { method: "PUT" }],
+    ]);
+    app.change();
+    await tab.shows(NEW);
+    await awaitResponses(4);
+    app.change({ title: "Third title" });
+    await tab.keeps({ ...LIVE, heading: "Third title" });
+  },
+  REFRESHES,
+);
+
+scenario(
+  "refreshes resume once a write has turned out to be a heartbeat",
+  async ({ app, tab, page }) => {
+    const awaitResponses = await writeOnRefresh(page, [["/written/presence", { method: "PUT" }]]);
+    app.change();
+    await tab.shows(NEW);
+    await awaitResponses(1);
+    app.change({ title: "Third title" });
+    for (const count of [2, 3]) {
+      await tab.keeps({ ...STALE, ...NEW });
+      await page.evaluate(() => globalThis.write());
+      await awaitResponses(count);
+    }
+    await tab.shows({ ...LIVE, heading: "Third title" });
+    await awaitResponses(4);
+    app.change({ title: "Fourth title" });
+    await tab.shows({ ...LIVE, heading: "Fourth title" });
+  },
+  REFRESHES,
+);
+
 // The pointer
 
 scenario(

@@ -5,23 +5,20 @@
 
 import { LONG_POLL_MS } from "./delays.js";
 import { allDrafts } from "./reader/input.js";
-import { currentRoute, pauseMs } from "./reader/use.js";
+import { isRead } from "./reader/saves.js";
+import { currentRoute, pauseMs, watchUse } from "./reader/use.js";
+import { observeUnprompted } from "./refresh-writes.js";
 import {
-  declaresWrite,
   hasHeader,
   isLocal,
   type Observation,
   observeRequests,
   type SentRequest,
 } from "./requests.js";
-import { warnOfRequest } from "./warnings.js";
 import { removeExpired } from "./write-guard.js";
 
 /** A write without a response stops counting after this time. */
 const PENDING_MAX_MS = 60_000;
-
-const AFTER_REFRESH = `has followed a refresh, without any input. If a watcher or a widget's \
-change event has sent it, it can overwrite data: save only what the reader has changed.`;
 
 /** Called when a write has its response. */
 export const ownWriteListeners = new Set<() => void>();
@@ -34,18 +31,19 @@ const origins = new Set<string>();
 /** The route on which each path was last written. */
 const routes = new Map<string, string>();
 let wroteAt = -Infinity;
-let refreshCount = 0;
 let isWatching = false;
 
 export function watchOwnWrites(): void {
-  if (!isWatching) observeRequests({ stage: "listeners", observe });
+  if (isWatching) return;
   isWatching = true;
-}
-
-/** Warns of the writes that a refresh causes. Call the result once that has been rendered. */
-export function watchRefreshWrites(): () => void {
-  refreshCount++;
-  return () => refreshCount--;
+  observeRequests({ stage: "listeners", observe });
+  // An application's tests can mock a document without elements, in which no input can be seen.
+  if (!document.documentElement) return;
+  watchUse();
+  observeRequests({
+    stage: "listeners",
+    observe: (request) => (isUnprompted(request) ? observeUnprompted(request) : undefined),
+  });
 }
 
 /** Call for a write that asks for a recording, and so looks like a read. */
@@ -63,15 +61,23 @@ export function msSinceOwnWrite(time = performance.now()): number {
   return isReaderWriting() || removeExpired(backgroundWrites).size ? 0 : time - wroteAt;
 }
 
+/** An autosave can come long after the last key. */
+function followsInput(): boolean {
+  return pauseMs() > 0 || allDrafts().some((draft) => draft.isSending);
+}
+
+/** Includes an action of Livewire, which asks for a recording by itself. */
+function isUnprompted(request: SentRequest): boolean {
+  if (isRead(request) || hasHeader(request, "Tidings-Refetch")) return false;
+  return origins.has(new URL(request.url).origin) && !followsInput();
+}
+
 function observe(request: SentRequest): Observation | undefined {
   const { origin, pathname } = new URL(request.url);
-  const isRead = hasHeader(request, "Tidings-Record") || hasHeader(request, "Tidings-Refetch");
-  if (isRead || isLocal(request.url)) origins.add(origin);
-  if (isRead || request.method === "GET" || !origins.has(origin)) return undefined;
-  // An autosave can come long after the last key.
-  const isByReader = pauseMs() > 0 || allDrafts().some((draft) => draft.isSending);
-  if (refreshCount && !isByReader && declaresWrite(request))
-    warnOfRequest(request.method, request.url, AFTER_REFRESH);
+  const isRecorded = hasHeader(request, "Tidings-Record") || hasHeader(request, "Tidings-Refetch");
+  if (isRecorded || isLocal(request.url)) origins.add(origin);
+  if (isRecorded || request.method === "GET" || !origins.has(origin)) return undefined;
+  const isByReader = followsInput();
   // A heartbeat or a long poll would excuse every change.
   if (!isByReader && routes.get(pathname) === currentRoute()) return undefined;
   routes.set(pathname, currentRoute());

@@ -20,7 +20,7 @@ import {
   statusOf,
   type WaitCause,
 } from "./loop.js";
-import { msSinceOwnWrite, watchOwnWrites, watchRefreshWrites } from "./own-writes.js";
+import { msSinceOwnWrite, watchOwnWrites } from "./own-writes.js";
 import { guardRefresh, isAiming, suspendRefreshGuards, watchPointer } from "./pointer/guard.js";
 import { sleep } from "./quiet.js";
 import { DIALOGS } from "./reader/controls.js";
@@ -34,6 +34,7 @@ import {
   watchForLoss,
 } from "./reader/input.js";
 import { currentRoute, forgetIdleActions, type Snapshot, takeSnapshot } from "./reader/use.js";
+import { refreshWriteListeners, savesOnRefresh, watchRefreshWrites } from "./refresh-writes.js";
 import { type Outcome, type Reason, Scheduler } from "./scheduler.js";
 import { type Mode, sharedSocket } from "./socket.js";
 import { DIALOG_RECIPE, DIRTY_RECIPE, type Hazard, hazard } from "./status/hazard.js";
@@ -103,7 +104,7 @@ export class Refetcher {
   }
 
   get mode(): Mode {
-    return commonMode(this.#frontEnd.subscriptions());
+    return savesOnRefresh() ? "notify" : commonMode(this.#frontEnd.subscriptions());
   }
 
   protected get isRunning(): boolean {
@@ -129,6 +130,7 @@ export class Refetcher {
   resume(outcome: Outcome = "changed"): void {
     document.addEventListener("visibilitychange", this.step);
     document.addEventListener(DISMISSED, this.#watchLaterChanges);
+    refreshWriteListeners.add(this.step);
     watchConnection(this.#url);
     watchPointer(showIgnored);
     if (this.#frontEnd.kind() !== "morph") watchOwnWrites();
@@ -173,6 +175,7 @@ export class Refetcher {
   stop(): void {
     document.removeEventListener("visibilitychange", this.step);
     document.removeEventListener(DISMISSED, this.#watchLaterChanges);
+    refreshWriteListeners.delete(this.step);
     this.#isStopped = true;
     this.#reportOutcome("declined");
     this.finish("cancelled");
@@ -377,7 +380,8 @@ export class Refetcher {
     const endGuard = kind === "morph" && endTurn ? undefined : guardRefresh();
     // An application's tests can mock a document without elements.
     const protectsForms = kind === "protected" && document.documentElement;
-    const afterRender = protectsForms ? [keepFocus(), watchRefreshWrites()] : [];
+    const afterRender = protectsForms ? [keepFocus()] : [];
+    if (kind !== "morph") afterRender.push(watchRefreshWrites());
     if (takeLostTexts) afterRender.push(() => offerTexts(takeLostTexts()));
     this.#busySince = undefined;
     this.#timer = setTimeout(() => this.fail(), REFETCH_TIMEOUT_MS);
