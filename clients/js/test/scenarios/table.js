@@ -554,6 +554,28 @@ scenario(
   },
 );
 
+scenario(
+  "a click just after an automatic reload is ignored, wherever the pointer was",
+  async ({ app, tab, page }) => {
+    app.change();
+    await tab.shows({ ...LIVE, ...NEW, isReloaded: true });
+    await tab.pauseClock();
+    await page.evaluate(() => {
+      // The fake clock has no entries.
+      const startTime = performance.now();
+      performance.getEntriesByType = () => [{ startTime }];
+      globalThis.clickCount = 0;
+      document.onclick = () => globalThis.clickCount++;
+    });
+    for (const expected of [0, 1]) {
+      await page.getByRole("heading").click();
+      assert.equal(await page.evaluate(() => clickCount), expected);
+      await tab.elapse(1000);
+    }
+  },
+  { appliesTo: ({ onlyReloads }) => onlyReloads },
+);
+
 const DETAILS = `<button onclick="details.show()">Details</button>
   <dialog id="details" data-tidings-draft="input"><input aria-label="Remark"></dialog>`;
 

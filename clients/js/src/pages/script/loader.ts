@@ -77,9 +77,9 @@ function watchInput(trace: Trace): void {
   for (const type of ["pointerdown", "keydown", "beforeinput"]) {
     addEventListener(type, onInput, true);
   }
-  // Our reload can have moved the rows under the pointer. The script checks that once it arrives.
+  // Our reload can have moved the rows under a pointer or a finger. The script checks that once it arrives.
   const ignoreEarlyClick = (event: Event) => {
-    if (!event.isTrusted || !loadStored<{ pointed?: object }>(HANDOVER_KEY)?.pointed) return;
+    if (!event.isTrusted || !loadStored<{ message: string }>(HANDOVER_KEY)?.message) return;
     sessionStorage.removeItem(HANDOVER_KEY);
     event.preventDefault();
     event.stopPropagation();

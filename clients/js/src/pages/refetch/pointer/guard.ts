@@ -55,6 +55,8 @@ let isPressing = false;
 /** True for the remaining events of an ignored press. */
 let isIgnoring = false;
 let ignoredAt = -Infinity;
+/** True if Tidings has loaded this document by itself, so that any row can have moved. */
+let isReloaded = false;
 let onIgnored: (() => void) | undefined;
 
 /** `listener` tells the reader. It does nothing on a server, or a second time. */
@@ -136,8 +138,15 @@ export function pointedTarget(): Target | undefined {
   return target && { ...target, element: undefined };
 }
 
-export function guardAfterReload(target: Target): void {
-  guards.add({ kind: "pointer", targets: [target] });
+export function guardAfterReload(pointed: Target | undefined): void {
+  isReloaded = true;
+  if (pointed) guards.add({ kind: "pointer", targets: [pointed] });
+}
+
+/** Browsers keep the previous document on the screen until they paint this one. */
+function isJustPainted(): boolean {
+  const paintedAt = performance.getEntriesByType("paint").at(-1)?.startTime ?? 0;
+  return performance.now() - paintedAt < REACTION_MS;
 }
 
 /** The first guard of a kind has what the reader aimed at. It stays if that has been displaced. */
@@ -199,10 +208,12 @@ function filter(event: Event): void {
 function isMisdirected(event: Event): boolean {
   const { type, detail, pointerType } = event as PointerEvent;
   const element = event.target;
-  if (!guards.size || !isElement(element)) return false;
+  if (!isElement(element)) return false;
   if (element.closest(`[data-tidings-notice], ${UNGUARDED}`)) return false;
-  const control = activatedBy(element);
   const isKey = type === "keydown" || (type === "click" && detail === 0);
+  if (!isKey && isReloaded && isJustPainted()) return true;
+  if (!guards.size) return false;
+  const control = activatedBy(element);
   const isTap = type === "pointerdown" && pointerType === "touch";
   // A dialog that was still opening during an update covers what was at its place.
   const dialog = element.closest(DIALOGS);

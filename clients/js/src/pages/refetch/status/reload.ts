@@ -90,7 +90,7 @@ export function reload(message = ""): void {
 /** Call as early as possible in each new document, since its rows can have moved under the pointer. */
 export function guardPointedTarget(): void {
   const handover = load<Handover>(HANDOVER_KEY);
-  if (handover?.pointed && handover.url === location.href) guardAfterReload(handover.pointed);
+  if (handover?.message && handover.url === location.href) guardAfterReload(handover.pointed);
 }
 
 /** Call in each new document, once it is rendered. */
