@@ -36,6 +36,15 @@ const SAME_RECORD = {
         (id) => `<tr id=job-${id}><td><button class=act>Cancel</button><td>${id}: ${count}%`,
       ),
     ),
+  "a button in a row with consecutive IDs": (count) =>
+    table(
+      [41, 42].map(
+        (id) => `<tr id=job_${id}><td><button class=act>Cancel</button><td>${id}: ${count}%`,
+      ),
+    ),
+  "a button in such a row whose state changes": (count) =>
+    `<li id=job_41><button class=act>Cancel</button> Export is ${count % 2 ? "queued" : "running"}
+    <li id=job_42><button class=act>Cancel</button> Import is queued`,
   "anything in data-tidings-guard=off": (count) =>
     `<ul data-tidings-guard=off><li><button class=act>Cancel</button> ${count}%</ul>`,
 };
@@ -53,6 +62,12 @@ const OTHER_RECORD = {
   "a row with another data-id": (id) => `<li data-id=${id}><button class=act>Delete</button>`,
   "a button with another data-id": (id) => `<li><button class=act data-id=${id}>Delete</button>`,
   "a link that only runs a script": (id) => `<li><a class=act href=javascript:;>Order ${id}</a>`,
+};
+
+/** By name: the records in rows that are numbered from 20, for a round, and the row to act on. */
+const RENUMBERED = {
+  "a row is inserted above": [(round) => [30 - round, 31 - round], 0],
+  "the last row is replaced": [(round) => ["Tea", `Jam${"m".repeat(round)}`], 1],
 };
 
 /** Runs in the page. Each update reuses the elements by position, as a framework can. */
@@ -121,6 +136,14 @@ describe("a click after an update", { skip, concurrency: 2 }, () => {
     test(`is ignored on ${name}`, async (t) => {
       const rowsOf = (round) => [10 + round, 11 + round].map(rowOf).join("");
       assert.equal(await countActions(t, rowsOf), 0);
+    });
+  }
+
+  for (const [name, [recordsOf, aimed]] of Object.entries(RENUMBERED)) {
+    test(`is ignored on a later page if ${name}`, async (t) => {
+      const rowOf = (record, index) =>
+        `<li id=row-${20 + index}><button class=${index === aimed ? "act" : "other"}>Delete</button> ${record}`;
+      assert.equal(await countActions(t, (round) => recordsOf(round).map(rowOf).join("")), 0);
     });
   }
 });

@@ -3,6 +3,7 @@
  *
  *     <tr> Tea  <a href=/7/delete>Delete</a>    "/7/delete": its URL names the record
  *     <tr id=j7> 40% <button>Cancel</button>    "Cancel", and the row's key "j7"
+ *     <tr id=j8> 10% <button>Cancel</button>    "j8" can be a position, if an update shifts the texts
  *     <button>Vote (12)</button>                "Vote": a count names no record
  *     <tr> Tea  <button>Delete</button>         "Delete", and the row's text "Tea Delete"
  *     <div> Tea <div><button>Delete</button>    the same: it takes two parents to tell it from
@@ -12,7 +13,7 @@
  * record. This errs towards a difference, which costs the reader one click.
  */
 
-import { ancestorsOf, FIELDS, isElement, selectAll, textOf } from "../dom.js";
+import { ancestorsOf, childrenOf, FIELDS, isElement, selectAll, textOf } from "../dom.js";
 import { isTextField, SUBMIT, TICKS } from "../reader/controls.js";
 import { mayBeToken } from "../tokens.js";
 
@@ -40,6 +41,8 @@ export interface Target {
   context: string;
   /** Set if the text does not matter: the key of that parent, or empty if the control is unique. */
   key?: string | undefined;
+  /** Set if that key can be a position: the texts of the row and its siblings. */
+  rows?: string[] | undefined;
 }
 
 /** The control or clickable row that a click on `element` would activate. */
@@ -56,6 +59,7 @@ export function activatedBy(element: Element | undefined): Element | undefined {
 export function createDescriber(): (element: Element) => Target {
   const label = memoize(labelOf);
   const context = memoize(contextOf);
+  const rowsIn = memoize((list: Node) => childrenOf(list).filter(isElement).map(context));
   const withTag = memoize((tag: string) => selectAll(document.body, CSS.escape(tag)));
   return (element) => {
     const scopes = ancestorsOf(element);
@@ -77,7 +81,17 @@ export function createDescriber(): (element: Element) => Target {
     const keyScope = depth ? scopes[depth] : document;
     const isAmbiguous = alike.some((other) => keyScope?.contains(other));
     const key = isAmbiguous ? undefined : keyOf(keyScope);
-    return { element, box, depth, key, label: label(element), context: context(scopes[depth]) };
+    const rows =
+      key && isNumberedInSequence(keyScope) ? rowsIn(scopes[depth + 1] as Node) : undefined;
+    return {
+      element,
+      box,
+      depth,
+      key,
+      rows,
+      label: label(element),
+      context: context(scopes[depth]),
+    };
   };
 }
 
@@ -88,28 +102,54 @@ export function isSameTarget(target: Target, element: Element): boolean {
   if (labelOf(element) !== target.label) return false;
   if (contextOf(scope) === target.context) return true;
   // "Delete order 7" can have become "Delete order 8", above a second such button.
-  return target.key !== undefined && createDescriber()(element).key === target.key;
+  if (target.key === undefined) return false;
+  const now = createDescriber()(element);
+  if (now.key !== target.key) return false;
+  // The next update can remove the evidence, so the target loses its key.
+  if (mayBeRenumbered(target, now)) target.key = undefined;
+  return target.key !== undefined;
+}
+
+/** True if a row's text has changed as it would if its ID, such as `row-21`, were a position. */
+function mayBeRenumbered({ context, rows }: Target, now: Target): boolean {
+  if (!rows) return false;
+  const hasMovedAway = now.rows?.some((text, index) => text === context && rows[index] !== text);
+  // The last row can be replaced from the next page, which moves no other row.
+  const isReplaced =
+    rows.at(-1) === context && context.replace(COUNTS, "") !== now.context.replace(COUNTS, "");
+  return hasMovedAway || isReplaced || rows.includes(now.context);
 }
 
 /** The name of the record that `row` shows, if it has one. The document needs none. */
 function keyOf(row: Node | undefined): string | undefined {
   if (!isElement(row)) return "";
-  return dataIdOf(row) ?? (mayBePosition(row) ? undefined : `${row.getAttribute("id")}`);
+  return dataIdOf(row) ?? (isPosition(row) ? undefined : `${row.getAttribute("id")}`);
 }
 
 function dataIdOf(element: Element): string | null {
   return element.getAttribute("data-id") ?? element.getAttribute("data-pk");
 }
 
-/** True for `row-0`, for `row-21` after `row-20`, and for an ID that does not end in a number. */
-function mayBePosition(row: Element): boolean {
-  const numberOf = (element: Element | null) =>
-    Number(/\d+$/.exec(element?.getAttribute("id") ?? "")?.[0]);
+/** True for `row-0`, for `row-2` in a list that starts with 0 or 1, and for an ID without a number. */
+function isPosition(row: Element): boolean {
+  let first = row;
+  while (numberOf(first.previousElementSibling) === numberOf(first) - 1) {
+    first = first.previousElementSibling as Element;
+  }
+  return !(numberOf(first) > 1);
+}
+
+function isNumberedInSequence(row: Node | undefined): boolean {
+  if (!isElement(row) || dataIdOf(row)) return false;
   const number = numberOf(row);
-  const isInSequence =
+  return (
     numberOf(row.previousElementSibling) === number - 1 ||
-    numberOf(row.nextElementSibling) === number + 1;
-  return !(number > 1) || isInSequence;
+    numberOf(row.nextElementSibling) === number + 1
+  );
+}
+
+function numberOf(row: Element | null): number {
+  return Number(/\d+$/.exec(row?.getAttribute("id") ?? "")?.[0]);
 }
 
 /** True if its record is now at another place, rather than only changed. */
