@@ -58,11 +58,18 @@ async function open(t, version, layout = (html) => html) {
   return { ...opened, state, updates, log, change };
 }
 
+/** By default, a refresh would wait for this text. */
+async function typeWithoutWaiting(page, selector) {
+  const meta = '<meta name="tidings-drafts" content="off">';
+  await page.evaluate((markup) => document.head.insertAdjacentHTML("beforeend", markup), meta);
+  await page.fill(selector, "draft");
+}
+
 for (const version of [3, 4]) {
   describe(`Livewire ${version}`, { skip, concurrency: true }, () => {
     test("a write refreshes the components, and morphs what is around them", async (t) => {
       const { page, state, shows, log, change, warnings } = await open(t, version);
-      await page.fill("#list", "draft");
+      await typeWithoutWaiting(page, "#list");
       state.title = "new title";
       await change({ list: "new list" });
       await Promise.all([shows("new list"), shows("new title")]);
@@ -115,7 +122,7 @@ for (const version of [3, 4]) {
 describe("the page around Livewire", { skip, concurrency: true }, () => {
   test("a new component takes the place of another, and the rest stay", async (t) => {
     const { page, state, shows, change } = await open(t, 4);
-    await page.fill("#count", "draft");
+    await typeWithoutWaiting(page, "#count");
     state.texts = { chart: "old list", count: "new count" };
     await change({});
     await Promise.all([page.locator("#chart").waitFor(), shows("new count")]);

@@ -17,7 +17,7 @@ import { hazard } from "../refetch/status/hazard.js";
 import { report } from "../refetch/status/status.js";
 import { type Reply, verdictOf } from "../refetch/verdict.js";
 import { warnNotLive } from "../refetch/warnings.js";
-import { checkCopies, watchCopies } from "../texts/copies.js";
+import { checkCopiedLines, watchCopies } from "../texts/copies.js";
 import type { Component } from "./types.js";
 
 export class LiveComponent {
@@ -123,7 +123,11 @@ export class Components {
         ? this.refetcher.finish("cancelled")
         : this.refetcher.fail(failure);
     // A refresh has no data but what it renders, and keeps the properties that `mount()` has set.
-    checkCopies(this.refetcher, lines, visibleText().split("\n"));
+    checkCopiedLines({
+      refetcher: this.refetcher,
+      before: lines,
+      after: visibleText().split("\n"),
+    });
     const isChanged = due.some((live, index) => live.html !== before[index]?.html);
     for (const { recording } of before)
       if (recording && !isChanged) this.refetcher.reportUnchanged(recording);

@@ -66,6 +66,11 @@ globals[ACTIVITY] ??= {
 };
 export const activity = globals[ACTIVITY];
 
+/** True for a URL of the application. */
+export function isOwn(url: string): boolean {
+  return activity.origins.has(new URL(url, location.href).origin);
+}
+
 /** The statuses that withdraw what a key has shown. */
 const REFUSALS = [401, 403, 404, 410];
 

@@ -1,14 +1,12 @@
 /** Says in the browser's console why a key is not live. */
 
 import { warnNotLive, whyUnrecorded } from "../refetch/warnings.js";
-import { activity, type Call } from "./calls.js";
+import { type Call, isOwn } from "./calls.js";
 
-const CAPTURED =
-  "its `fetch` was captured before Tidings was imported, so it is polled; import Tidings in the " +
-  "file that creates its client, or give that `(...args) => fetch(...args)`";
-const FOREIGN = "if this is your API, add its origin to the option `origins`";
-const UNDECLARED = "if a query function reads with it, accept it in the option `isRead`";
-const NO_REQUEST = "its function has sent no request through `fetch` or `XMLHttpRequest`";
+const CAPTURED = "its `fetch` was captured before Tidings was imported, so it is polled";
+const FOREIGN = "if this is your API, add it to `origins`";
+const UNDECLARED = "if it is a read, add it to `isRead`";
+const NO_REQUEST = "its function has sent no request";
 
 /** Takes a call that has succeeded. */
 export function explain({ key, exchanges, ignored, ids, urls, isRefetch }: Call): void {
@@ -29,7 +27,7 @@ export function explain({ key, exchanges, ignored, ids, urls, isRefetch }: Call)
 }
 
 function isForeign(request: string): boolean {
-  return !activity.origins.has(new URL(request.split(" ")[1] ?? "", location.href).origin);
+  return !isOwn(request.split(" ")[1] ?? "");
 }
 
 function warn(request: string, reason: string): void {

@@ -17,6 +17,7 @@ import {
   type Body,
   type Exchange,
   endExchange,
+  isOwn,
   noteBody,
   startExchange,
 } from "./calls.js";
@@ -38,10 +39,6 @@ export function observeQueries(): void {
   // An `await` would lose the query function on the stack.
   observeRequests({ stage: "queries", observe, isUrgent: () => activity.stack.length > 0 });
   watchBodies();
-}
-
-function isOwn(url: string): boolean {
-  return activity.origins.has(new URL(url).origin);
 }
 
 function isQuery(request: SentRequest): boolean {

@@ -218,8 +218,7 @@ function mayRepeat({ subscription }: Read): boolean {
 
 export function outdatedHazard({ request }: Read): Hazard {
   const finding = `shows an old response from ${request?.url.split("?")[0]}`;
-  const recipe = "If its data need not be live, as with suggestions, exclude it with isRead.";
-  return { ...hazard("copy", document.body, finding), recipe };
+  return hazard("copy", document.body, finding);
 }
 
 /** The body is empty unless the request has succeeded with data. */

@@ -23,7 +23,6 @@ import {
 import { msSinceOwnWrite, watchOwnWrites } from "./own-writes.js";
 import { guardRefresh, isAiming, suspendRefreshGuards, watchPointer } from "./pointer/guard.js";
 import { sleep } from "./quiet.js";
-import { DIALOGS } from "./reader/controls.js";
 import type { Draft } from "./reader/draft.js";
 import { keepFocus } from "./reader/focus.js";
 import {
@@ -37,7 +36,7 @@ import { currentRoute, forgetIdleActions, type Snapshot, takeSnapshot } from "./
 import { refreshWriteListeners, savesOnRefresh, watchRefreshWrites } from "./refresh-writes.js";
 import { type Outcome, type Reason, Scheduler } from "./scheduler.js";
 import { type Mode, sharedSocket } from "./socket.js";
-import { DIALOG_RECIPE, DIRTY_RECIPE, type Hazard, hazard } from "./status/hazard.js";
+import { type Hazard, hazard } from "./status/hazard.js";
 import { showIgnored } from "./status/notice.js";
 import { DISMISSED } from "./status/notice-input.js";
 import { offerTexts, report, restoreNotice, watchConnection } from "./status/status.js";
@@ -289,7 +288,7 @@ export class Refetcher {
     if (isSending || msSinceOwnWrite() < CONSEQUENCES_MS) return this.#hazard;
     const notice = this.#noticeFor(reason);
     const finding = `${hasInput ? "has unsaved input" : "is in use"}, so the refresh waits`;
-    this.#hazard = { ...hazard("draft", form, finding), notice, recipe: recipeFor(draft) };
+    this.#hazard = { ...hazard("draft", form, finding), notice };
     return this.#hazard;
   }
 
@@ -397,9 +396,4 @@ export class Refetcher {
     this.reason = this.#scheduler.start();
     return this.reason;
   }
-}
-
-function recipeFor({ form, hasInput }: Draft): string | undefined {
-  if (hasInput) return form.hasAttribute("data-tidings-dirty") ? undefined : DIRTY_RECIPE;
-  return form.matches(DIALOGS) ? DIALOG_RECIPE : undefined;
 }

@@ -79,7 +79,6 @@ let reloader: Reloader | undefined;
 export function watchCopies(): void {
   const refetch = () => [...copies.values()][0]?.refetcher.force();
   if (document.documentElement) reloader ??= new Reloader({ recheck, refetch });
-  inputListeners.add(checkOpenedForms);
 }
 
 /** Call whenever the page receives data, also by a read of its own, which has no `refetcher`. */
@@ -93,17 +92,17 @@ export function noteData(
   versions.replace(update, refetcher !== undefined);
   if (!refetcher) return;
   lastRefresh = { refetcher, route: currentRoute() };
+  inputListeners.add(checkOpenedForms);
   checkCopies(refetcher, update.before, update.after, isLoading);
 }
 
 /** Checks the open forms after a refresh has replaced `before`, an object or a response's text. */
-export async function checkCopies(
+async function checkCopies(
   refetcher: Refetcher,
   before: unknown,
   after: unknown,
   isLoading?: () => boolean,
 ): Promise<void> {
-  if (!reloader) return;
   const { pageBefore } = refetcher;
   await waitForRender(refetcher, before !== after, isLoading);
   const refresh = { refetcher, before, after };
@@ -112,7 +111,15 @@ export async function checkCopies(
   recheck();
 }
 
-/** The same for the data of a first render, which the document has for all responses together. */
+/** Checks the fields after a refresh that has only the lines of the page's text, and no records. */
+export async function checkCopiedLines(refresh: Refresh): Promise<void> {
+  if (!reloader) return;
+  await waitForRender(refresh.refetcher, true);
+  noteOldFields(fieldsWithData(), refresh);
+  recheck();
+}
+
+/** Checks the open forms against the data of a first render, which the document has as a whole. */
 export async function checkEmbeddedCopies(
   refetcher: Refetcher,
   body: string,
@@ -271,11 +278,8 @@ function recheck(): void {
 }
 
 function hazardOf(element: Element, members: string[] | undefined): Hazard {
-  if (!members) return hazard("copy", element, "has an old value");
-  const names = members.length ? ` in ${members.join(", ")}` : "";
-  const finding = `may have an old value, since its record has changed${names} and it has not`;
-  const recipe = "If all its fields and widgets follow their data, give it data-tidings-bound.";
-  return { ...hazard("copy", element, finding), recipe };
+  const finding = members ? `may not show a change to [${members}]` : "has an old value";
+  return hazard("copy", element, finding);
 }
 
 function groupByForm(fields: Element[]): [form: Element, fields: Element[]][] {

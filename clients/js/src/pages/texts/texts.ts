@@ -54,15 +54,9 @@ export function recordsOf(data: unknown): object[] {
 
 /** The objects with an `id`. Their key also has their members' names, since types share IDs. */
 export function recordsById(data: unknown): Map<string, object> {
-  const records = new Map<string, object>();
-  const objects = new Set([Object(typeof data === "string" ? decode(data) : data)]);
-  for (const object of objects) {
-    if (ArrayBuffer.isView(object)) continue;
-    for (const member of Object.values(object)) if (isObject(member)) objects.add(member);
-    const hasId = typeof object.id === "string" || typeof object.id === "number";
-    if (hasId) records.set(`${object.id} ${Object.keys(object)}`, object);
-  }
-  return records;
+  const hasId = ({ id }: { id?: unknown }) => typeof id === "string" || typeof id === "number";
+  const records: { id?: unknown }[] = recordsOf(data).filter(hasId);
+  return new Map(records.map((record) => [`${record.id} ${Object.keys(record)}`, record]));
 }
 
 export function allOf(texts: Texts): string[] {

@@ -11,7 +11,7 @@
  */
 
 import { CONSEQUENCES_MS } from "../delays.js";
-import { isElement, matches, onEvents, selectAll } from "../dom.js";
+import { isElement, onEvents, selectAll } from "../dom.js";
 import { DIALOGS, isTextField, SEARCH } from "../reader/controls.js";
 import { hasHeader, observeRequests } from "../requests.js";
 import {
@@ -249,7 +249,7 @@ function hoveredControl(): Element | undefined {
 /** Keys in a text field are input, which drafts protect. */
 function focusedControl(): Element | undefined {
   const focused = document.activeElement;
-  if (!focused || isTextField(focused) || matches(focused, SEARCH)) return undefined;
+  if (!focused || isTextField(focused) || focused.matches(SEARCH)) return undefined;
   return activatedBy(focused) === focused ? focused : undefined;
 }
 

@@ -40,8 +40,6 @@ export class Draft {
   readonly widgets = new Set<Element>();
   /** True from the form's submission until the next edit, or until that has failed. */
   isSubmitted = false;
-  /** The same from any request with one of its texts, which need not have saved it. */
-  isSent = false;
   /** Counts the actions that may have changed more than the values of controls. */
   presses = 0;
   #requests = 0;
@@ -92,7 +90,6 @@ export class Draft {
     const original = previous?.original ?? before;
     const state = stateOf(control);
     this.isSubmitted = false;
-    this.isSent = false;
     // A field for tags empties itself, and shows its text beside it.
     if (!state && previous?.texts.some((text) => textOf(this.form).includes(text))) this.presses++;
     if (state === original) this.edits.delete(control);
@@ -137,7 +134,6 @@ export class Draft {
           this.#isSentBy(url, values) ||
           (kind === "write" && this.#isEmptiedBy(values)) ||
           (kind === "write" && !typed.length && this.#isSubmission(url));
-    this.isSent ||= carried.length > 0;
     if (kind === "lookup" || (!isWhole && !carried.length)) return undefined;
     const sent = isWhole ? [...this.edits] : carried;
     const { presses } = this;
@@ -145,7 +141,6 @@ export class Draft {
     return (isSaved) => {
       this.#requests--;
       this.isSubmitted &&= isSaved;
-      this.isSent &&= isSaved;
       if (!isSaved) return;
       for (const [control, { state }] of sent) {
         const edit = this.edits.get(control);

@@ -9,7 +9,7 @@
  */
 
 import { RENDER_MS } from "../delays.js";
-import { textOf } from "../dom.js";
+import { isElement, onEvents, textOf } from "../dom.js";
 import { CONTROLS, OFF } from "./controls.js";
 
 interface Order {
@@ -60,14 +60,12 @@ export function watchReordering(): void {
     clearTimeout(timer);
     timer = setTimeout(settle, RENDER_MS);
   };
-  for (const type of ["pointerdown", "keydown"]) addEventListener(type, onPress, true);
-  for (const type of ["pointerup", "touchend", "dragend", "keyup"]) {
-    addEventListener(type, onRelease, true);
-  }
+  onEvents(["pointerdown", "keydown"], onPress);
+  onEvents(["pointerup", "touchend", "dragend", "keyup"], onRelease);
 }
 
 function orderAround(row: EventTarget): Order[] {
-  const list = row instanceof Element && row.parentElement;
+  const list = isElement(row) && row.parentElement;
   if (!list || list.childElementCount < 2 || list.contains(document.body)) return [];
   return [{ list, rows: rowsOf(list), index: [...list.children].indexOf(row), address: address() }];
 }

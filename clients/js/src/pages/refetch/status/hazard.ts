@@ -1,18 +1,10 @@
-/** The reasons for which an update waits with any front end, and what an author can do about each. */
+/** The reasons for which an update waits with any front end. */
 
 /** Utility classes would fill the console. */
 const ATTRIBUTE_CHARS_MAX = 60;
 
-const ADVICE: Partial<Record<Cause, string>> = {
-  draft: 'If its input may be lost, as that of a filter, give it data-tidings-draft="off".',
-  copy: "To update in place, have the refresh reach that component, and let it follow the result.",
-  cache: "Have the proxy or CDN pass requests with Tidings-Refetch or the cookie tidings-reload.",
-};
-
-export const DIRTY_RECIPE =
-  "If it knows whether it has unsaved changes, pass that flag as data-tidings-dirty.";
-export const DIALOG_RECIPE =
-  'If it looks its record up by ID, data-tidings-draft="input" keeps it live until it has input.';
+/** The manual has the remedies, which would otherwise be a part of every application's bundle. */
+const ADVICE = 'See "Messages in the console" in the manual.';
 
 export type Cause = "draft" | "busy" | "copy" | "refused" | "notify" | "cache" | "unrecorded";
 
@@ -53,7 +45,7 @@ export function explain({ message, recipe }: Hazard): string {
 
 /** `finding` continues a sentence that begins with the element. */
 export function hazard(cause: Cause, element: Element, finding: string): Hazard {
-  return { cause, element, message: messageFor(element, finding, ADVICE[cause]) };
+  return { cause, element, message: messageFor(element, finding, ADVICE) };
 }
 
 export function messageFor(element: Element, finding: string, advice = ""): string {
