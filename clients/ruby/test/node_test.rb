@@ -52,8 +52,28 @@ class NodeTest < Minitest::Test
     assert_equal ["{}"] * 4, Array.new(4) { call }
   end
 
+  def test_what_a_server_sends_unasked_is_not_taken_for_a_response
+    timeout = "HTTP/1.1 408 Request Timeout\r\nContent-Length: 0\r\n\r\n"
+    # It arrives with the previous response, or afterwards.
+    [[timeout, ""], ["", timeout]].each do |early, late|
+      first = Thread.new { @listener.accept.tap { |client| client.write(EMPTY_OBJECT + early) } }
+      @node = Tidings::Recording::Node.new("http://#{@address}", "")
+      call
+      first.value.write(late)
+      serve([EMPTY_OBJECT])
+      assert_equal "{}", call
+    end
+  end
+
+  def test_a_length_can_be_repeated_or_folded
+    lengths = ["2, 2", "2\r\ncontent-length: 2", "\r\n 2"]
+    serve(lengths.map { |length| "#{CREATED}Content-Length: #{length}\r\n\r\n{}" })
+    assert_equal ["{}"] * 3, Array.new(3) { call }
+  end
+
   def test_a_malformed_response_is_an_error
-    lengths = [3, 10**20].map { |length| "#{CREATED}Content-Length: #{length}\r\n\r\n{}" }
+    lengths = [3, 10**20, "2x", "", "2, 1", "2\r\nContent-Length: 1"]
+              .map { |length| "#{CREATED}Content-Length: #{length}\r\n\r\n{}" }
     responses = ["", "SSH-2.0\r\n\r\n", "#{CREATED}Transfer-Encoding: chunked\r\n\r\n-1\r\n"]
     serve(*(responses += lengths).map { |response| [response] })
     responses.each { assert_match(/cannot reach/, failure) }

@@ -15,7 +15,8 @@ module Tidings
       INTERIM = %r{\AHTTP/1\.1 +1\d\d\b}
       CLOSING = %r{\AHTTP/1\.0|^connection:.*close}i
       CHUNKED = /^transfer-encoding:.*chunked/i
-      LENGTH = /^content-length:[ \t]*(\d+)/i
+      # A value can continue on an indented line.
+      LENGTH = /^content-length:(.*(?:\n[ \t].*)*)/i
       CHUNK_SIZE = /\A(\h+)[ \t]*(;[^\r]*)?\r\n\z/
 
       # The response is not HTTP, or is too large.
@@ -34,6 +35,12 @@ module Tidings
         end
       end
 
+      # Reveals its buffer. Older versions of `net-protocol` have no offset.
+      class Reader < Net::BufferedIO
+        # @return [Boolean] true if it has bytes that were not read
+        def unread? = @rbuf.bytesize > (@rbuf_offset || 0)
+      end
+
       # @param uri [URI::HTTP]
       # @param timeout_s [Numeric] for each step
       def initialize(uri, timeout_s)
@@ -42,13 +49,23 @@ module Tidings
         socket = Socket.tcp(host, uri.port, connect_timeout: timeout_s)
         socket.setsockopt(:TCP, :NODELAY, true)
         @socket = uri.is_a?(URI::HTTPS) ? secure(socket, host, timeout_s) : socket
-        @io = Net::BufferedIO.new(@socket.extend(ReadLimit))
+        @io = Reader.new(@socket.extend(ReadLimit))
       ensure
         socket&.close unless @io
       end
 
-      # @return [Boolean] true after a complete response, until it has been idle for too long
-      def reusable? = !@io.closed? && now_s - @used_at_s < IDLE_MAX_S
+      # @return [Boolean]
+      def closed? = @io.closed?
+
+      # Anything that the server has sent unasked, such as a 408, would be taken for a response.
+      #
+      # @return [Boolean] true if this idle connection can take another request
+      def reusable?
+        now_s - @used_at_s < IDLE_MAX_S && !@io.unread? &&
+          @socket.read_nonblock(1, exception: false) == :wait_readable
+      rescue StandardError
+        false
+      end
 
       # @return [void]
       def close = @io.close
@@ -84,8 +101,17 @@ module Tidings
       def read_body(headers)
         return read_chunks if CHUNKED.match?(headers)
 
-        length = headers[LENGTH, 1]
-        length ? read(length.to_i) : @io.read(BODY_BYTES_MAX, "".b, true).tap { close }
+        length = content_length(headers)
+        length ? read(length) : @io.read(BODY_BYTES_MAX, "".b, true).tap { close }
+      end
+
+      # A length may be repeated, but must not differ (RFC 9112, section 6.3).
+      def content_length(headers)
+        lengths = headers.scan(LENGTH).join(",").split(",").map(&:strip).uniq
+        return if lengths.empty?
+        raise MalformedResponse unless lengths.size == 1 && lengths.first.match?(/\A\d+\z/)
+
+        lengths.first.to_i
       end
 
       def read_chunks(body = "".b)

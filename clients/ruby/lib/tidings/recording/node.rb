@@ -96,7 +96,9 @@ module Tidings
       end
 
       def use(connection, request, timeout_s)
-        connection.exchange(request, timeout_s).tap { @idle << connection if connection.reusable? }
+        response = connection.exchange(request, timeout_s)
+        @idle << connection unless connection.closed?
+        response
       end
 
       def detail(response)
