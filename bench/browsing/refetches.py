@@ -52,7 +52,6 @@ def rename_project(visitors: Visitors, project: int) -> Write:
 
 
 async def writing_views(_run: Run, visitors: Visitors) -> list[Figure]:
-    reload_if_supported(visitors.app, "allow_writes = []")
     return [*await lost_edits(visitors), await drafts(visitors)]
 
 

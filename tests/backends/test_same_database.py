@@ -72,10 +72,10 @@ def test_only_the_allowed_column_differs(
         assert work(site, lambda tab, _: wait_for_state(tab, "stale notify")) == expected
 
 
-def test_without_allow_writes_each_view_repeats_its_write(
+def test_a_view_repeats_its_write_if_all_are_allowed(
     devtools: ClientConnection, expected: Tables, tmp_path: Path
 ) -> None:
-    with serve(tmp_path, devtools, "") as site:
+    with serve(tmp_path, devtools, 'allow_writes = ["*"]') as site:
         tables = work(site, wait_for_text)
     differing = {name for name, rows in tables.items() if rows != expected[name]}
     assert differing == {"tickets", "drafts", "messages"}

@@ -568,5 +568,5 @@ def test_a_first_configuration_records_pages(app):
     app.sql(MARKER)
     assert app.run("init", "--database", app.database)[0] == 0
     written = tomllib.loads((app.folder / "tidings.toml").read_text())
-    assert written.popitem() == ("recordings", {"allow_writes": []})
+    assert written.popitem() == ("recordings", {})
     assert app.run("check")[0] == 0

@@ -69,11 +69,11 @@ def test_each_recording_is_judged_by_the_writes_that_it_has_tried(app):
 
 
 @only("sqlite")
-def test_without_the_key_a_route_that_writes_is_named_once_with_lines_that_work(app):
+def test_a_route_that_writes_is_named_once_with_lines_that_work(app):
     site = Site(app)
     counters = [view(site, COUNT_VISIT) for _ in range(2)]
     saver = view(site, SAVE_USER, name="/save")
-    assert saver.mode() == "live"
+    assert {page.mode() for page in [*counters, saver]} == {"notify"}
     [allow] = report(site, "/board")["write_advice"]
     [stop] = report(site, "/save")["write_advice"]
     assert tomllib.loads(allow["fix"]) == dict.fromkeys(
@@ -93,7 +93,7 @@ def test_without_the_key_a_route_that_writes_is_named_once_with_lines_that_work(
 
 @only("sqlite")
 def test_the_off_switch_reaches_open_failing_and_unknown_pages_and_can_be_undone(app):
-    site = Site(app, "allow_writes = []")
+    site = Site(app)
     signalled = view(site)
     app.sql(rename(1))
     signalled.last_reason()
@@ -101,13 +101,13 @@ def test_the_off_switch_reaches_open_failing_and_unknown_pages_and_can_be_undone
     site.settle()
     reader = view(site)
 
-    site.reload(f"{RECORDINGS}allow_writes = []\n" + route("*", 'mode = "off"'))
+    site.reload(RECORDINGS + route("*", 'mode = "off"'))
     pages = [reader, view(site, RENAME), Page(app, "unavailable")]
     wait_for(lambda: {page.mode() for page in [failing, *pages]} == {"off"})
     app.sql(rename(1))
     assert [page.reasons() for page in pages] == [[], [], []]
 
-    site.reload(f"{RECORDINGS}allow_writes = []")
+    site.reload(RECORDINGS)
     assert [page.reason() for page in pages] == ["expired"] * 3
     assert [page.mode() for page in pages] == ["live", "notify", "live"]
     wait_for(lambda: failing.mode() == "live")
@@ -166,12 +166,12 @@ def test_a_wrong_entry_is_explained_and_the_old_settings_stay(app):
 
 
 @only("sqlite")
-@pytest.mark.parametrize("lines", ["", "allow_writes = []\n" + route("/a,b", 'mode = "off"')])
+@pytest.mark.parametrize("lines", ["", 'allow_writes = ["*"]\n' + route("/a,b", 'mode = "off"')])
 def test_a_printed_configuration_keeps_them(app, lines):
     app.configure(RECORDINGS + lines)
     (app.folder / "tidings.toml").write_text(app.run("serve", "--print-config")[1])
     printed = tomllib.loads(app.run("serve", "--print-config")[1])["recordings"]
-    expected = ([], [{"name": "/a,b", "mode": "off", "follow": []}]) if lines else (None, None)
+    expected = (["*"], [{"name": "/a,b", "mode": "off", "follow": []}]) if lines else ([], None)
     assert (printed.get("allow_writes"), printed.get("routes")) == expected
 
 

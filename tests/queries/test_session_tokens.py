@@ -31,15 +31,15 @@ def test_a_refetch_keeps_the_unlisted_keys_that_its_page_has_added(app: App) -> 
 
 
 @only("sqlite")
-def test_without_allow_writes_a_refetch_keeps_no_key(app: App) -> None:
-    recorder = Recorder.start(app, CONFIG)
+def test_a_refetch_that_may_write_anything_keeps_no_key(app: App) -> None:
+    recorder = Recorder.start(app, f'{CONFIG}allow_writes = ["*"]')
     view = recorder.record(name="/tiles", session_additions=["token"])
     assert start_refetch(recorder, view)[1] is None
 
 
 @only("sqlite")
 def test_a_page_becomes_notify_once_its_refetch_has_replaced_a_kept_key(app: App) -> None:
-    recorder = Recorder.start(app, f"{CONFIG}allow_writes = []")
+    recorder = Recorder.start(app, CONFIG)
     views = [recorder.record(name="/tiles", session_additions=["token"]) for _view in range(3)]
     pages = [Page(app, view) for view in views]
     assert [page.mode() for page in pages] == ["live"] * 3

@@ -59,7 +59,7 @@ SEE = "update accounts set seen_at = seen_at + 1 where id = 1"
 def start(app, schema):
     app.sql(schema)
     site = MysqlSite(app)
-    site.reload(f"{RECORDINGS}allow_writes = []")
+    site.reload(RECORDINGS)
     site.settle()
     return site
 

@@ -64,7 +64,7 @@ async fn start(mut call: Call) -> Result<Answer, Fault> {
     let rows = authorize(&call)?;
     let upload = upload::receive(&mut call, START_BYTES_MAX).await?;
     let request = NewRecording::parse(&upload.bytes)?;
-    let started = rows.start_recording(&request)?;
+    let started = rows.start_recording(&request).await?;
     Ok(answer::json(StatusCode::CREATED, &started).into())
 }
 

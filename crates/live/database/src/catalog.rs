@@ -32,6 +32,15 @@ pub struct Catalog {
     pub session: Session,
 }
 
+/// A function of the application that is not known to be free of effects.
+#[derive(Clone, Debug)]
+pub struct Function {
+    /// Its name in lower case, without a schema.
+    pub name: String,
+    /// Its SQL, or `None` if that is hidden, or it is in another language.
+    pub body: Option<String>,
+}
+
 impl PartialEq for Catalog {
     fn eq(&self, other: &Self) -> bool {
         let Self {

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 
-use crate::catalog::{Catalog, Table};
+use crate::catalog::{Catalog, Function, Table};
 use crate::error::{Error, ScriptError};
 use crate::reads::{Reads, RoleReads};
 use crate::session::Session;
@@ -50,6 +50,12 @@ pub trait Database: Debug + Send + Sync {
     /// Each text is a `CREATE TABLE`, a `CREATE TRIGGER` with its body, or a body alone, such as
     /// `SET NEW.total = price * count` for a generated column. It can be incomplete.
     async fn update_rules(&self, _table: &Table) -> Result<Vec<String>, Error> {
+        Ok(Vec::new())
+    }
+
+    /// The application's functions that a statement can call, and that may have effects. Only a
+    /// database without stored functions can keep the default.
+    async fn functions(&self) -> Result<Vec<Function>, Error> {
         Ok(Vec::new())
     }
 

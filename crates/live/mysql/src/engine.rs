@@ -7,8 +7,8 @@ use std::time::Instant;
 
 use async_trait::async_trait;
 use database::{
-    Capture, CaptureMode, Catalog, Database, Description, Error, Health, Options, ReadTransaction,
-    ScriptError, Session, Sink, Snapshot, Statement, Table,
+    Capture, CaptureMode, Catalog, Database, Description, Error, Function, Health, Options,
+    ReadTransaction, ScriptError, Session, Sink, Snapshot, Statement, Table,
 };
 use mutex::lock;
 
@@ -96,6 +96,10 @@ impl Database for Mysql {
 
     async fn indexes(&self, table: &Table) -> Result<Vec<Vec<String>>, Error> {
         schema::indexes(&mut *self.control.lease().await?, &table.name).await
+    }
+
+    async fn functions(&self) -> Result<Vec<Function>, Error> {
+        schema::functions(&mut *self.control.lease().await?).await
     }
 
     async fn update_rules(&self, table: &Table) -> Result<Vec<String>, Error> {

@@ -8,9 +8,9 @@ use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
 use database::{
-    Capture, CaptureMode, Catalog, Database, Description, Error, Health, Mutations, Options,
-    ReadAhead, ReadTransaction, Reads, Replayed, RoleReads, ScriptError, Session, Sink, Snapshot,
-    Statement, Table, Visibility,
+    Capture, CaptureMode, Catalog, Database, Description, Error, Function, Health, Mutations,
+    Options, ReadAhead, ReadTransaction, Reads, Replayed, RoleReads, ScriptError, Session, Sink,
+    Snapshot, Statement, Table, Visibility,
 };
 use mutex::lock;
 use tokio::sync::watch;
@@ -397,6 +397,10 @@ impl Database for Postgres {
 
     async fn indexes(&self, table: &Table) -> Result<Vec<Vec<String>>, Error> {
         schema::indexes(&self.control, table).await
+    }
+
+    async fn functions(&self) -> Result<Vec<Function>, Error> {
+        schema::functions(&self.reads).await
     }
 
     async fn update_rules(&self, table: &Table) -> Result<Vec<String>, Error> {

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use database::{
-    Catalog, Column, Comparison, Description, Dialect, Error, Row, Session, Statement, Table, Type,
-    Value,
+    Catalog, Column, Comparison, Description, Dialect, Error, Function, Row, Session, Statement,
+    Table, Type, Value,
 };
 use sha2::{Digest, Sha256};
 use tokio::time::Instant;
@@ -121,6 +121,16 @@ const UPDATE_RULES: &str = "
 const VOLATILE_FUNCTIONS: &str = "
     select distinct lower(proname) from pg_proc p
     where provolatile = 'v' or provolatile = 's' and oid >= 16384 and not exists (
+        select from pg_depend
+        where classid = 'pg_proc'::regclass and objid = p.oid and deptype = 'e')";
+
+/// The application's volatile functions. `BEGIN ATOMIC` leaves `prosrc` empty.
+const FUNCTION_BODIES: &str = "
+    select lower(proname), case when lanname in ('plpgsql', 'sql')
+        then coalesce(pg_get_function_sqlbody(p.oid), prosrc) end
+    from pg_proc p join pg_language l on l.oid = prolang
+    where p.oid >= 16384 and provolatile = 'v' and prokind = 'f'
+        and prorettype not in ('trigger'::regtype, 'event_trigger'::regtype) and not exists (
         select from pg_depend
         where classid = 'pg_proc'::regclass and objid = p.oid and deptype = 'e')";
 
@@ -502,6 +512,20 @@ pub(crate) async fn indexes(pool: &Pool, table: &Table) -> Result<Vec<Vec<String
         .map(|index| Vec::from_iter(index.iter().map_while(|row| row.optional_text(1))))
         .filter(|names| !names.is_empty())
         .collect())
+}
+
+pub(crate) async fn functions(pool: &Pool) -> Result<Vec<Function>, Error> {
+    let queries = [
+        // Printing a body locks its tables.
+        statement("set local lock_timeout = '100ms'", &[]),
+        statement(FUNCTION_BODIES, &[]),
+    ];
+    let [_, rows] = pool.read(queries).await?;
+    let functions = rows.iter().map(|row| Function {
+        name: row.text(0).to_owned(),
+        body: row.optional_text(1),
+    });
+    Ok(functions.collect())
 }
 
 pub(crate) async fn update_rules(pool: &Pool, table: &Table) -> Result<Vec<String>, Error> {

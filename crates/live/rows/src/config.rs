@@ -64,8 +64,8 @@ pub struct RecordingsConfig {
     pub tables: Vec<String>,
     /// The tables and columns that never signal.
     pub ignore: Vec<String>,
-    /// The tables and columns that a refetch may write. `None` allows all.
-    pub allow_writes: Option<Vec<String>>,
+    /// The tables and columns that a refetch may write.
+    pub allow_writes: Vec<String>,
     /// The first entry that matches a route applies to it.
     pub routes: Vec<RouteConfig>,
     /// How long a page goes without a refetch.
@@ -81,7 +81,7 @@ impl Default for RecordingsConfig {
         Self {
             tables: vec!["*".to_owned()],
             ignore: Vec::new(),
-            allow_writes: None,
+            allow_writes: Vec::new(),
             routes: Vec::new(),
             max_age: Duration::from_hours(1),
             refetch_budget: 1.0,

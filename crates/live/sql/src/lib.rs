@@ -77,7 +77,8 @@ pub use predicate::{Bindings, Predicate, Undecidable};
 pub use query::QueryPlan;
 pub use recorded::{
     Advice, ForeignSession, Ignored, MovingBounds, Outline, Recorded, RecordedPlan, RelationName,
-    SessionColumn, SingleRead, StatementKind, UpdateEffects, UpdateRules, has_clock_word,
+    SessionColumn, SingleRead, StatementKind, UpdateEffects, UpdateRules, calls_any,
+    has_clock_word, writing_functions,
 };
 pub use routing::{
     Alternative, Conversion, Link, Partitioning, Path, Reach, ReadPlan, Selectivity, Trace,

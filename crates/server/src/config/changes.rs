@@ -73,7 +73,7 @@ impl Settings {
             .to_string()
         }));
         let config = &self.recordings;
-        if config.allow_writes.is_some() || !config.routes.is_empty() {
+        if self.recordings().is_some() {
             text += &json!([config.allow_writes, config.routes]).to_string();
         }
         text.extend(config.assumes_replicas.then_some("assume_replicas"));

@@ -29,8 +29,6 @@ pub(super) enum Kind {
     Address(Field<SocketAddr>),
     /// The time after which data is deleted, and its maximum in milliseconds.
     Age(u64, Field<Duration>),
-    /// A list that differs from an empty one while it is unset.
-    Allowlist(Field<Option<Vec<String>>>),
     Capture(Field<CaptureMode>),
     Count(u64, u64, Field<usize>),
     Count32(u32, u32, Field<u32>),
@@ -141,9 +139,7 @@ impl Key {
             | Kind::Number(..)
             | Kind::OptionalNumber(..)
             | Kind::Values(_) => Some(word.to_ascii_lowercase()),
-            Kind::Allowlist(_) | Kind::List(_) | Kind::OptionalList(_) | Kind::SecretList(_) => {
-                value::list(line)
-            }
+            Kind::List(_) | Kind::OptionalList(_) | Kind::SecretList(_) => value::list(line),
             Kind::OptionalPath(_) | Kind::Path(_) | Kind::Root(_) => Some(value::path(typed)),
             Kind::Millis(..) => value::milliseconds(word).map(|it| it.to_string()),
             _ if self.is_size() => value::bytes(word).map(|it| it.to_string()),
@@ -241,7 +237,6 @@ impl Key {
             }
             Kind::Number(min, max, field) => *field(settings) = within(value, *min, *max)?,
             Kind::List(field) => *field(settings) = split_list(value),
-            Kind::Allowlist(field) => *field(settings) = Some(split_list(value)),
             Kind::Routes(field) => *field(settings) = recordings::parse_routes(value).ok()?,
             Kind::Listener(field) => {
                 let is_off = value == OFF;
@@ -323,7 +318,6 @@ impl Key {
             Kind::Format(field) => quoted(field(settings).as_str().to_owned()),
             Kind::Interval(_, field) => quoted(value::print_duration(*field(settings))),
             Kind::Number(_, _, field) => format!("{:?}", field(settings)),
-            Kind::Allowlist(field) => toml::Value::from(field(settings).clone()?).to_string(),
             Kind::Routes(field) if field(settings).is_empty() => return None,
             Kind::Routes(field) => toml::Value::try_from(field(settings)).ok()?.to_string(),
             Kind::List(field) => toml::Value::from(field(settings).clone()).to_string(),
@@ -359,9 +353,7 @@ impl Key {
         if let Kind::Routes(_) = self.kind {
             return Some(toml::Value::from(texts.to_vec()).to_string());
         }
-        let (Kind::Allowlist(_) | Kind::List(_) | Kind::OptionalList(_) | Kind::SecretList(_)) =
-            self.kind
-        else {
+        let (Kind::List(_) | Kind::OptionalList(_) | Kind::SecretList(_)) = self.kind else {
             return None;
         };
         let texts: Option<Vec<&str>> = texts.iter().map(toml::Value::as_str).collect();
@@ -391,7 +383,7 @@ impl Key {
             Kind::Number(min, max, _) | Kind::OptionalNumber(min, max, _) => {
                 format!("a number from {min} to {max}")
             }
-            Kind::Allowlist(_) | Kind::List(_) | Kind::SecretList(_) => {
+            Kind::List(_) | Kind::SecretList(_) => {
                 "a list of strings (comma-separated in a variable)".to_owned()
             }
             Kind::Listener(_) => format!("{ADDRESS}, or \"{OFF}\""),
@@ -475,7 +467,6 @@ impl Key {
             | Kind::Count(0 | 1, MANY, _)
             | Kind::Count32(0 | 1, MANY_32, _)
             | Kind::Flag(_)
-            | Kind::Allowlist(_)
             | Kind::Routes(_)
             | Kind::List(_)
             | Kind::Map(_)

@@ -24,9 +24,9 @@ pub(super) const KEYS: &[Key] = &[
     key(
         SECTION,
         "allow_writes",
-        Kind::Allowlist(|settings| &mut settings.recordings.allow_writes),
-        "The writes that a refetch may repeat, written as in `ignore`. A page whose request has \
-         written anything else shows a notice instead. If it is unset, all are allowed.",
+        Kind::List(|settings| &mut settings.recordings.allow_writes),
+        "The writes that a refetch may make, written as in `ignore`. The recorder stops any other, \
+         and a page whose request needs one shows a notice instead.",
     ),
     key(
         SECTION,

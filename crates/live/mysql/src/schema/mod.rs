@@ -7,7 +7,7 @@ mod foreign_keys;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use database::{Catalog, Dialect, Error, Session, Table};
+use database::{Catalog, Dialect, Error, Function, Session, Table};
 
 use self::cascade::ForeignKey;
 use self::column::Declaration;
@@ -52,6 +52,13 @@ const VIEWS: &str = "select table_name, view_definition
 
 const FUNCTIONS: &str = "select lower(routine_name), last_altered from information_schema.routines
     where routine_schema = database() and routine_type = 'FUNCTION'";
+
+/// A user with only `EXECUTE` sees no body, so the function's declaration must do.
+const FUNCTION_BODIES: &str = "select lower(routine_name), routine_definition
+    from information_schema.routines
+    where routine_schema = database() and routine_type = 'FUNCTION'
+        and (routine_definition is not null or sql_data_access = 'MODIFIES SQL DATA'
+            or sql_data_access = 'CONTAINS SQL' and is_deterministic = 'NO')";
 
 /// The catalog, and what else is needed to decode the binary log.
 pub(crate) struct Schema {
@@ -161,6 +168,15 @@ pub(crate) async fn indexes(
         .into_values()
         .map(columns)
         .collect())
+}
+
+pub(crate) async fn functions(connection: &mut Connection) -> Result<Vec<Function>, Error> {
+    let rows = connection.query::<2>(FUNCTION_BODIES).await?.into_iter();
+    let functions = rows.map(|[name, body]| Function {
+        name,
+        body: (!body.is_empty()).then_some(body),
+    });
+    Ok(functions.collect())
 }
 
 pub(crate) async fn update_rules(

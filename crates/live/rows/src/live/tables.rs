@@ -7,7 +7,7 @@ use source::{Code, Fault};
 use sql::Ignored;
 
 use crate::config::{Config, Mode, RouteConfig};
-use crate::recordings::policy::{SESSION, UNKNOWN};
+use crate::recordings::policy::meaning;
 
 const TABLE_FORMS: &str = "`TABLE`, `SCHEMA.TABLE`, `SCHEMA.*`, `*.TABLE` or `*`";
 const COLUMN_FORMS: &str = "`TABLE.COLUMN`, `*.COLUMN` or `TABLE.COLUMN in ROUTE`";
@@ -78,7 +78,7 @@ fn ignore_problem(entry: &str, catalog: &Catalog) -> Option<String> {
 /// Why an entry of `recordings.allow_writes` may have no effect.
 fn allowed_write_problem(entry: &str, catalog: &Catalog) -> Option<String> {
     let (pattern, routes) = split_route(entry).unwrap_or((entry, "*"));
-    let is_known = matches!(pattern.split('.').next(), Some(SESSION | UNKNOWN))
+    let is_known = pattern.split('.').next().and_then(meaning).is_some()
         || find(pattern, catalog).is_ok()
         || find_ignored(&format!("*.{pattern}"), catalog).is_ok_and(|found| {
             found
@@ -137,7 +137,7 @@ pub(crate) fn warnings(config: &Config, catalog: &Catalog) -> Vec<String> {
     if let Some(recordings) = &config.recordings {
         check("recordings.tables", &recordings.tables, problem);
         check("recordings.ignore", &recordings.ignore, ignore_problem);
-        let allowed = recordings.allow_writes.as_deref().unwrap_or_default();
+        let allowed = &recordings.allow_writes;
         check("recordings.allow_writes", allowed, allowed_write_problem);
         for route in &recordings.routes {
             check("recordings.routes", &route.follow, problem);

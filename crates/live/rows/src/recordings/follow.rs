@@ -232,7 +232,7 @@ async fn start(follower: &mut Follower<'_>, body: Body) -> Result<Started, Stop>
     follower.results = guards;
     let page_stats = stats.record_followed(&resolved);
     // The catalog has now been read.
-    let mut writes = statements::attempted_writes(shared, &request, part);
+    let mut writes = statements::attempted_writes(shared, &config, &request, part, id);
     statements::add_ignore_entries(shared, &resolved, &mut writes);
     let advice = stats.record_attempted_writes(route, &writes, &config);
     page.set_writes(shared, writes);
@@ -282,7 +282,7 @@ fn describe(
     let description = Request {
         stats: stats.clone(),
         own_price: previous.map_or(cost, |previous| previous.min(cost)),
-        writes: statements::attempted_writes(shared, request, part),
+        writes: statements::attempted_writes(shared, config, request, part, id),
         followed_tables: config.followed_tables(route).to_vec(),
     };
     page.describe(shared, route, cost, description);

@@ -49,7 +49,8 @@ pub(super) struct RecordingId {
 pub(super) struct RouteDigest {
     /// For pacing, where it bounds the number of routes. Two that collide only share their turns.
     pub(super) short: u8,
-    /// For the mode of a forgotten recording, which must not be that of another route.
+    /// For the mode of a forgotten recording, which must not be that of another route. In a
+    /// refetch, it is the route of its [allowance](super::allowance).
     long: Option<u32>,
 }
 
@@ -67,6 +68,15 @@ impl RouteDigest {
             short: (digest % 255) as u8 + 1,
             long: Some((digest >> 32) as u32),
         }
+    }
+
+    /// Names the route whose writes a refetch may make, if that is known.
+    pub(super) fn set_long(&mut self, name: Option<&str>) {
+        self.long = name.map_or(Self::UNKNOWN, Self::of).long;
+    }
+
+    pub(super) fn has_long(self, name: &str) -> bool {
+        self.long == Self::of(name).long
     }
 
     /// True if it can be the digest of the route `name`.

@@ -11,12 +11,14 @@
 //! `lifetime` decides when a recording expires or is forgotten, and `follower` runs that on the
 //! clock. `signals` delays a signal for the `replicas`. `refetches` reports what a refetch has
 //! written, and `permits` decides whether it bypasses caches. `policy` decides whether a page may
-//! refetch at all. `later` reports further changes to a page that has not refetched.
+//! refetch at all, and `allowance` what a refetch may write. `later` reports further changes to a
+//! page that has not refetched.
 //! `tokens` keeps a refetch from replacing a session token that its page has just created.
 //!
 //! Everything is in memory. An ID that the server does not know is `expired`, and its page makes a
 //! new recording, so a restart loses nothing.
 
+mod allowance;
 mod bodies;
 mod follow;
 mod follower;
@@ -51,6 +53,7 @@ use prometheus_client::registry::Registry;
 use source::{Code, Fault};
 use tokio::sync::{Notify, Semaphore};
 
+use self::allowance::KnownRoutes;
 use self::bodies::Bodies;
 use self::follow::Following;
 use self::id::{RecordingId, RouteDigest};
@@ -71,6 +74,9 @@ use crate::shared::Shared;
 
 /// The refetches whose writes can wait for the database at once. Further ones wake pages.
 const REPORTS_MAX: usize = 64;
+
+/// How long the `POST` of a refetch waits for the database's functions. A recorder waits 250 ms.
+const FUNCTIONS_WAIT: Duration = Duration::from_millis(100);
 
 /// The other nodes of a cluster. A recording's three calls can reach three of them.
 pub trait Peers: Debug + Send + Sync {
@@ -95,6 +101,7 @@ pub(crate) struct Recordings {
     statements: StatementCache,
     permits: Mutex<Permits>,
     tokens: Mutex<Tokens>,
+    routes: Mutex<KnownRoutes>,
     /// The short digests of the routes whose requests have written.
     writing_routes: Mutex<BTreeSet<u8>>,
     occasional: Mutex<OccasionalWrites>,
@@ -121,6 +128,7 @@ impl Recordings {
             statements: StatementCache::default(),
             permits: Mutex::default(),
             tokens: Mutex::default(),
+            routes: Mutex::default(),
             writing_routes: Mutex::default(),
             occasional: Mutex::default(),
             pages: Mutex::default(),
@@ -202,15 +210,17 @@ impl Rows {
     }
 
     /// Returns the ID for a request that has not run a statement yet. The caller must be
-    /// authorised to record.
-    pub fn start_recording(&self, request: &NewRecording) -> Result<StartedRecording, Fault> {
+    /// authorised to record. Cancel-safe.
+    pub async fn start_recording(&self, request: &NewRecording) -> Result<StartedRecording, Fault> {
         let config = self.0.recordings_config()?;
         if let Some(cached) = refetches::accept_cached(&self.0, request) {
             return Ok(StartedRecording {
                 id: cached.to_string(),
-                bypass_cache: None,
-                keep_session_keys: Vec::new(),
+                ..StartedRecording::default()
             });
+        }
+        if request.refetch {
+            statements::load_functions(&self.0, FUNCTIONS_WAIT).await;
         }
         let start = self.0.matcher(|matcher| matcher.start_position());
         let name = request.name.as_deref();
@@ -218,15 +228,20 @@ impl Rows {
         let cost = lock(&self.0.recordings.pacer).estimate(name);
         let mut id = RecordingId::new(start, Timestamp::now(), route, cost);
         id.replayed = self.0.recordings.replicas.replayed();
-        let replaces = request.replaces.as_deref();
-        let bypass_cache = request
-            .refetch
-            .then(|| refetches::start(&self.0, &mut id, replaces));
-        Ok(StartedRecording {
-            id: id.to_string(),
-            bypass_cache,
-            keep_session_keys: lock(&self.0.recordings.tokens).kept_keys(id.key(), &config),
-        })
+        let mut started = StartedRecording::default();
+        if request.refetch {
+            let replaces = request.replaces.as_deref();
+            let replaced = refetches::replaced(id, replaces);
+            started.allow_writes =
+                allowance::for_refetch(&self.0, &config, &mut id, name, replaced);
+            let functions = statements::writing_functions(&self.0);
+            started.writing_functions = functions.iter().cloned().collect();
+            let may_bypass = !request.unrecorded && refetches::start(&self.0, &mut id, replaces);
+            started.bypass_cache = Some(may_bypass);
+        }
+        started.id = id.to_string();
+        started.keep_session_keys = lock(&self.0.recordings.tokens).kept_keys(id.key(), &config);
+        Ok(started)
     }
 
     /// Keeps the statements of a recording, as a [`RecordingRequest`] in JSON. The caller must be
@@ -237,10 +252,11 @@ impl Rows {
             let detail = "unknown recording; use the `id` from POST /v1/recordings";
             Fault::detailed(Code::NotFound, detail)
         })?;
-        let request = RecordingRequest::parse(body)?;
+        let request = Arc::new(RecordingRequest::parse(body)?);
         let recordings = &self.0.recordings;
         refetches::find_occasional_writes(&self.0, id, &request);
         tokens::note_session(&self.0, &config, id.key(), &request);
+        allowance::note_routes(&self.0, &config, id.key(), &request);
         // A copy, because an upload's buffer can be much larger than its contents.
         let body = Bytes::copy_from_slice(body);
         if lock(&recordings.bodies).insert(id, body, Instant::now())? {
@@ -263,6 +279,9 @@ impl Rows {
                     duration_us: duration.as_micros() as u64,
                 };
                 refetches::announce(&self.0, step);
+            }
+            if request.stopped {
+                refetches::advise(&self.0, id, request.clone());
             }
             refetches::finish(&self.0, id, request);
         }

@@ -24,6 +24,28 @@ pub(crate) const SESSION: &str = "$session";
 /// Stands for the tables of a write that does not name them, such as a `CALL`.
 pub(crate) const UNKNOWN: &str = "$unknown";
 
+/// The entries of `allow_writes` that are no table, each with what it stands for.
+const SPECIAL_ENTRIES: [(&str, &str); 6] = [
+    ("$job", "a job for the framework's queue"),
+    ("$mail", "an email"),
+    (
+        "$request",
+        "a POST, PUT, PATCH or DELETE to another service",
+    ),
+    (
+        SESSION,
+        "the session, where a new token invalidates other tabs' forms",
+    ),
+    (
+        UNKNOWN,
+        "a statement whose tables are not certain, such as CALL or a writing function",
+    ),
+    (
+        "$worker",
+        "work in a process or a thread that is not recorded",
+    ),
+];
+
 /// What a statement writes in one table.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Write {
@@ -66,11 +88,7 @@ impl Write {
     }
 
     pub(super) fn is_listed(&self, config: &RecordingsConfig, route: &str) -> bool {
-        let entries = config.allow_writes.iter().flatten();
-        let patterns = Vec::from_iter(entries.filter_map(|entry| match split_route(entry) {
-            Some((pattern, routes)) => matches_route(routes, route).then_some(pattern),
-            None => Some(entry.as_str()),
-        }));
+        let patterns = config.allowed_writes(&[route]);
         let is_listed = |path: &[&str]| {
             let names_path = |pattern: &&str| names(pattern, path) || names(pattern, &path[1..]);
             patterns.iter().any(names_path)
@@ -81,11 +99,21 @@ impl Write {
     }
 }
 
+/// What `name` stands for, if it is an entry of `allow_writes` that is no table.
+pub(crate) fn meaning(name: &str) -> Option<&'static str> {
+    let known = SPECIAL_ENTRIES.iter().find(|(entry, _)| *entry == name);
+    known.map(|(_, meaning)| *meaning)
+}
+
+pub(super) fn unquote(name: &str) -> &str {
+    name.trim_matches(['"', '`'])
+}
+
 /// True if `pattern` has one part for each name in `path`. The last name can contain dots.
 fn names(pattern: &str, path: &[&str]) -> bool {
     let mut parts = pattern.splitn(path.len(), '.');
     path.iter().all(|name| {
-        let part = parts.next().map(|part| part.trim_matches(['"', '`']));
+        let part = parts.next().map(unquote);
         part.is_some_and(|part| part == "*" || part.eq_ignore_ascii_case(name))
     })
 }
@@ -94,6 +122,26 @@ impl RecordingsConfig {
     fn route(&self, name: &str) -> Option<&RouteConfig> {
         let mut routes = self.routes.iter();
         routes.find(|route| matches_route(&route.name, name))
+    }
+
+    /// The patterns of `allow_writes` that apply everywhere, or to one of `routes`.
+    pub(super) fn allowed_writes(&self, routes: &[&str]) -> Vec<&str> {
+        let applies = |wanted: &str| routes.iter().any(|route| matches_route(wanted, route));
+        let entries = self.allow_writes.iter();
+        let patterns = entries.filter_map(|entry| match split_route(entry) {
+            Some((pattern, wanted)) => applies(wanted).then_some(pattern),
+            None => Some(entry.as_str()),
+        });
+        patterns.collect()
+    }
+
+    /// True if `route` may write more than any route.
+    pub(super) fn has_own_writes(&self, route: &str) -> bool {
+        let mut scoped = self
+            .allow_writes
+            .iter()
+            .filter_map(|entry| split_route(entry));
+        scoped.any(|(_, routes)| matches_route(routes, route))
     }
 
     /// The further tables that the pages of `route` follow.
@@ -105,7 +153,7 @@ impl RecordingsConfig {
     pub(super) fn mode(&self, route: &str, writes: &[Write]) -> Mode {
         let declared = self.route(route).map_or(Mode::Live, |route| route.mode);
         let is_listed = |write: &Write| write.is_listed(self, route);
-        if self.allow_writes.is_none() || writes.iter().all(is_listed) {
+        if writes.iter().all(is_listed) {
             declared
         } else {
             declared.max(Mode::Notify)
@@ -138,7 +186,7 @@ mod tests {
 
     fn mode_of(entries: &[&str], columns: &[&str]) -> Mode {
         let config = RecordingsConfig {
-            allow_writes: Some(entries.iter().map(ToString::to_string).collect()),
+            allow_writes: entries.iter().map(ToString::to_string).collect(),
             ..RecordingsConfig::default()
         };
         let write = Write {

@@ -36,6 +36,8 @@ pub(super) enum Step {
     Added(Addition),
     /// A refetch has tried to replace what the request of this recording has added.
     Rotated { key: u64 },
+    /// The refetch of this recording needs its routes, of which the first is that of the request.
+    Routed { key: u64, routes: Vec<String> },
     /// The statements of a refetch have arrived.
     Rendered {
         key: u64,
@@ -78,6 +80,7 @@ pub(super) fn apply(shared: &Shared, step: Step) {
             lock(&recordings.tokens).start_refetch(key, replaced);
         }
         Step::Added(addition) => lock(&recordings.tokens).add(addition),
+        Step::Routed { key, routes } => lock(&recordings.routes).add(key, routes),
         Step::Rotated { key } => {
             lock(&recordings.tokens).note_rotated(key);
             let pages = lock(&recordings.pages).clone();
@@ -116,15 +119,21 @@ pub(super) fn apply(shared: &Shared, step: Step) {
     }
 }
 
+/// The recording that the refetch `id` names, unless that is of another route.
+pub(super) fn replaced(id: RecordingId, replaces: Option<&str>) -> Option<RecordingId> {
+    let route = id.route.short;
+    // A recorder can start before its framework has found the route.
+    let is_same_route =
+        |old: &RecordingId| old.route.short == route || old.route.short.min(route) == 0;
+    replaces.and_then(RecordingId::parse).filter(is_same_route)
+}
+
 /// Completes the `id` of a refetch that `replaces` a recording. Returns true if it may bypass
 /// caches.
 pub(super) fn start(shared: &Shared, id: &mut RecordingId, replaces: Option<&str>) -> bool {
     let recordings = &shared.recordings;
     let route = id.route.short;
-    // A recorder can start before its framework has found the route.
-    let is_same_route =
-        |old: &RecordingId| old.route.short == route || old.route.short.min(route) == 0;
-    let replaced = replaces.and_then(RecordingId::parse).filter(is_same_route);
+    let replaced = replaced(*id, replaces);
     let permit = replaced.and_then(|old| lock(&recordings.permits).redeem(old.key()));
     id.idle_repeats = permit.unwrap_or(0);
     if let Some(replaced) = replaced.as_ref().map(RecordingId::key) {
@@ -178,8 +187,25 @@ pub(super) fn find_occasional_writes(shared: &Shared, id: RecordingId, request: 
     }
 }
 
+/// Logs what would allow a stopped refetch. After a reload or a lookup, nothing subscribes to it.
+pub(super) fn advise(shared: &Arc<Shared>, id: RecordingId, request: Arc<RecordingRequest>) {
+    let shared = shared.clone();
+    tokio::spawn(async move {
+        let _room = shared.recordings.reports.try_acquire().ok()?;
+        let config = shared.recordings_config().ok()?;
+        let _awake = shared.sleep.wake().await.ok()?;
+        let resolved = statements::resolve(&shared, &config, &request, None, id).await;
+        let mut writes = statements::attempted_writes(&shared, &config, &request, None, id);
+        if let Ok(resolved) = &resolved {
+            statements::add_ignore_entries(&shared, resolved, &mut writes);
+        }
+        let stats = shared.recordings.stats.route(request.route());
+        Some(stats.record_attempted_writes(request.route(), &writes, &config))
+    });
+}
+
 /// Reports the writes of a refetch. Other pages wait for that, even if its own never subscribes.
-pub(super) fn finish(shared: &Arc<Shared>, id: RecordingId, request: RecordingRequest) {
+pub(super) fn finish(shared: &Arc<Shared>, id: RecordingId, request: Arc<RecordingRequest>) {
     let mut writing_routes = lock(&shared.recordings.writing_routes);
     writing_routes.extend(request.has_written().then_some(id.route.short));
     if !request.refetch || !writing_routes.contains(&id.route.short) {

@@ -37,6 +37,9 @@ pub struct NewRecording {
     /// True if the request has the header `Tidings-Refetch`.
     #[serde(default)]
     pub refetch: bool,
+    /// With `refetch`, true if the request is not recorded, and only asks what it may write.
+    #[serde(default)]
+    pub unrecorded: bool,
     /// The recording that a refetch names in `Tidings-Record`.
     pub replaces: Option<String>,
     /// The recording of a response that a page cache has for that refetch. If it may be served,
@@ -47,7 +50,7 @@ pub struct NewRecording {
 }
 
 /// The response to a [`NewRecording`].
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Default, Serialize, JsonSchema)]
 pub struct StartedRecording {
     /// Anyone who has it can subscribe.
     pub id: String,
@@ -57,6 +60,12 @@ pub struct StartedRecording {
     /// For a refetch, the session keys whose tokens it must not replace.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub keep_session_keys: Vec<String>,
+    /// For a refetch, each schema, table and column that it may write. `*` matches any.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub allow_writes: Vec<[String; 3]>,
+    /// For a refetch, the functions whose calls count as writes to `$unknown`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub writing_functions: Vec<String>,
 }
 
 /// The statements that one request has run.
@@ -94,6 +103,12 @@ pub struct RecordingRequest {
     /// True if it has made a write that `statements` lacks.
     #[serde(default)]
     pub(super) unknown_writes: bool,
+    /// What it has caused or attempted without a statement: `job`, `mail`, `request` or `worker`.
+    #[serde(default)]
+    pub(super) effects: Vec<String>,
+    /// True if the recorder has stopped a write of this refetch.
+    #[serde(default)]
+    pub(super) stopped: bool,
     /// What the recorder could not follow, each as `cause; fix`. The console shows the first 20.
     #[serde(default)]
     pub(super) warnings: Vec<String>,
@@ -113,6 +128,9 @@ pub(super) struct RecordedStatement {
     pub(super) connection: Option<usize>,
     /// For a write, the rows that all its executions have affected.
     pub(super) rows: Option<u64>,
+    /// True for a write of the framework's own session or cache store, which is always allowed.
+    #[serde(default)]
+    pub(super) routine: bool,
 }
 
 #[derive(Debug, Default, Deserialize, JsonSchema)]
@@ -213,6 +231,13 @@ impl RecordingRequest {
         };
         let named = part.filter(has).and_then(|part| part.rsplit_once(':'));
         named.map_or_else(|| self.route(), |(name, _)| name)
+    }
+
+    /// The routes of the calls in its batch.
+    pub(super) fn part_routes(&self) -> BTreeSet<&str> {
+        let parts = self.statements.iter().flat_map(|statement| &statement.part);
+        let named = parts.filter_map(|part| part.rsplit_once(':'));
+        named.map(|(name, _)| name).collect()
     }
 
     pub(super) fn duration(&self) -> Option<Duration> {

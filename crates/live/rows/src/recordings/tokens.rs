@@ -1,7 +1,7 @@
 //! Keeps a refetch from replacing a session token that its page still holds.
 //!
 //! A view that stores a new token each time and one that stores it only if it is missing look the
-//! same on their first visit. With `allow_writes = []`:
+//! same on their first visit. Unless `allow_writes` lists the key:
 //!
 //! ```text
 //! view 1      adds `token` to the session     that is no write, so the page is `live`
@@ -50,7 +50,7 @@ impl Addition {
                 columns: [(*key).clone()].into(),
                 ..Write::of_table(SESSION)
             };
-            config.allow_writes.is_some() && !write.is_listed(config, &self.route)
+            !write.is_listed(config, &self.route)
         };
         self.keys.iter().filter(is_kept).cloned().collect()
     }
@@ -168,10 +168,7 @@ mod tests {
 
     #[test]
     fn the_oldest_additions_make_room() {
-        let config = RecordingsConfig {
-            allow_writes: Some(Vec::new()),
-            ..RecordingsConfig::default()
-        };
+        let config = RecordingsConfig::default();
         let mut tokens = Tokens::default();
         for recording in 0..=ENTRIES_MAX as u64 {
             tokens.add(Addition {

@@ -162,6 +162,11 @@ impl Ignored {
         ignored
     }
 
+    /// The session tables of the supported frameworks.
+    pub fn session_tables(&self) -> impl Iterator<Item = TableId> {
+        self.expiries.iter().map(|(table, _)| *table)
+    }
+
     /// True for the session table of a supported framework.
     pub fn is_session(&self, id: TableId) -> bool {
         self.expiries.iter().any(|(table, _)| *table == id)

@@ -11,8 +11,11 @@
 //! 5. `ignored` removes the columns whose changes do not count.
 //! 6. `sign_out` recognises the updates of those columns that end a session.
 //! 7. `single_read` finds where the statement or its trace can stand for both.
+//!
+//! `functions` finds the functions that can write, which a refetch must not call.
 
 mod dependence;
+mod functions;
 mod ignored;
 mod moving;
 mod outline;
@@ -31,6 +34,7 @@ use database::{Dialect, Row, TableId, Value};
 use serde::Serialize;
 use serde_json::{Map, Value as Json};
 
+pub use self::functions::{calls_any, writing_functions};
 pub use self::ignored::Ignored;
 pub use self::moving::{MovingBounds, has_clock_word};
 pub use self::outline::{Outline, RelationName, StatementKind};

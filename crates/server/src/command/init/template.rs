@@ -41,15 +41,12 @@ const QUERIES: &str = r#"
 # To make the pages that your application renders live, without any query here:
 #
 # [recordings]
-# allow_writes = []
 "#;
 
 const RECORDINGS: &str = "
 # On MySQL and MariaDB, Tidings makes the pages that your application renders live. To declare
 # queries, you need Postgres or SQLite.
 [recordings]
-# The writes that a refetch may repeat. The log names those of each route.
-allow_writes = []
 ";
 
 /// `Display` writes it as TOML.

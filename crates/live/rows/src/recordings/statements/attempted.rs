@@ -6,13 +6,16 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use database::Dialect;
+use database::{Catalog, Dialect, Table};
 use mutex::lock;
 use sql::{Outline, RelationName, StatementKind};
 
+use super::functions::writing_functions;
 use super::scope::Scope;
 use super::writes::{is_select, is_whole_row};
-use crate::recordings::policy::{SESSION, UNKNOWN, Write};
+use crate::config::RecordingsConfig;
+use crate::recordings::id::RecordingId;
+use crate::recordings::policy::{SESSION, UNKNOWN, Write, meaning};
 use crate::recordings::request::{RecordedStatement, RecordingRequest};
 use crate::shared::Shared;
 
@@ -24,21 +27,49 @@ const WRITE_KEYWORDS: [&str; 9] = [
 /// The writes of `part`, or of all parts, including those that have affected no row.
 pub(crate) fn attempted_writes(
     shared: &Shared,
+    config: &RecordingsConfig,
     request: &RecordingRequest,
     part: Option<&str>,
+    id: RecordingId,
 ) -> Vec<Write> {
+    // A stopped batch has no response for any of its calls.
+    let own_part = part.filter(|_| !request.stopped);
     let statements = request.statements.iter();
-    let own = statements.filter(|statement| statement.is_in(part));
-    let mut writes =
-        BTreeSet::from_iter(own.flat_map(|statement| writes_of(shared, request, statement)));
+    let own = statements.filter(|statement| statement.is_in(own_part) && !statement.routine);
+    let functions = writing_functions(shared);
+    let mut writes = BTreeSet::new();
+    for statement in own {
+        writes.extend(writes_of(shared, request, statement));
+        if !functions.is_empty() && sql::calls_any(&statement.sql, &functions, dialect(shared)) {
+            writes.insert(Write::of_table(UNKNOWN));
+        }
+    }
     if !request.session_writes.is_empty() {
         writes.insert(Write {
             columns: request.session_writes.iter().cloned().collect(),
             ..Write::of_table(SESSION)
         });
     }
-    writes.extend(request.unknown_writes.then(|| Write::of_table(UNKNOWN)));
+    for effect in &request.effects {
+        let entry = format!("${effect}");
+        writes.insert(Write::of_table(
+            meaning(&entry).map_or(UNKNOWN, |_| entry.as_str()),
+        ));
+    }
+    // The recorder has read a statement differently, and would stop each further attempt too.
+    let is_listed = |write: &Write| write.is_listed(config, request.route_of(part));
+    let is_unexplained =
+        request.stopped && id.route.has_long(request.route()) && writes.iter().all(is_listed);
+    if request.unknown_writes || is_unexplained {
+        writes.insert(Write::of_table(UNKNOWN));
+    }
     Vec::from_iter(writes)
+}
+
+/// The catalog and its session tables, once that has been read.
+pub(crate) fn known_tables(shared: &Shared) -> Option<(Arc<Catalog>, Vec<Arc<Table>>)> {
+    let scope = lock(&shared.recordings.statements.scope).clone()?;
+    Some((scope.catalog.clone(), scope.session_tables()))
 }
 
 /// The writes that have affected a row, each with the index of its statement.
@@ -101,6 +132,10 @@ fn outline(shared: &Shared, statement: &RecordedStatement, scope: Option<&Scope>
         // It has the quotation marks and placeholders of all three.
         Err(_) => Outline::of(&statement.sql, Dialect::Sqlite).into(),
     }
+}
+
+fn dialect(shared: &Shared) -> Dialect {
+    shared.dialect().unwrap_or(Dialect::Sqlite)
 }
 
 fn as_written(name: &RelationName, outline: &Outline) -> Write {

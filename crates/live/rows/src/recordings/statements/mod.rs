@@ -6,7 +6,8 @@
 //! 3. `capture` has the stream cover all of them in one step.
 //! 4. `follow` plans each group, or falls back to its tables.
 //! 5. `writes` lists what the request has written, and `attempted` what a refetch could write.
-//!    `effects` adds the columns that the database changes by itself.
+//!    `effects` adds the columns that the database changes by itself, and `functions` the calls
+//!    that can write.
 //!
 //! Once its forms are planned, a recording needs neither the tokenizer nor the database.
 
@@ -14,6 +15,7 @@ mod attempted;
 mod capture;
 mod effects;
 mod follow;
+mod functions;
 mod groups;
 mod mysql_session;
 mod scope;
@@ -34,9 +36,11 @@ use source::Fault;
 use sql::{Advice, MovingBounds};
 use tokio::time::{sleep, timeout};
 
-pub(super) use self::attempted::{attempted_writes, effective_writes};
+pub(super) use self::attempted::{attempted_writes, effective_writes, known_tables};
 pub(super) use self::effects::add_ignore_entries;
 use self::follow::{Outcome, follow, follow_relation};
+use self::functions::WritingFunctions;
+pub(super) use self::functions::{load_functions, writing_functions};
 use self::groups::Group;
 use self::scope::Scope;
 use self::session::{DatabaseIds, Target};
@@ -55,6 +59,9 @@ const PLANNING_MAX: usize = 4;
 /// How long a recording waits for a round, which saves it a transaction of its own.
 const ROUND_WAIT: Duration = Duration::from_millis(100);
 
+/// How long it waits for the database's functions. A refetch that calls one is still stopped.
+const FUNCTIONS_WAIT: Duration = Duration::from_secs(2);
+
 /// Further warnings of a recorder are dropped, and longer ones are cut.
 const WARNINGS_MAX: usize = 20;
 const WARNING_CHARS_MAX: usize = 500;
@@ -69,6 +76,7 @@ const CATALOG_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 #[derive(Debug, Default)]
 pub(super) struct StatementCache {
     texts: Texts,
+    functions: WritingFunctions,
     moving_bounds: Mutex<MovingBounds>,
     scope: Mutex<Option<Arc<Scope>>>,
     database_ids: Mutex<DatabaseIds>,
@@ -154,6 +162,7 @@ pub(super) async fn resolve(
         return Err(fault::unavailable());
     }
     capture::cover(shared, &scope, &reads).await?;
+    load_functions(shared, FUNCTIONS_WAIT).await;
 
     let pairs = groups.iter().zip(&reads);
     let tasks = Vec::from_iter(pairs.map(|(group, reads)| follow(shared, &scope, group, reads)));

@@ -7,7 +7,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use database::{Catalog, Dialect, TableId};
+use database::{Catalog, Dialect, Table, TableId};
 use mutex::lock;
 use sql::{Advice, Ignored, Outline, RelationName};
 
@@ -151,6 +151,11 @@ impl Scope {
 
     pub(super) fn is_session(&self, id: TableId) -> bool {
         self.ignored.is_session(id)
+    }
+
+    pub(super) fn session_tables(&self) -> Vec<Arc<Table>> {
+        let ids = self.ignored.session_tables();
+        ids.map(|id| self.catalog.tables[id].clone()).collect()
     }
 
     /// True for a view, or a table whose changes count and can be streamed or polled.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::advice::{Advice, code_list, list_line, notify_lines};
 use crate::config::{Mode, RecordingsConfig};
-use crate::recordings::policy::{IgnoreKind, SESSION, UNKNOWN, Write};
+use crate::recordings::policy::{IgnoreKind, Write, meaning};
 
 /// What the owner has still to decide about `writes`, the most harmful first.
 pub(super) fn advice(route: &str, writes: &[Write], config: &RecordingsConfig) -> Vec<Advice> {
@@ -43,20 +43,13 @@ fn unlisted(route: &str, writes: &[Write], config: &RecordingsConfig) -> Option<
     let unlisted = Vec::from_iter(unlisted.cloned());
     let entries = entries(&unlisted);
     let mut text = format!("This route writes {}. ", code_list(&entries));
-    for (table, meaning) in [
-        (
-            SESSION,
-            "the session, where a new token invalidates other tabs' forms",
-        ),
-        (UNKNOWN, "a statement that names no table, such as CALL"),
-    ] {
-        if unlisted.iter().any(|write| write.table == table) {
+    for table in BTreeSet::from_iter(unlisted.iter().map(|write| &write.table)) {
+        if let Some(meaning) = meaning(table) {
             text += &format!("`{table}` is {meaning}. ");
         }
     }
     text += effect(route, writes, config);
-    let present = config.allow_writes.as_deref().unwrap_or_default();
-    let mut fix = list_line("allow_writes", present, &entries)?;
+    let mut fix = list_line("allow_writes", &config.allow_writes, &entries)?;
     let ignored = unlisted.iter().flat_map(|write| &write.ignore);
     let ignored = BTreeSet::from_iter(ignored.filter(|(_, entry)| !config.ignore.contains(entry)));
     let ignore_entries = BTreeSet::from_iter(ignored.iter().map(|(_, entry)| entry.clone()));
