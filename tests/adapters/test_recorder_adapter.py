@@ -72,7 +72,7 @@ def running_site(folder, postgres, driver, interface, options, is_mocked=True, *
     site |= {"database": database_settings(app) | options, "driver": driver}
     environment = {"TIDINGS_URL": mock.url, "TIDINGS_TOKEN": "secret"}
     if not is_mocked:
-        app.configure("[recordings]\nrefetch_budget = 1000")
+        app.configure('[recordings]\nrefetch_budget = 1000\nallow_writes = ["note"]')
         token = add_token(app, "--record")["Authorization"].removeprefix("Bearer ")
         app.start()
         environment = {"TIDINGS_URL": app.url, "TIDINGS_TOKEN": token}
@@ -336,7 +336,8 @@ def test_only_successful_responses_to_get_are_live(site):
     starts = len(site.mock.starts)
     responses = [site.http.post("/page", headers=RECORD), site.http.head("/page", headers=RECORD)]
     responses += [site.get(path, REFETCH, early=1) for path in ["/exempt", "/exempt-async"]]
-    assert len(site.mock.starts) == starts
+    assert [start.get("unrecorded") for start in site.mock.starts[starts:]] == [True, True]
+    starts += 2
     for status in [302, 404, 500]:
         for encoding in ["gzip", "identity"]:
             site.app.sql(f"insert into note values (2, '{'long ' * 100}')")

@@ -38,6 +38,7 @@ def test_a_refetch_saves_changes_but_neither_ends_nor_revives_a_login(tmp_path, 
 
         dead = REFETCH | {"Cookie": f"sessionid={'a' * 32}"}
         assert "Set-Cookie" not in site.get("/count_visit", dead, cycle=1).headers
+        site.mock.overrides = {"allow_writes": [["*", "auth_user", "*"]]}
         site.get("/login/bob", dead)
         assert page_id(site.get("/account/plain"))
 

@@ -2,6 +2,7 @@
 
 import sys
 from dataclasses import dataclass
+from importlib.util import find_spec
 from pathlib import Path
 
 from matrix import further
@@ -10,6 +11,14 @@ ROOT = Path(__file__).resolve().parents[2]
 LARAVEL = "clients/php/tests/application"
 PLAIN_PHP = "clients/php/tests/plain"
 PYTHON = "tests/recorders/python"
+EFFECTS = {
+    "django": ["mail", "worker", *["job"] * bool(find_spec("django.tasks"))],
+    "laravel": ["mail", "job"],
+    "node": ["worker", "request"],
+    "php": ["mail"],
+    "rails": ["mail", "job"],
+    "sqlalchemy": ["worker"],
+}
 
 
 @dataclass(frozen=True)
@@ -32,6 +41,11 @@ class Application:
     def has_value_cache(self):
         """True if the framework has a cache that computes a value on a miss."""
         return self.has_page_cache or self.recorder == "laravel"
+
+    @property
+    def effects(self):
+        """The effects that are no statement, and that its recorder stops."""
+        return EFFECTS[self.recorder]
 
     def __str__(self):
         return f"{self.recorder}-{self.variant}-{self.database}"

@@ -44,6 +44,13 @@ TENANT = f"""
 create schema tenant;
 create table tenant.notes ({NOTES});
 insert into tenant.notes select id, id, 'of the tenant', false, null from teams;
+create function stamp() returns integer language sql
+    as 'update visits set secret = ''stamped'' returning id';
+"""
+CONFIG = """
+[recordings]
+refetch_budget = 1000
+allow_writes = ["counters.views", "drafts"]
 """
 
 
@@ -63,7 +70,7 @@ class Backend:
         else:
             self.app = app = App(folder, server)
             app.sql(SCHEMA + TENANT if server else f"pragma journal_mode = wal; {SCHEMA}")
-        self.recorder = Recorder.start(app, "[recordings]\nrefetch_budget = 1000")
+        self.recorder = Recorder.start(app, CONFIG)
         self.console = add_token(app, "--console")
         wait_for(lambda: app.http.get("/v1/console/activity", headers=self.console).is_success)
         self.socket = Socket(app)
@@ -125,11 +132,16 @@ class Proxy(RecordingsMock):
 class Site:
     """A running application."""
 
-    def __init__(self, application, backend, proxy, http):
+    def __init__(self, application, backend, proxy, http, folder):
         self.application = application
         self.backend = backend
         self.proxy = proxy
         self.http = http
+        self.folder = folder
+
+    def log(self):
+        """All that the application has logged."""
+        return "".join(path.read_text() for path in sorted(self.folder.glob("*.log")))
 
     def record(self, path, headers=RECORD, method="GET", body=None):
         """Returns the response and the ID of its recording, once the server has that."""
@@ -198,7 +210,7 @@ def running(application, backend, folder, timeout_s=PATIENCE_S, routes=None):
     try:
         response = wait_for(responds)
         assert response.status_code == 200, response.text + log_path.read_text()
-        yield Site(application, backend, proxy, http)
+        yield Site(application, backend, proxy, http, folder)
     finally:
         # The group has the workers of servers that fork.
         with suppress(ProcessLookupError):

@@ -27,7 +27,6 @@ def shared_site(request, tmp_path_factory):
     folder = tmp_path_factory.mktemp("application")
     with running(request.param, backend, folder) as site:
         site.http.headers["Accept"] = "text/html"
-        site.folder = folder
         yield site
 
 
@@ -69,8 +68,7 @@ def test_a_policy_that_blocks_the_page_is_logged_once(site):
         site.record(f"/page/{TEAM}?header={header}&value={quote(policy)}", headers={})
 
     def advice():
-        logs = "".join(path.read_text() for path in site.folder.glob("*.log"))
-        return re.findall(r"Content-Security-Policy blocks live updates; (.*\S)", logs)
+        return re.findall(r"Content-Security-Policy blocks live updates; (.*\S)", site.log())
 
     socket = site.proxy.url.replace("http", "ws")
     view("connect-src 'none'", "Content-Security-Policy-Report-Only")
@@ -212,19 +210,14 @@ def test_a_refetch_that_rotates_a_kept_token_is_refused(
     old, new = ({"form": token} if is_nested else token for token in (OLD_TOKEN, NEW_TOKEN))
     _, first_id = site.record(assigning({"stored": old}), {})
     site.proxy.overrides = {"keep_session_keys": ["stored"]}
-    known_ids = set(site.proxy.bodies)
     path = assigning({"stored": new, "once": True}) if is_page else storing(new)
     response = site.http.get(path, headers=replacing(first_id))
     assert (response.status_code, response.text) == (503, "")
     assert response.headers["Tidings-Recorder"] == "1"
     assert "no-store" in response.headers["Cache-Control"]
     assert not {"tidings-recording", "tidings-rotated"} & response.headers.keys()
-
-    def reported_writes() -> list[list[str]]:
-        bodies = map(site.proxy.body, set(site.proxy.bodies) - known_ids)
-        return [body["session_writes"] for body in bodies if body.get("refetch")]
-
-    assert ["stored"] in wait_for(reported_writes)
+    body = site.proxy.body(response.headers["Tidings-Stopped"])
+    assert (body["session_writes"], body["stopped"]) == (["stored"], True)
     site.proxy.overrides = {}
     assert site.http.get(storing(0)).json() == [old]
     # Its other changes are saved.

@@ -2,8 +2,9 @@
 
 import json
 import re
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
+from contextlib import closing, contextmanager, suppress
 
 import httpx
 import pytest
@@ -14,6 +15,7 @@ from waiting import wait_for
 TEAM = TEAMS[0]
 HEADER = "Tidings-Recording"
 WROTE = "Tidings-Wrote"
+STOPPED = "Tidings-Stopped"
 REFETCH = {"Tidings-Refetch": "1"}
 HTMX = {"HX-Request": "true"}
 ONE_OF_EACH = list({application.recorder: application for application in APPLICATIONS}.values())
@@ -92,7 +94,8 @@ def test_a_post_is_recorded_only_if_it_asks_and_its_path_is_declared(site):
         assert_our_headers(response, WROTE)
     for headers in [RECORD, replacing("1"), replacing("made-up")]:
         assert_skipped(site.http.post(f"/teams/{TEAM}", headers=headers), "post_reads")
-    assert len(site.proxy.starts) == starts
+    # A refetch asks only for what it may write.
+    assert all(start.get("refetch") for start in site.proxy.starts[starts:])
 
 
 def wrote(site: Site, method: str, path: str, headers: dict[str, str] | None = None) -> str | None:
@@ -276,7 +279,10 @@ def test_writes_that_differ_in_literals_are_one_outline_with_the_sum_of_their_ro
     assert [write["rows"] for write in writes(body, "delete from counters")] == [0]
 
 
-def test_a_write_after_the_last_byte_is_sent_even_if_it_affects_no_row(site: Site) -> None:
+def test_a_write_after_the_last_byte_is_sent_even_if_it_affects_no_row(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(site.proxy, "overrides", {"allow_writes": [["*", "*", "*"]]})
     for headers in [RECORD, REFETCH]:
         body = site.proxy.body(site.record(f"/late/{TEAM}", headers)[1])
         assert [write["rows"] for write in writes(body, "delete from counters")] == [0]
@@ -351,6 +357,130 @@ def test_a_view_that_counts_its_own_views_rests(site):
     assert [tab.reason() for tab in tabs] == ["changed", "changed"]
 
 
+SET_SECRET = "update visits set secret = 'written'"
+POSTGRES_WRITES = [
+    f"with changed as ({SET_SECRET} returning id) select id from changed",
+    "select stamp()",
+]
+
+
+def run_path(sql: str, query: str = "") -> str:
+    return f"/run/{sql.encode().hex()}{query}"
+
+
+@contextmanager
+def writing_nothing(site: Site, can_log: bool = False) -> Iterator[None]:
+    """Checks that the block changes no row, and that the application logs no error."""
+
+    def state() -> list[object]:
+        tables = ["visits", "counters"]
+        rows = [site.backend.app.select(f"select * from {table} order by id") for table in tables]
+        errors = re.findall(r"(?i).*(?:error|exception|traceback).*", site.log())
+        return [rows, can_log or errors]
+
+    site.backend.change("visits", "secret", 1)
+    before = state()
+    yield
+    # The application still works, and has had time to log.
+    site.http.get(f"/transaction/{TEAM}").raise_for_status()
+    assert state() == before
+
+
+def stopped_id(response: httpx.Response, status: int = 503) -> str:
+    assert (response.status_code, response.text) == (status, ""), response.url
+    assert "no-store" in response.headers["Cache-Control"]
+    assert STOPPED in response.headers["Access-Control-Expose-Headers"]
+    assert HEADER not in response.headers
+    return response.headers[STOPPED]
+
+
+def assert_notifies(site: Site, recording_id: str) -> None:
+    assert site.proxy.body(recording_id)["stopped"] is True
+    assert site.backend.subscribe(recording_id).mode() == "notify"
+
+
+@also_on_mysql
+def test_a_refetch_is_stopped_before_a_write_that_is_not_allowed(site: Site) -> None:
+    texts = ["delete from visits", "update counters set views = views + 1, label = 'written'"]
+    texts += POSTGRES_WRITES * site.backend.app.is_postgres
+    site.backend.app.expected_warnings += ["stamp()"]
+    for path in [f"/write/{TEAM}", run_path(SET_SECRET, "?caught"), *map(run_path, texts)]:
+        with writing_nothing(site):
+            response = site.http.get(path, headers=replacing("1"))
+            assert_notifies(site, stopped_id(response))
+            assert response.headers["Tidings-Recorder"] == "1"
+
+
+@also_on_mysql
+def test_a_refetch_makes_the_writes_that_are_allowed(site: Site) -> None:
+    app = site.backend.app
+    for sql, check in [
+        ("insert into drafts values (1, '')", "select id from drafts where id = 1"),
+        ("update counters set views = -1 where id = 70040", "select 1 from counters where views<0"),
+    ]:
+        _, recording_id = site.record(run_path(sql), replacing("1"))
+        assert site.backend.subscribe(recording_id).mode() == "live"
+        assert app.select(check)
+    app.sql("delete from drafts where id = 1")
+    app.sql("update counters set views = 0 where id = 70040")
+
+
+def test_a_write_is_stopped_after_the_response_has_begun(site: Site) -> None:
+    site.backend.app.sql("insert into counters values (0, 0, '')")
+    try:
+        with writing_nothing(site):
+            assert_notifies(site, site.record(f"/late/{TEAM}", REFETCH)[1])
+    finally:
+        site.backend.app.sql("delete from counters where id = 0")
+    # A web server can log that a response was aborted.
+    with (
+        writing_nothing(site, can_log=True),
+        site.http.stream("GET", run_path(SET_SECRET, "?stream"), headers=REFETCH) as response,
+    ):
+        with suppress(httpx.TransportError):
+            assert b"titles" not in response.read()
+        assert_notifies(site, response.headers.get(STOPPED) or response.headers[HEADER])
+
+
+def test_a_reload_and_a_login_lookup_write_nothing(site: Site) -> None:
+    lookup = {"Tidings-Lookup": "true"}
+    reload = {"Cookie": "tidings-reload=1", "Sec-Fetch-Mode": "navigate", "Accept": "text/html"}
+    for headers, status in [(lookup, 503), *[(reload, 204)] * site.application.has_page]:
+        with writing_nothing(site):
+            response = site.http.get(f"/write/{TEAM}", headers=headers)
+            assert_notifies(site, stopped_id(response, status))
+    # Anyone can send these headers, which must not keep a failed login from being counted.
+    site.http.put(f"/write/{TEAM}", headers=lookup | REFETCH).raise_for_status()
+    for path in [f"/teams/{TEAM}", f"/counted/{TEAM}"]:
+        assert HEADER not in site.http.get(path, headers=lookup).raise_for_status().headers
+
+
+def test_an_effect_that_is_no_statement_counts_as_a_write(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    file = site.folder / "effects"
+    site.backend.app.expected_warnings += ["pool of processes"]
+
+    def count() -> int:
+        return len(file.read_text().splitlines())
+
+    for effect in site.application.effects:
+        file.write_text("")
+        path = f"/effect/{effect}"
+        _, first_id = site.record(path)
+        assert site.proxy.body(first_id)["effects"] == [effect]
+        assert site.backend.subscribe(first_id).mode() == "notify"
+        with writing_nothing(site):
+            recording_id = stopped_id(site.http.get(path, headers=replacing(first_id)))
+            assert site.proxy.body(recording_id)["effects"] == [effect]
+            assert_notifies(site, recording_id)
+        with monkeypatch.context() as patch:
+            patch.setattr(site.proxy, "overrides", {"allow_writes": [["*", f"${effect}", "*"]]})
+            site.record(path, replacing(first_id))
+        wait_for(lambda: count() >= 2)
+        assert count() == 2
+
+
 def test_the_search_path_of_one_request_applies_to_it_alone(site):
     backend = site.backend
     if backend.app.is_postgres:
@@ -394,6 +524,10 @@ def test_during_an_outage_responses_get_the_placeholder(site):
             response = site.http.get(f"/{route}/{TEAM}", headers=RECORD)
             assert response.json()["name"]
             assert response.headers[HEADER] == "unavailable"
+        # Without a response from Tidings, not even a listed write is allowed.
+        with writing_nothing(site):
+            assert stopped_id(site.http.get(f"/counted/{TEAM}", headers=REFETCH)) == "unavailable"
+        site.http.get(f"/teams/{TEAM}", headers={"Tidings-Lookup": "true"}).raise_for_status()
     finally:
         site.proxy.refusal = None
         wait_for(lambda: has_recovered(site))
@@ -426,6 +560,10 @@ def test_a_request_outside_the_listed_routes_is_skipped(application, request, tm
             assert "tidings" not in f"{plain.headers.multi_items()} {response.text}".lower()
         assert_skipped(site.http.post("/search", json={"team": TEAM}, headers=RECORD), "routes")
         assert wrote(site, "POST", f"/write/{TEAM}") is None
-        assert site.proxy.starts == []
+        # A refetch asks only for what it may write.
+        assert all(start.get("refetch") for start in site.proxy.starts)
+        assert site.proxy.bodies == {}
+        with writing_nothing(site):
+            stopped_id(site.http.get(f"/write/{TEAM}", headers=REFETCH))
         site.record(f"/teams/{TEAM}?query=ignored")
         site.record(f"/transaction/{TEAM}")

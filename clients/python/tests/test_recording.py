@@ -16,6 +16,7 @@ from pathlib import Path
 import pytest
 from recordings_mock import RecordingsMock
 from tidings.recording import configuration, connection
+from tidings.recording.allowance import find_writes
 from tidings.recording.calls import classify
 from tidings.recording.recorder import PLACEHOLDER, Recorder
 from tidings.recording.renewal import InitialSession, is_resent
@@ -48,6 +49,11 @@ def test_statements_are_classified_as_in_every_recorder(vector):
     if part.kind is Kind.WRITE:
         sent = write_outline(part.sql, vector["dialect"], vector.get("sql_mode", ""))
         assert sent.split() == vector["outline"].split()
+
+
+@pytest.mark.parametrize("vector", VECTORS["writes"], ids=lambda vector: vector["text"])
+def test_writes_are_found_as_in_every_recorder(vector):
+    assert list(map(list, find_writes(vector["text"], vector["dialect"]))) == vector["writes"]
 
 
 @pytest.mark.parametrize("name", VARIABLES["variables"])

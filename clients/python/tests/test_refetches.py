@@ -1,7 +1,8 @@
 """Refetches in Flask and FastAPI with real extensions: sessions, caches and other workers."""
 
-from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
+from concurrent.futures import InterpreterPoolExecutor, ProcessPoolExecutor, ThreadPoolExecutor
 from contextlib import suppress
+from functools import partial
 from multiprocessing import get_context
 from threading import Event
 from types import ModuleType
@@ -212,12 +213,16 @@ def test_statements_in_greenlets_are_recorded(mock):
     assert markers(mock, response) == ["nested", "pool 1", "pool 2", "thread"]
 
 
-def test_a_job_in_another_process_is_reported(mock):
-    with ProcessPoolExecutor(1, get_context("spawn")) as pool:
+@pytest.mark.parametrize(
+    "create_pool", [partial(ProcessPoolExecutor, 1, get_context("spawn")), InterpreterPoolExecutor]
+)
+def test_a_job_in_another_process_or_interpreter_is_reported(mock, create_pool):
+    with create_pool() as pool:
         client = serve(create_flask(), lambda: [pool.submit(abs, -1).result()])
         body = recording(mock, client.get("/", headers=RECORD))
-    assert body["max_age_s"] == 60
-    assert "ProcessPoolExecutor" in body["warnings"][0]
+        assert client.get("/", headers=REFETCH).status_code == 503
+    assert (body["max_age_s"], body["effects"]) == (60, ["worker"])
+    assert "a pool of processes or interpreters" in body["warnings"][0]
 
 
 def test_a_hook_that_cannot_attach_is_reported_in_every_recording(mock, monkeypatch, caplog):
@@ -245,6 +250,7 @@ def test_writes_after_the_response_are_recorded(mock, monkeypatch):
         run()
 
     run("create table views (id integer)")
+    mock.overrides = {"allow_writes": [["*", "views", "*"]]}
     app = create_fastapi()
 
     @app.get("/", dependencies=[Depends(dependency)])
@@ -323,7 +329,7 @@ def test_flask_records_only_the_listed_routes(mock):
     client = flask_client(app)
     assert client.get("/pages/a", headers=REFETCH).text == "a"
     assert client.get("/count", headers=REFETCH).json() == [1, False]
-    assert mock.starts == []
+    assert [start["unrecorded"] for start in mock.starts] == [True]
     assert markers(mock, client.get("/pages/[a]b")) == ["[a]b"]
     with pytest.raises(ValueError, match="must begin with /"):
         wsgi.LiveMiddleware(app, routes=["pages"])

@@ -13,6 +13,8 @@ import pymysql
 from django.conf import settings
 from django.contrib import auth
 from django.core.cache import cache
+from django.core.mail import send_mail
+from django.core.mail.backends.base import BaseEmailBackend
 from django.core.signals import request_finished
 from django.core.wsgi import get_wsgi_application
 from django.db import DatabaseError, connection, models, transaction
@@ -28,11 +30,14 @@ from psycopg.conninfo import conninfo_to_dict
 from texts import (
     COMMITTED_WRITE,
     FAILING_WRITE,
+    FIRST_TEAM,
     LATE_WRITE,
     LITERAL_WRITES,
     REPORT,
     UNDONE_WRITES,
     own_statements,
+    receive_effect,
+    start_worker,
 )
 from tidings.django import script_tag
 
@@ -45,6 +50,9 @@ if URL.startswith("mysql:"):
 else:
     OPTIONS = conninfo_to_dict(URL)
     DATABASE = {"ENGINE": "django.db.backends.postgresql", "NAME": OPTIONS["dbname"]}
+MAIL = {"MAILERS": {"default": {"BACKEND": f"{__name__}.Mailer"}}}
+if django.VERSION < (6, 1):
+    MAIL = {"EMAIL_BACKEND": f"{__name__}.Mailer"}
 settings.configure(
     USE_TZ=True,
     ALLOWED_HOSTS=["127.0.0.1"],
@@ -53,6 +61,12 @@ settings.configure(
     CSRF_USE_SESSIONS=True,
     DATABASES={"default": {"CONN_MAX_AGE": None, "OPTIONS": OPTIONS, **DATABASE}},
     INSTALLED_APPS=["django.contrib.auth", "django.contrib.contenttypes", "tidings.django"],
+    LOGGING={
+        "version": 1,
+        "disable_existing_loggers": False,
+        "handlers": {"output": {"class": "logging.StreamHandler"}},
+        "root": {"handlers": ["output"]},
+    },
     MIDDLEWARE=[
         "tidings.django.LiveMiddleware",
         "django.middleware.http.ConditionalGetMiddleware",
@@ -64,6 +78,7 @@ settings.configure(
     SESSION_ENGINE="django.contrib.sessions.backends.cache",
     TEMPLATES=[{"BACKEND": "django.template.backends.django.DjangoTemplates"}],
     TIME_ZONE=os.environ["TZ"],
+    **MAIL,
 )
 django.setup()
 auth.user_logged_in.disconnect(dispatch_uid="update_last_login")
@@ -76,6 +91,11 @@ class AnyUser:
 
     def get_user(self, user_id):
         return auth.get_user_model()(pk=user_id)
+
+
+class Mailer(BaseEmailBackend):
+    def send_messages(self, messages):
+        receive_effect()
 
 
 class Team(models.Model):
@@ -255,6 +275,35 @@ def counted(request, team_id):
     return JsonResponse(counter.values("views", "label").get())
 
 
+def run_encoded(request: HttpRequest, encoded: str) -> HttpResponse:
+    def respond() -> bytes:
+        with suppress(*[Exception] * ("caught" in request.GET)):
+            connection.cursor().execute(bytes.fromhex(encoded).decode())
+        return teams(request, FIRST_TEAM).content
+
+    def chunks():
+        yield " "
+        yield respond()
+
+    if "stream" in request.GET:
+        return StreamingHttpResponse(chunks(), content_type="application/json")
+    return HttpResponse(respond(), "application/json")
+
+
+def effect(request: HttpRequest, name: str) -> HttpResponse:
+    match name:
+        case "mail":
+            send_mail("Viewed", "", "site@example.com", ["owner@example.com"])
+        case "job":
+            # Django 5.2 has no tasks.
+            from django.tasks import task
+
+            task(receive_effect).enqueue()
+        case "worker":
+            start_worker()
+    return teams(request, FIRST_TEAM)
+
+
 @route
 def tenant(request, team_id):
     with transaction.atomic(), connection.cursor() as cursor:
@@ -345,6 +394,8 @@ urlpatterns += [
     path("transaction/<int:team_id>", transaction.atomic(teams)),
     path("search", search),
     path("own/<encoded>", own),
+    path("run/<encoded>", run_encoded),
+    path("effect/<name>", effect),
     path("account/<action>", account),
 ]
 Server(get_wsgi_application(), threads=2).run()

@@ -22,6 +22,7 @@ from models import (
     count_view,
     database_url,
     refuse_writes,
+    run_encoded,
     titles_of,
     try_draft,
     undo_to_savepoint,
@@ -30,7 +31,7 @@ from models import (
 )
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from starlette.middleware.sessions import SessionMiddleware
-from texts import LATE_WRITE, REPORT, own_statements
+from texts import FIRST_TEAM, LATE_WRITE, REPORT, own_statements, start_worker
 from tidings.asgi import LiveMiddleware, record, script_tag
 
 engine = create_async_engine(database_url(sys.argv[1]), **POOL)
@@ -162,6 +163,25 @@ async def partly(team_id: int, session: Database) -> object:
 @app.get("/counted/{team_id}")
 async def counted(team_id: int, session: Database):
     return await session.run_sync(count_view, team_id)
+
+
+@app.get("/run/{encoded}")
+async def run(encoded: str, session: Database, request: Request) -> object:
+    async def respond() -> object:
+        await session.run_sync(run_encoded, encoded, "caught" in request.query_params)
+        return await read_team(session, FIRST_TEAM)
+
+    async def chunks():
+        yield " "
+        yield json.dumps(await respond())
+
+    return StreamingResponse(chunks()) if "stream" in request.query_params else await respond()
+
+
+@app.get("/effect/worker")
+async def effect(session: Database) -> object:
+    start_worker()
+    return await read_team(session, FIRST_TEAM)
 
 
 @app.get("/report/{team_id}")

@@ -22,6 +22,7 @@ from models import (
     count_view,
     database_url,
     refuse_writes,
+    run_encoded,
     titles_of,
     try_draft,
     undo_to_savepoint,
@@ -31,7 +32,7 @@ from models import (
 from sqlalchemy import create_engine
 from sqlalchemy.orm import Session
 from starlette.middleware.sessions import SessionMiddleware
-from texts import LATE_WRITE, REPORT, own_statements
+from texts import FIRST_TEAM, LATE_WRITE, REPORT, own_statements, start_worker
 from tidings import asgi
 from tidings.asgi import LiveMiddleware, script_tag
 
@@ -157,6 +158,25 @@ def partly(team_id: int, session: Database) -> object:
 @app.get("/counted/{team_id}")
 def counted(team_id: int, session: Database):
     return count_view(session, team_id)
+
+
+@app.get("/run/{encoded}")
+def run(encoded: str, session: Database, request: Request) -> object:
+    def respond() -> object:
+        run_encoded(session, encoded, "caught" in request.query_params)
+        return read_team(session, FIRST_TEAM)
+
+    def chunks():
+        yield " "
+        yield json.dumps(respond())
+
+    return StreamingResponse(chunks()) if "stream" in request.query_params else respond()
+
+
+@app.get("/effect/worker")
+def effect(session: Database) -> object:
+    start_worker()
+    return read_team(session, FIRST_TEAM)
 
 
 @app.get("/report/{team_id}")

@@ -20,13 +20,14 @@ from models import (
     count_view,
     database_url,
     refuse_writes,
+    run_encoded,
     titles_of,
     try_draft,
     undo_to_savepoint,
     undo_writes,
     write_literals,
 )
-from texts import LATE_WRITE, REPORT, own_statements
+from texts import FIRST_TEAM, LATE_WRITE, REPORT, own_statements, start_worker
 from tidings import wsgi
 from tidings.wsgi import LiveMiddleware, script_tag
 
@@ -147,6 +148,25 @@ def partly(team_id: int) -> object:
 @app.get("/counted/<int:team_id>")
 def counted(team_id):
     return count_view(db.session, team_id)
+
+
+@app.get("/run/<encoded>")
+def run(encoded: str) -> object:
+    def respond() -> object:
+        run_encoded(db.session, encoded, "caught" in request.args)
+        return read_team(FIRST_TEAM)
+
+    def chunks():
+        yield " "
+        yield json.dumps(respond())
+
+    return stream_with_context(chunks()) if "stream" in request.args else respond()
+
+
+@app.get("/effect/worker")
+def effect() -> object:
+    start_worker()
+    return read_team(FIRST_TEAM)
 
 
 @app.get("/report/<int:team_id>")

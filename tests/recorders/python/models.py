@@ -80,6 +80,12 @@ def write_literals(session):
     session.commit()
 
 
+def run_encoded(session: Session, encoded: str, is_caught: bool) -> None:
+    with suppress(*[Exception] * is_caught):
+        session.execute(text(bytes.fromhex(encoded).decode()))
+    session.commit()
+
+
 def undo_writes(session):
     session.execute(text(COMMITTED_WRITE))
     session.commit()

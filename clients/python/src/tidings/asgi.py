@@ -2,40 +2,45 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, MutableMapping
-from contextlib import nullcontext, suppress
+from contextlib import suppress
 from functools import partial
 from typing import Any
 from urllib.parse import parse_qs
 
 from .gateway import visit as gateway
 from .gateway.engines import engine_filter
+from .gateway.guard import (
+    BODY,
+    BODY_TYPES,
+    START,
+    AsgiResponse,
+    Message,
+    Send,
+    decode_headers,
+    encode_headers,
+)
 from .gateway.helpers import follow, is_loader_path, is_refetch, script_tag
 from .gateway.routes import Routes
 from .gateway.starlette import find_user, is_outermost, observe_sessions, request_header
-from .gateway.visit import Headers, allow_our_headers, mark_skipped, without_our_headers
+from .gateway.visit import allow_our_headers, mark_skipped, without_our_headers
 from .gateway.writes import Writes
 from .recording.configuration import configured_recorder, is_off_for_tests, public_url
 from .recording.context import propagate_to_threads, working_for
+from .recording.guard import Guard, Headers
 from .recording.manual import record
-from .recording.paths import Paths, is_read
+from .recording.paths import Paths
 from .recording.recorder import OFFLINE, PLACEHOLDER, warn_once
 from .recording.reload import is_reload
 from .recording.script import serve_loader
 from .recording.spare_cookie import with_spare_cookies
 from .recording.visit import has_our_headers
 from .recording.workers import observe_workers
-from .recording.writes import current_writes
 
 __all__ = ["LiveMiddleware", "follow", "is_refetch", "record", "script_tag"]
 
 _Scope = MutableMapping[str, Any]
-_Message = MutableMapping[str, Any]
-_Receive = Callable[[], Awaitable[_Message]]
-_Send = Callable[[_Message], Awaitable[None]]
+_Receive = Callable[[], Awaitable[Message]]
 
-_START = "http.response.start"
-_BODY = "http.response.body"
-_BODY_TYPES = (_BODY, "http.response.pathsend", "http.response.zerocopysend")
 _PREFLIGHT_HEADER = b"access-control-request-headers"
 _CONDITIONS = (b"if-none-match", b"if-modified-since")
 # A page is not followed until its recording is sent, so a long background task cannot be awaited.
@@ -47,7 +52,7 @@ class LiveMiddleware:
 
     def __init__(
         self,
-        app: Callable[[_Scope, _Receive, _Send], Awaitable[None]],
+        app: Callable[[_Scope, _Receive, Send], Awaitable[None]],
         engine: Any = None,
         *,
         routes: Iterable[str] | None = None,
@@ -65,7 +70,7 @@ class LiveMiddleware:
         self._is_followed = engine_filter(engine)
         propagate_to_threads()
 
-    async def __call__(self, scope: _Scope, receive: _Receive, send: _Send) -> None:
+    async def __call__(self, scope: _Scope, receive: _Receive, send: Send) -> None:
         method = scope["method"] if scope["type"] == "http" else None
         if method and (cookies := with_spare_cookies(request_header(scope, "cookie"))):
             others = [pair for pair in scope["headers"] if pair[0] != b"cookie"]
@@ -74,50 +79,79 @@ class LiveMiddleware:
             await self._preflight(scope, receive, send)
         elif method == "GET" and is_loader_path(scope["path"]):
             await _send_loader(scope, send)
-        elif not method or gateway.current_visit() or current_writes():
-            # The statements of a mounted application or a subrequest belong to the outer request.
+        elif gateway.is_nested():
             await self.app(scope, receive, send)
+        elif method:
+            await self._guard(scope, receive, send)
         else:
-            await self._handle(scope, receive, send)
+            # The connection's earlier request can have left its context.
+            with working_for(None):
+                await self.app(scope, receive, send)
 
-    async def _handle(self, scope: _Scope, receive: _Receive, send: _Send) -> None:
-        path = scope["path"].removeprefix(_application_root(scope))
+    async def _guard(self, scope: _Scope, receive: _Receive, send: Send) -> None:
+        header = partial(request_header, scope)
+        root = _application_root(scope)
+        path = scope["path"].removeprefix(root)
+        is_recorded = self._paths.records(scope["method"], path, header)
+        query = scope.get("query_string", b"").decode("latin-1")
+        is_get = scope["method"] == "GET"
+        is_reloading = is_recorded and is_get and is_reload(header, root + path, query)
+        if is_reloading and not header("tidings-refetch"):
+            scope["headers"] = [*scope["headers"], (b"tidings-refetch", b"1")]
+        if not self._paths.guards(scope["method"], path, header):
+            await self._handle(scope, receive, path, False, None, send)
+            return
+        observe_workers()
+        guard = Guard(self._recorder, header, is_reloading)
+        guard.route = partial(_route_name, scope)
+        if not is_recorded:
+            await guard.start_async()
+        respond = partial(self._handle, scope, receive, path, is_reloading, guard)
+        await AsgiResponse(guard, send).run(respond)
+
+    async def _handle(
+        self,
+        scope: _Scope,
+        receive: _Receive,
+        path: str,
+        is_reloading: bool,
+        guard: Guard | None,
+        send: Send,
+    ) -> None:
+        header = partial(request_header, scope)
         writes = None
         if self._paths.reports_writes(scope["method"], path):
             writes = Writes()
             send = _reporting(send, writes)
         try:
-            if is_read(scope["method"], partial(request_header, scope)):
-                await self._record(scope, receive, send, path, writes)
+            if self._paths.records(scope["method"], path, header):
+                visit = self._create_visit(scope, path, is_reloading, guard)
+                visit.writes = writes
+                await self._record(scope, receive, send, visit)
                 return
-            with working_for(writes) if writes else nullcontext():
+            if setting := self._paths.skipping_setting(scope["method"], path, header):
+                send = _editing_headers(send, partial(mark_skipped, setting))
+            if guard:
+                guard.writes = writes
+            with working_for(guard or writes):
                 await self.app(scope, receive, send)
         finally:
             # The connection's next request can inherit this context.
             if writes:
                 writes.is_over = True
 
-    async def _record(
-        self, scope: _Scope, receive: _Receive, send: _Send, path: str, writes: Writes | None
-    ) -> None:
+    def _create_visit(
+        self, scope: _Scope, path: str, is_reloading: bool, guard: Guard | None
+    ) -> _Visit:
+        observe_sessions()
+        observe_workers()
         header = partial(request_header, scope)
         # Starlette's `TestClient` offers this extension.
         is_off = is_off_for_tests("http.response.debug" in (scope.get("extensions") or ()))
-        if setting := self._paths.excluding_setting(scope["method"], path):
-            if has_our_headers(header):
-                send = _editing_headers(send, partial(mark_skipped, setting))
-            await self.app(scope, receive, send)
-            return
-        observe_sessions()
-        observe_workers()
-        query = scope.get("query_string", b"").decode("latin-1")
-        full_path = _application_root(scope) + path
-        is_reloading = scope["method"] == "GET" and is_reload(header, full_path, query)
-        if is_reloading and not header("tidings-refetch"):
-            scope["headers"] = [*scope["headers"], (b"tidings-refetch", b"1")]
         recorder = OFFLINE if is_off and not has_our_headers(header) else self._recorder
-        visit = _Visit(recorder, self._routes, self._is_followed, path, header, is_reloading)
-        visit.writes = writes
+        return _Visit(recorder, self._routes, self._is_followed, path, header, is_reloading, guard)
+
+    async def _record(self, scope: _Scope, receive: _Receive, send: Send, visit: _Visit) -> None:
         visit.attach(self, scope, send)
         if visit.needs_start:
             await visit.start_async()
@@ -127,7 +161,7 @@ class LiveMiddleware:
         finally:
             visit.close()
 
-    async def _preflight(self, scope: _Scope, receive: _Receive, send: _Send) -> None:
+    async def _preflight(self, scope: _Scope, receive: _Receive, send: Send) -> None:
         requested = dict(scope["headers"]).get(_PREFLIGHT_HEADER, b"").decode("latin-1")
         scope["headers"] = [pair for pair in scope["headers"] if pair[0] != _PREFLIGHT_HEADER]
         if others := without_our_headers(requested):
@@ -136,12 +170,12 @@ class LiveMiddleware:
 
 
 class _Visit(gateway.Visit):
-    def attach(self, middleware: LiveMiddleware, scope: _Scope, send: _Send) -> None:
+    def attach(self, middleware: LiveMiddleware, scope: _Scope, send: Send) -> None:
         """Runs before the application. It keeps `scope`, where the router names the route."""
         self._is_outermost = is_outermost(middleware, scope)
         self._scope = scope
         self._send_message = send
-        self._held_start: _Message | None = None
+        self._held_start: Message | None = None
         self._held_body = b""
         self._deadline: asyncio.TimerHandle | None = None
         if not self.is_refetch:
@@ -165,23 +199,23 @@ class _Visit(gateway.Visit):
     def user(self) -> str:
         return find_user(self._scope)
 
-    async def send(self, message: _Message) -> None:
+    async def send(self, message: Message) -> None:
         """Passes on a message of the application."""
-        is_last = message["type"] in _BODY_TYPES and not message.get("more_body")
-        if message["type"] == _START:
+        is_last = message["type"] in BODY_TYPES and not message.get("more_body")
+        if message["type"] == START:
             await self._send_start(message)
             return
-        if self._held_start and message["type"] == _BODY:
+        if self._held_start and message["type"] == BODY:
             self._held_body += message.get("body", b"")
             if not is_last:
                 return
             start = self._held_start
-            status, headers, body = self.respond_with(
-                start["status"], _decode(start), self._held_body
+            headers, body = self.respond_with(
+                start["status"], decode_headers(start), self._held_body
             )
-            await self._send_message({**start, "status": status, "headers": _encode(headers)})
+            await self._send_message({**start, "headers": encode_headers(headers)})
             message = {**message, "body": body}
-        elif self._held_start and message["type"] in _BODY_TYPES:
+        elif self._held_start and message["type"] in BODY_TYPES:
             await self._send_headers(self._held_start)
         elif "body" in message:
             self.note_chunk(message["body"])
@@ -206,7 +240,7 @@ class _Visit(gateway.Visit):
         )
         self.close()
 
-    async def _send_start(self, message: _Message) -> None:
+    async def _send_start(self, message: Message) -> None:
         # The headers can be an iterator.
         message = {**message, "headers": list(message.get("headers", ()))}
         # Another framework can use these keys of the scope differently.
@@ -214,31 +248,31 @@ class _Visit(gateway.Visit):
             self.route = self.route or _route(self._scope)
         if getattr(self._scope.get("session"), "modified", False):
             self.has_written = True
-        if self.needs_body(message["status"], _decode(message)):
+        if self.needs_body(message["status"], decode_headers(message)):
             self._held_start = message
         else:
             await self._send_headers(message)
 
-    async def _send_headers(self, start: _Message) -> None:
+    async def _send_headers(self, start: Message) -> None:
         self._held_start = None
-        headers = self.respond(start["status"], _decode(start))
-        await self._send_message({**start, "headers": _encode(headers)})
+        headers = self.respond(start["status"], decode_headers(start))
+        await self._send_message({**start, "headers": encode_headers(headers)})
 
 
-def _editing_headers(send: _Send, edit: Callable[[Headers], Headers]) -> _Send:
-    async def send_edited(message: _Message) -> None:
-        if message["type"] == _START:
-            message = {**message, "headers": _encode(edit(_decode(message)))}
+def _editing_headers(send: Send, edit: Callable[[Headers], Headers]) -> Send:
+    async def send_edited(message: Message) -> None:
+        if message["type"] == START:
+            message = {**message, "headers": encode_headers(edit(decode_headers(message)))}
         await send(message)
 
     return send_edited
 
 
-def _reporting(send: _Send, writes: Writes) -> _Send:
-    async def send_reported(message: _Message) -> None:
-        if message["type"] == _START:
-            headers = writes.report(message["status"], _decode(message))
-            message = {**message, "headers": _encode(headers)}
+def _reporting(send: Send, writes: Writes) -> Send:
+    async def send_reported(message: Message) -> None:
+        if message["type"] == START:
+            headers = writes.report(message["status"], decode_headers(message))
+            message = {**message, "headers": encode_headers(headers)}
         await send(message)
 
     return send_reported
@@ -247,6 +281,13 @@ def _reporting(send: _Send, writes: Writes) -> _Send:
 def _application_root(scope: _Scope) -> str:
     """Returns the prefix that a proxy adds, without those of mounts."""
     return str(scope.get("app_root_path", scope.get("root_path", "")))
+
+
+def _route_name(scope: _Scope) -> str | None:
+    # Another framework can use these keys of the scope differently.
+    with suppress(AttributeError, LookupError, TypeError):
+        return gateway.route_name(_route(scope))
+    return None
 
 
 def _route(scope: _Scope) -> str | None:
@@ -279,17 +320,8 @@ def _mounts(router: Any, prefix: str) -> tuple[str, Any]:
     return "/{prefix}", None
 
 
-async def _send_loader(scope: _Scope, send: _Send) -> None:
+async def _send_loader(scope: _Scope, send: Send) -> None:
     query = parse_qs(scope.get("query_string", b"").decode("latin-1"))
     headers, source = serve_loader(public_url(), query.get("v", [""])[0])
-    await send({"type": _START, "status": 200, "headers": _encode(list(headers.items()))})
-    await send({"type": _BODY, "body": source})
-
-
-def _decode(message: _Message) -> Headers:
-    pairs = message.get("headers", ())
-    return [(name.decode("latin-1"), value.decode("latin-1")) for name, value in pairs]
-
-
-def _encode(headers: Headers) -> list[tuple[bytes, bytes]]:
-    return [(name.lower().encode("latin-1"), value.encode("latin-1")) for name, value in headers]
+    await send({"type": START, "status": 200, "headers": encode_headers(list(headers.items()))})
+    await send({"type": BODY, "body": source})

@@ -1,9 +1,7 @@
 """Makes the pages and endpoints of a WSGI application live, such as Flask's."""
 
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import nullcontext
 from functools import partial
-from http import HTTPStatus
 from typing import Any
 from urllib.parse import parse_qs
 from wsgiref.types import StartResponse, WSGIApplication, WSGIEnvironment
@@ -12,21 +10,22 @@ from .gateway import visit as gateway
 from .gateway.engines import engine_filter
 from .gateway.flask import find_user, is_outermost, is_testing, observe_flask
 from .gateway.flask_caching import is_in_cached_function
+from .gateway.guard import WsgiResponse
 from .gateway.helpers import follow, is_loader_path, is_refetch, script_tag
 from .gateway.routes import Routes
-from .gateway.visit import Headers, allow_our_headers, mark_skipped, without_our_headers
+from .gateway.visit import allow_our_headers, mark_skipped, without_our_headers
 from .gateway.writes import Writes
 from .recording.configuration import configured_recorder, is_off_for_tests, public_url
 from .recording.context import propagate_to_threads, working_for
+from .recording.guard import Guard, Headers
 from .recording.manual import record
-from .recording.paths import Paths, is_read
+from .recording.paths import Paths
 from .recording.recorder import OFFLINE
 from .recording.reload import mark_reload
 from .recording.script import serve_loader
 from .recording.spare_cookie import use_spare_cookies
 from .recording.visit import has_our_headers, wsgi_header
 from .recording.workers import observe_workers
-from .recording.writes import current_writes
 
 __all__ = ["LiveMiddleware", "follow", "is_refetch", "record", "script_tag"]
 
@@ -68,34 +67,45 @@ class LiveMiddleware:
             headers, source = serve_loader(public_url(), query.get("v", [""])[0])
             start_response("200 OK", list(headers.items()))
             return [source]
-        # The statements of a mounted application or a subrequest belong to the outer request.
-        if gateway.current_visit() or current_writes():
+        if gateway.is_nested():
             return self.app(environ, start_response)
+        header = partial(wsgi_header, environ)
+        path = _text(environ.get("PATH_INFO", ""))
+        full_path = _text(environ.get("SCRIPT_NAME", "")) + path
+        is_recorded = self._paths.records(method, path, header)
+        is_reload = is_recorded and method == "GET" and mark_reload(environ, full_path)
+        if not self._paths.guards(method, path, header):
+            return self._handle(environ, path, False, None, start_response)
+        observe_workers()
+        guard = Guard(self._recorder, header, is_reload)
+        respond = partial(self._handle, environ, path, is_reload, guard)
+        return WsgiResponse(guard, start_response).run(respond)
+
+    def _handle(
+        self,
+        environ: WSGIEnvironment,
+        path: str,
+        is_reload: bool,
+        guard: Guard | None,
+        start_response: StartResponse,
+    ) -> Iterable[bytes]:
+        header = partial(wsgi_header, environ)
+        method = environ["REQUEST_METHOD"]
         writes = None
-        if self._paths.reports_writes(method, _text(environ.get("PATH_INFO", ""))):
+        if self._paths.reports_writes(method, path):
             writes = Writes()
             start_response = _reporting(start_response, writes)
-        if is_read(method, partial(wsgi_header, environ)):
-            return self._record(environ, start_response, writes)
-        with working_for(writes) if writes else nullcontext():
-            return self.app(environ, start_response)
-
-    def _record(
-        self, environ: WSGIEnvironment, start_response: StartResponse, writes: Writes | None
-    ) -> Iterable[bytes]:
-        path = _text(environ.get("PATH_INFO", ""))
-        header = partial(wsgi_header, environ)
-        is_off = is_off_for_tests(is_testing(self.app)) and not has_our_headers(header)
-        method = environ["REQUEST_METHOD"]
-        if setting := self._paths.excluding_setting(method, path):
-            if has_our_headers(header):
+        if not self._paths.records(method, path, header):
+            if setting := self._paths.skipping_setting(method, path, header):
                 start_response = _editing_headers(start_response, partial(mark_skipped, setting))
-            return self.app(environ, start_response)
+            if guard:
+                guard.writes = writes
+            with working_for(guard or writes):
+                return self.app(environ, start_response)
         observe_workers()
+        is_off = is_off_for_tests(is_testing(self.app)) and not has_our_headers(header)
         recorder = OFFLINE if is_off else self._recorder
-        full_path = _text(environ.get("SCRIPT_NAME", "")) + path
-        is_reload = method == "GET" and mark_reload(environ, full_path)
-        visit = _Visit(recorder, self._routes, self._is_followed, path, header, is_reload)
+        visit = _Visit(recorder, self._routes, self._is_followed, path, header, is_reload, guard)
         visit.writes = writes
         visit.attach(self, environ, start_response)
         if visit.needs_start:
@@ -168,9 +178,7 @@ class _Visit(gateway.Visit):
                 content = b"".join([*self._held_chunks, *body])
             finally:
                 _close(body)
-            code, headers, content = self.respond_with(int(status[:3]), headers, content)
-            if code != int(status[:3]):
-                status = f"{code} {HTTPStatus(code).phrase}"
+            headers, content = self.respond_with(int(status[:3]), headers, content)
             self.finish()
             self.close()
             self._start_response(status, headers)

@@ -28,6 +28,7 @@ from ..recording.calls import (
     note_outcome,
 )
 from ..recording.context import current
+from ..recording.guard import current_guard
 from ..recording.hooks import hook
 from ..recording.sessions import Session, forget_descriptions
 from ..recording.text import Kind
@@ -102,6 +103,8 @@ def _observe(
         visit = None
     if visit:
         _describe_ahead(cursor.db, sql)
+    if (guard := current_guard()) and not is_routine(text := _text(sql, cursor.db)):
+        guard.check_call(text, params, cursor.db.vendor, partial(_describe, cursor.db))
     has_succeeded = False
     try:
         result = run()
@@ -124,8 +127,7 @@ def _note(
     visit: Visit | None, db: Any, cursor: Any, sql: Any, params: Any, has_values: bool
 ) -> None:
     """`cursor` is None if the call failed."""
-    if not isinstance(sql, str):
-        sql = sql.decode() if isinstance(sql, bytes) else sql.as_string(db.connection)
+    sql = _text(sql, db)
     parts = classify(sql, db.vendor)
     if cursor is None or not (current_writes() and is_routine(sql)):
         is_open = partial(is_in_transaction, db.connection, db.vendor)
@@ -153,7 +155,16 @@ def _note(
             text, _values = converter(part.sql, params, None)()
             rows = affected_rows(cursor, parts, db.vendor)
             transaction = db if is_in_transaction(db.connection, db.vendor) else None
-            visit.statements.add_write(text, db.vendor, _description(visit, db), rows, transaction)
+            session = _description(visit, db)
+            visit.statements.add_write(
+                text, db.vendor, session, rows, transaction, is_routine(text)
+            )
+
+
+def _text(sql: Any, db: Any) -> str:
+    if isinstance(sql, str):
+        return sql
+    return str(sql.decode() if isinstance(sql, bytes) else sql.as_string(db.connection))
 
 
 def _binder(db: Any) -> Bind | None:

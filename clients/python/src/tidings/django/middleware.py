@@ -11,14 +11,14 @@ from django.utils.cache import patch_vary_headers
 from ..recording.configuration import configured_recorder, is_off_for_tests
 from ..recording.content import Content
 from ..recording.context import propagate_to_threads, working_for
+from ..recording.guard import RECORDER_HEADER, Guard
 from ..recording.hooks import imported
-from ..recording.paths import SKIPPED_HEADER, Paths, is_read
+from ..recording.paths import SKIPPED_HEADER, Paths
 from ..recording.recorder import OFFLINE, warn_once
 from ..recording.reload import mark_reload
 from ..recording.spare_cookie import use_spare_cookies
 from ..recording.user import is_shareable
 from ..recording.visit import (
-    RECORDER_HEADER,
     REQUEST_HEADERS,
     RESPONSE_HEADER,
     ROTATED_HEADER,
@@ -31,8 +31,9 @@ from . import refetch
 from .caches import observe_caches
 from .configuration import setting
 from .database import observe_statements
+from .guard import guard_response, observe_exceptions
 from .script import loader_path, loader_response, remove_tag, remove_user, response_content
-from .visit import Visit, current_visit
+from .visit import Visit, current_visit, is_outermost, route_name
 from .writes import has_changed_session, observe_session, observe_session_store
 
 
@@ -56,6 +57,7 @@ class LiveMiddleware:
             markcoroutinefunction(self)
         observe_statements()
         observe_caches()
+        observe_exceptions()
         propagate_to_threads()
 
     def __call__(self, request: Any) -> Any:
@@ -63,51 +65,60 @@ class LiveMiddleware:
             return self._call_async(request)
         if request.path == loader_path():
             return loader_response(request)
-        visit = self._begin(request)
-        writes = self._watch_writes(request, visit)
-        with working_for(visit or writes):
+        visit, guard = self._begin(request)
+        writes = self._watch_writes(request, visit or guard)
+        with working_for(visit or guard or writes):
             response = self._get_response(request)
-        return _complete(request, response, visit, writes)
+        return _complete(request, response, visit, guard, writes)
 
     async def _call_async(self, request: Any) -> Any:
         if request.path == loader_path():
             return loader_response(request)
-        visit = self._begin(request)
-        writes = self._watch_writes(request, visit)
-        with working_for(visit or writes):
+        visit, guard = self._begin(request)
+        writes = self._watch_writes(request, visit or guard)
+        with working_for(visit or guard or writes):
             response = await self._get_response(request)
-        return _complete(request, response, visit, writes)
+        return _complete(request, response, visit, guard, writes)
 
-    def _watch_writes(self, request: Any, visit: Visit | None) -> Writes | None:
+    def _watch_writes(self, request: Any, owner: Visit | Guard | None) -> Writes | None:
         if not self._paths.reports_writes(request.method, request.path_info):
             return None
         observe_workers()
         writes = Writes()
-        if visit:
-            visit.writes = writes
+        if owner:
+            owner.writes = writes
         return writes
 
-    def _begin(self, request: Any) -> Visit | None:
+    def _begin(self, request: Any) -> tuple[Visit | None, Guard | None]:
         if use_spare_cookies(request.META):
             vars(request).pop("COOKIES", None)
         header = partial(wsgi_header, request.META)
-        if not is_read(request.method, header):
-            return None
-        excluding_setting = self._paths.excluding_setting(request.method, request.path_info)
-        request._tidings_is_listed = excluding_setting is None
-        if excluding_setting:
-            request._tidings_skipped = has_our_headers(header) and excluding_setting
-            return None
+        method, path = request.method, request.path_info
+        request._tidings_is_listed = self._paths.records(method, path, header)
+        if not request._tidings_is_listed:
+            request._tidings_skipped = self._paths.skipping_setting(method, path, header)
+            return None, self._guard(request)
         # Django's test runner creates the outbox.
         is_off = is_off_for_tests(hasattr(imported("django.core.mail"), "outbox"), setting)
         is_offline = is_off and not has_our_headers(header)
         observe_workers()
         observe_session_store()
         is_reload = request.method == "GET" and mark_reload(request.META, request.path)
-        visit = Visit(request, OFFLINE if is_offline else self._recorder, self._pages)
+        recorder = OFFLINE if is_offline else self._recorder
+        guard = self._guard(request, is_reload)
+        visit = Visit(request, recorder, self._pages, guard)
         if visit.is_refetch:
             refetch.prepare(request, is_reload)
-        return visit
+        return visit, guard
+
+    def _guard(self, request: Any, is_reload: bool = False) -> Guard | None:
+        header = partial(wsgi_header, request.META)
+        if not self._paths.guards(request.method, request.path_info, header):
+            return None
+        observe_workers()
+        guard = Guard(self._recorder, header, is_reload)
+        guard.route = partial(route_name, request)
+        return guard
 
 
 def _start(*_view: Any) -> None:
@@ -124,15 +135,19 @@ async def _start_async(*_view: Any) -> None:
         await sync_to_async(visit.start)()
 
 
-def _complete(request: Any, response: Any, visit: Visit | None, writes: Writes | None) -> Any:
+def _complete(
+    request: Any, response: Any, visit: Visit | None, guard: Guard | None, writes: Writes | None
+) -> Any:
     try:
         if writes:
             _report_writes(response, writes)
-        return _annotate(request, response, visit)
+        _annotate(request, response, visit)
     except Exception as error:
         # A page whose recording is never sent refetches. The message could quote a parameter.
         warn_once(f"a response was not recorded because of {type(error).__name__}")
-        return response
+    if guard:
+        guard_response(response, guard, is_outermost())
+    return response
 
 
 def _report_writes(response: Any, writes: Writes) -> None:
@@ -143,19 +158,19 @@ def _report_writes(response: Any, writes: Writes) -> None:
         _append(response, "Access-Control-Expose-Headers", WROTE_HEADER)
 
 
-def _annotate(request: Any, response: Any, visit: Visit | None) -> Any:
+def _annotate(request: Any, response: Any, visit: Visit | None) -> None:
     if visit is None:
         if request.method == "OPTIONS" and response.has_header("Access-Control-Allow-Origin"):
             _append(response, "Access-Control-Allow-Headers", ", ".join(REQUEST_HEADERS))
         if excluding_setting := getattr(request, "_tidings_skipped", None):
             response[SKIPPED_HEADER] = excluding_setting
             _append(response, "Access-Control-Expose-Headers", SKIPPED_HEADER)
-        return response
+        return
     if request.META.get("HTTP_TIDINGS_REFETCH") == "1":
         response[RECORDER_HEADER] = "1"
     # A refetch must lack the user if its first view does.
     is_public = is_shareable(response.get("Cache-Control", ""))
-    visit.session_changes.compare()
+    visit.compare_session(response.status_code)
     if visit.is_refetch:
         refetch.complete(request, response)
         if rotated := visit.session_changes.rotated:
@@ -164,7 +179,7 @@ def _annotate(request: Any, response: Any, visit: Visit | None) -> Any:
         visit.is_over = True
         if visit.has_tag:
             remove_tag(response)
-        return response
+        return
     if not visit.has_tag or is_public:
         remove_user(response)
     if not (visit.has_tag or response.streaming):
@@ -180,10 +195,7 @@ def _annotate(request: Any, response: Any, visit: Visit | None) -> Any:
     if visit.has_tag:
         visit.check_final_policy(response)
     visit.await_close(response)
-    if visit.is_refused(response.status_code):
-        refetch.refuse(response)
-        visit.finish()
-    elif _is_still_rendering(response, visit):
+    if _is_still_rendering(response, visit):
         visit.is_html = "html" in response.get("Content-Type", "")
         chunks = response.streaming_content
         response.streaming_content = (
@@ -193,7 +205,6 @@ def _annotate(request: Any, response: Any, visit: Visit | None) -> Any:
         )
     else:
         visit.finish()
-    return response
 
 
 def _append(response: Any, header: str, value: str) -> None:

@@ -12,7 +12,6 @@ from django.contrib.sessions.backends import signed_cookies
 
 from ..recording.renewal import InitialSession, is_resent
 from ..recording.spare_cookie import spare_cookie
-from ..recording.visit import CONTENT_HEADERS, REFUSAL_STATUS
 from .visit import current_visit
 
 
@@ -47,15 +46,6 @@ def complete(request: Any, response: Any) -> None:
             del response.cookies[name]
     response["Cache-Control"] = "no-store"
     del response["Expires"]
-
-
-def refuse(response: Any) -> None:
-    """Empties a response whose new token was not saved."""
-    response.status_code = REFUSAL_STATUS
-    setattr(response, "streaming_content" if response.streaming else "content", [])
-    for name in CONTENT_HEADERS:
-        del response[name]
-    response["Content-Length"] = "0"
 
 
 @cache

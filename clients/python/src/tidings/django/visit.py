@@ -17,6 +17,7 @@ from ..recording import visit as recording
 from ..recording.configuration import public_url
 from ..recording.content import Content
 from ..recording.context import current, working_for
+from ..recording.guard import Guard
 from ..recording.recorder import PLACEHOLDER, Recorder
 from .configuration import MIDDLEWARE, setting
 from .routes import find_route
@@ -67,9 +68,15 @@ def follow(*tables: Any, max_age_s: int | None = None) -> None:
 class Visit(recording.Visit):
     """A read that Django handles."""
 
-    def __init__(self, request: Any, recorder: Recorder, pages: dict[str | None, Content]) -> None:
+    def __init__(
+        self,
+        request: Any,
+        recorder: Recorder,
+        pages: dict[str | None, Content],
+        guard: Guard | None,
+    ) -> None:
         """`pages` has the routes that have responded, and what they have returned."""
-        super().__init__(recorder, partial(recording.wsgi_header, request.META))
+        super().__init__(recorder, partial(recording.wsgi_header, request.META), guard)
         self.request = request
         self.is_refetch = self.is_refetch and not self.is_exempt
         self.has_bypassed_page_cache = False
@@ -94,7 +101,7 @@ class Visit(recording.Visit):
 
     @property
     def is_outermost(self) -> bool:
-        return MIDDLEWARE in settings.MIDDLEWARE[:1]
+        return is_outermost()
 
     def bypasses_caches(self, content: Content | None = None) -> bool:
         # The cache middleware runs before the view, and so before the recording would start.
@@ -176,10 +183,18 @@ class Visit(recording.Visit):
         self._is_decided = True
 
     def _route(self) -> str | None:
-        match = find_route(self.request)
-        if match is None:
-            return None
-        return " ".join(f"/{match.route.removeprefix('^')}".split())[: recording.NAME_CHARS_MAX]
+        return route_name(self.request)
+
+
+def route_name(request: Any) -> str | None:
+    match = find_route(request)
+    if match is None:
+        return None
+    return " ".join(f"/{match.route.removeprefix('^')}".split())[: recording.NAME_CHARS_MAX]
+
+
+def is_outermost() -> bool:
+    return MIDDLEWARE in settings.MIDDLEWARE[:1]
 
 
 def current_visit() -> Visit | None:

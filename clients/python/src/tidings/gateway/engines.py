@@ -14,6 +14,7 @@ from weakref import ref
 from sqlalchemy import Engine, event
 
 from ..recording import mysql, portable
+from ..recording.allowance import find_writes
 from ..recording.calls import (
     affected_rows,
     classify,
@@ -23,7 +24,8 @@ from ..recording.calls import (
     needs_description_ahead,
     note_outcome,
 )
-from ..recording.context import current
+from ..recording.context import WriteStopped, current
+from ..recording.guard import current_guard
 from ..recording.recorder import PLACEHOLDER
 from ..recording.sessions import Session, forget_descriptions
 from ..recording.statements import Converted
@@ -37,6 +39,9 @@ from .identity_map import follow_objects_behind
 from .visit import Visit, current_visit
 
 _SESSION_KEY = "tidings.session"
+
+session_tables: set[str] = set()
+"""The tables in which the framework stores its sessions."""
 
 
 def engine_filter(engines: Any) -> Callable[[Any], bool]:
@@ -76,6 +81,18 @@ def _before_execute(_cursor: Any, sql: str, *arguments: Any) -> None:
         # An engine's first statements have no listeners, and precede its `connect` handlers.
         if is_needed and connection.dispatch.after_cursor_execute:
             _describe(connection)
+    # Another database is no safer to write to, so this includes engines that are not recorded.
+    if (guard := current_guard()) and (context := arguments[-1]):
+        dialect = context.dialect
+        params = () if dialect.paramstyle.endswith("format") else None
+        if not _is_routine(sql, dialect.name):
+            describe = partial(_describe, context.root_connection)
+            guard.check_call(sql, params, dialect.name, describe)
+
+
+def _is_routine(sql: str, vendor: str) -> bool:
+    writes = find_writes(sql, vendor) if session_tables else []
+    return bool(writes) and all(table in session_tables for _schema, table, _column in writes)
 
 
 def _after_execute(
@@ -118,8 +135,8 @@ def _after_error(failure: Any) -> None:
         note_uncertain_write()
         forget_descriptions()
         return
-    # `live` stops its statement before the driver.
-    is_captured = isinstance(failure.original_exception, StatementCaptured)
+    # `live` and a guard stop a statement before the driver.
+    is_captured = isinstance(failure.original_exception, StatementCaptured | WriteStopped)
     if failure.statement and failure.execution_context and not is_captured:
         # A view can catch an error that depends on the rows, so a failed statement counts too.
         visit = _visit_of(failure.connection)
@@ -204,7 +221,8 @@ def _is_open(connection: Any) -> bool:
 def _add_write(visit: Visit, connection: Any, sql: str, rows: int | None) -> None:
     vendor = connection.dialect.name
     transaction = ref(connection) if _is_open(connection) else None
-    visit.statements.add_write(sql, vendor, _description(visit, connection), rows, transaction)
+    session = _description(visit, connection)
+    visit.statements.add_write(sql, vendor, session, rows, transaction, _is_routine(sql, vendor))
 
 
 def _session(connection: Any) -> Session:

@@ -4,13 +4,15 @@ import sys
 from functools import partial
 from typing import Any
 
+from ..recording.guard import current_guard
 from ..recording.hooks import hook
 from ..recording.renewal import InitialSession
 from ..recording.user import user_digest
 from ..recording.visit import session_snapshot
 from ..recording.writes import current_writes
+from .engines import session_tables
 from .flask_caching import observe_caches
-from .visit import current_visit
+from .visit import current_visit, route_name
 from .writes import Writes
 
 
@@ -18,6 +20,8 @@ def observe_flask() -> None:
     """Does nothing unless the application has imported Flask."""
     if flask := sys.modules.get("flask"):
         flask.request_started.connect(_prepare)
+        for name in ("handle_exception", "handle_user_exception"):
+            hook(flask.Flask, name, _handle_exception)
 
 
 def is_testing(app: Any) -> bool:
@@ -52,15 +56,26 @@ def _request_context() -> Any:
     return flask.globals.request_ctx._get_current_object()
 
 
+def _handle_exception(handle: Any, app: Any, error: Exception) -> Any:
+    """Keeps a stopped write from the application's error handlers, signals and log."""
+    guard = current_guard()
+    return app.response_class(status=503) if guard and guard.is_stopped else handle(app, error)
+
+
 def _prepare(app: Any, **_extra: Any) -> None:
     """Runs after the session is opened and the URL is matched, and before `before_request`."""
     visit = current_visit()
     if current_writes() or visit and (visit.is_htmx or visit.is_refetch):
         hook(app.session_interface.__class__, "save_session", _save_session)
+    # This is Flask-Session's store.
+    if model := getattr(app.session_interface, "sql_session_model", None):
+        session_tables.add(model.__table__.name.lower())
+    route = getattr(sys.modules["flask"].request.url_rule, "rule", None)
+    if guard := current_guard():
+        guard.route = partial(route_name, route)
     if visit is None:
         return
-    flask = sys.modules["flask"]
-    visit.route = getattr(flask.request.url_rule, "rule", None)
+    visit.route = route
     observe_caches(app)
     if visit.needs_start:
         session = _session()

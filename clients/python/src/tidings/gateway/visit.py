@@ -9,16 +9,15 @@ from ..recording import visit as recording
 from ..recording.configuration import public_url
 from ..recording.content import TAG_BYTES, Content, decompress
 from ..recording.context import current
+from ..recording.guard import RECORDER_HEADER, Guard, Headers, current_guard
 from ..recording.paths import SKIPPED_HEADER
 from ..recording.recorder import PLACEHOLDER, Recorder
 from ..recording.renewal import is_resent
 from ..recording.spare_cookie import spare_cookie
 from ..recording.user import blank_user, is_shareable
-from ..recording.visit import NAME_CHARS_MAX, RECORDER_HEADER, REQUEST_HEADERS, RESPONSE_HEADER
-from ..recording.writes import WROTE_HEADER
+from ..recording.visit import NAME_CHARS_MAX, REQUEST_HEADERS, RESPONSE_HEADER
+from ..recording.writes import WROTE_HEADER, current_writes
 from .routes import Routes
-
-Headers = list[tuple[str, str]]
 
 _NOT_MODIFIED = 304
 # A larger document without the tag names a recording, which is then never sent.
@@ -37,9 +36,10 @@ class Visit(recording.Visit):
         path: str,
         request_header: Callable[[str], str],
         is_reload: bool,
+        guard: Guard | None,
     ) -> None:
         """`is_followed` takes an engine. `path` is relative to the application's root."""
-        super().__init__(recorder, request_header)
+        super().__init__(recorder, request_header, guard)
         self.is_followed = is_followed
         self.is_reload = is_reload
         self.session_guard: Any = None
@@ -86,18 +86,16 @@ class Visit(recording.Visit):
 
     def start(self) -> None:
         """Waits for Tidings."""
-        name = _name(self._prediction.route)
+        name = route_name(self._prediction.route)
         self._note_start(self._recorder.start(name, **self._start_members()))
 
     async def start_async(self) -> None:
         """Waits for Tidings, without blocking the event loop."""
-        name = _name(self._prediction.route)
+        name = route_name(self._prediction.route)
         self._note_start(await self._recorder.start_async(name, **self._start_members()))
 
     def needs_body(self, status: int, headers: Headers) -> bool:
         """True if the headers depend on the body, so that `respond_with` must get both."""
-        if self.is_refused(status):
-            return True
         if "html" not in header(headers, "content-type"):
             return False
         if not 200 <= status < 300:
@@ -106,25 +104,20 @@ class Visit(recording.Visit):
         is_small = length.isdecimal() and int(length) <= _HELD_BYTES_MAX
         return self.is_requested and not self.has_tag and is_small
 
-    def respond_with(
-        self, status: int, headers: Headers, body: bytes
-    ) -> tuple[int, Headers, bytes]:
+    def respond_with(self, status: int, headers: Headers, body: bytes) -> tuple[Headers, bytes]:
         """Like `respond`, for a complete response."""
         self.is_html = "html" in header(headers, "content-type")
         self.note_chunk(decompress(body, header(headers, "content-encoding")))
         headers = self.respond(status, headers)
-        if self.is_refused(status):
-            kept = _without(headers, "content-length", *map(str.lower, recording.CONTENT_HEADERS))
-            return recording.REFUSAL_STATUS, [*kept, ("Content-Length", "0")], b""
         if self.is_over:
-            return status, *_remove_tag(headers, body)
-        return status, headers, self.without_shared_user(body)
+            return _remove_tag(headers, body)
+        return headers, self.without_shared_user(body)
 
     def respond(self, status: int, headers: Headers) -> Headers:
         """Returns the headers to send. Afterwards, `is_over` is true if the body is irrelevant."""
         # A refetch must lack the user if its first view does.
         self._is_shareable = is_shareable(header(headers, "cache-control"))
-        self.session_changes.compare()
+        self.compare_session(status)
         if self.is_refetch:
             headers = _without(headers, "cache-control", "expires", RECORDER_HEADER.lower())
             headers = [pair for pair in headers if not self._renews_cookie(*pair)]
@@ -160,7 +153,7 @@ class Visit(recording.Visit):
         self._warn_if_refused()
         self._learn()
         if self._id and self.is_live:
-            self._prepare_sending(_name(self.route))
+            self._prepare_sending(route_name(self.route))
 
     def _renews_cookie(self, name: str, value: str) -> bool:
         if name.lower() != "set-cookie" or value.partition("=")[0] == self.saved_cookie_name:
@@ -183,6 +176,12 @@ def current_visit() -> Visit | None:
     """Returns the request that this thread or task works for, unless it has ended."""
     visit = current.get()
     return visit if isinstance(visit, Visit) and not visit.is_over else None
+
+
+def is_nested() -> bool:
+    """True for a mounted application or a subrequest, which belongs to the outer request."""
+    guard = current_guard()
+    return bool(current_visit() or current_writes() or guard and not guard.has_responded)
 
 
 def header(headers: Headers, name: str) -> str:
@@ -226,7 +225,7 @@ def _remove_tag(headers: Headers, body: bytes) -> tuple[Headers, bytes]:
     return [*headers, ("Content-Length", str(len(content)))], content
 
 
-def _name(route: str | None) -> str | None:
+def route_name(route: str | None) -> str | None:
     return route and " ".join(route.split())[:NAME_CHARS_MAX]
 
 

@@ -7,9 +7,10 @@ from sqlalchemy import event
 from sqlalchemy.orm import Session
 
 from ..recording import writes as recording
+from ..recording.guard import Headers
 from ..recording.workers import observe_workers
 from ..recording.writes import WROTE_HEADER, current_writes
-from .visit import Headers, header, with_exposed
+from .visit import header, with_exposed
 
 _NO_CONTENT = 204
 

@@ -5,6 +5,8 @@ from collections.abc import Callable, Iterable
 from fnmatch import fnmatchcase
 
 from .configuration import read, variable
+from .guard import is_lookup
+from .visit import has_our_headers
 
 SKIPPED_HEADER = "Tidings-Skipped"
 """It needs no `Vary`, since it is true for every client that a cache gives it to."""
@@ -27,6 +29,25 @@ class Paths:
         if method == "POST" and not _matches(self._post_reads, path):
             return "post_reads"
         return None if _matches(self._routes, path) else "routes"
+
+    def records(self, method: str, path: str, header: Callable[[str], str]) -> bool:
+        """True if this request can be recorded."""
+        is_listed = not self.excluding_setting(method, path)
+        return is_read(method, header) and is_listed and not is_lookup(header)
+
+    def guards(self, method: str, path: str, header: Callable[[str], str]) -> bool:
+        """True if this request is read-only.
+
+        Anyone can claim that. On another POST, it would keep a failed login from being counted.
+        """
+        is_listed_post = method == "POST" and not self.excluding_setting(method, path)
+        is_claimed = header("tidings-refetch") == "1" or is_lookup(header)
+        return is_claimed and (method in ("GET", "HEAD") or is_listed_post)
+
+    def skipping_setting(self, method: str, path: str, header: Callable[[str], str]) -> str | None:
+        """Returns the value of `Tidings-Skipped`, if the response needs one."""
+        is_asked = is_read(method, header) and has_our_headers(header)
+        return self.excluding_setting(method, path) if is_asked else None
 
     def reports_writes(self, method: str, path: str) -> bool:
         """On other paths, the owner has not accepted that a client learns whether it wrote."""

@@ -24,6 +24,7 @@ from urllib.parse import urlsplit
 import httpx
 
 from ..process_local import ProcessLocal
+from .allowance import Allowance
 from .connection import Request, connect, exchange
 from .context import working_for
 
@@ -80,6 +81,9 @@ class Started(NamedTuple):
     id: str = PLACEHOLDER
     may_bypass_caches: bool = False
     kept_session_keys: tuple[str, ...] = ()
+    allowance: Allowance = Allowance()
+    is_off: bool = False
+    """True if the server has no `[recordings]`."""
 
 
 class _CallFailed(Exception):
@@ -139,6 +143,8 @@ class _Link:
         self._timeout_s = timeout_s
         # It is held while the breaker is open.
         self._outage = threading.Lock()
+        self._outage_status: int | None = None
+        self._writing_functions: frozenset[str] = frozenset()
         self._senders = ThreadPoolExecutor(_SENDERS, "tidings-recorder")
         # The application can fill the event loop's default pool.
         self._starters = ThreadPoolExecutor(_STARTERS, "tidings-starter")
@@ -146,16 +152,16 @@ class _Link:
 
     def start(self, members: _Members) -> Started:
         if self._outage.locked():
-            return Started()
+            return self._unavailable()
         try:
             return self._post(members)
         except _CallFailed as error:
             self._open_breaker(error)
-            return Started()
+            return self._unavailable()
 
     async def start_async(self, members: _Members) -> Started:
         if self._outage.locked():
-            return Started()
+            return self._unavailable()
         try:
             loop = asyncio.get_running_loop()
             started = loop.run_in_executor(self._starters, self.start, members)
@@ -181,6 +187,10 @@ class _Link:
             # The interpreter is exiting, or cannot start a thread.
             self._queue.release()
 
+    def _unavailable(self) -> Started:
+        allowance = Allowance(writing_functions=self._writing_functions)
+        return Started(allowance=allowance, is_off=self._outage_status == 404)
+
     def _post(self, members: _Members) -> Started:
         server = self._servers[0]
         body = json.dumps({key: value for key, value in members.items() if value}).encode()
@@ -190,7 +200,12 @@ class _Link:
             if _ID.fullmatch(started["id"]):
                 may_bypass = started.get("bypass_cache") is True
                 kept_keys = tuple(started.get("keep_session_keys", ()))
-                return Started(started["id"], may_bypass, kept_keys)
+                listed = started.get("allow_writes", ())
+                entries = tuple((schema, table, column) for schema, table, column in listed)
+                functions = frozenset(started.get("writing_functions", ()))
+                if members.get("refetch"):
+                    self._writing_functions = functions
+                return Started(started["id"], may_bypass, kept_keys, Allowance(entries, functions))
         raise _CallFailed(f"the response of {server.address} is not from Tidings; set TIDINGS_URL")
 
     def _put(self, recording_id: str | None, name: str | None, body: _Body) -> None:
@@ -210,6 +225,7 @@ class _Link:
             warn_once(f"the recording of {name or 'a request'} failed with {type(error).__name__}")
 
     def _open_breaker(self, error: _CallFailed) -> None:
+        self._outage_status = error.status
         if not self._outage.acquire(blocking=False):
             return
         _log(logging.WARNING, f"pages are served, but are not live: {error}")
@@ -229,7 +245,7 @@ class _Link:
                 break
             except _CallFailed as error:
                 # A server that comes back with another configuration needs another fix.
-                status = error.status
+                status = self._outage_status = error.status
                 if status in _FIXES.keys() - logged:
                     _log(logging.WARNING, f"pages are still not live: {error}")
                 logged.add(status)

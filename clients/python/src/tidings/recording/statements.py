@@ -31,6 +31,7 @@ class _Text(NamedTuple):
     sql: str
     vendor: str
     connection: int
+    is_routine: bool = False
 
 
 class Statements:
@@ -65,16 +66,22 @@ class Statements:
             self.flush()
 
     def add_write(
-        self, sql: str, vendor: str, connection: Json, rows: int | None, transaction: object = None
+        self,
+        sql: str,
+        vendor: str,
+        connection: Json,
+        rows: int | None,
+        transaction: object = None,
+        is_routine: bool = False,
     ) -> None:
-        """Notes a write as its outline. The last two arguments are those of `RowCounts.add`."""
+        """Notes a write as its outline. `rows` and `transaction` are those of `RowCounts.add`."""
         self.flush()
         if not self.is_complete and len(self._entries) >= STATEMENTS_MAX:
             self.add_write_target(sql, vendor, connection)
             return
         sql = write_outline(sql, vendor, connection.get("settings", {}).get("sql_mode", ""))
         with self._lock:
-            entry = self._insert_outline(_Text(sql, vendor, self._index(connection)))
+            entry = self._insert_outline(_Text(sql, vendor, self._index(connection), is_routine))
             self.rows.add(entry, rows, transaction)
             if self._load() > 1:
                 self._shrink()
@@ -147,7 +154,10 @@ class Statements:
             self._bytes += len(entry) + 1
 
     def _insert_outline(self, form: _Text) -> bytes:
-        entry = _to_json({"sql": form.sql, "connection": form.connection}).encode(errors="replace")
+        members: Json = {"sql": form.sql, "connection": form.connection}
+        if form.is_routine:
+            members["routine"] = True
+        entry = _to_json(members).encode(errors="replace")
         self._insert(entry, form)
         return entry
 

@@ -12,6 +12,7 @@ from . import hooks
 from .content import TAG, Content, content_of
 from .context import current, working_for
 from .csp import find_fixes
+from .guard import Guard, current_guard
 from .page_cache import personal_cookies
 from .recorder import PLACEHOLDER, Recorder, Started, warn_once
 from .session_changes import SessionChanges
@@ -20,14 +21,9 @@ from .statements import Statements
 from .writes import Writes
 
 RESPONSE_HEADER = "Tidings-Recording"
-RECORDER_HEADER = "Tidings-Recorder"
 ROTATED_HEADER = "Tidings-Rotated"
 REQUEST_HEADERS = ("Tidings-Record", "Tidings-Refetch")
 NAME_CHARS_MAX = 200
-REFUSAL_STATUS = 503
-"""A page keeps its content after this status."""
-CONTENT_HEADERS = (RESPONSE_HEADER, ROTATED_HEADER, "Content-Encoding", "Transfer-Encoding")
-"""The 503 response lacks these, and has no body."""
 
 # Bounds how long a page stays stale if one of its statements could not be sent.
 _INCOMPLETE_MAX_AGE_S = 60
@@ -39,7 +35,9 @@ _ROUTINE_KEY = re.compile("_(flashes|fresh|messages|permanent|session_expiry)|_?
 class Visit:
     """What a request has read. Its threads and tasks share it, and a subclass starts it."""
 
-    def __init__(self, recorder: Recorder, header: Callable[[str], str]) -> None:
+    def __init__(
+        self, recorder: Recorder, header: Callable[[str], str], guard: Guard | None
+    ) -> None:
         """`header` returns a request header by its lower-case name, or an empty string."""
         self._record_header = header("tidings-record")
         self.is_refetch = header("tidings-refetch") == "1"
@@ -66,7 +64,11 @@ class Visit:
         self.is_over = False
         self._send_recording: Callable[[], None] | None = None
         self._recorded_route: str | None = None
-        self.statements = Statements()
+        self.guard = guard
+        self.statements = guard.statements if guard else Statements()
+        self.effects = guard.effects if guard else set()
+        if guard:
+            guard.encode = lambda name: self._body(name, self._duration_ms())
         self.tables: set[str] = set()
         self.cache_hits = 0
         self._started_at = monotonic()
@@ -125,9 +127,11 @@ class Visit:
         # A POST can use up a token, which anyone could keep by claiming a refetch.
         self.session_changes.watch(loaded, present, self.is_refetch and not self.writes)
 
-    def is_refused(self, status: int) -> bool:
-        """True if the response must become `REFUSAL_STATUS`, since its token was not saved."""
-        return bool(self.session_changes.restored) and 200 <= status < 300
+    def compare_session(self, status: int) -> None:
+        """Runs before the headers are sent. A page whose new token was not saved is stopped."""
+        self.session_changes.compare()
+        if self.guard and self.session_changes.restored and 200 <= status < 300:
+            self.guard.is_stopped = True
 
     def check_policy(self, policies: str, server_url: str) -> None:
         """Takes the Content-Security-Policy of a successful response that has the tag."""
@@ -204,9 +208,9 @@ class Visit:
         is_sent = self._recorded_route is not None and not self.takes_writes
         if is_sent and self._id != PLACEHOLDER and not self.statements.has_unknown_writes:
             warn_once(
-                f"{self._recorded_route} wrote after its recording was sent, so `allow_writes` "
-                "cannot keep refetches from repeating that write; make it before the response "
-                "ends, or skip it in a refetch"
+                f"{self._recorded_route} wrote after its recording was sent, so its page cannot "
+                "tell that a refetch needs this write; make it before the response ends, or skip "
+                "it in a refetch"
             )
 
     def finish(self) -> None:
@@ -218,6 +222,8 @@ class Visit:
         self.is_over = True
         if send := self._send_recording:
             self._send_recording = None
+            if self.guard:
+                self.guard.is_reported = True
             send()
 
     def note_chunk(self, chunk: bytes) -> None:
@@ -265,6 +271,8 @@ class Visit:
 
     def _note_start(self, started: Started) -> None:
         self._id = started.id
+        if self.guard:
+            self.guard.started = started
         self.session_changes.kept = started.kept_session_keys
         self._has_permit = self.is_refetch and started.may_bypass_caches
         if started.id == PLACEHOLDER:
@@ -307,6 +315,8 @@ class Visit:
             "session_writes": self.session_changes.replaced,
             "session_additions": self.session_changes.added,
             "unknown_writes": self.statements.has_unknown_writes or bool(hooks.missing),
+            "effects": sorted(self.effects),
+            "stopped": self.guard and self.guard.is_stopped,
             "warnings": sorted(self._warnings)[:_WARNINGS_MAX],
         }
         return self.statements.encode({key: value for key, value in members.items() if value})
@@ -334,7 +344,8 @@ def follow_tables(names: Iterable[str], max_age_s: int | None) -> None:
 
 def note_unrecorded_write() -> None:
     """Takes a write that no recording has taken. A thread can outlive its request."""
-    if isinstance(visit := current.get(), Visit):
+    # A write that has passed a guard is allowed.
+    if isinstance(visit := current.get(), Visit) and not current_guard():
         visit.warn_of_late_write()
 
 

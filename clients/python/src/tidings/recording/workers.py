@@ -8,7 +8,8 @@ from importlib import import_module
 from multiprocessing.pool import Pool
 from typing import Any
 
-from .context import call_for, current
+from .context import INTERPRETER_POOL, call_for, current
+from .effects import note_effect, observe_effects
 from .hooks import hook, imported
 from .visit import Visit
 from .writes import note_uncertain_write
@@ -22,6 +23,9 @@ def observe_workers() -> None:
         hook(import_module("gevent.threadpool").ThreadPool, "spawn", _spawn_in_thread)
     hook(ProcessPoolExecutor, "submit", _report_job)
     hook(Pool, "_check_running", _report_job)
+    if INTERPRETER_POOL:
+        hook(INTERPRETER_POOL, "submit", _report_job)
+    observe_effects()
 
 
 def _pass_to_greenlet(greenlet: Any) -> None:
@@ -38,10 +42,11 @@ def _spawn_in_thread(
 
 
 def _report_job(submit: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+    note_effect("worker")
     note_uncertain_write()
     if isinstance(visit := current.get(), Visit) and not visit.is_over:
         visit.warn(
-            "statements in a ProcessPoolExecutor or a pool of `multiprocessing` are not followed; "
-            "run them in a ThreadPoolExecutor, or name their tables with `follow`"
+            "statements in a pool of processes or interpreters are not followed; run them in a "
+            "ThreadPoolExecutor, or name their tables with `follow`"
         )
     return submit(*args, **kwargs)
