@@ -82,6 +82,19 @@ describe("a repeated request", { skip }, () => {
     assert.equal(site.refetches.length, 5);
   });
 
+  test("a reload that the recorder stops ends in the notice", async (t) => {
+    const isReload = ({ headers }) => headers.cookie?.includes("tidings-reload=1");
+    let version = 0;
+    const render = (request) =>
+      isReload(request) ? { status: 204 } : `<p data-live="reload">${++version}</p>`;
+    const { page, site, tidings, latest, elapse } = await openPage(browser, t, render, OPTIONS);
+    await tidings.signal(latest());
+    await elapse(() => site.requests.some(isReload));
+    await page.clock.runFor(180_000);
+    await page.getByText("has changed").waitFor();
+    assert.equal(site.requests.filter(isReload).length, 1);
+  });
+
   test("a `notify` page stays so when a restarted server does not know it", async (t) => {
     const { page, site, tidings, latest } = await openPage(browser, t, () => "<p>a", OPTIONS);
     tidings.send({ t: "mode", scope: `recording:${latest()}`, mode: "notify" });

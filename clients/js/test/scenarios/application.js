@@ -46,13 +46,17 @@ class Tidings extends ScriptedTidings {
   #outdated = new Set();
   #isReachable = true;
   #mode = "live";
+  /** The only recording that has that mode, if not all do. */
+  #modeOwner;
 
-  setMode(mode) {
+  setMode(mode, owner) {
     this.#mode = mode;
+    this.#modeOwner = owner;
     for (const id of [...this.subscribed, ...this.reports]) this.#sendMode(id);
   }
 
   #sendMode(id) {
+    if (this.#modeOwner && id !== this.#modeOwner) return;
     this.send({ t: "mode", scope: `recording:${id}`, mode: this.#mode });
   }
 

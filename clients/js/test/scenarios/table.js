@@ -69,6 +69,21 @@ scenario("`notify` shows the notice, and `off` ends retries", async ({ app, tab,
   await tab.shows({ ...LIVE, ...NEW });
 });
 
+scenario("a stopped refetch is repeated until its recording is `notify`", async (context) => {
+  const { app, tab, frontEnd } = context;
+  app.fail({ status: 503, headers: { "tidings-stopped": "halt" } });
+  await tab.until(() => app.requests.some(({ headers }) => headers["tidings-record"] === "halt"));
+  app.tidings.setMode("notify", "halt");
+  await tab.keeps({ ...STALE, ...OLD });
+  const requests = app.count(frontEnd.dataPath);
+  await tab.elapse(150_000, 30_000);
+  assert.equal(requests(), 0);
+
+  app.failure = undefined;
+  app.tidings.setMode("live", "halt");
+  await tab.shows({ ...LIVE, ...NEW });
+});
+
 scenario("a 429 is repeated only after its Retry-After", async ({ app, tab, frontEnd }) => {
   const requests = app.count(frontEnd.dataPath);
   await tab.pauseClock();

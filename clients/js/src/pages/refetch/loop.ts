@@ -94,7 +94,7 @@ export type Obstacle = "notify" | "unrecorded" | "cache";
 export function findObstacle(state: LoopState): Obstacle | undefined {
   const isDue = state.dueAt !== undefined;
   if (state.mode === "off") return undefined;
-  if (isDue && state.mode === "notify") return "notify";
+  if ((isDue || state.isFailing) && state.mode === "notify") return "notify";
   if (isDue && state.hasLostRecorder) return "unrecorded";
   return state.cachedCount > 0 ? "cache" : undefined;
 }

@@ -9,6 +9,7 @@
  */
 
 import { CONSEQUENCES_MS, FOLLOW_UP_MS, RENDER_MS } from "./delays.js";
+import { STOPPED } from "./headers.js";
 import {
   decide,
   findObstacle,
@@ -152,7 +153,7 @@ export class Refetcher {
 
   /** Ends the refetch in flight, and repeats it after a delay, which the `replies` can extend. */
   fail(...replies: Reply[]): void {
-    if (this.#end) this.#reportOutcome("failed");
+    if (this.#end) this.#reportFailure(replies);
     this.finish("failed", Math.max(0, ...replies.map(retryAfterMs)));
   }
 
@@ -196,7 +197,7 @@ export class Refetcher {
     this.#retries.set(request, performance.now() + retryAfterMs(reply));
     this.#report();
     const jitteredMs = Math.min(1000 * 2 ** failures, 15_000) * (1 - Math.random() / 4);
-    this.#reportOutcome("failed");
+    this.#reportFailure([reply]);
     await sleep(Math.max(jitteredMs, retryAfterMs(reply)));
     while (this.mode !== "live" && this.#retries.has(request)) await sleep(POLL_MS);
   }
@@ -228,6 +229,14 @@ export class Refetcher {
       const texts = takeLostTexts?.() ?? [];
       if (route === currentRoute()) offerTexts(texts);
     }, RENDER_MS);
+  }
+
+  #reportFailure(replies: Reply[]): void {
+    this.#reportOutcome("failed");
+    const id = replies.map(({ header }) => header?.(STOPPED)).find(Boolean);
+    const all = this.#frontEnd.subscriptions();
+    const signalled = all.filter(({ signal }) => signal);
+    if (id) for (const own of signalled.length ? signalled : all) own.followAttempt(id);
   }
 
   #reportOutcome(outcome: Report): void {
@@ -313,6 +322,8 @@ export class Refetcher {
 
   /** Starts a refetch if one is due, and reports the state. */
   readonly step = (): void => {
+    // The mode can change while a request is being repeated.
+    if (this.#retries.size) this.#report();
     if (this.#end || this.#isAwaitingTurn || !this.#mayStart()) return;
     if (this.#frontEnd.delegate?.(this.#scheduler.reason)) return void this.#begin();
     this.#isAwaitingTurn = true;

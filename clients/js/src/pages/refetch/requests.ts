@@ -8,6 +8,7 @@
  *     it gets a 200                  the application receives that
  */
 
+import { STOPPED } from "./headers.js";
 import type { PageRequest } from "./options.js";
 import { type Reply, replyOf } from "./verdict.js";
 import { claimGuard, guardAttempt, type OpenedXhr, sharedXhrs } from "./write-guard.js";
@@ -169,6 +170,9 @@ class Attempts {
 
   reportResponse(reply: Received): void {
     reply.isUnmarked = this.#isUnmarked;
+    const stoppedId = reply.header?.(STOPPED);
+    // The next attempt names the recording that has told the server the route.
+    if (stoppedId) this.request.added["Tidings-Record"] = stoppedId;
     for (const observation of this.observations) observation.onResponse?.(reply);
   }
 

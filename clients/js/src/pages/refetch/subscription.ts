@@ -5,6 +5,7 @@
  * brings the mode after the recording's own subscription has ended.
  */
 
+import { stoppedIds } from "./headers.js";
 import type { Reason } from "./scheduler.js";
 import { type Mode, sharedSocket } from "./socket.js";
 
@@ -21,6 +22,8 @@ export class Subscription {
   signal: Reason | undefined;
   /** True while any signal has been a doubt for which the server has seen no write. */
   isUnconfirmed = true;
+  /** The recording of a refetch that was stopped before a write. Only its mode counts. */
+  attempt: Subscription | undefined;
   readonly #url: string;
   readonly #listener: Listener;
   #unsubscribe: () => void;
@@ -57,7 +60,18 @@ export class Subscription {
     });
   }
 
+  followAttempt(id: string): void {
+    this.attempt?.stop();
+    stoppedIds.set(this.id, id);
+    this.attempt = new Subscription(this.#url, id, () => {
+      this.attempt?.report("declined");
+      this.#listener("ack");
+    });
+  }
+
   stop(): void {
+    this.attempt?.stop();
+    stoppedIds.delete(this.id);
     this.#isStopped = true;
     this.#unsubscribe();
     this.#endReport?.();
@@ -93,7 +107,9 @@ export class Subscription {
 
 /** The mode of a refetch that repeats all their requests. A route that is off is like any unrecorded one. */
 export function commonMode(subscriptions: Subscription[]): Mode {
-  const modes = subscriptions.map(({ mode }) => mode);
+  const modes = subscriptions.map(({ mode, attempt }) =>
+    attempt?.mode === "notify" ? "notify" : mode,
+  );
   if (modes.includes("notify")) return "notify";
   return modes.includes("off") && !modes.includes("live") ? "off" : "live";
 }
