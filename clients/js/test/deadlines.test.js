@@ -66,7 +66,10 @@ test("a mutation outlasts a token function that hangs once", async () => {
 test("an offline store outlasts a token function that hangs once", async (t) => {
   const network = new Network();
   const fetch = t.mock.fn(async () => Response.json(COMMITTED));
-  const store = network.connect({ token: inTurn(hang, () => "t"), fetch }, createOfflineStore);
+  const store = network.connect(
+    { token: inTurn(hang, () => tokenOf("ada")), fetch },
+    createOfflineStore,
+  );
   t.after(() => store.close());
   const written = store.mutate("m");
   await network.clock.advance(6_000);

@@ -206,6 +206,39 @@ describe("with a server", { skip }, () => {
     await network.mend();
   });
 
+  test("a write that can be neither stored nor sent is refused", async (t) => {
+    const { user, network, items, start } = await setUp(t, "eve");
+    items.setItem = () => Promise.reject(new Error("disk full"));
+    const store = start(user.token, { onError() {} });
+    const shows = watchNotes(store);
+    await shows("ready", "milk0");
+    await network.cut();
+    await until(() => store.connection().get().lastError);
+    await assert.rejects(vote(store, "eve"), { code: "storage-unavailable" });
+    assert.equal(await store.countPendingWrites(), 0);
+    await network.mend();
+    await shows("ready", "milk0");
+  });
+
+  test("a write with an opaque token needs `userOf`, and then outlasts a renewal", async (t) => {
+    const { user, network, items, start } = await setUp(t, "fay");
+    await network.cut();
+    const onError = () => {};
+    for (const token of ["first", () => "first"]) {
+      const refusal = { code: "bad-request", message: /opaque token.*`userOf`/ };
+      await assert.rejects(vote(start(token, { onError }), "fay"), refusal);
+    }
+    assert.doesNotMatch(items.text, /write\//);
+
+    const options = { onError, userOf: () => "fay" };
+    const store = start("first", options);
+    vote(store, "fay");
+    assert.equal(await store.countPendingWrites(), 1);
+    const renewed = start(user.token, options);
+    await network.mend();
+    await watchNotes(renewed)("ready", "milk1");
+  });
+
   test("a full store with damaged values is reported once, and writes are still sent", async (t) => {
     const { user, items, start } = await setUp(t, "cy");
     items.map.set("tidings%3Atest/1/write/damaged", "{");

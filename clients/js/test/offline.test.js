@@ -427,7 +427,8 @@ describe("in Chromium", { skip }, () => {
   test("no token is stored, and `userOf` keeps the queue when an opaque one changes", async (t) => {
     const device = await site.device(t);
     await device.disconnect();
-    const tab = await device.open({ token: "an-opaque-secret" });
+    const tab = await device.open();
+    await tab.evaluate(() => start({ token: "an-opaque-secret", userOf: (token) => token }));
     await mutate(tab, ["append", { tag: "x" }]);
     const dump = async () => JSON.stringify([await stored("meta"), await stored("writes")]);
     assert.doesNotMatch(await tab.evaluate(dump), /secret/);
@@ -718,15 +719,13 @@ describe("in Chromium", { skip }, () => {
   };
 
   for (const [name, breakStorage] of Object.entries(FAILURES)) {
-    test(`storage that is ${name} falls back to memory with one warning`, async (t) => {
+    test(`storage that is ${name} sends writes from memory, with one warning`, async (t) => {
       const [user, device] = await Promise.all([site.user("a"), site.device(t)]);
       const tab = await device.open();
       await tab.evaluate(breakStorage);
       await tab.evaluate((token) => start({ token }), user.token);
       await shows(tab, "ready a0");
-      await device.disconnect();
       await mutate(tab, ...[1, -9, 2].map((by) => ["vote", { id: user.id("a"), by }]));
-      await device.connect();
       await expect(tab, () => [outcomes, view()], [["ok", "mutation-rejected", "ok"], "ready a3"]);
       assert.deepEqual(await tab.evaluate(() => errors), ["storage-unavailable"]);
     });
@@ -735,20 +734,23 @@ describe("in Chromium", { skip }, () => {
   test("writes that could not be stored are stored once the database opens", async (t) => {
     const [user, device] = await Promise.all([site.user("a"), site.device(t)]);
     const vote = (by) => ["vote", { id: user.id("a"), by }];
-    await device.disconnect();
     const tab = await device.open();
+    const asksBeforeUnload = () =>
+      tab.evaluate(() => !dispatchEvent(new Event("beforeunload", { cancelable: true })));
     await tab.evaluate((token) => {
+      intercept = () => new Promise(() => {});
       indexedDB.open = () => {
         throw new DOMException("the connection was lost", "UnknownError");
       };
       start({ token });
     }, user.token);
     await mutate(tab, vote(1), vote(10));
+    assert.ok(await asksBeforeUnload());
     await tab.evaluate(() => delete indexedDB.open);
     await mutate(tab, vote(100));
     await expect(tab, async () => (await stored("writes")).length, 3);
+    await until(async () => !(await asksBeforeUnload()));
     await reload(tab, { token: user.token });
-    await device.connect();
     await expect(tab, () => [view(), queued()], ["ready a111", []]);
   });
 

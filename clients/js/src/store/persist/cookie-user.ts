@@ -38,8 +38,11 @@ export class CookieUser {
   }
 }
 
-/** Without `userOf`, all users of the device would share one set of rows and one queue. */
+/**
+ * Without `userOf`, all users of a cookie would share one set of rows and one queue. Each renewal
+ * of an opaque token would hide the queue, which is then never sent.
+ */
 export function userOfRequired(): TidingsError {
-  const fix = "pass `userOf`, which returns the IDs of the signed-in user and tenant as a string";
-  return badRequest(`an offline store cannot tell the users of a cookie apart; ${fix}`, { fix });
+  const fix = "pass `userOf`, which names the user and tenant";
+  return badRequest(`a cookie or an opaque token names no user; ${fix}`, { fix });
 }

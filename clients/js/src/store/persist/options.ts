@@ -9,7 +9,7 @@ export interface OfflineOptions extends LinkOptions {
   name?: string | undefined;
   /**
    * Names the user, or returns "" if there is none. The default is a JWT's issuer, subject and
-   * tenant, or else the token itself. A cookie requires it. Also set it if you renew opaque tokens.
+   * tenant, or else the token itself. A cookie requires it, and so does a write with such a token.
    */
   userOf?: ((token: string | undefined) => string) | undefined;
   /**

@@ -3,8 +3,8 @@
  *
  * A write is stored before its first attempt. Every tab keeps a copy of the queue, shows its
  * optimistic edits, and announces its changes to the others. Storage is authoritative where it
- * works; where it does not, the copies are all there is. {@link Sender} empties the queue, and
- * {@link CommittedWrites} takes over the writes that have committed.
+ * works. Where it does not, a write is accepted only while it can be sent at once. {@link Sender}
+ * empties the queue, and {@link CommittedWrites} takes over the writes that have committed.
  */
 
 import { queueFull, TidingsError, userChanged } from "../../connection/errors.js";
@@ -55,6 +55,8 @@ export interface MutationQueue {
 /** The store's link. */
 interface OutboxLink extends Device, UserCheck {
   readonly serverClock: ServerClock;
+  /** Set while the server cannot be reached. */
+  readonly lastError: TidingsError | undefined;
   readonly identity: UserCheck["identity"] & Pick<Identity, "usersByClaim">;
   /** Resolves when the user is known, and rejects if they have changed or there is no token. */
   open(): Promise<Relay>;
@@ -118,6 +120,12 @@ export class Outbox extends Mutations {
     super(host, followBundled);
     this.#link = link;
     this.committed = new CommittedWrites(host.records, link);
+    // The browser then asks before it discards a write that is only in memory.
+    globalThis.addEventListener?.("beforeunload", (event) => {
+      for (const entry of this.#entries.values()) {
+        if (this.#copyOf(entry)?.isLocal) event.preventDefault();
+      }
+    });
   }
 
   override get pending(): number {
@@ -297,9 +305,14 @@ export class Outbox extends Mutations {
       serverQueuedAt: this.#link.serverClock.now(),
       build: this.#link.shapes.build,
     });
-    if (!(await this.#link.storage.saveWrite(write))) return { ...write, isLocal: true };
-    void this.#saveLocalWrites();
-    return write;
+    if (await this.#link.storage.saveWrite(write)) {
+      void this.#saveLocalWrites();
+      return write;
+    }
+    if (!this.#link.lastError && !this.head?.error) return { ...write, isLocal: true };
+    // It would wait in memory, where a reload loses it. A slow storage can still store it.
+    void this.#link.storage.deleteWrite(write.id);
+    throw new TidingsError("storage-unavailable", "no connection, and no storage");
   }
 
   /** Stores the writes that could not be stored before, unless the database has been deleted. */

@@ -14,6 +14,7 @@
 import { equal } from "../../connection/equal.js";
 import { Renewals } from "../../connection/tenant-claim.js";
 import { DEFAULT_TENANT_CLAIM, lastingClaimsOf } from "../../connection/token.js";
+import { userOfRequired } from "./cookie-user.js";
 import { digest, nameOf } from "./names.js";
 import type { Storage, StoredTenants, StoredWrite, UsersByClaim } from "./storage.js";
 
@@ -81,10 +82,11 @@ export class Tenants {
     return !!user && this.#stored?.user === user;
   }
 
-  /** What a write that is made now with `token` must remember, if anything. */
+  /** What a write that is made now with `token` must remember. Throws if that names no user. */
   usersByClaim(token: string | undefined): Promise<UsersByClaim> | undefined {
+    if (token && !lastingClaimsOf(token).sub) throw userOfRequired();
     const isUserCertain = this.#isKnown && !this.#isClaimNew;
-    return isUserCertain || !lastingClaimsOf(token).sub ? undefined : digestEachClaim(token);
+    return isUserCertain || !token ? undefined : digestEachClaim(token);
   }
 
   /** The user whose queue `write` belongs in, as far as is known. */
