@@ -98,7 +98,14 @@ def test_a_printed_configuration_keeps_recordings_as_they_are(app):
 
 
 @pytest.mark.parametrize(
-    "line", ["max_age = 3600", 'max_age = "10ms"', "refetch_budget = 0", "refetch_budget = nan"]
+    "line",
+    [
+        "max_age = 3600",
+        'max_age = "10ms"',
+        "refetch_budget = 0",
+        "refetch_budget = nan",
+        'verify_after = "10ms"',
+    ],
 )
 def test_a_setting_that_cannot_work_is_refused(app, line):
     app.configure(f"[recordings]\n{line}")

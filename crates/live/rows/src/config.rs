@@ -1,10 +1,12 @@
 //! The declarations, as the configuration file has them.
 
 use std::collections::BTreeMap;
+use std::fmt;
+use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use jiff::{Span, SpanRelativeTo};
+use jiff::{SignedDuration, Span, SpanRelativeTo};
 use matcher::KeySecret;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -70,6 +72,8 @@ pub struct RecordingsConfig {
     pub routes: Vec<RouteConfig>,
     /// How long a page goes without a refetch.
     pub max_age: Duration,
+    /// When a visible page is first verified, unless its route has its own value.
+    pub verify_after: VerifyAfter,
     /// The seconds of the application's time that refetches may take per second. It is positive.
     pub refetch_budget: f64,
     /// True if any statement may have run on a replica, whatever its connection reports.
@@ -84,6 +88,7 @@ impl Default for RecordingsConfig {
             allow_writes: Vec::new(),
             routes: Vec::new(),
             max_age: Duration::from_hours(1),
+            verify_after: VerifyAfter::Interval(Duration::from_secs(30)),
             refetch_budget: 1.0,
             assumes_replicas: false,
         }
@@ -102,6 +107,62 @@ pub struct RouteConfig {
     /// Further tables that its pages depend on.
     #[serde(default)]
     pub follow: Vec<String>,
+    /// Replaces [`RecordingsConfig::verify_after`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub verify_after: Option<VerifyAfter>,
+}
+
+/// When a visible page refetches without a known change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub enum VerifyAfter {
+    /// Never.
+    Off,
+    /// The first and shortest interval.
+    Interval(Duration),
+}
+
+impl VerifyAfter {
+    /// Describes its values.
+    pub const EXPECTED: &str = "a duration of at least 1s, such as \"30s\", or \"off\"";
+}
+
+impl FromStr for VerifyAfter {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        if text.trim().eq_ignore_ascii_case("off") {
+            return Ok(Self::Off);
+        }
+        let interval = parse_interval(text).map(Self::Interval);
+        interval.ok_or_else(|| format!("`verify_after` must be {}", Self::EXPECTED))
+    }
+}
+
+impl TryFrom<String> for VerifyAfter {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        text.parse()
+    }
+}
+
+impl fmt::Display for VerifyAfter {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            Self::Off => f.write_str("off"),
+            Self::Interval(interval) => {
+                let interval = SignedDuration::try_from(interval).unwrap_or(SignedDuration::MAX);
+                write!(f, "{interval:#}")
+            }
+        }
+    }
+}
+
+impl From<VerifyAfter> for String {
+    fn from(value: VerifyAfter) -> Self {
+        value.to_string()
+    }
 }
 
 /// What a page does after a change. A later variant is stricter.
@@ -240,19 +301,21 @@ pub struct ChannelSpec {
 }
 
 pub(crate) fn interval<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Duration>, D::Error> {
-    let parse = |text: String| {
-        let span: Span = text.trim().to_ascii_lowercase().parse().ok()?;
-        span.to_duration(SpanRelativeTo::days_are_24_hours())
-            .ok()?
-            .try_into()
-            .ok()
-    };
-    match String::deserialize(from).ok().and_then(parse) {
-        Some(interval) if interval >= Duration::from_secs(1) => Ok(Some(interval)),
-        _ => Err(Error::custom(
+    let text = String::deserialize(from).ok();
+    match text.as_deref().and_then(parse_interval) {
+        Some(interval) => Ok(Some(interval)),
+        None => Err(Error::custom(
             "expected a `refresh` interval of at least a second, such as \"30s\" or \"1m\"",
         )),
     }
+}
+
+/// Reads a duration of at least a second.
+fn parse_interval(text: &str) -> Option<Duration> {
+    let span: Span = text.trim().to_ascii_lowercase().parse().ok()?;
+    let signed = span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?;
+    let interval = Duration::try_from(signed).ok()?;
+    (interval >= Duration::from_secs(1)).then_some(interval)
 }
 
 fn defaults<'de, D: Deserializer<'de>>(from: D) -> Result<Params, D::Error> {

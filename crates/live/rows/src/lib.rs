@@ -43,7 +43,7 @@ mod subscribe;
 
 pub use config::{
     ChannelSpec, Config, DEV_POLICY, EntitySpec, Mode, MutationSpec, PublishSpec, QuerySpec,
-    RecordingsConfig, RouteConfig,
+    RecordingsConfig, RouteConfig, VerifyAfter,
 };
 pub use diagnosis::explain::{Explanation, MissingIndex};
 pub use diagnosis::inspect::{Declarations, QueryReport};

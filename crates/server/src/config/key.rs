@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use commands::terminal::printable;
 use database::CaptureMode;
-use rows::{RouteConfig, Values};
+use rows::{RouteConfig, Values, VerifyAfter};
 
 use super::error::BACKSLASH_FIX;
 use super::secret::{SECRET_LEN_MIN, Secret};
@@ -57,6 +57,7 @@ pub(super) enum Kind {
     Root(Field<Option<NotifyRoot>>),
     /// A list of tables, which are written inline in a variable.
     Routes(Field<Vec<RouteConfig>>),
+    VerifyAfter(Field<VerifyAfter>),
     Secret(Field<Option<Secret>>),
     /// A list that is never shown.
     SecretList(Field<Vec<Secret>>),
@@ -136,6 +137,7 @@ impl Key {
             Kind::Capture(_)
             | Kind::Format(_)
             | Kind::Interval(..)
+            | Kind::VerifyAfter(_)
             | Kind::Number(..)
             | Kind::OptionalNumber(..)
             | Kind::Values(_) => Some(word.to_ascii_lowercase()),
@@ -235,6 +237,7 @@ impl Key {
                 let interval = Duration::try_from(value::duration(value)?).ok()?;
                 *field(settings) = (interval >= *min).then_some(interval)?;
             }
+            Kind::VerifyAfter(field) => *field(settings) = value.parse().ok()?,
             Kind::Number(min, max, field) => *field(settings) = within(value, *min, *max)?,
             Kind::List(field) => *field(settings) = split_list(value),
             Kind::Routes(field) => *field(settings) = recordings::parse_routes(value).ok()?,
@@ -317,6 +320,7 @@ impl Key {
             Kind::Flag(field) => field(settings).to_string(),
             Kind::Format(field) => quoted(field(settings).as_str().to_owned()),
             Kind::Interval(_, field) => quoted(value::print_duration(*field(settings))),
+            Kind::VerifyAfter(field) => quoted(field(settings).to_string()),
             Kind::Number(_, _, field) => format!("{:?}", field(settings)),
             Kind::Routes(field) if field(settings).is_empty() => return None,
             Kind::Routes(field) => toml::Value::try_from(field(settings)).ok()?.to_string(),
@@ -388,6 +392,7 @@ impl Key {
             }
             Kind::Listener(_) => format!("{ADDRESS}, or \"{OFF}\""),
             Kind::Routes(_) => "a list of tables".to_owned(),
+            Kind::VerifyAfter(_) => VerifyAfter::EXPECTED.to_owned(),
             Kind::Map(_) => "a table of strings".to_owned(),
             Kind::Millis(min, max, _) => {
                 format!("an integer from {min} to {max} (milliseconds)")

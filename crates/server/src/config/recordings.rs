@@ -32,8 +32,15 @@ pub(super) const KEYS: &[Key] = &[
         SECTION,
         "routes",
         Kind::Routes(|settings| &mut settings.recordings.routes),
-        "Each `[[recordings.routes]]` has a route's `name`, its `mode` (`live`, `notify` or `off`) \
-         and further tables to `follow`. The first match applies.",
+        "Each `[[recordings.routes]]` has a route's `name`, its `mode` (`live`, `notify` or \
+         `off`), further tables to `follow` and its own `verify_after`. The first match applies.",
+    ),
+    key(
+        SECTION,
+        "verify_after",
+        Kind::VerifyAfter(|settings| &mut settings.recordings.verify_after),
+        "A visible page is verified by a refetch after this time, even without a known change. \
+         The interval doubles up to 5 minutes, unless its route has a blind spot.",
     ),
     key(
         SECTION,
@@ -41,8 +48,8 @@ pub(super) const KEYS: &[Key] = &[
         Kind::Interval(Duration::from_secs(1), |settings| {
             &mut settings.recordings.max_age
         }),
-        "A page refetches after this time, even without a change. Randomly shortened by up to a \
-         tenth. A request can ask for less.",
+        "A recording expires after this time, so a page that is not verified refetches or shows \
+         the notice. Randomly shortened by up to a tenth. A request can ask for less.",
     ),
     key(
         SECTION,

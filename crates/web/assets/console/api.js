@@ -108,6 +108,7 @@
  * @property {Count} unsure
  * @property {Count} expired
  * @property {Count} unchanged
+ * @property {boolean} has_unsignalled_changes
  * @property {Count} delayed
  * @property {number} mean_delay_seconds
  * @property {boolean} is_restless

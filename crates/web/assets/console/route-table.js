@@ -57,6 +57,11 @@ function problemsOf(route) {
       title: route.write_advice[0].title,
       text: "Decide whether a refetch may repeat what its requests write.",
     },
+    route.has_unsignalled_changes && {
+      tone: "warning",
+      title: "Changes without a signal",
+      text: "A verification has found a change that no recorded statement has shown.",
+    },
     route.cached.recent + route.repeated_renders.recent > 0 && {
       tone: "warning",
       title: "Behind a cache",

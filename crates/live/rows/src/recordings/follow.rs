@@ -18,9 +18,10 @@ use super::lifetime::{Limits, cache_wait, expiry};
 use super::page::{Page, Request, Subscriber};
 use super::request::RecordingRequest;
 use super::signals::{Started, TRUNCATED_CLOCK_LAG, with_clock_doubt, with_replica_doubt};
-use super::statements::{self, Resolved};
+use super::statements::{self, Finding, Resolved};
 use super::stats::RouteStats;
 use super::subscribe::{PREFIX, Report, parse};
+use super::verification::Coverage;
 use super::{Recordings, later};
 use crate::config::{Mode, RecordingsConfig};
 use crate::fault;
@@ -112,7 +113,7 @@ pub(super) fn report(shared: &Shared, report: Report, target: &str) -> Arc<Subsc
         page
     });
     match report {
-        Report::Unchanged => page.note_unchanged(),
+        Report::Compared { is_different } => page.note_comparison(is_different),
         Report::Ended(outcome) => {
             if let Some(id) = id {
                 recordings.track(|progress| progress.report(id.key(), outcome, Instant::now()));
@@ -126,7 +127,7 @@ pub(super) fn report(shared: &Shared, report: Report, target: &str) -> Arc<Subsc
 pub(super) fn is_current(recordings: &Recordings, id: &str) -> bool {
     let following = lock(&recordings.following);
     let known = following.get(format!("{PREFIX}{id}").as_str());
-    known.is_some_and(|known| !known.page.has_signal())
+    known.is_some_and(|known| !known.page.needs_refetch())
 }
 
 /// Forgets the recordings that have no subscriber.
@@ -257,8 +258,18 @@ async fn start(follower: &mut Follower<'_>, body: Body) -> Result<Started, Stop>
         events,
         stats: page_stats,
         reads_replica: resolved.reads_replica,
+        coverage: coverage(&request, &resolved),
         obstructing_catalog: resolved.obstructing_catalog,
     })
+}
+
+fn coverage(request: &RecordingRequest, resolved: &Resolved) -> Coverage {
+    let is_incomplete = resolved.findings.iter().any(Finding::is_unfollowed);
+    let has_used_cache = request.cache_hits > 0 || request.cache_expiry().is_some();
+    Coverage {
+        has_blind_spot: is_incomplete || has_used_cache || resolved.reads_replica,
+        is_polled: resolved.findings.iter().any(Finding::is_polled),
+    }
 }
 
 /// Gives the page its route, price and mode. A page that is off stops here, and costs no reads.

@@ -8,7 +8,8 @@
 //! | 8 | when it was issued, in milliseconds since 1970 |
 //! | 1 | the short digest of the route, or 0 |
 //! | 2 | the usual duration of that route, in milliseconds |
-//! | 16 | random |
+//! | 1 | format 3: how long the page had been open, in units of 2 s. Otherwise random |
+//! | 15 | random |
 //! | 8 | from format 2: the position that the replicas had replayed, or 0 |
 //! | 1 | from format 2: how many refetches in a row were for an echo or a cached value |
 //! | 4 | format 3: the long digest of the route |
@@ -32,6 +33,10 @@ const CHECKSUM_LEN: usize = 4;
 const FORMAT_1_LEN: usize = 48;
 const FORMAT_2_LEN: usize = 57;
 const FORMAT_3_LEN: usize = 61;
+
+/// The open time is the first byte of `random`, which nodes of 0.6.0 pass on as it is.
+const OPEN_TIME_SHIFT: u32 = 120;
+const OPEN_TIME_UNIT_S: u64 = 2;
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct RecordingId {
@@ -94,7 +99,7 @@ impl RecordingId {
         cost: Duration,
     ) -> Self {
         let mut random = [0; 16];
-        getrandom::fill(&mut random).expect("the system provides random numbers");
+        getrandom::fill(&mut random[1..]).expect("the system provides random numbers");
         Self {
             start,
             issued_at: now,
@@ -166,6 +171,23 @@ impl RecordingId {
     pub(super) fn age(&self) -> Duration {
         let age = Timestamp::now().duration_since(self.issued_at);
         age.try_into().unwrap_or_default()
+    }
+
+    /// How long its page had been open when it was issued, up to 510 s.
+    pub(super) const fn open_time(&self) -> Duration {
+        let units = match self.format() {
+            3 => (self.random >> OPEN_TIME_SHIFT) as u64,
+            _ => 0,
+        };
+        Duration::from_secs(units * OPEN_TIME_UNIT_S)
+    }
+
+    /// Notes that this new ID is for the same page as `replaced`.
+    pub(super) fn continue_page(&mut self, replaced: &Self) {
+        let elapsed = self.issued_at.duration_since(replaced.issued_at);
+        let open_time = replaced.open_time() + Duration::try_from(elapsed).unwrap_or_default();
+        let units = u8::try_from(open_time.as_secs() / OPEN_TIME_UNIT_S).unwrap_or(u8::MAX);
+        self.random |= u128::from(units) << OPEN_TIME_SHIFT;
     }
 
     /// A number from 0 to 1 that differs among recordings.

@@ -14,6 +14,7 @@
 //! refetch at all, and `allowance` what a refetch may write. `later` reports further changes to a
 //! page that has not refetched.
 //! `tokens` keeps a refetch from replacing a session token that its page has just created.
+//! `verification` has a page refetch from time to time, for what its statements do not show.
 //!
 //! Everything is in memory. An ID that the server does not know is `expired`, and its page makes a
 //! new recording, so a restart loses nothing.
@@ -40,6 +41,7 @@ pub(crate) mod stats;
 pub(crate) mod subscribe;
 mod tasks;
 mod tokens;
+mod verification;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;

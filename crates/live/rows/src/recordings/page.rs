@@ -14,7 +14,8 @@ use super::pacing::{Due, Refetch, Route, Urgency};
 use super::policy::Write;
 use super::refetches::{self, Step};
 use super::stats::{OpenPage, RouteStats};
-use crate::config::Mode;
+use super::verification::{Coverage, Stage};
+use crate::config::{Mode, VerifyAfter};
 use crate::shared::Shared;
 
 /// One recording, or one part of it.
@@ -61,7 +62,9 @@ struct PageState {
     signal: Option<Signal>,
     /// True if that signal is an ordinary `unsure` that has replaced an unconfirmed one.
     is_second_unsure: bool,
-    /// The deliveries of a signal whose refetch can still be reported as unchanged.
+    /// Set once it is time to verify it.
+    verification: Option<Coverage>,
+    /// The deliveries whose refetch can still be reported as unchanged or different.
     unreported: u32,
     subscribers: Vec<Weak<Subscriber>>,
 }
@@ -81,6 +84,10 @@ impl PageState {
     fn stats(&self) -> Option<&Arc<RouteStats>> {
         self.request.as_ref().map(|request| &request.stats)
     }
+
+    fn needs_verification(&self) -> bool {
+        self.verification.is_some() && self.signal.is_none() && self.mode == Mode::Live
+    }
 }
 
 /// One subscription to a [`Page`].
@@ -97,6 +104,7 @@ pub(super) struct Subscriber {
 #[derive(Debug, Default)]
 struct SubscriberState {
     due: Option<DueSignal>,
+    verification: Stage,
     /// Its place in the pacer, which is void once this ticket is dropped.
     queued: Option<(Urgency, Arc<Ticket>)>,
     readers: Vec<Weak<Notifier>>,
@@ -117,10 +125,11 @@ pub(super) struct Status {
     pub(super) due: Option<DueSignal>,
     pub(super) mode: Mode,
     pub(super) mode_changes: u64,
+    pub(super) verification: Stage,
 }
 
 /// A subscriber that waits in the pacer.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Delivery {
     subscriber: Weak<Subscriber>,
     ticket: Weak<Ticket>,
@@ -172,6 +181,7 @@ impl Page {
             warnings: Vec::new(),
             signal: None,
             is_second_unsure: false,
+            verification: None,
             unreported: 0,
             subscribers: Vec::new(),
         };
@@ -248,11 +258,15 @@ impl Page {
         }
         state.mode_changes += 1;
         for subscriber in state.subscribers.iter().filter_map(Weak::upgrade) {
-            if previous == Mode::Off {
+            if previous == Mode::Off || state.signal.is_none() {
                 self.enqueue(&state, &subscriber, &shared.recordings);
             }
             let mut own = lock(&subscriber.state);
-            own.queued.take_if(|_| mode == Mode::Off);
+            own.queued.take_if(|(urgency, _)| match mode {
+                Mode::Live => false,
+                Mode::Notify => *urgency == Urgency::Verification,
+                Mode::Off => true,
+            });
             own.wake_readers();
         }
     }
@@ -287,16 +301,45 @@ impl Page {
             .or(reports.last_closed_at)
     }
 
-    pub(super) fn has_signal(&self) -> bool {
-        lock(&self.state).signal.is_some()
+    pub(super) fn needs_refetch(&self) -> bool {
+        let state = lock(&self.state);
+        state.signal.is_some() || state.verification.is_some()
     }
 
-    /// Counts a refetch that has changed nothing. Anyone can claim one, but only once for a signal.
-    pub(super) fn note_unchanged(&self) {
+    /// Counts what a refetch has found. Anyone can claim that, but only once for a delivery.
+    pub(super) fn note_comparison(&self, is_different: bool) {
         let state = &mut *lock(&self.state);
-        if let (Some(stats), Some(signal), 1..) = (state.stats(), &state.signal, state.unreported) {
-            stats.record_unchanged(signal);
-            state.unreported -= 1;
+        let (Some(stats), 1..) = (state.stats(), state.unreported) else {
+            return;
+        };
+        match (&state.signal, state.verification) {
+            (Some(signal), _) if !is_different => stats.record_unchanged(signal),
+            (None, Some(coverage)) if !coverage.is_polled => stats.record_verified(is_different),
+            // The difference can be a change that is followed.
+            _ => return,
+        }
+        state.unreported -= 1;
+    }
+
+    /// The present setting of its route, and that route's statistics.
+    pub(super) fn verify_after(&self, shared: &Shared) -> Option<(VerifyAfter, Arc<RouteStats>)> {
+        let config = shared.recordings_config().ok()?;
+        let state = lock(&self.state);
+        let Route::Named(route) = &state.route else {
+            return None;
+        };
+        Some((config.verify_after_of(route), state.stats()?.clone()))
+    }
+
+    /// Queues a verification for every present and later subscriber, unless there is a signal.
+    pub(super) fn verify(&self, coverage: Coverage, recordings: &Recordings) {
+        let mut state = lock(&self.state);
+        if state.signal.is_some() {
+            return;
+        }
+        state.verification = Some(coverage);
+        for subscriber in state.subscribers.iter().filter_map(Weak::upgrade) {
+            self.enqueue(&state, &subscriber, recordings);
         }
     }
 
@@ -367,17 +410,20 @@ impl Page {
 
     /// A subscriber that is queued gets the latest signal, and moves if that is more urgent.
     fn enqueue(&self, state: &PageState, subscriber: &Arc<Subscriber>, recordings: &Recordings) {
-        let Some(signal) = &state.signal else { return };
         if state.mode == Mode::Off || subscriber.is_ready.is_none() {
             return;
         }
-        let urgency = match signal.reason {
-            Reason::Changed if signal.is_sign_out() => Urgency::SignOut,
-            Reason::Changed => Urgency::Change,
-            Reason::Unsure | Reason::Expired => Urgency::Doubt,
-        };
         let mut own = lock(&subscriber.state);
-        if self.original_scope.is_some() {
+        let signal = state.signal.as_ref();
+        let is_first_signal = own.due.is_none() && own.verification != Stage::Due;
+        let urgency = match signal.map(|signal| signal.reason) {
+            Some(Reason::Changed) if signal.is_some_and(Signal::is_sign_out) => Urgency::SignOut,
+            Some(Reason::Changed) => Urgency::Change,
+            Some(Reason::Unsure | Reason::Expired) => Urgency::Doubt,
+            None if state.needs_verification() && is_first_signal => Urgency::Verification,
+            None => return,
+        };
+        if let Some(signal) = signal.filter(|_| self.original_scope.is_some()) {
             own.due = Some(DueSignal {
                 reason: signal.reason,
                 is_unconfirmed: false,
@@ -398,17 +444,23 @@ impl Page {
             ticket: Arc::downgrade(ticket),
         };
         let request = state.request.as_ref();
-        let is_first_signal = own.due.is_none();
+        // Routes take turns with their verifications, as commits do with their signals.
+        let own_origin = Origin {
+            seq: match signal {
+                Some(_) => 0,
+                None => self.route_digest.short.into(),
+            },
+            result: self.key,
+        };
         lock(&recordings.pacer).push(Refetch {
             route: state.route.clone(),
             key: self.key,
             cost: state.cost,
             own_price: request.map_or(Duration::ZERO, |request| request.own_price),
             urgency,
-            origin: signal.origin.unwrap_or(Origin {
-                seq: 0,
-                result: self.key,
-            }),
+            origin: signal
+                .and_then(|signal| signal.origin)
+                .unwrap_or(own_origin),
             crowd: (self.is_shareable && is_first_signal).then_some(self.key),
             queued_at: Instant::now(),
             item,
@@ -420,10 +472,12 @@ impl Page {
 impl Subscriber {
     pub(super) fn status(&self) -> Status {
         let page = lock(&self.page.state);
+        let own = lock(&self.state);
         Status {
-            due: lock(&self.state).due.filter(|_| page.mode != Mode::Off),
+            due: own.due.filter(|_| page.mode != Mode::Off),
             mode: page.mode,
             mode_changes: page.mode_changes,
+            verification: own.verification,
         }
     }
 
@@ -458,36 +512,56 @@ impl Delivery {
         self.ticket.strong_count() > 0
     }
 
-    /// Releases the page's signal to the subscriber whose turn has come.
+    /// Lets the subscriber know that its verification still waits for the budget.
+    pub(super) fn note_overdue(&self) {
+        let Some(subscriber) = self.subscriber.upgrade() else {
+            return;
+        };
+        let mut state = lock(&subscriber.state);
+        if self.is_wanted() && state.verification == Stage::Early {
+            state.verification = Stage::Overdue;
+            state.wake_readers();
+        }
+    }
+
+    /// Releases the page's signal, or else its verification, to the subscriber whose turn has come.
     pub(super) fn deliver(due: &Due<Self>, shared: &Shared) {
         let Some(subscriber) = due.item.subscriber.upgrade() else {
             return;
         };
         let mut page = lock(&subscriber.page.state);
+        if page.signal.is_none() && !page.needs_verification() {
+            return;
+        }
         page.unreported = page.unreported.saturating_add(1);
-        let Some(signal) = &page.signal else { return };
         // Anyone can make up an ID, so only one with statements gets a permit.
         if due.may_render && page.request.is_some() {
-            let idle_repeats = match (signal.reason, signal.trigger) {
-                (Reason::Expired, Trigger::Echo | Trigger::Cache) => {
+            let idle_repeats = match page.signal.as_ref().map(|own| (own.reason, own.trigger)) {
+                Some((Reason::Expired, Trigger::Echo | Trigger::Cache)) => {
                     subscriber.page.idle_repeats.saturating_add(1)
                 }
-                _ => 0,
+                Some(_) => 0,
+                None => subscriber.page.idle_repeats.max(1),
             };
             let key = subscriber.page.key;
             refetches::announce(shared, Step::Signalled { key, idle_repeats });
         }
-        shared
-            .recordings
-            .stats
-            .record_refetch(page.stats().map(Arc::as_ref), signal, due.waited);
+        let stats = &shared.recordings.stats;
+        match &page.signal {
+            Some(signal) => stats.record_refetch(page.stats().map(Arc::as_ref), signal, due.waited),
+            None => stats.count_verification(),
+        }
         let mut state = lock(&subscriber.state);
         state.queued = None;
-        state.due = Some(DueSignal {
-            reason: signal.reason,
-            is_unconfirmed: signal.is_unconfirmed,
-            is_second_unsure: page.is_second_unsure,
-        });
+        if let Some(signal) = &page.signal {
+            state.due = Some(DueSignal {
+                reason: signal.reason,
+                is_unconfirmed: signal.is_unconfirmed,
+                is_second_unsure: page.is_second_unsure,
+            });
+        } else {
+            state.verification = Stage::Due;
+        }
         state.wake_readers();
     }
 }

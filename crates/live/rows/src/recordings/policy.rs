@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::id::RouteDigest;
-use crate::config::{Mode, RecordingsConfig, RouteConfig};
+use crate::config::{Mode, RecordingsConfig, RouteConfig, VerifyAfter};
 use crate::live::tables::{matches_route, split_route};
 
 /// In `allow_writes`, the stored session is a table whose columns are its keys.
@@ -144,6 +144,11 @@ impl RecordingsConfig {
         scoped.any(|(_, routes)| matches_route(routes, route))
     }
 
+    pub(super) fn verify_after_of(&self, route: &str) -> VerifyAfter {
+        let own = self.route(route).and_then(|route| route.verify_after);
+        own.unwrap_or(self.verify_after)
+    }
+
     /// The further tables that the pages of `route` follow.
     pub(super) fn followed_tables(&self, route: &str) -> &[String] {
         self.route(route).map_or(&[], |route| &route.follow)
@@ -219,6 +224,7 @@ mod tests {
             name: "/a".to_owned(),
             mode: Mode::Notify,
             follow: Vec::new(),
+            verify_after: None,
         };
         let config = RecordingsConfig {
             routes: vec![route],
@@ -239,6 +245,7 @@ mod tests {
                 name: (*name).to_owned(),
                 mode: *mode,
                 follow: Vec::new(),
+                verify_after: None,
             });
             let config = RecordingsConfig {
                 routes: routes.collect(),

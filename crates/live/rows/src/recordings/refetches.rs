@@ -136,8 +136,10 @@ pub(super) fn start(shared: &Shared, id: &mut RecordingId, replaces: Option<&str
     let replaced = replaced(*id, replaces);
     let permit = replaced.and_then(|old| lock(&recordings.permits).redeem(old.key()));
     id.idle_repeats = permit.unwrap_or(0);
-    if let Some(replaced) = replaced.as_ref().map(RecordingId::key) {
+    if let Some(replaced) = replaced {
+        id.continue_page(&replaced);
         let key = id.key();
+        let replaced = replaced.key();
         announce(shared, Step::Replacing { key, replaced });
     }
     if lock(&recordings.writing_routes).contains(&route) {

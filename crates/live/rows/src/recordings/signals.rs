@@ -15,6 +15,7 @@ use super::lifetime::expiry;
 use super::page::Page;
 use super::statements;
 use super::stats::PageStats;
+use super::verification::{self, Coverage};
 use crate::shared::Shared;
 
 /// How long a signal waits for the replicas before the page receives `unsure`.
@@ -29,6 +30,7 @@ pub(super) struct Started {
     pub(super) events: BoxStream<'static, WatchEvent>,
     pub(super) stats: PageStats,
     pub(super) reads_replica: bool,
+    pub(super) coverage: Coverage,
     /// See [`statements::Resolved::obstructing_catalog`].
     pub(super) obstructing_catalog: Option<Weak<Catalog>>,
 }
@@ -43,9 +45,11 @@ impl Started {
             shared,
             self.obstructing_catalog
         ));
+        let mut verification = pin!(verification::run(shared, page, id, self.coverage));
         loop {
             let event = tokio::select! {
                 event = follower.run(self.events.next()) => event?,
+                never = &mut verification => match never {},
                 // The page's next recording may be followed better.
                 () = &mut replaced => return Ok(expiry(Trigger::Interruption)),
                 () = page.wait_until_superseded() => {

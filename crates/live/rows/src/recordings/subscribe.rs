@@ -2,7 +2,7 @@
 //!
 //! The ID is the whole capability, so they need no token. Their position is 0 at first, 1 after
 //! `unsure`, and 2 after the last item. Each change of the page's mode adds 3, and so does an
-//! ordinary `unsure` that replaces an unconfirmed one.
+//! ordinary `unsure` that replaces an unconfirmed one, and each stage of a verification.
 //!
 //! A scope such as `recording:failed/ID` reports what has become of a signal of `ID`. It has no
 //! item, but receives the page's mode, so that a page which keeps retrying can be turned off.
@@ -24,6 +24,7 @@ use wire::{Cursor, Epoch, Seq};
 use super::pacing::Outcome;
 use super::page::{DueSignal, Status, Subscriber};
 use super::request::is_part;
+use super::verification::Stage;
 use super::{follow, later};
 use crate::config::Mode;
 use crate::service::Rows;
@@ -40,8 +41,10 @@ const LAST_STAGE: u64 = 2;
 /// What a page says about a signal.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Report {
-    /// Its refetch has changed nothing.
-    Unchanged,
+    /// Whether the response to its refetch differs from the previous one.
+    Compared {
+        is_different: bool,
+    },
     Ended(Outcome),
 }
 
@@ -49,7 +52,9 @@ pub(super) enum Report {
 fn parse_report(scope: &str) -> Option<(Report, &str)> {
     let (word, target) = scope.strip_prefix(PREFIX)?.split_once('/')?;
     let report = match word {
-        "unchanged" => Report::Unchanged,
+        "unchanged" | "different" => Report::Compared {
+            is_different: word == "different",
+        },
         "failed" => Report::Ended(Outcome::Failed),
         "declined" => Report::Ended(Outcome::Declined),
         "cached" => Report::Ended(Outcome::Cached),
@@ -159,6 +164,7 @@ impl Subscription for RecordingSubscription {
         let status = self.subscriber.status();
         let mut position = Position {
             mode_changes: status.mode_changes,
+            verification: status.verification,
             ..Position::default()
         };
         if let Some(due) = status.due {
@@ -189,6 +195,7 @@ struct Position {
     stage: u64,
     has_second_unsure: bool,
     mode_changes: u64,
+    verification: Stage,
 }
 
 impl Position {
@@ -204,7 +211,8 @@ impl Position {
     }
 
     fn cursor(self) -> Cursor {
-        let rounds = self.mode_changes + u64::from(self.has_second_unsure);
+        let rounds =
+            self.mode_changes + u64::from(self.has_second_unsure) + self.verification as u64;
         cursor(self.stage + (LAST_STAGE + 1) * rounds)
     }
 }
@@ -215,6 +223,7 @@ impl Reader for RecordingReader {
             due,
             mode,
             mode_changes,
+            verification,
         } = self.subscriber.status();
         if self.position.mode_changes < mode_changes {
             self.position.mode_changes = mode_changes;
@@ -222,6 +231,19 @@ impl Reader for RecordingReader {
                 kind: Kind::Frame("mode"),
                 cursor: self.position(),
                 data: json!({ "op": "mode", "mode": mode }).to_string().into(),
+                scope: 0,
+            });
+        }
+        if self.position.verification < verification {
+            self.position.verification = verification;
+            let state = match verification {
+                Stage::Due => "due",
+                Stage::Early | Stage::Overdue => "overdue",
+            };
+            batch.push(Item {
+                kind: Kind::Frame("verify"),
+                cursor: self.position(),
+                data: json!({ "op": "verify", "state": state }).to_string().into(),
                 scope: 0,
             });
         }

@@ -77,8 +77,15 @@ fn sweep(shared: &Shared) {
     let position = shared.matcher(|matcher| matcher.start_position());
     recordings.replicas.note_position(position, now);
     let (waiting, longest_wait) = lock(&recordings.pacer).sweep(now, Delivery::is_wanted);
+    // A subscriber's lock precedes that of the pacer.
+    let overdue = Vec::from_iter(lock(&recordings.pacer).overdue_verifications(now).cloned());
+    for delivery in &overdue {
+        delivery.note_overdue();
+    }
     let followed = lock(&recordings.following).len();
-    recordings.stats.sample(followed, waiting, longest_wait);
+    recordings
+        .stats
+        .sample(followed, waiting, longest_wait, overdue.len());
 }
 
 /// Keeps the start position close to the stream's. Reads do that too, but only when a result is

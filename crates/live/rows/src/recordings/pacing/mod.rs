@@ -11,6 +11,7 @@
 //!
 //! A refetch that takes seconds is paid for over many turns, so that other routes can pass. A
 //! route also waits while more of its slow refetches are running than the budget has seconds.
+//! Verifications take a turn only while nothing else waits, and leave the burst to the others.
 //!
 //! `queue` orders the refetches of a route, `costs` prices them, and `crowds` holds the viewers of
 //! a cached page until one has renewed it. `progress` follows each signal, and corrects its price.
@@ -36,6 +37,7 @@ use self::progress::Sent;
 pub(super) use self::progress::{Event, Outcome, Progress};
 use self::queue::Queue;
 pub(super) use self::queue::Urgency;
+use super::verification::BUDGET_WAIT;
 
 /// How far refetches can run ahead of the budget, and a route's sign-outs ahead of its share.
 const BURST: Duration = Duration::from_secs(1);
@@ -83,6 +85,8 @@ pub(super) struct Refetch<T> {
 #[derive(Debug)]
 pub(super) struct Pacer<T> {
     accounts: BTreeMap<Route, Account<T>>,
+    /// Each joins the account of its route when the budget is idle.
+    verifications: Queue<Refetch<T>>,
     pub(super) progress: Progress,
     costs: Costs,
     crowds: Crowds<Refetch<T>>,
@@ -145,6 +149,7 @@ impl<T> Pacer<T> {
     pub(super) fn new(now: Instant) -> Self {
         Self {
             accounts: BTreeMap::new(),
+            verifications: Queue::new(),
             progress: Progress::default(),
             costs: Costs::default(),
             crowds: Crowds::new(),
@@ -204,6 +209,38 @@ impl<T> Pacer<T> {
     }
 
     pub(super) fn push(&mut self, refetch: Refetch<T>) {
+        if refetch.urgency == Urgency::Verification {
+            self.verifications
+                .push(refetch.urgency, refetch.origin, refetch);
+        } else {
+            self.push_to_account(refetch);
+        }
+    }
+
+    /// When the next verification can take a turn. `None` while other refetches wait.
+    fn verification_at(&self) -> Option<Instant> {
+        let has_turn =
+            !self.verifications.is_empty() && !self.accounts.values().any(Account::needs_turn);
+        has_turn.then(|| self.paid_at.checked_sub(TURN_MAX).unwrap_or(self.paid_at))
+    }
+
+    fn release_verification(&mut self, now: Instant, is_wanted: impl Fn(&T) -> bool) {
+        if self.verification_at().is_some_and(|time| time <= now) {
+            let mut waiting = std::iter::from_fn(|| self.verifications.pop());
+            if let Some(refetch) = waiting.find(|refetch| is_wanted(&refetch.item)) {
+                self.push_to_account(refetch);
+            }
+        }
+    }
+
+    /// The verifications that have waited too long for the budget.
+    pub(super) fn overdue_verifications(&self, now: Instant) -> impl Iterator<Item = &T> {
+        let waiting = self.verifications.items();
+        let overdue = waiting.filter(move |refetch| now - refetch.queued_at >= BUDGET_WAIT);
+        overdue.map(|refetch| &refetch.item)
+    }
+
+    fn push_to_account(&mut self, refetch: Refetch<T>) {
         let entry = self.accounts.entry(refetch.route.clone());
         let account = entry.or_insert_with(Account::new);
         account.served = account.served.max(self.served_min);
@@ -226,6 +263,7 @@ impl<T> Pacer<T> {
         while let Some(wave) = self.crowds.take_wave(now) {
             wave.into_iter().for_each(|refetch| self.push(refetch));
         }
+        self.release_verification(now, &is_wanted);
         while self.paid_at <= now + BURST {
             let accounts = self.accounts.iter_mut();
             let mut waiting = Vec::from_iter(accounts.filter(|(route, account)| {
@@ -280,7 +318,8 @@ impl<T> Pacer<T> {
             account.can_take_turn(self.progress.running_count(route), budget)
         });
         let turn_at = is_needed.then(|| self.paid_at.checked_sub(BURST).unwrap_or(self.paid_at));
-        turn_at.into_iter().chain(self.crowds.next_wave_at()).min()
+        let times = [turn_at, self.verification_at(), self.crowds.next_wave_at()];
+        times.into_iter().flatten().min()
     }
 
     /// Drops the items that are no longer wanted. Returns the number of the others, and how long
@@ -292,6 +331,8 @@ impl<T> Pacer<T> {
     ) -> (usize, Duration) {
         self.crowds.sweep(now);
         self.progress.sweep(now);
+        self.verifications
+            .retain(|refetch| is_wanted(&refetch.item));
         for account in self.accounts.values_mut() {
             account.waiting.retain(|refetch| is_wanted(&refetch.item));
         }
@@ -329,7 +370,7 @@ fn admit<T>(
     let route_price = price.unwrap_or_else(|| refetch.cost.min(UNCONFIRMED_COST_MAX));
     let price = route_price.max(refetch.own_price);
     let reaction = match refetch.urgency {
-        Urgency::Doubt => REACTION_TO_DOUBT,
+        Urgency::Doubt | Urgency::Verification => REACTION_TO_DOUBT,
         Urgency::Change | Urgency::SignOut => REACTION,
     };
     // Half of all renders take longer than their price.
@@ -349,7 +390,7 @@ fn admit<T>(
         price,
         route_price,
         charged: price,
-        changed_at: (refetch.urgency != Urgency::Doubt).then_some(refetch.queued_at),
+        changed_at: (refetch.urgency > Urgency::Doubt).then_some(refetch.queued_at),
         since: now,
         is_shareable: refetch.crowd.is_some(),
     };

@@ -18,6 +18,7 @@ const CHANGES_IN_A_ROW_MAX: u32 = 9;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Urgency {
+    Verification,
     /// `unsure` or `expired`.
     Doubt,
     Change,
@@ -55,7 +56,7 @@ impl<T> Queue<T> {
         let rotation = match urgency {
             Urgency::SignOut => &mut self.sign_outs,
             Urgency::Change => &mut self.changes,
-            Urgency::Doubt => &mut self.doubts,
+            Urgency::Doubt | Urgency::Verification => &mut self.doubts,
         };
         rotation.push(origin, item);
     }

@@ -2,6 +2,7 @@
 
 mod bounds;
 mod outcomes;
+mod verifications;
 
 use proptest::prelude::*;
 

@@ -12,7 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use matcher::Trigger;
 use serde::Serialize;
 
-use super::route::{Cause, CauseReport, RouteReport, RouteSummary};
+use super::cause::Cause;
+use super::route::{CauseReport, RouteReport, RouteSummary};
 use super::{OTHER_ROUTES, needless};
 use crate::config::RecordingsConfig;
 use crate::live::tables::ignored_in_route;
@@ -69,6 +70,7 @@ pub(super) fn for_route(report: &RouteReport, config: &RecordingsConfig) -> Vec<
     for cause in recent {
         advice.extend(for_cause(cause, summary.is_restless));
     }
+    advice.extend(unsignalled_changes(summary));
     advice.extend(proxy_cache(summary));
     advice.extend(delays(summary, config).filter(|_| !summary.is_failing));
     advice.extend(cache_hits(summary));
@@ -260,6 +262,27 @@ fn delays(summary: &RouteSummary, config: &RecordingsConfig) -> Option<Advice> {
     (summary.delayed.recent > 0).then(|| Advice::new("Delayed by the budget", text))
 }
 
+fn unsignalled_changes(summary: &RouteSummary) -> Option<Advice> {
+    let text = format!(
+        "{} found a change that no recorded statement has shown. If it comes from tables of this \
+         database, as through a cache, name them to have it shown at once. If it comes from the \
+         clock or another service, it is shown within `verify_after`, or within five minutes if \
+         every response differs.",
+        plural(
+            summary.unsignalled_changes.total,
+            "verification has",
+            "verifications have"
+        ),
+    );
+    let name = serde_json::Value::from(&*summary.name);
+    summary.has_unsignalled_changes.then(|| Advice {
+        fix: Some(format!(
+            "[[recordings.routes]]\nname = {name}\nfollow = [\"TABLE\"]"
+        )),
+        ..Advice::new("Changes without a signal", text)
+    })
+}
+
 fn proxy_cache(summary: &RouteSummary) -> Option<Advice> {
     let text = format!(
         "A cache that refetches do not renew, such as a proxy's, serves this route. In the last \
@@ -284,8 +307,8 @@ pub(super) fn notify_lines(route: &str) -> String {
 fn cache_hits(summary: &RouteSummary) -> Option<Advice> {
     let text = format!(
         "In the last five minutes, requests had {} in a page or fragment cache. The statements \
-         behind a hit are not recorded, so their changes show only with a refetch, which comes \
-         within a minute. Name their tables in the recording's `tables` (with the recorder's \
+         behind a hit are not recorded, so their changes show only with the page's next \
+         verification. Name their tables in the recording's `tables` (with the recorder's \
          `follow`), or stop caching that part.",
         plural(summary.cache_hits.recent, "hit", "hits"),
     );

@@ -79,6 +79,8 @@ pub(super) struct Totals {
     pub(super) lagging: LaggingStatements,
     pub(super) refetch_lag: Histogram,
     pub(super) refused: Counter,
+    pub(super) verifications: Counter,
+    pub(super) overdue_verifications: Gauge,
     outcomes: CounterByLabel,
     slowed_results: Gauge,
     refetches: CounterByLabel,
@@ -108,6 +110,8 @@ impl Totals {
         let totals = Self {
             refetch_lag,
             refused: add(registry, "refused", "Calls without a token that can record"),
+            verifications: add(registry, "verifications", "Verifications sent to pages"),
+            overdue_verifications: add(registry, "overdue_verifications", "Pages lacking budget"),
             outcomes: add(registry, "outcomes", "What became of signals and retries"),
             requests: add(registry, "requests", "Recordings received"),
             followed: add(

@@ -1,11 +1,13 @@
 //! Why pages refetch, by route.
 //!
 //! `route` counts, `loops` finds pages that never rest, `needless` finds columns that no page
-//! shows, `empty` finds routes without statements, `advice` turns the counts into fixes, and
-//! `metrics` has the totals. Backends choose the names of routes and their statements, so every
-//! collection and text is bounded. Nothing here contains a parameter, a literal or an ID.
+//! shows, `empty` finds routes without statements, `verifications` finds routes that miss changes,
+//! `advice` turns the counts into fixes, and `metrics` has the totals. Backends choose the names of
+//! routes and their statements, so every collection and text is bounded. Nothing here contains a
+//! parameter, a literal or an ID.
 
 mod advice;
+mod cause;
 mod count;
 mod empty;
 mod lagging;
@@ -13,6 +15,7 @@ mod loops;
 mod metrics;
 mod needless;
 mod route;
+mod verifications;
 mod writes;
 
 use std::collections::BTreeMap;
@@ -103,6 +106,10 @@ impl RecordingStats {
         }
     }
 
+    pub(super) fn count_verification(&self) {
+        self.totals.verifications.inc();
+    }
+
     /// Counts what has become of a signal.
     pub(super) fn record_progress(&self, route: &Route, event: &Event) {
         let name = match route {
@@ -124,8 +131,15 @@ impl RecordingStats {
         Minute::between(self.created_at, Instant::now())
     }
 
-    /// Called every second, with the recordings that have a task and the signals that wait.
-    pub(super) fn sample(&self, followed: usize, waiting: usize, longest_wait: Duration) {
+    /// Called every second, with the recordings that have a task, the signals that wait, and the
+    /// verifications that are overdue.
+    pub(super) fn sample(
+        &self,
+        followed: usize,
+        waiting: usize,
+        longest_wait: Duration,
+        overdue: usize,
+    ) {
         let now = Instant::now();
         let mut routes = lock(&self.routes);
         if routes.len() >= ROUTES_MAX {
@@ -135,6 +149,7 @@ impl RecordingStats {
         let totals = &self.totals;
         totals.restless_routes.set(restless.count() as i64);
         totals.followed.set(followed as i64);
+        totals.overdue_verifications.set(overdue as i64);
         totals.waiting_signals.set(waiting as i64);
         totals.longest_wait.set(longest_wait.as_secs_f64());
     }

@@ -6,23 +6,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use database::Table;
 use database::identity::Digest;
 use matcher::{Query, Reason, Signal, StatementWrite, Trigger};
 use mutex::lock;
-use serde::{Serialize, Serializer};
+use serde::Serialize;
 use sql::Outline;
 use tracing::warn;
 
 use super::advice::Advice;
+use super::cause::{COLUMNS_MAX, Cause};
 use super::count::{Count, Counter, Minute};
 use super::empty::EmptyRecordings;
 use super::loops::Loops;
-use super::metrics::{Totals, trigger_label};
+use super::metrics::Totals;
+use super::verifications::Verifications;
 use super::writes;
 use crate::config::{Mode, RecordingsConfig};
-use crate::diagnosis::old_values::old_values_sql;
-use crate::diagnosis::stats::table_name;
 use crate::recordings::pacing::Outcome;
 use crate::recordings::policy::Write;
 use crate::recordings::request::RecordingRequest;
@@ -33,9 +32,6 @@ const CAUSES_MAX: usize = 50;
 
 /// Beyond this many, the most precisely followed statement is dropped.
 const FINDINGS_MAX: usize = 20;
-
-/// A write that changes more columns is counted for its table alone.
-const COLUMNS_MAX: usize = 10;
 
 const TEXT_BYTES_MAX: usize = 2_000;
 
@@ -84,6 +80,7 @@ struct State {
     unsure: Counter,
     expired: Counter,
     unchanged: Counter,
+    verifications: Verifications,
     delayed: Counter,
     delay_sum_ms: Counter,
     causes: BTreeMap<Cause, CauseStats>,
@@ -97,25 +94,6 @@ struct CauseStats {
     unchanged: Counter,
     /// The text of its `query`.
     statement: Option<String>,
-}
-
-/// Why a page was signalled.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-pub(super) struct Cause {
-    #[serde(rename = "cause", serialize_with = "serialize_trigger")]
-    pub(super) trigger: Trigger,
-    /// True if a write during the request has touched a result, but no read has found a change.
-    pub(super) is_needless: bool,
-    /// As `recordings.ignore` names it.
-    pub(super) table: Option<String>,
-    /// Empty if rows were added or removed, or if the columns are unknown.
-    pub(super) columns: Vec<String>,
-    /// The name of the statement, if that is the cause rather than the write.
-    #[serde(skip)]
-    query: Option<String>,
-    /// The SQL that would give the table's changes their old values.
-    #[serde(skip)]
-    pub(super) old_values_sql: Option<String>,
 }
 
 #[derive(Debug, Serialize)]
@@ -141,6 +119,9 @@ pub(super) struct RouteSummary {
     expired: Count,
     /// The refetches that have changed nothing, as their pages report.
     unchanged: Count,
+    /// The verifications that have found a change, and whether one has in the last hour.
+    pub(super) unsignalled_changes: Count,
+    pub(super) has_unsignalled_changes: bool,
     /// The refetches that have waited for the budget, and their mean recent wait.
     pub(super) delayed: Count,
     pub(super) mean_delay_seconds: f64,
@@ -371,6 +352,20 @@ impl RouteStats {
         });
     }
 
+    /// Counts a verification.
+    pub(crate) fn record_verified(&self, is_different: bool) {
+        self.update(|state, minute| {
+            state
+                .verifications
+                .add(is_different, Instant::now(), minute)
+        });
+    }
+
+    /// True if verifications have shown that its pages have a blind spot.
+    pub(crate) fn misses_changes(&self, now: Instant) -> bool {
+        lock(&self.state).verifications.misses_changes(now)
+    }
+
     fn count_own_write(&self) {
         let mut is_new_loop = false;
         self.update(|state, minute| {
@@ -432,6 +427,8 @@ impl RouteStats {
             unsure: state.unsure.get(minute),
             expired: state.expired.get(minute),
             unchanged: state.unchanged.get(minute),
+            unsignalled_changes: state.verifications.different(minute),
+            has_unsignalled_changes: state.verifications.has_differed(now),
             delayed,
             mean_delay_seconds: delay_sum_seconds / delayed.recent.max(1) as f64,
             is_restless: state.loops.exists(minute),
@@ -507,36 +504,6 @@ impl Drop for OpenPage {
     }
 }
 
-impl Cause {
-    fn of(signal: &Signal) -> Self {
-        let table = signal.table().map(|table| &**table);
-        let query = signal.query.as_deref();
-        let names_columns = signal.columns.len() <= COLUMNS_MAX;
-        let columns = signal.columns.iter().filter(|_| names_columns);
-        let columns = columns.filter_map(|index| Some(table?.columns.get(*index)?.name.clone()));
-        let is_needless =
-            (signal.trigger, signal.reason) == (Trigger::WriteDuringRequest, Reason::Unsure);
-        let names_statement = is_needless
-            || matches!(
-                signal.trigger,
-                Trigger::CoarseWrite | Trigger::Clock | Trigger::Failure
-            );
-        let needs_old_values = is_needless || signal.trigger == Trigger::NoOldValues;
-        let source = query.zip(table).filter(|_| needs_old_values);
-        Self {
-            trigger: signal.trigger,
-            is_needless,
-            table: table.map(name_in_configuration),
-            columns: columns.collect(),
-            query: query
-                .filter(|_| names_statement)
-                .map(|query| query.name.clone()),
-            old_values_sql: source
-                .and_then(|(query, table)| old_values_sql(table, query.catalog.dialect)),
-        }
-    }
-}
-
 /// It is the same for a page and its refetch, unless their statements or values differ.
 fn results_digest(resolved: &Resolved) -> u64 {
     let digests = resolved.results.iter().map(|(query, inputs)| {
@@ -549,25 +516,11 @@ fn results_digest(resolved: &Resolved) -> u64 {
     digests.fold(0, u64::wrapping_add)
 }
 
-/// A qualified name is parsed as SQL, and so can need quotes.
-fn name_in_configuration(table: &Table) -> String {
-    let is_plain = |name: &str| name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'_'));
-    if table.is_visible || is_plain(&table.schema) && is_plain(&table.name) {
-        table_name(table)
-    } else {
-        table.sql_name()
-    }
-}
-
 /// The statement without its literals, or `None` for a query that stands for a whole table.
 fn statement_text(query: &Query) -> Option<String> {
     let outline = Outline::of(&query.plan.select.sql, query.catalog.dialect);
     let has_columns = !query.plan.columns.is_empty();
     has_columns.then(|| shorten(&outline.redacted, TEXT_BYTES_MAX).into())
-}
-
-fn serialize_trigger<S: Serializer>(trigger: &Trigger, serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.serialize_str(trigger_label(*trigger))
 }
 
 /// Keeps `bytes_max` of a longer text, from its start and its end. An ORM's statements on one table
