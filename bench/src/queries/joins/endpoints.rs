@@ -11,6 +11,7 @@ mod site;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use testkit::process::ServerProcess;
 use tokio::time::{Instant, sleep};
 
 pub(super) use self::application::Endpoint;
@@ -40,6 +41,12 @@ const SLOW_RENDER_TIME: Duration = Duration::from_millis(100);
 
 /// With the default of 1, a thousand slow pages would take 100 s, and as long after a restart.
 const STAMPEDE_BUDGET: f64 = 8.0;
+
+/// By then, the interval of each page's verifications has reached its maximum.
+const VERIFICATION_GROWTH_S: u64 = 600;
+
+/// In this time, each page is verified or has a change.
+const VERIFICATION_PERIOD_S: u64 = 300;
 
 /// What a period of writes has cost. CPU time is in milliseconds.
 struct Usage {
@@ -78,11 +85,10 @@ impl Joins<'_> {
         site.wait_for_rest().await?;
         let load = self.load(TRACKER_MIX, 20, 15);
         let usage = measure(&mut trial, &site, server.pid(), load).await?;
-        let [rate, per_change, postgres_cpu, total_cpu] = usage.figures();
+        let [_, per_change, postgres_cpu, total_cpu] = usage.figures();
         trial.deliveries.wait_for_writes().await?;
         let latency = trial.take_latencies(|_| true);
         let mut figures = vec![
-            rate.aim(pages.len() as f64 / POLL_INTERVAL.as_secs_f64() / 10.0),
             per_change.aim(1.2),
             postgres_cpu,
             total_cpu,
@@ -101,12 +107,33 @@ impl Joins<'_> {
         }
         site.verify().await?;
         figures.extend(resident_memory(&server)?);
+        drop(site);
+        let rate = self.verified_rate(&mut trial, &server, &pages).await?;
+        let polling_rate = pages.len() as f64 / POLL_INTERVAL.as_secs_f64();
+        figures.insert(0, rate.aim(polling_rate / 15.0));
         figures.extend(peers);
         Ok(Section {
             title: "Endpoints: 1,000 users, beside polling and NOTIFY",
             file: "endpoints-load",
             figures,
         })
+    }
+
+    /// The requests per second for changes and verifications, once their intervals have grown.
+    async fn verified_rate(
+        &self,
+        trial: &mut Trial,
+        server: &ServerProcess,
+        pages: &[Address],
+    ) -> anyhow::Result<Figure> {
+        let mut site = Site::new(trial, Some(server), Duration::ZERO).await?;
+        site.is_verified = true;
+        site.open_live(pages, server.http(), CONCURRENCY).await?;
+        let growth = self.load(TRACKER_MIX, 20, VERIFICATION_GROWTH_S);
+        trial.write(growth).await?;
+        let load = self.load(TRACKER_MIX, 20, VERIFICATION_PERIOD_S);
+        let [rate, ..] = measure(trial, &site, None, load).await?.figures();
+        Ok(rate)
     }
 
     async fn peers(&self, trial: &mut Trial, pages: &[Address]) -> anyhow::Result<Vec<Figure>> {

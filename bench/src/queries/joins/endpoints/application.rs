@@ -123,12 +123,18 @@ impl Application {
         Ok(self.render(endpoint, user).await?.body.finish())
     }
 
-    /// Returns a digest of the response, and the ID of its recording.
-    pub(super) async fn get(&self, endpoint: Endpoint, user: u32) -> anyhow::Result<(u64, String)> {
+    /// Returns a digest of the response, and the ID of its recording. A refetch can name the
+    /// recording that it `replaces`.
+    pub(super) async fn get(
+        &self,
+        endpoint: Endpoint,
+        user: u32,
+        replaces: Option<&str>,
+    ) -> anyhow::Result<(u64, String)> {
         let worker = self.workers.acquire().await?;
         let started = Instant::now();
         let name = endpoint.name();
-        let body = json!({ "name": name });
+        let body = json!({"name": name, "refetch": replaces.is_some(), "replaces": replaces});
         let created = self.call(Request::post("/"), "", &body).await;
         let id = created.as_ref().and_then(|created| created["id"].as_str());
         let render = self.render(endpoint, user).await?;

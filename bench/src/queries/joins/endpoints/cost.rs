@@ -49,7 +49,7 @@ impl Joins<'_> {
 /// Records requests whose pages never subscribe.
 async fn view(site: &Site, pages: &[Address]) -> anyhow::Result<()> {
     for (endpoint, user) in pages {
-        site.application.get(*endpoint, *user).await?;
+        site.application.get(*endpoint, *user, None).await?;
     }
     Ok(())
 }

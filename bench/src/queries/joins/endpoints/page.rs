@@ -70,7 +70,7 @@ impl Page {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             ticks.tick().await;
-            self.load().await?;
+            self.load(None).await?;
         }
     }
 
@@ -83,7 +83,7 @@ impl Page {
             notifications.changed().await?;
             self.wait_for_turn().await;
             notifications.mark_unchanged();
-            self.load().await?;
+            self.load(None).await?;
         }
     }
 
@@ -92,12 +92,19 @@ impl Page {
         self: Rc<Self>,
         server: SocketAddr,
         start_time: Duration,
+        is_verified: bool,
     ) -> anyhow::Result<()> {
-        let mut socket = Socket::new(server, self.user, &self.load().await?);
+        let mut id = self.load(None).await?;
+        let mut socket = Socket::new(server, self.user, &id);
+        socket.is_verified = is_verified;
         sleep(start_time).await;
         let mut doubts = 0;
         loop {
             if !self.next_signal(&mut socket).await? {
+                // Verifications are too far apart for the delay to grow.
+                if is_verified {
+                    doubts = 0;
+                }
                 let delay = backoff(DOUBT_DELAY_MIN, doubts, 0.25);
                 doubts += 1;
                 let change = async {
@@ -112,7 +119,8 @@ impl Page {
                 doubts = 0;
             }
             self.wait_for_turn().await;
-            socket.replace(&self.load().await?);
+            id = self.load(is_verified.then_some(id.as_str())).await?;
+            socket.replace(&id);
         }
     }
 
@@ -123,6 +131,10 @@ impl Page {
             let reason = frame["changes"][0]["reason"].as_str();
             if frame["t"] == "ack" {
                 self.is_resting.set(true);
+            } else if socket.is_verified && frame["t"] == "verify" {
+                ensure!(frame["state"] == "due", "a verification has lacked budget");
+                self.is_resting.set(false);
+                return Ok(false);
             } else if let Some(reason) = reason {
                 self.is_resting.set(false);
                 self.take_pending(true);
@@ -142,8 +154,9 @@ impl Page {
     }
 
     /// Returns the ID of the response's recording.
-    async fn load(&self) -> anyhow::Result<String> {
-        let (body, id) = Box::pin(self.application.get(self.endpoint, self.user)).await?;
+    async fn load(&self, replaces: Option<&str>) -> anyhow::Result<String> {
+        let request = self.application.get(self.endpoint, self.user, replaces);
+        let (body, id) = Box::pin(request).await?;
         self.is_resting.set(false);
         self.shown.set(body);
         self.requests.set(self.requests.get() + 1);
@@ -175,6 +188,8 @@ struct Socket {
     scope: String,
     is_requested: bool,
     has_ended: bool,
+    /// False to ignore verifications.
+    is_verified: bool,
     /// Earlier subscriptions, which stay until that one is acknowledged.
     held: Vec<String>,
 }
@@ -189,6 +204,7 @@ impl Socket {
             scope: format!("recording:{id}"),
             is_requested: false,
             has_ended: false,
+            is_verified: false,
             held: Vec::new(),
         }
     }

@@ -42,6 +42,8 @@ pub(crate) struct Site {
     pub(crate) pages: Vec<Rc<Page>>,
     /// The time that a browser needs from a first response to its subscription.
     pub(super) start_time: Duration,
+    /// True if its pages refetch for verifications, and so never come to rest.
+    pub(super) is_verified: bool,
     deliveries: Deliveries,
     tasks: JoinSet<()>,
 }
@@ -62,6 +64,7 @@ impl Site {
             application: Rc::new(application),
             pages: Vec::new(),
             start_time: Duration::ZERO,
+            is_verified: false,
             deliveries: trial.deliveries.clone(),
             tasks: JoinSet::new(),
         })
@@ -120,7 +123,7 @@ impl Site {
             let first = self.pages.len();
             for address in batch {
                 let page = self.add(*address);
-                self.spawn(page.follow(server, self.start_time));
+                self.spawn(page.follow(server, self.start_time, self.is_verified));
             }
             let is_open = |page: &Rc<Page>| page.is_resting.get() || page.requests.get() > 1;
             self.wait_until("open", || self.pages[first..].iter().all(is_open))
