@@ -14,7 +14,8 @@ from waiting import wait_for
 from websockets.sync.client import ClientConnection
 
 PYTHON_PATH = f"{HERE / 'back_ends'}:{HERE.parents[1] / 'clients/python/src'}"
-RECORDINGS = "[recordings]\nrefetch_budget = 1000\n"
+# The tests count requests.
+RECORDINGS = '[recordings]\nrefetch_budget = 1000\nverify_after = "off"\n'
 SCHEMA = """
 pragma journal_mode = wal;
 create table articles (id integer primary key, title text);

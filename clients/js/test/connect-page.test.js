@@ -342,7 +342,6 @@ test("a read that is not live says why, once", async (t) => {
   await rest();
   assert.deepEqual(warnings, [
     `Tidings: POST ${APP}/search is not live: add it to the middleware's post_reads`,
-    `Tidings: POST ${APP}/rpc is not live: if it is a read, add it to isRead`,
   ]);
 });
 

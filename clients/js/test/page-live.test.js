@@ -15,6 +15,9 @@ const CONFIG = `
 url = "sqlite:app.db"
 [recordings]
 tables = ["*"]
+[[recordings.routes]]
+name = "/verified"
+verify_after = "1s"
 `;
 const SELECT = "select id, title from tasks order by id";
 
@@ -31,7 +34,8 @@ describe("a live page", { skip }, () => {
     if (!started?.ok) return [await run(), "unavailable"];
     const { id } = await started.json();
     const result = await run();
-    const body = JSON.stringify({ statements: [{ sql: SELECT, params: [] }] });
+    const name = site.requests.at(-1).path;
+    const body = JSON.stringify({ name, statements: [{ sql: SELECT, params: [] }] });
     const headers = { "Content-Type": "application/json" };
     await fetch(`${url}/${id}`, { method: "PUT", headers, body }).catch(() => undefined);
     return [result, id];
@@ -64,6 +68,17 @@ describe("a live page", { skip }, () => {
     assert.equal(header("Cross-Origin-Resource-Policy"), "cross-origin");
     const cached = await fetch(url, { headers: { "If-None-Match": header("ETag") } });
     assert.equal(cached.status, 304);
+  });
+
+  test("a verification shows a value that is not in the database", async (t) => {
+    const { render } = site;
+    let cached = 10;
+    site.render = (request) => `<header>Total ${cached}</header>${render(request)}`;
+    const page = await browser.newPage();
+    t.after(() => page.close().then(() => Object.assign(site, { render })));
+    await page.goto(`${site.url}/verified`);
+    // The first refetch can be for a table that was not followed yet.
+    for (cached of [20, 30]) await page.getByText(`Total ${cached}`).waitFor();
   });
 
   test("it shows writes, also those during an outage in which it was opened", async (t) => {

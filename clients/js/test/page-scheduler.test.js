@@ -42,6 +42,33 @@ test("repeated doubts wait from a second to a minute", () => {
   assert.deepEqual(waits(2, "unsure", "changed", new Scheduler(() => 1)), [750, 1500]);
 });
 
+test("verifications delay neither each other nor a change, unless a cache repeats them", () => {
+  const scheduler = new Scheduler(() => 0);
+  for (let now = 0; now <= 600_000; now += 25_000) {
+    assert.deepEqual(waits(1, "verify", "unchanged", scheduler, now), [1000]);
+  }
+  assert.deepEqual(waits(1, "changed", "changed", scheduler, 601_000), [0]);
+  assert.deepEqual(waits(4, "verify", "unchanged"), [1000, 2000, 4000, 8000]);
+});
+
+test("any other reason replaces a verification, which replaces none", () => {
+  for (const reason of ["changed", "unsure", "expired"]) {
+    for (const [first, second] of [
+      ["verify", reason],
+      [reason, "verify"],
+    ]) {
+      for (const step of ["waiting", "running", "failed"]) {
+        const scheduler = new Scheduler(() => 0);
+        scheduler.signal(first, 0);
+        if (step !== "waiting") scheduler.start();
+        scheduler.signal(second, 1);
+        if (step === "failed") scheduler.finish("failed", 2);
+        assert.equal(scheduler.reason, reason, `${first}, ${second}, ${step}`);
+      }
+    }
+  }
+});
+
 test("a change ends the delay of a doubt, but a doubt does not delay a change", () => {
   const scheduler = new Scheduler(() => 0);
   scheduler.signal("unsure", 0);

@@ -33,8 +33,13 @@ describe("the page's script", { skip }, () => {
       }
     });
     await change();
-    assert.deepEqual([await page.textContent("body"), await page.title()], ["122", "2"]);
-    assert.deepEqual(await page.evaluate(() => events), ["changed", "tidings:updated"]);
+    assert.deepEqual([await page.textContent("body"), await page.title()], ["222", "2"]);
+    // The second is for the heading, which is outside the regions.
+    assert.deepEqual(await page.evaluate(() => events), [
+      "changed",
+      "tidings:updated",
+      "tidings:updated",
+    ]);
     assert.deepEqual([site.requests.length, site.refetches.length], [2, 1]);
     assert.equal(site.refetches[0].headers["tidings-record"], site.requests[0].id);
   });

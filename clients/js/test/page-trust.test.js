@@ -227,17 +227,12 @@ describe("a page with the page's script", { skip, concurrency: 2 }, () => {
     ]);
   });
 
-  test("a `notify` page shows no notice for a doubt without a write, but for a later one", async (t) => {
+  test("a `notify` page shows the notice for a doubt, also if the server has seen no write", async (t) => {
     const { page, send, outcome } = await open(t, () => "<p>Gallery");
-    const doubt = { op: "refetch", reason: "unsure", notify: true };
-    send({ t: "changes", changes: [{ ...doubt, unconfirmed: true }] });
-    await page.locator("html[data-tidings=stale]").waitFor();
-    assert.deepEqual(
-      [await outcome(), await page.locator(NOTICE).count()],
-      [["stale", "notify"], 0],
-    );
+    const doubt = { op: "refetch", reason: "unsure", notify: true, unconfirmed: true };
     send({ t: "changes", changes: [doubt] });
     await page.getByText("may have changed").waitFor();
+    assert.deepEqual(await outcome(), ["stale", "notify"]);
   });
 
   const GUARDS = {

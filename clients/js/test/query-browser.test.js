@@ -17,6 +17,8 @@ const CONFIG = `
 [database]
 url = "sqlite:app.db"
 [recordings]
+# The tests count requests.
+verify_after = "off"
 tables = ["*"]
 `;
 const SCHEMA = `create table words (id integer primary key, word text not null);

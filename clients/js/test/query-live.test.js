@@ -48,6 +48,8 @@ url = "sqlite:app.db"
 [recordings]
 tables = ["*"]
 refetch_budget = 1000
+# The tests count requests.
+verify_after = "off"
 `;
 const ROWS = 270;
 const SCHEMA = `create table counters (id integer primary key, value integer not null);

@@ -9,6 +9,7 @@ import { FRONT_ENDS } from "./scenarios/front-ends.js";
 import { READS } from "./scenarios/reads.js";
 import { openTab } from "./scenarios/tab.js";
 import { SCENARIOS } from "./scenarios/table.js";
+import { VERIFICATIONS } from "./scenarios/verification.js";
 import { launch, skip } from "./support/browser.js";
 import { isMatrix } from "./support/matrix.js";
 
@@ -39,7 +40,7 @@ describe("scenarios", { skip, concurrency: 3 }, () => {
     );
   }
 
-  for (const [index, scenario] of SCENARIOS.entries()) {
+  for (const [index, scenario] of [...SCENARIOS, ...VERIFICATIONS].entries()) {
     for (const name of frontEndsOf(scenario, index)) add(name, FRONT_ENDS[name], scenario);
   }
   for (const scenario of READS) add("reads", scenario.frontEnd, scenario);

@@ -127,6 +127,8 @@ export class ScriptedTidings {
   subscribed = new Set();
   /** The recordings whose refetch the page has reported as unchanged. */
   unchanged = [];
+  /** Those for which a verification has found a change. */
+  different = [];
   /** Its other reports, such as `failed/ID`. */
   reports = [];
   /** Set to false to acknowledge with `ack`. */
@@ -181,11 +183,17 @@ export class ScriptedTidings {
     this.send({ t: "changes", scope: `recording:${id}`, changes: [{ op: "refetch", reason }] });
   }
 
+  /** Asks for a verification of all that the page follows, or says that it is "overdue". */
+  verify(state = "due") {
+    for (const id of this.subscribed) this.send({ t: "verify", scope: `recording:${id}`, state });
+  }
+
   #receive({ t, scope }, subscribed) {
     const id = scope?.replace("recording:", "");
     if (t === "hello") this.send({ t, v: 1, heartbeat_ms: 3_600_000 });
-    if (t === "subscribe" && id.startsWith("unchanged/")) {
-      this.unchanged.push(id.replace("unchanged/", ""));
+    const [, comparison, compared] = /^(unchanged|different)\/(.*)/.exec(id) ?? [];
+    if (t === "subscribe" && comparison) {
+      this[comparison].push(compared);
       return this.ack(id);
     }
     if (t === "subscribe" && /^(cached|declined|failed)\//.test(id)) {

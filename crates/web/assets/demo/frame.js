@@ -67,8 +67,8 @@ export class Frame {
       this.#refetches.showClick(this, action);
     });
     page.addEventListener("tidings:refetch", (event) => {
-      if (this.#isSubmitting) return;
       const { reason } = /** @type {CustomEvent} */ (event).detail;
+      if (this.#isSubmitting || reason === "verify") return;
       this.#refetches.showSignal(this, reason, this.#newCauses());
     });
     page.addEventListener("tidings:updated", () => {

@@ -167,7 +167,9 @@ export class LiveRouter implements Observer {
     const after = rowsOf(this.#loads);
     if (!isFailed) this.#noteData(refetcher, withoutReferences(before), withoutReferences(after));
     this.#prefetchesResumeAt = performance.now() + PREFETCH_PAUSE_MS;
-    this.#follow(!after || before !== after);
+    // The rows of a document or a navigation differ from those of a refresh with the same data.
+    const isComparable = after && this.#shownRetries !== undefined && earlier.length === 1;
+    this.#follow(isComparable || (after && before === after) ? before !== after : undefined);
     // What has failed is not on the screen, or is new and shows its Suspense fallback.
     const retries = this.#shownRetries ?? (hasDocumentFault() ? 0 : SHOWN_RETRIES_MAX);
     this.#shownRetries = isFailed ? retries - 1 : SHOWN_RETRIES_MAX;
@@ -198,7 +200,7 @@ export class LiveRouter implements Observer {
     this.#mounted[0]?.();
   }
 
-  #follow(isChanged = true): void {
+  #follow(isChanged?: boolean): void {
     if (!this.isRecording) this.#refetcher?.stop();
     // For the refetcher, `follow` would be the end of the refresh.
     if (!this.isRecording || this.#refresh) return;

@@ -13,7 +13,7 @@ import { Follower } from "../refetch/follower.js";
 import { isQuiet } from "../refetch/quiet.js";
 import { REFETCH_TIMEOUT_MS, Refetcher } from "../refetch/refetcher.js";
 import type { Reason } from "../refetch/scheduler.js";
-import { hazard } from "../refetch/status/hazard.js";
+import { hazard, withoutNotice } from "../refetch/status/hazard.js";
 import { report } from "../refetch/status/status.js";
 import { type Reply, verdictOf } from "../refetch/verdict.js";
 import { warnNotLive } from "../refetch/warnings.js";
@@ -117,7 +117,7 @@ export class Components {
   async #refresh(due: LiveComponent[]): Promise<void> {
     const before = due.map(({ html, recording }) => ({ html, recording }));
     const lines = visibleText().split("\n");
-    const failure = await refreshTogether(due);
+    const failure = await refreshTogether(due, this.refetcher);
     if (failure)
       return this.refetcher.draft
         ? this.refetcher.finish("cancelled")
@@ -129,8 +129,8 @@ export class Components {
       after: visibleText().split("\n"),
     });
     const isChanged = due.some((live, index) => live.html !== before[index]?.html);
-    for (const { recording } of before)
-      if (recording && !isChanged) this.refetcher.reportUnchanged(recording);
+    for (const { recording, html } of before)
+      if (recording && html) this.refetcher.reportComparison(recording, isChanged);
     this.refetcher.finish(isChanged ? "changed" : "unchanged");
   }
 }
@@ -143,7 +143,10 @@ function waitsForDrafts(): boolean {
  * Returns any failure that may end. Livewire sends the refreshes in one request, which is
  * refused as a whole if the model of one row is deleted. Each half is then tried by itself.
  */
-async function refreshTogether(due: LiveComponent[]): Promise<Reply | undefined> {
+async function refreshTogether(
+  due: LiveComponent[],
+  refetcher: Refetcher,
+): Promise<Reply | undefined> {
   // The refresh of its parent can have removed a component.
   const shown = due.filter((live) => live.component.el.isConnected);
   const replies = await Promise.all(shown.map((live) => live.refresh()));
@@ -155,9 +158,10 @@ async function refreshTogether(due: LiveComponent[]): Promise<Reply | undefined>
   if (shown.length === 1) {
     warnNotLive("component", first.component.name, `its refresh got status ${replies[0]?.status}`);
     first.follow(undefined);
-    report(first, "stale", hazard("refused", first.component.el, "is no longer served"));
+    const refusal = hazard("refused", first.component.el, "is no longer served");
+    report(first, "stale", refetcher.isVerifying ? withoutNotice(refusal) : refusal);
     return undefined;
   }
   const firstHalf = refused.splice(0, Math.ceil(refused.length / 2));
-  return (await refreshTogether(firstHalf)) ?? refreshTogether(refused);
+  return (await refreshTogether(firstHalf, refetcher)) ?? refreshTogether(refused, refetcher);
 }

@@ -180,7 +180,7 @@ export class LiveKey {
     }
   }
 
-  #follow(isChanged = true): void {
+  #follow(isChanged?: boolean): void {
     if (!activeKeys.has(this)) return;
     const ids = [...this.#calls, this.#refusal].flatMap((call) => call?.ids ?? []);
     this.#refetcher.follow(ids, isChanged);

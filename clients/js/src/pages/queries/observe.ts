@@ -63,8 +63,8 @@ function observe(request: SentRequest): Observation {
   if (isQuery(request)) {
     const exchange = startExchange(`${method} ${url}?${body}`);
     if (!exchange) return { onResponse: ignore };
-    // A POST can renew the session, which a refetch must not do.
-    const isRefetch = exchange.isRefetch && method === "GET";
+    // A POST that has had no recording can be meant to renew the session.
+    const isRefetch = exchange.isRefetch && (method === "GET" || exchange.replaces);
     const added = isOwn(url) ? headersFor(isRefetch, exchange.replaces) : undefined;
     return { headers: added, onResponse: (reply) => receive(exchange, reply) };
   }

@@ -7,6 +7,7 @@ import { isQuiet, noteActivity, QUIET_MAX_MS, waitForQuiet } from "../refetch/qu
 import { currentRoute } from "../refetch/reader/use.js";
 import { Refetcher } from "../refetch/refetcher.js";
 import type { Reason } from "../refetch/scheduler.js";
+import { withoutNotice } from "../refetch/status/hazard.js";
 import { report } from "../refetch/status/status.js";
 import { Subscription } from "../refetch/subscription.js";
 import { warnNotLive } from "../refetch/warnings.js";
@@ -70,7 +71,7 @@ export class Connection {
     this.hasRefresh = Boolean(options.refresh);
     this.refetcher = new Refetcher(options.url, {
       kind: () => (waitsForDrafts(options) ? "protected" : "refresh"),
-      refetch: (reason) => this.#refetch(reason),
+      refetch: () => this.#refetch(),
       subscriptions: () => this.#subscriptions(),
       unrecordedCounts: () =>
         [...this.reads].map((read) => (read.signal && read.fault && read.unrecordedCount) || 0),
@@ -129,7 +130,8 @@ export class Connection {
     if (this.isClosed) return;
     const isSame = Boolean(read.body) && read.body === previous?.body;
     this.#isChanged ||= !isSame;
-    if (isSame && previous?.signal && previous.id) this.refetcher.reportUnchanged(previous.id);
+    if (read.body && previous?.body && previous.signal && previous.id)
+      this.refetcher.reportComparison(previous.id, !isSame);
     this.#lastRoute = currentRoute();
     if (previous && !read.id && read.fault === "new") {
       // It is polled, until the mode of its last recording forbids that.
@@ -244,7 +246,7 @@ export class Connection {
   checkOmitted(): void {
     this.fallback?.scheduleCheck();
     const omitted = shownReads(this.reads, currentRoute(), "").find((read) => read.isOmitted);
-    report(this, omitted && "stale", omitted && { ...outdatedHazard(omitted), notice: "none" });
+    report(this, omitted && "stale", omitted && withoutNotice(outdatedHazard(omitted)));
   }
 
   #endBatch(route: string): void {
@@ -283,7 +285,7 @@ export class Connection {
     return this.options.key !== undefined && this.reads.size > 0;
   }
 
-  async #refetch(reason: Reason): Promise<void> {
+  async #refetch(): Promise<void> {
     const { options, reads } = this;
     this.#noteLocation();
     const due = findDue(reads, this.#isSelective());
@@ -294,7 +296,7 @@ export class Connection {
     this.#isChanged = false;
     const hasWorked =
       !this.hasRefresh || (await this.#callRefresh(refresh, options.key && dueKeys));
-    const failures = (hasWorked && (await this.fallback?.repeatOmitted(reason))) || [];
+    const failures = (hasWorked && (await this.fallback?.repeatOmitted())) || [];
     // It has timed out, and another has begun.
     if (this.#running !== refresh) return;
     const hasFailed = !hasWorked || failures.length > 0;

@@ -43,7 +43,7 @@ interface Connection {
   readonly options: ConnectOptions;
   readonly reads: Reads;
   readonly due: Set<Read>;
-  readonly refetcher: object;
+  readonly refetcher: { reason: Reason; isRefetching: boolean };
   readonly hasRefresh: boolean;
   readonly isSettled: boolean;
   checkOmitted(): void;
@@ -113,8 +113,8 @@ export class Fallback {
   }
 
   /** Repeats the signalled reads that the refresh has not. Returns the temporary failures. */
-  async repeatOmitted(reason: Reason): Promise<Reply[]> {
-    const { due } = this.#connection;
+  async repeatOmitted(): Promise<Reply[]> {
+    const { due, refetcher } = this.#connection;
     const omitted = this.shown().filter(
       (read) => !read.isLoading && (due.has(read) || isIdle(read)),
     );
@@ -123,7 +123,7 @@ export class Fallback {
     const signalled = omitted.filter((read) => (read.signal || isIdle(read)) && mayRepeat(read));
     const replies = await Promise.all(signalled.map((read) => this.#repeat(read)));
     const failures = replies.filter((reply) => verdictOf(reply) === "retried");
-    if (!failures.length) this.#reloader.noteRefetch(reason);
+    if (!failures.length) this.#reloader.noteRefetch(refetcher.reason);
     this.#check();
     return failures;
   }
@@ -142,7 +142,8 @@ export class Fallback {
     // Only data is kept for a comparison.
     isOutdated ||= hasOthersChange && !before && signal === "changed";
     // Further responses could not be shown, and a request alone can mark a message as read.
-    const id = isOutdated ? undefined : reply.id;
+    // After a verification, only a later change can reload the page or show the notice.
+    const id = isOutdated && signal !== "verify" ? undefined : reply.id;
     const unsignalled = { subscription: undefined, signal: undefined, signalLagMs: 0 };
     const next: Read = { ...read, ...unsignalled, state: "followed", id, body, sentAt, isOutdated };
     if (this.#connection.reads.has(read)) this.#connection.follow(next, undefined, read);

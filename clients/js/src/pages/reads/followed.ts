@@ -108,7 +108,7 @@ export function retireOmitted(
 ): void {
   for (const read of due) {
     read.state = sentKeys.includes(read.key) ? "replaced" : "unused";
-    read.isOmitted ||= isFinal && read.signal === "changed";
+    read.isOmitted ||= isFinal && (read.signal === "changed" || read.signal === "verify");
     read.signal = undefined;
     if (!read.target) reads.delete(read);
   }

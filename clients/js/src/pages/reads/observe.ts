@@ -36,11 +36,7 @@ export function observeRead(connection: Connection, request: SentRequest): Obser
   const { refresh } = connection;
   const { method, url } = request;
   const isAccepted = isRead(connection.options, request);
-  if (refresh && (isAccepted || (isLocal(url) && method !== "GET"))) {
-    refresh.hasSentRequest = true;
-    if (!isAccepted && method === "POST")
-      warnNotLive(method, url, "if it is a read, add it to isRead");
-  }
+  if (refresh && (isAccepted || (isLocal(url) && method !== "GET"))) refresh.hasSentRequest = true;
   return isAccepted ? new ObservedRead(connection, request) : undefined;
 }
 

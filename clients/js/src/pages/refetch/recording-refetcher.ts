@@ -44,13 +44,15 @@ export class RecordingRefetcher extends Refetcher {
    * Takes the recordings of what is now shown, whether or not `refetch` has loaded it. Call it for
    * each response, even if its ID repeats, as `unavailable` does.
    * @param isChanged False if the content is the same as before, which slows sustained refetching.
+   *   Unset if the two cannot be compared.
    */
-  follow(ids: string[], isChanged = true): void {
+  follow(ids: string[], isChanged?: boolean): void {
     this.#unrecordedCount = this.isRunning && !ids.length ? this.#unrecordedCount + 1 : 0;
     this.#noteCached(ids);
-    if (!isChanged && !this.#cachedCount) for (const id of this.signalled) this.reportUnchanged(id);
+    if (isChanged !== undefined && !this.#cachedCount)
+      for (const id of this.signalled) this.reportComparison(id, isChanged);
     this.#follower.follow(ids);
-    this.resume(isChanged ? "changed" : "unchanged");
+    this.resume(isChanged === false ? "unchanged" : "changed");
   }
 
   override fail(...replies: Reply[]): void {

@@ -37,7 +37,7 @@ import { currentRoute, forgetIdleActions, type Snapshot, takeSnapshot } from "./
 import { refreshWriteListeners, savesOnRefresh, watchRefreshWrites } from "./refresh-writes.js";
 import { type Outcome, type Reason, Scheduler } from "./scheduler.js";
 import { type Mode, sharedSocket } from "./socket.js";
-import { type Hazard, hazard } from "./status/hazard.js";
+import { type Hazard, hazard, withoutNotice } from "./status/hazard.js";
 import { showIgnored } from "./status/notice.js";
 import { DISMISSED } from "./status/notice-input.js";
 import { offerTexts, report, restoreNotice, watchConnection } from "./status/status.js";
@@ -56,6 +56,7 @@ const OBSTACLES: Record<Obstacle, string> = {
   unrecorded: "is no longer recorded, so it has stopped refetching",
   cache: "has come from a cache again",
 };
+const UNVERIFIED = "is not verified, by recordings.refetch_budget";
 
 export interface FrontEnd {
   kind(): Kind;
@@ -116,6 +117,11 @@ export class Refetcher {
     return this.isRunning || this.#isAwaitingTurn || this.#busySince !== undefined;
   }
 
+  /** True if the running refetch, or else the next one, is only a verification. */
+  get isVerifying(): boolean {
+    return this.#scheduler.reason === "verify";
+  }
+
   get isFailing(): boolean {
     return this.#hasFailed || this.#retries.size > 0;
   }
@@ -162,6 +168,7 @@ export class Refetcher {
     if (reason === "changed") this.#noteLaterChange();
     this.#signalledAt = performance.now();
     this.#scheduler.signal(reason, this.#signalledAt);
+    if (this.#end) this.reason = this.#scheduler.reason;
     this.step();
   }
 
@@ -181,12 +188,16 @@ export class Refetcher {
     this.finish("cancelled");
   }
 
-  /** Lets the console name the causes of needless refetches. `id` is the signalled recording. */
-  reportUnchanged(id: string): void {
-    // Another part of the same recording can have changed.
-    if (id.includes("/")) return;
+  /**
+   * Lets the server find needless refetches, and the changes that it has not signalled. `id` is the
+   * replaced recording.
+   */
+  reportComparison(id: string, isChanged: boolean): void {
+    // After a signal, another part of the same recording can have changed.
+    if (!this.isVerifying && (isChanged || id.includes("/"))) return;
+    const scope = `${isChanged ? "different" : "unchanged"}/${id}`;
     // Unlike a request, a subscription needs no further origin in a CSP.
-    const unsubscribe = sharedSocket(this.#url).subscribe(`unchanged/${id}`, () => unsubscribe());
+    const unsubscribe = sharedSocket(this.#url).subscribe(scope, () => unsubscribe());
   }
 
   /**
@@ -275,18 +286,10 @@ export class Refetcher {
     return Boolean(isWaiting && (this.draft ?? findDraft()));
   }
 
-  /** The reader gets no notice for a doubt that no write has caused. */
-  #noticeFor(reason: Reason): "changed" | "unsure" | "none" {
-    if (reason === "changed") return "changed";
-    const subscriptions = this.#frontEnd.subscriptions();
-    const isUnconfirmed = subscriptions.every((subscription) => subscription.isUnconfirmed);
-    return isUnconfirmed && subscriptions.some(({ signal }) => signal) ? "none" : "unsure";
-  }
-
   #describe(obstacle: Obstacle, { cachedCount }: LoopState): Hazard {
     // A page cache lets the next attempt pass.
     const cacheNotice = cachedCount > 1 ? "unsure" : "none";
-    const notice = obstacle === "cache" ? cacheNotice : this.#noticeFor(this.#scheduler.reason);
+    const notice = obstacle === "cache" ? cacheNotice : noticeFor(this.#scheduler.reason);
     return { ...hazard(obstacle, document.body, OBSTACLES[obstacle]), notice, isUnfetched: true };
   }
 
@@ -295,7 +298,7 @@ export class Refetcher {
     if (draft === findPendingDraft()) return this.#hazard;
     // The signal of the reader's own write can precede its response, and the closing of its dialog.
     if (isSending || msSinceOwnWrite() < CONSEQUENCES_MS) return this.#hazard;
-    const notice = this.#noticeFor(reason);
+    const notice = noticeFor(reason);
     const finding = `${hasInput ? "has unsaved input" : "is in use"}, so the refresh waits`;
     this.#hazard = { ...hazard("draft", form, finding), notice };
     return this.#hazard;
@@ -315,8 +318,11 @@ export class Refetcher {
     }
     const state = this.#state();
     const obstacle = findObstacle(state);
-    const status = statusOf(state, this.#hazard !== undefined);
-    const cause = obstacle ? this.#describe(obstacle, state) : this.#hazard;
+    const isOverdue = this.#frontEnd.subscriptions().some((own) => own.isOverdue);
+    let cause = obstacle ? this.#describe(obstacle, state) : this.#hazard;
+    if (cause && this.isVerifying) cause = withoutNotice(cause);
+    if (isOverdue) cause ??= withoutNotice(hazard("unverified", document.body, UNVERIFIED));
+    const status = statusOf(state, cause !== undefined);
     report(this, status, status === "stale" ? cause : undefined);
   }
 
@@ -407,4 +413,9 @@ export class Refetcher {
     this.reason = this.#scheduler.start();
     return this.reason;
   }
+}
+
+function noticeFor(reason: Reason): "changed" | "unsure" | "none" {
+  if (reason === "verify") return "none";
+  return reason === "changed" ? reason : "unsure";
 }

@@ -17,8 +17,13 @@ const INTERVAL_MAX_MS = 30_000;
 const BURST_MS = 4 * INTERVAL_MIN_MS;
 /** A few refetches without a visible change are normal, for example after a restart. */
 const UNCHANGED_FREE = 3;
+/** A verification follows a refetch sooner only if a cache has returned the same recording. */
+const VERIFICATION_PAUSE_MS = 500;
 
-/** @typedef {"changed" | "unsure" | "expired"} Reason */
+/**
+ * "verify" asks for a verification: nothing is known to have changed. Any other reason replaces it.
+ * @typedef {"changed" | "unsure" | "expired" | "verify"} Reason
+ */
 /** @typedef {"changed" | "unchanged" | "failed" | "cancelled"} Outcome */
 
 export class Scheduler {
@@ -56,7 +61,8 @@ export class Scheduler {
    * @param {number} now
    */
   signal(reason, now) {
-    if (!this.#pending && !this.#running && now - this.#finishedAt > DELAY_MAX_MS) {
+    const restMs = reason === "verify" ? VERIFICATION_PAUSE_MS : DELAY_MAX_MS;
+    if (!this.#pending && !this.#running && now - this.#finishedAt > restMs) {
       this.#doubts = 0;
       this.#unchanged = 0;
     }
@@ -65,7 +71,10 @@ export class Scheduler {
       this.#pending = { reason, at: now };
     } else {
       this.#pending ??= { reason, at: now + this.#delay(this.#doubts++) };
+      if (this.#pending.reason === "verify") this.#pending.reason = reason;
     }
+    // Its response can already have the change.
+    if (this.#running === "verify") this.#running = reason;
   }
 
   /** Forgets the signals and failures so far, because newer content has arrived. */
@@ -96,6 +105,7 @@ export class Scheduler {
   finish(outcome, now, retryAfterMs = 0) {
     if (outcome === "failed" || outcome === "cancelled") {
       this.#pending ??= { reason: this.#running ?? "expired", at: now };
+      if (this.#pending.reason === "verify") this.#pending.reason = this.reason;
       this.#retryAt = now + Math.max(retryAfterMs, this.#delay(this.#failures++));
     } else {
       this.#failures = 0;

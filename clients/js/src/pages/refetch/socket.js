@@ -17,11 +17,13 @@ const RATE_LIMITED_MS = 1000;
 
 /** @typedef {import("./scheduler.js").Reason} Reason */
 /** @typedef {"live" | "notify" | "off"} Mode What the owner lets a page do after a change. */
+/** @typedef {"overdue" | "due"} Verification While it is overdue, it waits for the budget. */
 
 /**
  * Called with "ack" once the recording is followed, and with the reason of each signal. A new
- * mode comes as a further "ack", because listeners take any other event for a signal.
- * @typedef {(event: Reason | "ack", mode?: Mode, isUnconfirmed?: boolean) => void} Listener
+ * mode or a verification comes as a further "ack", because listeners of 0.6.0 take any other event
+ * for a signal. A socket of 0.6.0 passes a boolean in place of the verification.
+ * @typedef {(event: Reason | "ack", mode?: Mode, verification?: Verification) => void} Listener
  */
 
 /**
@@ -29,7 +31,7 @@ const RATE_LIMITED_MS = 1000;
  * @property {Set<Listener>} listeners
  * @property {Set<Reason | "ack">} events What a listener that joins later has missed.
  * @property {Mode} [mode]
- * @property {boolean} [isUnconfirmed] True if the server has seen no write for its last signal.
+ * @property {Verification} [verification]
  */
 
 /**
@@ -47,7 +49,8 @@ const RATE_LIMITED_MS = 1000;
  * @property {string} [message]
  * @property {string} [fix]
  * @property {string[]} [warnings]
- * @property {{op: string, reason: Reason, notify?: boolean, unconfirmed?: boolean}[]} [changes]
+ * @property {{op: string, reason: Reason, notify?: boolean}[]} [changes]
+ * @property {Verification} [state]
  * @property {Mode} [mode]
  */
 
@@ -114,7 +117,7 @@ class RecordingSocket {
     listeners.add(listener);
     for (const event of events) {
       queueMicrotask(() => {
-        if (listeners.has(listener)) listener(event, subscription.mode, subscription.isUnconfirmed);
+        if (listeners.has(listener)) listener(event, subscription.mode, subscription.verification);
       });
     }
     if (!known) this.#add(id, subscription);
@@ -269,14 +272,15 @@ class RecordingSocket {
         this.#watcher?.(true);
         break;
       case "changes":
-        for (const { op, reason, notify, unconfirmed } of frame.changes ?? []) {
+        for (const { op, reason, notify } of frame.changes ?? []) {
           // `expired` can mean that the server does not know the recording.
           const known = reason === "expired" ? undefined : "live";
-          if (op === "refetch") this.#deliver(id, reason, notify ? "notify" : known, unconfirmed);
+          if (op === "refetch") this.#deliver(id, reason, notify ? "notify" : known);
         }
         break;
       case "mode":
-        this.#deliver(id, "ack", frame.mode);
+      case "verify":
+        this.#deliver(id, "ack", frame.mode, frame.state);
         break;
       case "gap":
         this.#deliver(id, "unsure");
@@ -293,16 +297,17 @@ class RecordingSocket {
    * @param {string} id
    * @param {Reason | "ack"} event
    * @param {Mode} [mode]
+   * @param {Verification} [verification]
    */
-  #deliver(id, event, mode, isUnconfirmed = false) {
+  #deliver(id, event, mode, verification) {
     const subscription = this.#subscriptions.get(id);
     if (!subscription) return;
     if (mode) subscription.mode = mode;
-    if (event !== "ack") subscription.isUnconfirmed = isUnconfirmed;
+    if (verification) subscription.verification = verification;
     if (event === "ack" || event === "unsure") subscription.events.add(event);
     else this.#subscriptions.delete(id);
     for (const listener of [...subscription.listeners]) {
-      if (subscription.listeners.has(listener)) listener(event, mode, isUnconfirmed);
+      if (subscription.listeners.has(listener)) listener(event, mode, verification);
     }
   }
 

@@ -20,8 +20,8 @@ export class Subscription {
   mode: Mode = "live";
   isAcknowledged = false;
   signal: Reason | undefined;
-  /** True while any signal has been a doubt for which the server has seen no write. */
-  isUnconfirmed = true;
+  /** True while its verification has waited too long for the server's budget. */
+  isOverdue = false;
   /** The recording of a refetch that was stopped before a write. Only its mode counts. */
   attempt: Subscription | undefined;
   readonly #url: string;
@@ -87,10 +87,11 @@ export class Subscription {
   /** One that is resuming becomes live only with its signal. */
   #subscribe(isResuming = false): () => void {
     let awaited: Mode | undefined = isResuming ? "live" : undefined;
-    return sharedSocket(this.#url).subscribe(this.id, (event, mode, isUnconfirmed) => {
+    return sharedSocket(this.#url).subscribe(this.id, (event, mode, verification) => {
       if (mode && mode !== "live") awaited = undefined;
-      this.isUnconfirmed &&= event === "ack" || Boolean(isUnconfirmed);
+      this.isOverdue = verification === "overdue";
       if (event !== "ack" || !awaited) this.#receive(event, mode ?? awaited);
+      if (verification === "due" && !this.signal) this.#receive("verify", undefined);
     });
   }
 

@@ -1,8 +1,10 @@
-/** In development, names each request to the application whose response nothing keeps current. */
+/** Reports each request to the application whose response nothing keeps current. */
 
 import { isDevelopment } from "./dom.js";
 import type { PageRequest } from "./options.js";
+import { pauseMs, watchUse } from "./reader/use.js";
 import { declaresWrite, hasHeader, isLocal, observeRequests } from "./requests.js";
+import { reportUnfollowed } from "./status/status.js";
 import type { Reply } from "./verdict.js";
 import { warnOfRequest } from "./warnings.js";
 
@@ -16,44 +18,54 @@ export function watchUnfollowed(
   remedy: string,
   isExempt?: (request: PageRequest) => boolean,
 ): void {
-  if (isWatching || !isDevelopment()) return;
+  if (isWatching || !globalThis.document) return;
   isWatching = true;
+  watchUse();
   observeRequests({
     stage: "listeners",
     observe(request) {
-      // A read that gets no recording has a warning of its own, and a prefetch of Next.js needs none.
-      const isClaimed = hasHeader(request, "Tidings-Record") || hasHeader(request, "RSC");
-      if (isClaimed || isExempt?.(request)) return undefined;
+      // A prefetch of Next.js needs no recording.
+      if (hasHeader(request, "RSC") || isExempt?.(request)) return undefined;
       return {
         onResponse(reply) {
-          if (!reply.id && mayBeRead(request, reply)) nameUnfollowed(request, remedy);
+          if (reply.header?.("Tidings-Skipped")) reportUnfollowed();
+          // A read that has asked for a recording has a warning of its own.
+          if (!reply.id && !hasHeader(request, "Tidings-Record"))
+            noteUnfollowed(request, reply, remedy);
         },
       };
     },
   });
 }
 
-/** For the requests that have ended before this script ran, whose methods are unknown. */
+/** In development, names the requests that have ended before this script ran, whose methods are unknown. */
 export function nameEarlierRequests(remedy: string): void {
   if (!isDevelopment()) return;
   const entries = performance.getEntriesByType("resource") as PerformanceResourceTiming[];
   for (const { name, initiatorType } of entries) {
-    if (["fetch", "xmlhttprequest"].includes(initiatorType))
+    if (["fetch", "xmlhttprequest"].includes(initiatorType) && isLocal(name))
       nameUnfollowed({ method: "The request to", url: name }, remedy);
   }
 }
 
-/** A request counts as a read unless its method or `Tidings-Wrote` marks it as a write. */
-export function mayBeRead(request: PageRequest, { status, header }: Reply): boolean {
-  const hasWritten = declaresWrite(request) || header?.("Tidings-Wrote") === "1";
-  return status === 200 && !hasWritten && CONTENT_TYPE.test(header?.("Content-Type") ?? "");
+/** Names a request unless its method or `Tidings-Wrote` marks it as a write. */
+export function noteUnfollowed(
+  request: PageRequest,
+  { status, header }: Reply,
+  remedy: string,
+): void {
+  const wrote = header?.("Tidings-Wrote");
+  const hasContent = status === 200 && CONTENT_TYPE.test(header?.("Content-Type") ?? "");
+  if (!hasContent || wrote === "1" || declaresWrite(request) || !isLocal(request.url)) return;
+  nameUnfollowed(request, remedy);
+  // Once the reader has acted, any other `POST` can be a save.
+  if (request.method === "GET" || wrote || pauseMs() === -Infinity) reportUnfollowed();
 }
 
-/** Call only in development. */
-export function nameUnfollowed(
+function nameUnfollowed(
   { method, url }: Pick<PageRequest, "method" | "url">,
   remedy: string,
 ): void {
   const finding = `is not followed, so what the page shows of it can be out of date. ${remedy}`;
-  if (isLocal(url)) warnOfRequest(method, url, finding, "info");
+  warnOfRequest(method, url, finding, "info");
 }

@@ -10,6 +10,7 @@ import { diff } from "./morph/diff.js";
 import { createDigest, type Digest, stableCode } from "./morph/digest.js";
 import { inertCopy, linkedCopy, linkSimilar, liveOf, shownFor, unlink } from "./morph/links.js";
 import { alignRandomIds } from "./morph/random-ids.js";
+import { Outside } from "./outside.js";
 import { lacksOnlyMessages, noteFlashedForms } from "./reader/flash.js";
 import { bodyOf, userOf } from "./response.js";
 import { findConflict } from "./safety/conflicts.js";
@@ -27,6 +28,7 @@ export class PageView extends View {
   base: Element;
   /** True from a redirect until the first refetch. The response can have had flash data. */
   isRedirected = false;
+  readonly outside: Outside;
   /** The fragments that it had when the reader left it. */
   swaps: Swap[] = [];
   /** The latest response, if only its scripts differ. It waits for `judgeScripts`. */
@@ -42,6 +44,7 @@ export class PageView extends View {
     super(host);
     this.base = first?.root ?? linkedCopy(document.documentElement);
     this.#isExact = first?.isExact ?? false;
+    this.outside = new Outside(host, this.#isExact);
     if (!liveOf(this.base)) this.relink();
   }
 
@@ -63,7 +66,28 @@ export class PageView extends View {
   }
 
   /** Returns true if the content differs from that of the previous response. */
-  showPage(next: Element): boolean {
+  showPage(next: Element, isVerification = false): boolean {
+    const followsRedirect = this.isRedirected;
+    const isChanged = this.#showRegions(next, isVerification);
+    return this.#showOutside(next, followsRedirect) || isChanged;
+  }
+
+  override catchUp(): boolean {
+    const isChanged = super.catchUp();
+    return this.outside.catchUp() || isChanged;
+  }
+
+  #showOutside(next: Element, followsRedirect: boolean): boolean {
+    const body = bodyOf(this.base);
+    const regions = alignRegions(this.base, next).map(({ base }) => base);
+    if (regions.includes(body)) return this.outside.show({ regions: [] });
+    const obstacle = regions.every((region) => modeOf(region) === "notify")
+      ? hazard("notify", document.body, "has other text outside data-live")
+      : this.#findOtherPage(next);
+    return this.outside.showBody(body, bodyOf(next), followsRedirect, obstacle);
+  }
+
+  #showRegions(next: Element, isVerification: boolean): boolean {
     const followsRedirect = this.isRedirected;
     if (followsRedirect) noteFlashedForms(this.base, next);
     this.isRedirected = false;
@@ -82,21 +106,26 @@ export class PageView extends View {
     const script =
       mayDoubt && (hazard?.cause ?? "script") === "script" && this.#findOnlyScript(next, regions);
     this.doubtful = script ? next : undefined;
-    if (!script) return this.show({ regions, hazard, hasNewTitle, mayLackMessage });
+    if (!script) {
+      // The reader may still need the message, as when it has a new password.
+      const shown = isVerification && mayLackMessage ? [] : regions;
+      return this.show({ regions: shown, hazard, hasNewTitle, mayLackMessage });
+    }
     this.#doubts++;
     const [earlier] = this.hazards.filter(({ isManual }) => isManual);
-    const pending: Hazard = earlier ?? { ...script, isManual: true, notice: "none" };
-    return this.show({ regions: [], hazard: pending, hasNewTitle });
+    const pending: Hazard = { ...script, isManual: true, notice: "none" };
+    const doubt = earlier ?? (isVerification ? undefined : pending);
+    return this.show({ regions: [], hazard: doubt, hasNewTitle });
   }
 
   /** Takes a second render of the doubtful response, or nothing if that has failed. */
-  judgeScripts(next: Element, later: Element | undefined): void {
+  judgeScripts(next: Element, later: Element | undefined, isVerification: boolean): void {
     if (later) alignRandomIds(this.base, later);
     const verdict = later ? judgeScripts(this.base, next, later) : "data";
     this.#doubts = verdict === "data" ? DOUBTS_MAX : 0;
     this.doubtful = undefined;
-    if (verdict === "data") return void this.showPage(next);
-    const isUnclear = verdict === "unclear" || this.#mayLackMessage;
+    if (verdict === "data") return void this.showPage(next, isVerification);
+    const isUnclear = verdict === "unclear" || (this.#mayLackMessage && !isVerification);
     const script = isUnclear ? findNewScript(this.base, next, []) : undefined;
     this.show({ regions: [], hazard: script && asDoubt(script) });
   }
@@ -164,10 +193,15 @@ export class PageView extends View {
     return this.#isExact && !users.includes(undefined) && users[0] !== users[1];
   }
 
-  #findHazard(next: Element, regions: Region[]): Hazard | undefined {
+  /** Finds another user, or another version of the application. */
+  #findOtherPage(next: Element): Hazard | undefined {
     if (this.#hasOtherUser(next)) return hazard("user", document.body, "is now for another user");
-    const asset = findNewAsset([this.base], [next]);
-    if (asset || !this.#isExact || !isSetupChecked()) return asset;
+    return findNewAsset([this.base], [next]);
+  }
+
+  #findHazard(next: Element, regions: Region[]): Hazard | undefined {
+    const other = this.#findOtherPage(next);
+    if (other || !this.#isExact || !isSetupChecked()) return other;
     const nextRegions = regions.map((region) => region.next);
     return findNewScript(this.base, next, nextRegions);
   }

@@ -12,6 +12,7 @@ import { endListeners } from "../refetch/reader/input.js";
 import { isPageUsed, pauseMs } from "../refetch/reader/use.js";
 import { RecordingRefetcher } from "../refetch/recording-refetcher.js";
 import type { Reason } from "../refetch/scheduler.js";
+import { type Hazard as AnyHazard, withoutNotice } from "../refetch/status/hazard.js";
 import { mayShowRefusal } from "../refetch/status/reload.js";
 import { Reloader } from "../refetch/status/reloader.js";
 import { report } from "../refetch/status/status.js";
@@ -29,6 +30,7 @@ import { baseOf } from "./morph/links.js";
 import { PageView, regionsOf } from "./page-view.js";
 import { Reader } from "./reader/state.js";
 import {
+  bodyOf,
   fetchAgain,
   htmlOf,
   keepsAccess,
@@ -79,7 +81,7 @@ export class LivePage implements Host {
   /** True if the next response could not be shown. Its request alone can mark a message as read. */
   #isBlocked = false;
   /** Set if the page has stayed after a refusal or a redirect, because the reader is using it. */
-  #refusal: Hazard | undefined;
+  #refusal: AnyHazard | undefined;
   /** Set if a refetch has rotated a token that only a reload can replace. */
   #oldToken: Hazard | undefined;
   #request = new AbortController();
@@ -191,13 +193,15 @@ export class LivePage implements Host {
       isBusy: (waitedMs) => {
         // Each download looks like a navigation, and a series of them must not stop the updates.
         const isLeaving = this.#reloader.isLeaving && waitedMs < LEAVING_MS;
-        if (this.#isBlocked || isLeaving || isTurboVisiting()) return true;
+        // The recording of a stale page must reach `max_age`, which can reload it.
+        const isNeedless = refetcher.isVerifying && this.#reloader.hasHazard;
+        if (this.#isBlocked || isNeedless || isLeaving || isTurboVisiting()) return true;
         // Neither `connectPage` nor, in some browsers, `pushState` causes an event.
         this.#advance();
         return refetcher !== this.#refetcher || this.#opening !== undefined;
       },
       delegate: (reason) => this.#offerRefetch(reason),
-      refetch: (reason) => this.#load(reason).finally(() => this.step()),
+      refetch: () => this.#load().finally(() => this.step()),
     });
     return refetcher;
   }
@@ -242,7 +246,9 @@ export class LivePage implements Host {
     const hazards = [...this.#views(), this.#data].flatMap((part) => part.hazards);
     hazards.push(...filledFormHazards(() => this.step()));
     this.#reloader.consider(this.#oldToken ? [this.#oldToken, ...hazards] : hazards);
-    report(this, this.#refusal && "stale", this.#refusal);
+    const [outside] = this.#view?.outside.hazards ?? [];
+    const lasting = this.#refusal ?? (outside && withoutNotice(outside));
+    report(this, lasting && "stale", lasting);
   }
 
   /** The recording is that of another URL, so only a refetch can tell what this one reads. */
@@ -340,7 +346,7 @@ export class LivePage implements Host {
     return isTakenOver;
   }
 
-  async #load(reason: Reason): Promise<void> {
+  async #load(): Promise<void> {
     const refetcher = this.#refetcher;
     const request = new AbortController();
     this.#request = request;
@@ -363,6 +369,12 @@ export class LivePage implements Host {
       return this.#open("");
     }
     if (failure) return refetcher.fail(failure);
+    const { isVerifying } = refetcher;
+    if (isVerifying && (next ? this.#view.isSignedOut(next) : !ok)) {
+      // Its recording is still followed, so a sign-out or `max_age` removes the content.
+      this.#refusal ??= withoutNotice(hazard("refused", document.body, "is no longer served"));
+      return refetcher.finish("changed");
+    }
     if (destination && keepsAccess(this.#view.base, userThere) && isPageUsed()) {
       const finding = `now redirects to ${destination.url}`;
       this.#refusal = { ...hazard("refused", document.body, finding), notice: "moved" };
@@ -379,15 +391,16 @@ export class LivePage implements Host {
       !this.#isConfirmed && !this.#view.hazards.length && !this.#fragments.all.length;
     const wasCurrent = this.#beforePush !== undefined && this.#beforePush.signal !== "changed";
     if (mayRebase && wasCurrent) this.#view.acceptScriptsWork(next);
+    if (!this.#isConfirmed) this.#view.outside.accept(bodyOf(next));
     this.#confirm();
     this.#refusal = undefined;
-    this.noteRefetch(reason);
+    this.noteRefetch(refetcher.reason);
     const rotated = response.headers.get("Tidings-Rotated");
     if (rotated) this.#oldToken = replaceRotated(rotated, this.#view.base, next) ?? this.#oldToken;
     renewTokens(next);
-    const isChanged = this.#view.showPage(next);
+    const isChanged = this.#view.showPage(next, isVerifying);
     if (mayRebase) this.#view = this.#view.rebase(this, next) ?? this.#view;
-    this.#isBlocked = this.#view.isBlocked;
+    this.#isBlocked = this.#view.isBlocked && !isVerifying;
     this.#setRecording(id ?? "");
     refetcher.follow(id ? [id] : [], isChanged);
     if (this.#view.doubtful) void this.#renderAgain(this.#view, next, !rotated);
@@ -410,8 +423,9 @@ export class LivePage implements Host {
         ? await fetchAgain(this.#url, new AbortController(), undefined).catch(() => undefined)
         : undefined;
     if (!isCurrent()) return;
-    if (later?.isHtml) this.noteRefetch("unsure");
-    view.judgeScripts(next, later?.isHtml ? parse(later.text) : undefined);
+    const isVerification = refetcher.reason === "verify";
+    if (later?.isHtml && !isVerification) this.noteRefetch("unsure");
+    view.judgeScripts(next, later?.isHtml ? parse(later.text) : undefined, isVerification);
     this.step();
   }
 

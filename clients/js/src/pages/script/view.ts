@@ -131,6 +131,16 @@ export class View {
     return Boolean(updated);
   }
 
+  /** True if the difference between two elements is not this view's to show. */
+  protected isIgnored(_base: Element, _next: Element): boolean {
+    return false;
+  }
+
+  /** True if a reload could repair an update right now. */
+  protected canReload(): boolean {
+    return this.#host.canReload();
+  }
+
   #announce(updated: Updated | undefined): void {
     announce(this.#waiting !== undefined, updated);
   }
@@ -159,6 +169,7 @@ export class View {
         isLeftToFramework(live) ||
         !turboAllowsMorph(live, next) ||
         callbacks.beforeNodeMorphed?.(live, next) === false,
+      isIgnored: (base: Element, next: Element) => this.isIgnored(base, next),
       isSame: (live: Node, next: Node, isCertain: boolean) =>
         edits.isSame(live, next, isCertain) && !wouldEmptyComponent(live, next),
     };
@@ -176,8 +187,7 @@ export class View {
     for (const change of changes) review.add(change, rendering.hazard);
     const isManual = rendering.mayLackMessage && !rendering.hazard;
     // The page's scripts may do the setup by themselves. Try that only if a reload can follow.
-    const mayTry =
-      review.needs.length > 0 && !review.held.size && !isManual && this.#host.canReload();
+    const mayTry = review.needs.length > 0 && !review.held.size && !isManual && this.canReload();
     if (!mayTry) review.holdWhatNeedsSetup();
     const hazards = [...review.held.values(), ...(rendering.hazard ? [rendering.hazard] : [])];
     const needsSetup = mayTry || hazards.some(({ cause }) => SETUP_CAUSES.includes(cause));

@@ -141,7 +141,7 @@ async function waitForRender(
 ): Promise<void> {
   // A framework can render its responses together.
   await waitForQuiet(isLoading);
-  reloader?.noteRefetch(isChanged ? reason : "unsure");
+  if (isChanged || reason !== "verify") reloader?.noteRefetch(isChanged ? reason : "unsure");
   await sleep(RENDER_MS);
   if (!isLoading?.()) return;
   // The signals of one write can come apart, and the form can follow a later response.

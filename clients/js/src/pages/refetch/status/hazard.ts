@@ -6,7 +6,8 @@ const ATTRIBUTE_CHARS_MAX = 60;
 /** The manual has the remedies, which would otherwise be a part of every application's bundle. */
 const ADVICE = 'See "Messages in the console" in the manual.';
 
-export type Cause = "draft" | "busy" | "copy" | "refused" | "notify" | "cache" | "unrecorded";
+export type Cause =
+  "draft" | "busy" | "copy" | "refused" | "notify" | "cache" | "unrecorded" | "unverified";
 
 /** The page's script has causes of its own. */
 export interface Hazard<C extends string = string> {
@@ -46,6 +47,11 @@ export function explain({ message, recipe }: Hazard): string {
 /** `finding` continues a sentence that begins with the element. */
 export function hazard(cause: Cause, element: Element, finding: string): Hazard {
   return { cause, element, message: messageFor(element, finding, ADVICE) };
+}
+
+/** The page is only stale for it. */
+export function withoutNotice(reason: Hazard): Hazard {
+  return { ...reason, notice: "none" };
 }
 
 export function messageFor(element: Element, finding: string, advice = ""): string {

@@ -6,7 +6,7 @@ import { onLeaving, wouldPrompt } from "../leaving.js";
 import { isPageUsed, pauseMs, watchUse } from "../reader/use.js";
 import type { Reason } from "../scheduler.js";
 import { isAnyTabWriting } from "../write-guard.js";
-import { explain, type Hazard, hazard } from "./hazard.js";
+import { explain, type Hazard, hazard, withoutNotice } from "./hazard.js";
 import { guardPointedTarget, isReloadCached, reloadAsRefetch, storedPace } from "./reload.js";
 import { AGE_MAX_MS, afterReload, nextReloadAt } from "./reload-pace.js";
 import { isOfferingText, mostUrgent, report } from "./status.js";
@@ -33,6 +33,8 @@ export class Reloader {
   #isConfirmed = false;
   /** True from an attempt, which the page or the reader can cancel, until the next change. */
   #hasTried = false;
+  /** True while any hazard stems from verifications, which cause no reload and no notice. */
+  #isQuiet = false;
   /** When the present hazard was first seen. */
   #neededAt: number | undefined;
   #fetchedAt = -Infinity;
@@ -47,7 +49,12 @@ export class Reloader {
     addEventListener(INTERRUPTED, () => this.#stay());
   }
 
+  get hasHazard(): boolean {
+    return this.#neededAt !== undefined;
+  }
+
   noteRefetch(reason: Reason): void {
+    this.#isQuiet = reason === "verify" && (this.#isQuiet || !this.hasHazard);
     this.#fetchedAt = performance.now();
     if (reason !== "changed") return;
     this.#isConfirmed = true;
@@ -61,6 +68,7 @@ export class Reloader {
     let first = mostUrgent(hazards);
     if (first && !first.conflict && isReloadCached())
       first = hazard("cache", document.body, "was reloaded from a cache");
+    if (first && this.#isQuiet) first = withoutNotice(first);
     this.#neededAt = first && (this.#neededAt ?? Date.now());
     const isManual =
       hazards.some(({ cause }) => cause === "notify") || hazards.every((own) => own.isManual);
@@ -69,7 +77,7 @@ export class Reloader {
       return;
     }
     const delayMs = this.delayMs();
-    report(this, "stale", this.#reloadsSoon(delayMs) ? { ...first, notice: "none" } : first);
+    report(this, "stale", this.#reloadsSoon(delayMs) ? withoutNotice(first) : first);
     // A refetch that fails or is never sent must not leave the page without its notice.
     this.#timer = setTimeout(this.#page.recheck, Math.min(delayMs || RECHECK_MS, RECHECK_MS));
     if (delayMs > 0) return;
@@ -79,7 +87,8 @@ export class Reloader {
 
   /** The time until a reload is allowed. It is infinite if that takes more than time. */
   delayMs(): number {
-    if (this.#hasTried || this.isLeaving || document.hidden || isReloadCached()) return Infinity;
+    if (this.#isQuiet || this.#hasTried || this.isLeaving) return Infinity;
+    if (document.hidden || isReloadCached()) return Infinity;
     const now = Date.now();
     const pacedMs = nextReloadAt(storedPace(), this.#neededAt ?? now, this.#isConfirmed) - now;
     const delayMs = Math.max(pacedMs, pauseMs());

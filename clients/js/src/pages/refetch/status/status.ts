@@ -17,7 +17,9 @@ interface Status extends Notice {
   reports: Map<object, { state: State; hazard: Hazard | undefined }>;
   /** Whether each socket is connected. Undefined until it has either succeeded or failed. */
   sockets: Map<object, boolean | undefined>;
-  state?: State | undefined;
+  /** The paths at which the page has made a read that nothing follows. */
+  partialPaths?: Set<string>;
+  state?: State | "partial" | undefined;
   message?: string | undefined;
   /** Describes the conflict that was last announced. */
   conflictKey?: string | undefined;
@@ -37,6 +39,13 @@ export function report(part: object, state: State | undefined, hazard?: Hazard):
   else status.reports.delete(part);
   if (!isScheduled && document.documentElement) queueMicrotask(publish);
   isScheduled = true;
+}
+
+/** From now on, the page is at best `partial` at its present path. */
+export function reportUnfollowed(): void {
+  status.partialPaths ??= new Set();
+  status.partialPaths.add(location.pathname);
+  report(status, undefined);
 }
 
 export function watchConnection(url: string): void {
@@ -109,13 +118,14 @@ function currentHazard(): Hazard | undefined {
   return (isBehind && urgent?.whenBehind) || urgent;
 }
 
-function worstState(): State | undefined {
+function worstState(): Status["state"] {
   const reported = [...status.reports.values()].map((report) => report.state);
   const state = STATES.find((candidate) => reported.includes(candidate));
   if (state !== "live") return state === "opening" ? undefined : state;
   const sockets = [...status.sockets.values()];
   if (sockets.includes(false)) return "offline";
-  return sockets.includes(true) ? "live" : undefined;
+  if (!sockets.includes(true)) return undefined;
+  return status.partialPaths?.has(location.pathname) ? "partial" : "live";
 }
 
 function noticeFor({ cause, element, notice }: Hazard): string {

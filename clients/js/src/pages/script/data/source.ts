@@ -2,13 +2,17 @@
 
 import { parseJson } from "../../refetch/bodies.js";
 import type { PageRequest } from "../../refetch/options.js";
+import { sleep } from "../../refetch/quiet.js";
 import { RecordingRefetcher } from "../../refetch/recording-refetcher.js";
 import { describeRequest, isLocal } from "../../refetch/requests.js";
 import type { Reason } from "../../refetch/scheduler.js";
+import { reportUnfollowed } from "../../refetch/status/status.js";
 import { type Reply, replyOf } from "../../refetch/verdict.js";
 import { warnNotLive, whyUnrecorded } from "../../refetch/warnings.js";
+import { hasLastingChange } from "../../texts/members.js";
 import { withoutTokens } from "../morph/digest.js";
 import { fetchAgain } from "../response.js";
+import { SECOND_RENDER_MS } from "../safety/noise.js";
 import type { SentRequest } from "./requests.js";
 
 /** Ours, and those of the libraries whose responses are fragments. */
@@ -84,17 +88,30 @@ export class Source extends RecordingRefetcher {
           ? "its refetch gets another response"
           : whyUnrecorded(response.headers.get("Tidings-Skipped")),
       );
+      reportUnfollowed();
       return this.stop();
     }
 
-    const isChanged = this.#compare(stableBody(text));
-    const reason = this.#reason;
+    const body = stableBody(text);
+    const isNoise = this.isVerifying && response.ok && (await this.#isNoise(body));
+    if (this.#isStopped) return;
+    const isChanged = this.#compare(body) && !(isNoise && this.isVerifying);
+    const reason = this.isVerifying ? this.reason : this.#reason;
     this.#reason = "unsure";
     this.isOutdated ||= isChanged;
     this.follow(id ? [id] : [], isChanged);
     if (!this.#isSettled) super.signal("changed");
     else if (!id) super.signal("expired");
     this.#onResponse(reason, isChanged);
+  }
+
+  /** True if `body` differs only in what differs in every response, such as the time. */
+  async #isNoise(body: string): Promise<boolean> {
+    if (body === this.#latest) return false;
+    await sleep(SECOND_RENDER_MS);
+    const { url, headers } = this.#loaded;
+    const { response, text } = await fetchAgain(url.href, this.#request, "1", headers);
+    return response.ok && !hasLastingChange(this.#latest, body, stableBody(text));
   }
 
   /**

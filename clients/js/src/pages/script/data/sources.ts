@@ -8,17 +8,12 @@
  *     so          the page has a hazard, until it is reloaded or its script requests that path again
  */
 
-import { SETUP_MS } from "../../refetch/delays.js";
-import { isDevelopment } from "../../refetch/dom.js";
+import { RENDER_MS, SETUP_MS } from "../../refetch/delays.js";
 import { guardUpdate } from "../../refetch/pointer/guard.js";
+import { sleep } from "../../refetch/quiet.js";
 import { pauseMs } from "../../refetch/reader/use.js";
 import { observeRequests } from "../../refetch/requests.js";
-import {
-  mayBeRead,
-  nameEarlierRequests,
-  nameUnfollowed,
-  watchUnfollowed,
-} from "../../refetch/unfollowed.js";
+import { nameEarlierRequests, noteUnfollowed, watchUnfollowed } from "../../refetch/unfollowed.js";
 import { type Hazard, hazard } from "../hazard.js";
 import { beginRound, currentTrace } from "../trace.js";
 import { announce } from "../updated.js";
@@ -71,8 +66,6 @@ export class DataSources {
       stage: "listeners",
       observe: ({ method, url, headers }) => {
         if (!headers.has("Tidings-Refetch")) this.#noteRequest(new URL(url));
-        const mayFollow = method === "GET" && (trace.isOn || this.#entries.length > 0);
-        if (!mayFollow && !isDevelopment()) return undefined;
         let resolve: (request: SentRequest) => void;
         this.#add(
           new Promise((own) => {
@@ -108,15 +101,19 @@ export class DataSources {
 
   async #add(request: SentRequest | Promise<SentRequest>, isSetup: boolean): Promise<void> {
     const isPrompted = pauseMs() > 0;
+    const { href } = location;
     // The first setup can request one path for several widgets.
     const earlier = isSetup && !currentTrace()?.round ? [] : [...this.#entries];
     const exchange = await exchangeOf(await request);
     if (!exchange) return;
     const isFollowed =
       exchange.loaded && (await this.#follow(exchange.loaded, earlier, isSetup, isPrompted));
-    if (!isFollowed && isDevelopment() && mayBeRead(exchange.request, exchange.reply)) {
-      nameUnfollowed(exchange.request, exchange.request.method === "GET" ? FOR_GET : FOR_POST);
-    }
+    if (isFollowed) return;
+    const isGet = exchange.request.method === "GET";
+    // If a search puts its terms into the URL, the refetch of that URL has its results.
+    if (isGet && isPrompted) await sleep(RENDER_MS);
+    if (isGet && isPrompted && href !== location.href) return;
+    noteUnfollowed(exchange.request, exchange.reply, isGet ? FOR_GET : FOR_POST);
   }
 
   async #follow(

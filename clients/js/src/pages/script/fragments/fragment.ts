@@ -2,7 +2,6 @@
 
 import { childrenOf, isContent } from "../../refetch/dom.js";
 import { RecordingRefetcher } from "../../refetch/recording-refetcher.js";
-import type { Reason } from "../../refetch/scheduler.js";
 import { hazard } from "../hazard.js";
 import { diff } from "../morph/diff.js";
 import { createDigest } from "../morph/digest.js";
@@ -33,7 +32,7 @@ export class Fragment {
     this.swap = swap;
     this.#refetcher = new RecordingRefetcher(serverUrl, {
       kind: () => "morph",
-      refetch: (reason) => this.#load(reason).finally(() => host.step()),
+      refetch: () => this.#load().finally(() => host.step()),
       isBusy: () => !this.#isIdle(),
     });
     this.#follow(swap.recording);
@@ -61,21 +60,21 @@ export class Fragment {
     );
   }
 
-  #follow(id: string | null, isChanged = true): void {
+  #follow(id: string | null, isChanged?: boolean): void {
     if (this.#isStopped) return;
     this.#refetcher.follow(id ? [id] : [], isChanged);
     if (id) this.#isRecorded = true;
     else if (this.#isRecorded) this.#refetcher.signal("expired");
   }
 
-  async #load(reason: Reason): Promise<void> {
+  async #load(): Promise<void> {
     const { url, headers, kind } = this.swap;
     this.#request = new AbortController();
     const [replaces = "1"] = this.#refetcher.signalled;
     const { response, text, failure } = await fetchAgain(url, this.#request, replaces, headers);
     if (!this.#isIdle()) return this.#refetcher.finish("cancelled");
     if (failure) return this.#refetcher.fail(failure);
-    this.#host.noteRefetch(reason);
+    this.#host.noteRefetch(this.#refetcher.reason);
     // htmx shows a response of any type, such as SVG, but leaves the page alone after a 204.
     const pieces = response.status === 204 ? undefined : piecesOf(this.swap, text);
     if (!response.ok || (kind === "frame" && !pieces?.size)) {
@@ -115,10 +114,11 @@ export class Fragment {
     const bases = [...this.slots.values()].flatMap(childrenOf);
     const nodes = bases.flatMap((base) => liveOf(base) ?? []);
     const isForbidden = status === 401 || status === 403;
-    if (!target.closest("form") && (kind === "frame" || isForbidden)) {
+    const { isVerifying } = this.#refetcher;
+    if (!isVerifying && !target.closest("form") && (kind === "frame" || isForbidden)) {
       this.#host.reader.removeAllButDrafts(nodes);
     }
-    if (nodes.some((node) => node.isConnected)) {
+    if (isVerifying || nodes.some((node) => node.isConnected)) {
       this.view.show({ regions: [], hazard: hazard("refused", target, "is no longer served") });
       return;
     }

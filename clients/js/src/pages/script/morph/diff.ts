@@ -25,10 +25,13 @@ export interface DiffOptions {
   isSame?: (live: Node, next: Node, isCertain: boolean) => boolean;
   /** True to ignore how an element differs, as if it had `data-keep`. */
   isKept?: (live: Element, next: Element) => boolean;
+  /** The same for an element of the base, even if the page no longer has it. */
+  isIgnored?: (base: Element, next: Element) => boolean;
 }
 
 export function diff(base: Element, next: Element, options: DiffOptions): Change | undefined {
   if (options.digest(base) === options.digest(next)) return undefined;
+  if (options.isIgnored?.(base, next)) return undefined;
   const linked = liveOf(base);
   const isShown = linked && (!base.parentNode || shownFor(base)[0] === linked);
   const live = isShown ? linked : undefined;
