@@ -196,7 +196,7 @@ def test_other_keys_are_named_until_a_restart(app):
     config = query("tasks") + channel("first", more="history = 5\npresence = true")
     config += '[serve]\norigins = ["https://app.example"]\n[live]\ntables = ["labels"]\n'
     app.expected_warnings.append("restart the server to apply")
-    error = "tidings: restart the server to apply serve.origins, channels.first.history"
+    error = "tidings: restart the server to apply serve.origins"
     assert reload(app, config, 1) == ["added channels.first", "added live.tables", error]
     assert reload(app, config + f'secret = "{"s" * 32}"', 1) == ["added live.secret", error]
     assert reload(app, config + f'secret = "{"t" * 32}"', 1) == ["changed live.secret", error]

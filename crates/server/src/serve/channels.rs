@@ -64,10 +64,12 @@ async fn open_hub(
     users.topics_max = topics_max.or_else(|| Some(UserSettings::default_topics_max(&limits)));
     users.claim.clone_from(&settings.user_claim);
 
-    let is_served = settings.http.is_some() && declarations.iter().next().is_some();
+    let is_served = settings.http.is_some();
+    let has_channels = declarations.iter().next().is_some();
     let bytes_max = (limits.history_bytes as u64).max(LOG_BYTES_MIN);
     let backend = match bus {
-        Some(bus) if is_served => bus_backend(name, bus, bytes_max).await?,
+        Some(bus) if is_served && has_channels => bus_backend(name, bus, bytes_max).await?,
+        // Also without channels, because a reload can add the first.
         None if is_served => {
             let config = JournalConfig {
                 dir: Path::new(".tidings").join(name),

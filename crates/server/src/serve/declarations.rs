@@ -248,10 +248,6 @@ impl<'a> Reloader<'a> {
                 .iter()
                 .any(|name| !cookies.contains(&name));
             for (key, is_incomplete) in [
-                (
-                    "history",
-                    channel.history().is_some() && !self.hub.is_durable(),
-                ),
                 ("forward_cookies", has_new_cookie),
                 (
                     "forward_token",

@@ -49,11 +49,6 @@ impl Hub {
             .publish(topic, Content::Message(Message::internal(DISCONNECT)));
     }
 
-    /// True if its histories survive a restart.
-    pub fn is_durable(&self) -> bool {
-        self.shared.log.is_some()
-    }
-
     /// Records in the log which channels have a history from now on. Cancel-safe.
     pub async fn log_declarations(&self) -> Result<(), Fault> {
         if let Some(log) = &self.shared.log {
