@@ -6,8 +6,8 @@
 //! the outcome ([`Recovery`]). If it cannot, retries are rejected rather than applied twice.
 //!
 //! The records have their own [`Journal`], because a rejected write leaves no record in its source
-//! but must be replayed too. Losing the journal loses keys, not writes. At the key limit new keys
-//! are rejected, since evicting one could repeat a write. Methods block on disk I/O.
+//! but must be replayed too. Forgetting a key could repeat a write, so a damaged journal is
+//! refused, and so are new keys at the key limit. Methods block on disk I/O.
 
 mod record;
 mod scoped_key;
@@ -19,7 +19,7 @@ use std::collections::hash_map::{Entry as Place, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use jiff::{SignedDuration, Timestamp};
-use journal::{Journal, JournalError, Opened};
+use journal::{Journal, JournalError, Opened, Unusable};
 use storage::Storage;
 use thiserror::Error;
 use tracing::{error, warn};
@@ -118,8 +118,17 @@ pub enum KeyError {
 
 /// Why the keys can't be opened.
 #[derive(Debug, Error)]
-#[error("cannot open the idempotency journal in {DIR}")]
-pub struct KeysError(#[from] journal::OpenError);
+pub enum KeysError {
+    /// A file cannot be read or written.
+    #[error("cannot open the idempotency journal in {DIR}")]
+    File(#[from] journal::OpenError),
+    /// Keys may be missing, so a retry could repeat its write.
+    #[error(
+        "the idempotency journal is unusable: {0}; restore a backup, or move {DIR} out of the data \
+         directory, after which a retry of an earlier write can take effect again"
+    )]
+    Unusable(Unusable),
+}
 
 impl Keys {
     /// Loads the keys from the data directory. `recover` receives the intent of each interrupted
@@ -141,16 +150,8 @@ impl Keys {
             })?;
         let journal = match opened {
             Opened::Ready { journal, .. } => journal,
-            other => {
-                if let Opened::Unusable { reason } = other {
-                    warn!(
-                        %reason,
-                        "idempotency journal is unusable; discarding all but the event log's keys"
-                    );
-                }
-                replay = Replay::default();
-                Journal::create(storage, config, epoch, Seq::ZERO.next())?
-            }
+            Opened::Absent => Journal::create(storage, config, epoch, Seq::ZERO.next())?,
+            Opened::Unusable { reason } => return Err(KeysError::Unusable(reason)),
         };
         replay.state.last = journal.last();
         let intents = std::mem::take(&mut replay.intents);

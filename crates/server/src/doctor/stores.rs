@@ -38,23 +38,28 @@ pub(super) fn examine(settings: &Settings, found: &mut Vec<Finding>) {
         return;
     };
     let [holds, channels, streams, pusher] = HISTORY_DIRS;
-    let gap = "discards this history; subscribers will receive a gap";
-    for (subject, dir, effect) in [
+    let gap = "tidings serve   # discards this history; subscribers will receive a gap";
+    let keys = settings.data.join(IDEMPOTENCY_DIR);
+    let forget_keys = format!(
+        "mv '{0}' '{0}.damaged'   # forgets these keys; a retry may write again",
+        keys.display()
+    );
+    for (subject, dir, fix) in [
         ("channels", channels, gap),
         ("holds", holds, gap),
         (
             "pusher",
             pusher,
-            "discards the cached events and those for webhooks",
+            "tidings serve   # discards the cached events and those for webhooks",
         ),
-        ("streams", streams, "discards these finite streams"),
         (
-            "idempotency",
-            IDEMPOTENCY_DIR,
-            "forgets these keys; a retry may write again",
+            "streams",
+            streams,
+            "tidings serve   # discards these finite streams",
         ),
+        ("idempotency", IDEMPOTENCY_DIR, forget_keys.as_str()),
     ] {
-        found.extend(journal(&disk, subject, dir, effect));
+        found.extend(journal(&disk, subject, dir, fix));
     }
 }
 
@@ -98,8 +103,8 @@ pub(super) fn events(settings: &Settings, can_ask_bus: bool) -> Option<Finding> 
     })
 }
 
-/// `effect` is what a start does if the journal is damaged.
-fn journal(disk: &Disk, subject: &'static str, dir: &str, effect: &str) -> Option<Finding> {
+/// `fix` is the command to run if the journal is damaged.
+fn journal(disk: &Disk, subject: &'static str, dir: &str, fix: &str) -> Option<Finding> {
     let read = || journal::read(disk, Path::new(dir), &mut |_| {});
     let is_sound = |read: &Result<_, _>| matches!(read, Ok(Inspected::Sound { .. }));
     let mut attempts = std::iter::repeat_with(read).take(TRIES - 1);
@@ -108,10 +113,7 @@ fn journal(disk: &Disk, subject: &'static str, dir: &str, effect: &str) -> Optio
         Ok(Inspected::Sound { bytes, .. }) => {
             Finding::ok(subject, format!("{dir} is intact, with {bytes} bytes"))
         }
-        Ok(Inspected::Unusable(reason)) => {
-            let fix = format!("tidings serve   # {effect}");
-            Finding::bad(subject, format!("{dir}: {reason}"), fix)
-        }
+        Ok(Inspected::Unusable(reason)) => Finding::bad(subject, format!("{dir}: {reason}"), fix),
         Err(error) => Finding::bad(subject, format!("{error}: {}", error.source), RETRY),
     })
 }
