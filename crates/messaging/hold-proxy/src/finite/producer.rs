@@ -6,7 +6,7 @@
 
 use std::future::poll_fn;
 use std::pin::pin;
-use std::sync::{Arc, Once};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -102,16 +102,6 @@ impl Producer {
         let key = self.streams.create_proxied(&self.name, timeouts).await;
         let _ = created.send(key.clone().map(drop));
         let Ok(key) = key else { return };
-        if !self.is_delimited {
-            static WARNED: Once = Once::new();
-            WARNED.call_once(|| {
-                warn!(
-                    "a Tidings-Resumable response is not chunked, so a backend that dies between \
-                     two events closes its stream instead of failing it; use a server with chunked \
-                     responses, such as gunicorn or uvicorn"
-                );
-            });
-        }
         if let Err(cause) = self.publish_response(key).await {
             warn!(stream = %self.name, cause, "a resumable response has failed");
             // If this cannot be stored, the stream fails when it is idle.
@@ -200,10 +190,15 @@ impl Producer {
         if let Err(error) = self.decoder.finish() {
             return Progress::Broken(error.to_string());
         }
+        if !self.is_delimited && !self.decoder.get_mut().has_end_marker() {
+            let cause = "it has neither chunks nor a length, so its end looks like a crash; send \
+                         the line `: end` last, or use a server such as gunicorn or uvicorn";
+            return Progress::Broken(cause.into());
+        }
         let event = match self.decoder.get_mut().finish() {
             Remainder::Nothing => None,
-            Remainder::Event(event) if self.is_delimited => Some(event),
-            Remainder::Event(_) | Remainder::PartialLine => {
+            Remainder::Event(event) => Some(event),
+            Remainder::PartialLine => {
                 let cause = "it ends inside an event; end each event with a blank line";
                 return Progress::Broken(cause.into());
             }

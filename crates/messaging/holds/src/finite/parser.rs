@@ -21,6 +21,7 @@ pub struct EventParser {
     data: String,
     events: Vec<Event>,
     events_bytes: usize,
+    has_end_marker: bool,
     bytes_max: usize,
 }
 
@@ -46,6 +47,7 @@ impl EventParser {
             data: String::new(),
             events: Vec::new(),
             events_bytes: 0,
+            has_end_marker: false,
             bytes_max,
         }
     }
@@ -59,6 +61,12 @@ impl EventParser {
     pub fn take(&mut self) -> Vec<Event> {
         self.events_bytes = 0;
         std::mem::take(&mut self.events)
+    }
+
+    /// True if the last complete line that is not blank declares the end: the comment `: end`, or
+    /// `data: [DONE]`, with which OpenAI's protocol and the AI SDK's end.
+    pub const fn has_end_marker(&self) -> bool {
+        self.has_end_marker
     }
 
     /// Call it at the end of the input.
@@ -82,6 +90,9 @@ impl EventParser {
         let text = String::from_utf8_lossy(&line);
         let (field, value) = text.split_once(':').unwrap_or((&text, ""));
         let value = value.strip_prefix(' ').unwrap_or(value);
+        if !text.is_empty() {
+            self.has_end_marker = matches!((field, value), ("", "end") | ("data", "[DONE]"));
+        }
         match field {
             "data" => self.data.extend([value, "\n"]),
             "event" => self.name = Some(value.replace('\0', "\u{FFFD}").into()),

@@ -231,6 +231,18 @@ fn a_resumable_response_that_is_cut_fails_its_stream(site: &mut Site) {
         assert_eq!(client.finish(), "a!", "{name}");
         assert_eq!(site.read(name, client.last_id()).status(), 410);
     }
+    // Without chunks, only the body can show that it is complete.
+    for (name, rest, expected) in [
+        ("unmarked", "", "a!"),
+        ("marked", ": end\n\n", "a."),
+        ("done", "data: [DONE]\n\n", "a[DONE]."),
+        ("continued", ": end\n\ndata: b\n\n", "ab!"),
+    ] {
+        let headers = format!("Tidings-Resumable: {name}\r\nContent-Type: text/event-stream");
+        let (mut client, backend) = site.request(site.first(), "GET / HTTP/1.1", &headers);
+        backend.finish_unchunked(&format!("data: a\n\n{rest}"));
+        assert_eq!(client.finish(), expected, "{name}");
+    }
     for start in ["GET / HTTP/1.1", "GET / HTTP/1.0"] {
         let (mut late, _) = site.request(site.last(), start, &finite_hold("crashed"));
         assert_eq!(late.finish(), "a!", "{start}");

@@ -154,6 +154,11 @@ impl Backend {
         self.send("");
     }
 
+    /// Sends a whole body, and ends it by closing the connection.
+    pub(super) fn finish_unchunked(mut self, body: &str) {
+        self.0.write_all(body.as_bytes()).unwrap();
+    }
+
     pub(super) fn wait_until_dropped(mut self) {
         match self.0.read(&mut [0]) {
             Ok(len) => assert_eq!(len, 0),
