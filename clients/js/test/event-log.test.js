@@ -385,7 +385,7 @@ test("a restored backup keeps the cursors that it contains, and no later one", {
   assert.equal((await running.done).code, "cursor-invalid");
 
   const { cursor } = await log.append("a/b/0", EVENTS);
-  const restored = cursor.replace(/:.*/, ":2");
+  const restored = cursor.replace(/[_:].*/, ":2");
   assert.notEqual(restored, kept);
   for (const transport of TRANSPORTS) {
     const client = open({ transport });

@@ -66,9 +66,13 @@ pub(super) async fn run(
     let mut changes_left = until.exit_after.unwrap_or(u64::MAX);
     // After a gap or a heartbeat, the server has nothing older to send.
     let mut is_drained = false;
+    // An event log numbers its changes across its epochs.
+    let has_one_sequence = scopes.iter().all(|scope| scope.starts_with("events:"));
     while changes_left > 0 {
         if let Some((head, cursor)) = head.as_ref().zip(position(&subscription, scopes))
-            && (is_drained || cursor.epoch != head.epoch || cursor.seq >= head.seq)
+            && (is_drained
+                || cursor.seq >= head.seq
+                || cursor.epoch != head.epoch && !has_one_sequence)
         {
             break;
         }

@@ -148,7 +148,7 @@ impl Target {
 
     /// The epochs of `shard`, and another after what was copied.
     fn manifest(&self, shard: &Shard) -> Result<ShardManifest, OpenError> {
-        let epochs = shard.epochs.0.iter().cloned();
+        let epochs = shard.epochs.used(shard.head()).iter().cloned();
         let epochs = epochs.chain([(random_epoch()?, Seq::new(self.position.tail.seq))]);
         Ok(ShardManifest {
             stream: self.head(),

@@ -18,6 +18,12 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 const LAYOUT_FILE: &str = "layout.json";
 const EPOCHS_FILE: &str = "epochs.json";
 
+/// Separates the two parts of a run's epoch, `BASE_RANDOM`.
+const RUN_SEPARATOR: char = '_';
+
+/// Beyond this many epochs, the oldest run is forgotten. They take half of [`FILE_BYTES_MAX`].
+const EPOCHS_MAX: usize = 10_000;
+
 #[derive(Serialize, Deserialize)]
 struct Versioned<T> {
     format: u32,
@@ -44,6 +50,15 @@ struct EpochsFile {
 ///
 /// A restored backup gives out sequence numbers for the second time, so it starts an epoch. Cursors
 /// of earlier epochs stay valid up to the point where the two histories diverge.
+///
+/// A disk that was rolled back looks like any restart, so each later *run* that writes has an epoch
+/// too. It names only that run's changes, so a restart changes no cursor:
+///
+/// ```text
+/// a:1 to a:7          the first run; the disk's snapshot is taken
+/// a_x:8 and a_x:9     the second run; the disk is rolled back
+/// a_y:8 and a_y:9     the third run, which accepts a:7, but not a:8 or a_x:9
+/// ```
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Epochs(pub(crate) Vec<(Epoch, Seq)>);
 
@@ -74,6 +89,40 @@ impl Epochs {
         self.write(storage, dir)
     }
 
+    /// Starts a run after the change `last`. Call [`write`](Self::write) before its first change.
+    pub(super) fn begin_run(&mut self, random: &Epoch, last: Seq) {
+        self.0.truncate(self.used(last).len());
+        if self.0.len() >= EPOCHS_MAX
+            && let Some(oldest) = self.0.iter().position(|(epoch, _)| is_run(epoch))
+        {
+            self.0.remove(oldest);
+        }
+        let run = self
+            .current()
+            .map(|base| format!("{base}{RUN_SEPARATOR}{random}"));
+        // Only a base that was edited by hand can be too long.
+        let run = run.and_then(|run| Epoch::new(&run).ok());
+        self.0.extend(run.map(|run| (run, last)));
+    }
+
+    /// The epochs without the last runs that have no change up to `head`.
+    pub(crate) fn used(&self, head: Seq) -> &[(Epoch, Seq)] {
+        let is_used = |(epoch, after): &(Epoch, Seq)| *after < head || !is_run(epoch);
+        let last = self.0.iter().rposition(is_used);
+        &self.0[..last.map_or(0, |index| index + 1)]
+    }
+
+    /// The run that has committed the change `seq`, if it is a run of the epoch `base`.
+    pub(super) fn run_of(&self, base: &Epoch, seq: Seq) -> Option<&Epoch> {
+        let is_own = |epoch: &Epoch| {
+            let rest = epoch.as_str().strip_prefix(base.as_str());
+            rest.is_some_and(|rest| rest.starts_with(RUN_SEPARATOR))
+        };
+        let begun = (self.0).partition_point(|(epoch, after)| *after < seq || !is_own(epoch));
+        let (epoch, _) = self.0[..begun].last()?;
+        is_own(epoch).then_some(epoch)
+    }
+
     pub(super) fn write(&self, storage: &dyn Storage, dir: &Path) -> Result<(), LogError> {
         let epochs = self
             .0
@@ -83,8 +132,10 @@ impl Epochs {
         write(storage, dir, EPOCHS_FILE, EpochsFile { epochs })
     }
 
+    /// The last epoch that is not that of a run.
     pub(crate) fn current(&self) -> Option<&Epoch> {
-        self.0.last().map(|(epoch, _)| epoch)
+        let mut epochs = self.0.iter().map(|(epoch, _)| epoch);
+        epochs.rfind(|epoch| !is_run(epoch))
     }
 
     /// The cursor of the change `seq` in the epoch in which it was committed.
@@ -95,14 +146,19 @@ impl Epochs {
 
     /// The position of `cursor` in the current history, which ends at `head`.
     pub(crate) fn resolve(&self, cursor: &Cursor, head: Seq) -> Result<Seq, GapReason> {
-        let index = self.0.iter().position(|(epoch, _)| *epoch == cursor.epoch);
-        let later = &self.0[index.ok_or(GapReason::Epoch)? + 1..];
+        let epochs = self.used(head);
+        let index = epochs.iter().position(|(epoch, _)| *epoch == cursor.epoch);
+        let later = &epochs[index.ok_or(GapReason::Epoch)? + 1..];
         match later.iter().all(|(_, after)| cursor.seq <= *after) {
             true if cursor.seq <= head => Ok(cursor.seq),
             true => Err(GapReason::Ahead),
             false => Err(GapReason::Epoch),
         }
     }
+}
+
+fn is_run(epoch: &Epoch) -> bool {
+    epoch.as_str().contains(RUN_SEPARATOR)
 }
 
 pub(crate) fn read_layout(

@@ -131,6 +131,7 @@ impl Opener<'_> {
             let (shard, done) = (number, index.totals().last);
             (self.progress)(Progress { shard, done, total });
         }
+        let has_run = epochs.used(opened.log.last()).len() < epochs.0.len();
         let shard = Shard {
             epoch,
             epochs,
@@ -147,7 +148,13 @@ impl Opener<'_> {
             counters: Default::default(),
             poison: OnceLock::new(),
         };
-        Ok(Writer::new(shard.into(), opened.appender, unflushed_bytes))
+        let epochs_due = has_run.then_some((storage, dir));
+        Ok(Writer::new(
+            shard.into(),
+            opened.appender,
+            unflushed_bytes,
+            epochs_due,
+        ))
     }
 
     /// Fails if a shard is missing, because it would be recreated empty.
@@ -195,7 +202,11 @@ impl Opener<'_> {
             && is_intact
             && self.recovery != Recovery::NewEpoch
         {
-            return Ok((opened, epoch.clone()));
+            let epoch = epoch.clone();
+            if self.epochs.is_none() {
+                epochs.begin_run(&fresh, opened.log.last());
+            }
+            return Ok((opened, epoch));
         }
         let epoch = match epochs.current().filter(|_| self.epochs.is_some()) {
             // A cache assigns no sequence numbers.

@@ -69,7 +69,8 @@ impl Shard {
     }
 
     pub(crate) fn cursor(&self, seq: Seq) -> Cursor {
-        Cursor::new(self.epoch.clone(), seq)
+        let run = self.epochs.run_of(&self.epoch, seq);
+        Cursor::new(run.unwrap_or(&self.epoch).clone(), seq)
     }
 
     /// The position of a client's cursor, or why it has none here.

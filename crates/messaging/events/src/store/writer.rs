@@ -6,15 +6,17 @@
 
 use std::fmt;
 use std::io;
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Instant;
 
 use jiff::Timestamp;
 use journal::JournalError;
-use journal::log::Appender;
+use journal::log::{Appender, LogError};
 use mutex::lock;
 use source::{Code, Fault, RETRY_SOON};
+use storage::Storage;
 use tracing::{error, info, warn};
 use wire::Seq;
 
@@ -137,10 +139,17 @@ pub(crate) struct Writer {
     prefetcher: Prefetcher,
     /// The last write failed. Only the first failure of a series is logged.
     is_failing: bool,
+    /// Where to store the epochs before this run's first change. A start must not need disk space.
+    epochs_due: Option<(Arc<dyn Storage>, PathBuf)>,
 }
 
 impl Writer {
-    pub(super) fn new(shard: Arc<Shard>, appender: Appender, unflushed_bytes: u64) -> Self {
+    pub(super) fn new(
+        shard: Arc<Shard>,
+        appender: Appender,
+        unflushed_bytes: u64,
+        epochs_due: Option<(Arc<dyn Storage>, PathBuf)>,
+    ) -> Self {
         Self {
             shard,
             appender,
@@ -148,6 +157,7 @@ impl Writer {
             is_flushing: Arc::default(),
             prefetcher: Prefetcher::default(),
             is_failing: false,
+            epochs_due,
         }
     }
 
@@ -217,6 +227,7 @@ impl Writer {
                     if command.has_events() {
                         shard.admit_append(command.bytes() as u64, now)?;
                     }
+                    self.store_epochs()?;
                     let written = transaction.apply(&record)?;
                     payload.clear();
                     record.encode_into(&mut payload);
@@ -234,6 +245,18 @@ impl Writer {
         self.prefetcher.look_ahead(&shard, &transaction);
         self.finish(transaction, &records)?;
         Ok(results)
+    }
+
+    fn store_epochs(&mut self) -> Result<(), Fault> {
+        if let Some((storage, dir)) = &self.epochs_due {
+            let written = self.shard.epochs.write(&**storage, dir);
+            written.map_err(|error| match error {
+                LogError::Io { cause, .. } => self.write_failed(&cause),
+                other => self.write_failed(&io::Error::other(other)),
+            })?;
+            self.epochs_due = None;
+        }
+        Ok(())
     }
 
     pub(super) fn push(&mut self, seq: Seq, payload: &[u8]) {

@@ -201,7 +201,7 @@ impl Reader for ShardReader {
         let is_incomplete = status == ReadStatus::Idle && self.page.is_some();
         if !(is_incomplete && self.filter.merges) {
             self.window
-                .drain_into(batch, &self.filter.scopes, &self.shard.epoch);
+                .drain_into(batch, &self.filter.scopes, |seq| self.shard.cursor(seq));
         }
         if self.backlog.is_empty() {
             self.backlog = VecDeque::new();

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use serde::Serialize;
 use source::{Batch, Item, Kind};
-use wire::{Cursor, Epoch, Seq};
+use wire::{Cursor, Seq};
 
 use crate::model::{Change, Entry, Op, Scope};
 
@@ -141,7 +141,12 @@ impl Window {
     }
 
     /// Moves the notifications that `scopes` ask for to `batch`.
-    pub(super) fn drain_into(&mut self, batch: &mut Batch, scopes: &[Scope], epoch: &Epoch) {
+    pub(super) fn drain_into(
+        &mut self,
+        batch: &mut Batch,
+        scopes: &[Scope],
+        cursor: impl Fn(Seq) -> Cursor,
+    ) {
         let Self {
             notices,
             last: (last, _),
@@ -161,13 +166,12 @@ impl Window {
             if next.is_none() && seq < last {
                 // Shows the transport where the batch begins: a subscriber that joined in between
                 // must not receive a range that it already has.
-                let placeholder =
-                    batch.push(notice.to_item(Cursor::new(epoch.clone(), seq), scope, false));
+                let placeholder = batch.push(notice.to_item(cursor(seq), scope, false));
                 batch.supersede(placeholder);
                 seq = last;
             }
             let more = next.is_some_and(|(next, _)| next.commit == notice.commit);
-            batch.push(notice.to_item(Cursor::new(epoch.clone(), seq), scope, more));
+            batch.push(notice.to_item(cursor(seq), scope, more));
         }
     }
 }

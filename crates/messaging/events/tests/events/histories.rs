@@ -34,14 +34,15 @@ impl Run {
         }
     }
 
-    /// Opens the log unless it is open. Its epoch never changes.
+    /// Opens the log unless it is open. The epoch of its beginning never changes.
     fn log(&mut self) -> Option<&EventLog> {
         if self.log.is_none() {
             let (disk, index) = (Arc::new(self.disk.clone()), self.index.path());
             self.log =
                 EventLog::open_on(disk, index, &config(), Recovery::Normal, &mut |_| {}).ok();
-            let epoch = head(self.log.as_ref()?).epoch;
-            assert_eq!(*self.epoch.get_or_insert_with(|| epoch.clone()), epoch);
+            let head = head(self.log.as_ref()?);
+            let base = Epoch::new(head.epoch.as_str().split('_').next()?).unwrap();
+            assert_eq!(*self.epoch.get_or_insert_with(|| base.clone()), base);
         }
         self.log.as_ref()
     }
