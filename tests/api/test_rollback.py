@@ -39,6 +39,49 @@ def first_record(server, scope, since):
         return json.loads(next(response.raise_for_status().iter_lines()))["op"]
 
 
+def roll_back(data, snapshot):
+    """Restores `snapshot` as a volume would: journals keep their inodes, and no trace remains."""
+    for path in sorted(data.rglob("*"), reverse=True):
+        if path.is_symlink() or not (snapshot / path.relative_to(data)).exists():
+            path.rmdir() if path.is_dir() else path.unlink()
+    subprocess.run(["cp", "-a", f"{snapshot}/.", data], check=True, timeout=PATIENCE_S)
+    (data / ".tidings/generation").unlink(missing_ok=True)
+
+
+@pytest.mark.parametrize("is_running", [False, True], ids=["stopped", "running"])
+def test_only_lost_cursors_get_a_gap_after_the_rollback_of_a_volume(tmp_path, is_running):
+    def first_records(cursors):
+        return [first_record(server, *pair) for pair in zip(SCOPES, cursors, strict=True)]
+
+    def take_snapshot():
+        subprocess.run(["cp", "-a", "data", "copy"], cwd=tmp_path, check=True, timeout=PATIENCE_S)
+
+    server = Server(tmp_path)
+    server.start()
+    try:
+        kept = write_everywhere(server, 2)
+        if is_running:
+            server.process.send_signal(signal.SIGSTOP)
+            os.waitpid(server.process.pid, os.WUNTRACED)
+            take_snapshot()
+            server.process.send_signal(signal.SIGCONT)
+        else:
+            server.kill(signal.SIGTERM)
+            take_snapshot()
+            server.start()
+        lost = write_everywhere(server, 2)
+        server.kill(signal.SIGTERM)
+        roll_back(tmp_path / "data", tmp_path / "copy")
+        for _ in range(2):
+            server.start()
+            write_everywhere(server, 8)
+            assert "gap" not in first_records(kept)
+            assert first_records(lost) == ["gap"] * len(SCOPES)
+            server.kill(signal.SIGTERM)
+    finally:
+        server.kill()
+
+
 @pytest.mark.parametrize("is_detected", [True, False], ids=["detected", "by doctor"])
 def test_every_source_reports_a_gap_after_a_rollback(tmp_path, is_detected):
     def run(*command):

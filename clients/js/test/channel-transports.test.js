@@ -34,7 +34,7 @@ const CONFIG = [
 /** The server's limit on the members that a roster lists. */
 const ROSTER_MAX = 256;
 
-const seqOf = (cursor) => Number(cursor.split(":")[1]);
+const seqOf = (cursor) => BigInt(cursor.split(":")[1]);
 const range = (from, to) => Array.from({ length: to - from }, (_, index) => from + index);
 
 /** One scenario's clients and topics. */

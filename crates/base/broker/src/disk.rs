@@ -1,8 +1,8 @@
 //! A [`Broker`] on a [`Journal`].
 //!
 //! One thread writes all waiting entries with one sync, and then applies them. A restart continues
-//! the epoch with every acknowledged entry that is still retained. A journal that is damaged, or is
-//! a copy and so would reuse sequence numbers, is set aside for a new epoch.
+//! the epoch with every acknowledged entry that is still retained, and skips sequence numbers. A
+//! journal that is damaged, is a copy or has no numbers left is set aside for a new epoch.
 //!
 //! A restart reads the journal twice: `open` verifies it, and `start` applies one entry at a time.
 //! So only the sink keeps entries in memory, within its own limits.
@@ -121,12 +121,27 @@ impl JournalBroker {
         let opened = Journal::open(storage.clone(), limits.clone(), &mut |record| {
             is_decodable &= Stored::decode(record).is_some();
         })?;
+        let replace = |reason: &str| {
+            tracing::warn!(
+                journal = %config.dir.display(),
+                reason,
+                "journal started a new epoch; reconnecting clients will receive a gap"
+            );
+            Journal::create(
+                storage.clone(),
+                limits.clone(),
+                new_epoch.clone(),
+                Seq::new(1),
+            )
+        };
         let journal = match opened {
-            Opened::Ready { journal, .. } if is_decodable => journal,
-            opened => {
-                warn_of_new_epoch(&opened, &config);
-                Journal::create(storage, limits, new_epoch, Seq::new(1))?
+            Opened::Absent => Journal::create(storage, limits, new_epoch, Seq::new(1))?,
+            Opened::Unusable { reason } => replace(&reason.to_string())?,
+            Opened::Ready { .. } if !is_decodable => replace("a record has an unknown format")?,
+            Opened::Ready { journal, .. } if journal.last() > config.last_number_max() => {
+                replace("its sequence numbers are used up")?
             }
+            Opened::Ready { journal, .. } => journal,
         };
         let ((sender, queue), queued_bytes) = (mpsc::channel(), Arc::<AtomicUsize>::default());
         let (span, runs) = (config.span, VecDeque::new());
@@ -150,19 +165,6 @@ impl JournalBroker {
             unstarted: Mutex::new(Some(writer)),
         })
     }
-}
-
-fn warn_of_new_epoch(opened: &Opened, config: &JournalConfig) {
-    let reason = match opened {
-        Opened::Absent => return,
-        Opened::Ready { .. } => "a record has an unknown format".to_owned(),
-        Opened::Unusable { reason } => reason.to_string(),
-    };
-    tracing::warn!(
-        journal = %config.dir.display(),
-        reason,
-        "journal started a new epoch; reconnecting clients will receive a gap"
-    );
 }
 
 impl Broker for JournalBroker {
@@ -280,7 +282,7 @@ impl Writer {
     fn commit(&mut self, group: Vec<Queued>, applier: &mut Applier) {
         self.trim();
         let (first, size) = (
-            self.journal.last().next(),
+            self.journal.next_after(self.journal.last()),
             group.iter().map(Queued::size).sum(),
         );
         let time = Timestamp::from_microsecond(Timestamp::now().as_microsecond());
@@ -356,6 +358,11 @@ impl Writer {
 }
 
 impl JournalConfig {
+    /// A start leaves a sixteenth of all numbers for its run: 10^12 entries at a span of 2^20.
+    const fn last_number_max(&self) -> Seq {
+        Seq::new(u64::MAX / self.span / 16 * 15)
+    }
+
     fn segment_bytes(&self) -> u64 {
         (self.bytes_max / 4).clamp(SEGMENT_BYTES_MIN, journal::Config::SEGMENT_BYTES_MAX)
     }

@@ -16,6 +16,7 @@ use crate::outlet::{Outlet, Wakes};
 use crate::registration::Registration;
 use crate::ring::{Ring, Turn};
 use crate::scope::{Change, Scope};
+use crate::skips::Skips;
 use crate::slot::Slot;
 use crate::stats::Stats;
 use crate::subscription::Subscription;
@@ -36,6 +37,7 @@ pub(crate) struct State {
     pub(crate) head: Seq,
     /// Every change above the floor lies in the ring; of those below some are gone.
     floor: Seq,
+    skips: Skips,
     /// The turn of the newest change.
     turn: Turn,
     /// How many changes lie in the ring.
@@ -93,6 +95,7 @@ impl<C: Change> Feed<C> {
             epoch,
             head,
             floor: head,
+            skips: Skips::new(C::SKIP_MIN, head),
             turn: Turn::ZERO,
             kept: 0,
             bytes: 0,
@@ -215,6 +218,7 @@ impl<C: Change> Feed<C> {
     pub fn advance(&self, to: Seq) {
         let mut state = lock(&self.shared.state);
         state.head = state.head.max(to);
+        state.skips.record(to..=to);
     }
 
     /// What the feed has done so far.
@@ -229,7 +233,8 @@ impl<C: Change> Feed<C> {
     /// Follows `scope` from after `since`, or from the head.
     ///
     /// Every change in scope after that is told, or a gap is. A cursor of another epoch, above the
-    /// head, or from before the oldest change that is kept is refused with the reason.
+    /// head, among skipped numbers, or from before the oldest change that is kept is refused with
+    /// the reason.
     ///
     /// # Panics
     ///
@@ -316,6 +321,7 @@ impl State {
         }
         let before = self.head;
         self.head = seq;
+        self.skips.record(seq..=seq);
         let mut touched = 0;
         let mut mark = |registration: &Arc<Registration>| {
             registration.mark_change(turn, before, wakes);
@@ -351,6 +357,7 @@ impl State {
     fn forget<C: Change>(&mut self, oldest: Option<&Slot<C>>) {
         if let Some(oldest) = oldest {
             self.floor = oldest.seq();
+            self.skips.forget_below(self.floor);
             self.kept -= 1;
             self.bytes -= oldest.change().bytes();
             self.unchecked = self.unchecked.min(self.kept);
@@ -370,13 +377,14 @@ impl State {
         self.unchecked_bytes = 0;
         self.head = head;
         self.floor = head;
+        self.skips.restart(head);
     }
 
     /// Why `since` can't be resumed from, if it can't.
     fn refusal(&self, since: &Cursor) -> Option<GapReason> {
         if since.epoch != self.epoch {
             Some(GapReason::Epoch)
-        } else if since.seq > self.head {
+        } else if since.seq > self.head || self.skips.contains(since.seq) {
             Some(GapReason::Ahead)
         } else if since.seq < self.floor {
             Some(GapReason::TooOld)

@@ -5,6 +5,9 @@ use std::sync::Arc;
 
 /// What a feed carries.
 pub trait Change: fmt::Debug + Send + Sync + 'static {
+    /// The fewest numbers that the source [skips](crate::Skips) at a start, if it does.
+    const SKIP_MIN: Option<u64> = None;
+
     /// The name that scopes are matched against: segments joined by `/`, such as `/notes/tea.md`.
     ///
     /// It is asked for under the feed's lock, so it is a field and not a computation, and the same

@@ -18,7 +18,7 @@ pub struct Stats {
     pub gaps_hole: u64,
     /// Gaps told because the ring overtook the reader.
     pub gaps_lapped: u64,
-    /// Cursors refused because they lay above the head.
+    /// Cursors refused because they lay above the head, or among skipped numbers.
     pub refused_ahead: u64,
     /// Cursors refused because they were of another epoch.
     pub refused_epoch: u64,

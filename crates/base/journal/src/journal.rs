@@ -25,6 +25,8 @@ pub struct Journal {
     storage: Arc<dyn Storage>,
     config: Config,
     epoch: Epoch,
+    /// The least number that [`next_after`](Self::next_after) returns.
+    first: Seq,
     queue: Mutex<Queue>,
     /// Held by the leader while it writes; nobody else contends for it.
     writer: Mutex<Writer>,
@@ -79,6 +81,7 @@ impl Journal {
             config,
             epoch,
             last,
+            first_seq,
             segment,
             &[first_seq],
         ))
@@ -130,6 +133,7 @@ impl Journal {
         config: Config,
         epoch: Epoch,
         last: Seq,
+        first: Seq,
         segment: Segment,
         segments: &[Seq],
     ) -> Self {
@@ -137,6 +141,7 @@ impl Journal {
             storage,
             config: config.clamped(),
             epoch,
+            first,
             queue: Mutex::new(Queue {
                 newest: last,
                 durable: last,
@@ -245,6 +250,12 @@ impl Journal {
     /// The last record that is durable; the one before the first possible if there is none.
     pub fn last(&self) -> Seq {
         lock(&self.queue).durable
+    }
+
+    /// The number for the record that follows `seq`. Between the records of two openings, it skips
+    /// at least [`SKIP_MIN`](crate::SKIP_MIN) numbers, which a lost run may have used.
+    pub fn next_after(&self, seq: Seq) -> Seq {
+        seq.next().max(self.first)
     }
 
     /// No record below this is in the journal any more.

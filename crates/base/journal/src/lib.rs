@@ -28,6 +28,10 @@
 //! the files it was written to, is told as [`Opened::Unusable`], and the owner begins another epoch
 //! with [`Journal::create`].
 //!
+//! # Rollbacks
+//! The rollback of a whole disk cannot be detected. An owner whose numbers are cursors takes them
+//! from [`Journal::next_after`], and refuses a cursor among the numbers that this has skipped.
+//!
 //! # Who may call it
 //! One owner per directory; the owner holds the lock that says so. Every method blocks on the disk
 //! except [`Journal::append`], which only copies, so that it can be called under the lock that
@@ -45,6 +49,7 @@ mod open;
 mod padding;
 mod scan;
 mod segment;
+mod skip;
 mod window;
 
 pub use commit::Ticket;
@@ -53,3 +58,4 @@ pub use copy::{VisitSegment, copy, relabel};
 pub use error::{JournalError, OpenError};
 pub use journal::{Journal, Stats};
 pub use open::{Inspected, Opened, Record, TornTail, Unusable, inspect, read};
+pub use skip::SKIP_MIN;

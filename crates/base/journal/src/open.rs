@@ -13,7 +13,7 @@ use crate::format::{BYTES_CEILING, HEADER_LEN, Header, HeaderError, Identity};
 use crate::scan::{self, Scan, Tail};
 use crate::segment::{self, Segment};
 use crate::window::{Contents, Window};
-use crate::{Config, Journal, OpenError};
+use crate::{Config, Journal, OpenError, skip};
 
 const FILE_BYTES_MAX: u64 = (BYTES_CEILING + HEADER_LEN) as u64;
 
@@ -137,7 +137,9 @@ pub(crate) fn open(
     });
     match durable {
         Ok((at, segment, repaired)) => {
-            let journal = Journal::start(storage, config, at.epoch, at.last, segment, &names);
+            let first = skip::first_after(at.last).map_err(OpenError::at(dir))?;
+            let journal =
+                Journal::start(storage, config, at.epoch, at.last, first, segment, &names);
             Ok(Opened::Ready { journal, repaired })
         }
         Err(Stop::Unusable(reason)) => Ok(Opened::Unusable { reason }),

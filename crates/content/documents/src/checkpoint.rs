@@ -84,17 +84,17 @@ pub(crate) struct Checkpoint {
 #[derive(Debug)]
 pub(crate) struct Schedule {
     every: u64,
-    last: Seq,
-    /// The bytes that the journal had written at the last checkpoint.
+    /// The records and bytes that the journal had written at the last checkpoint.
+    last_records: u64,
     last_bytes: u64,
 }
 
 impl Schedule {
-    /// Counts from `last`.
-    pub(crate) fn new(config: &Config, last: Seq) -> Self {
+    /// Counts from the opening of the journal.
+    pub(crate) fn new(config: &Config) -> Self {
         Self {
             every: config.checkpoint_every.max(1),
-            last,
+            last_records: 0,
             last_bytes: 0,
         }
     }
@@ -103,17 +103,14 @@ impl Schedule {
 impl Parts {
     /// Returns true, to one caller, if enough was written since the last checkpoint.
     pub(crate) fn claim_checkpoint(&self) -> bool {
-        let (told, bytes) = (
-            self.committer.told(),
-            self.committer.journal().stats().bytes,
-        );
+        let journal::Stats { records, bytes, .. } = self.committer.journal().stats();
         let Ok(mut schedule) = self.checkpoints.try_lock() else {
             return false;
         };
-        let is_due = told.get().saturating_sub(schedule.last.get()) >= schedule.every
+        let is_due = records.saturating_sub(schedule.last_records) >= schedule.every
             || bytes.saturating_sub(schedule.last_bytes) >= CHECKPOINT_BYTES;
         if is_due {
-            (schedule.last, schedule.last_bytes) = (told, bytes);
+            (schedule.last_records, schedule.last_bytes) = (records, bytes);
         }
         is_due
     }
@@ -141,8 +138,8 @@ impl Parts {
         write(&*file, epoch, seq, &documents, &removed, settled)?;
         temp.replace(Path::new(CHECKPOINT))?;
         self.storage.sync_dir(Path::new(OWN_DIR))?;
-        let ring = self.config.ring_len as u64;
-        let needed = Seq::new((seq.get() + 1).saturating_sub(ring));
+        let (floor, _) = self.feed.retained();
+        let needed = seq.min(floor.seq).next();
         if let Err(error) = self.committer.journal().retain_from(needed) {
             tracing::warn!(%error, "cannot delete old journal segments");
         }

@@ -297,7 +297,7 @@ impl Committer {
         if gate.is_some_and(|still_allowed| !still_allowed()) {
             return Err(WriteError::NotPermitted);
         }
-        let seq = order.last.next();
+        let seq = self.journal.next_after(order.last);
         let ticket = self.journal.append(seq, &record(told))?;
         order.last = seq;
         Ok(Queued { seq, ticket })
@@ -341,12 +341,12 @@ impl Committer {
     fn finish(&self, seq: Seq, told: Option<Told>) {
         let mut tail = self.tail();
         tail.done.insert(seq, told);
-        if seq != tail.told.next() {
+        if seq != self.journal.next_after(tail.told) {
             // Nothing can be published yet, so no waiting writer needs to wake.
             return;
         }
         loop {
-            let next = tail.told.next();
+            let next = self.journal.next_after(tail.told);
             let Some(told) = tail.done.remove(&next) else {
                 break;
             };

@@ -123,6 +123,8 @@ pub struct Change {
 }
 
 impl feed::Change for Change {
+    const SKIP_MIN: Option<u64> = Some(journal::SKIP_MIN);
+
     fn name(&self) -> &str {
         self.composed_path.as_str()
     }

@@ -102,7 +102,7 @@ pub(crate) fn open(
     let last = journal.last();
     let parts = Parts {
         committer: Committer::new(journal, last, Arc::clone(&index), feed.clone()),
-        checkpoints: Mutex::new(Schedule::new(&config, last)),
+        checkpoints: Mutex::new(Schedule::new(&config)),
         checkpoint_writer: Mutex::new(()),
         write_back: WriteBack::default(),
         locks: PathLocks::default(),

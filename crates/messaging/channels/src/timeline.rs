@@ -21,7 +21,7 @@ use std::slice;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use feed::{Feed, History, Merged, Outlet};
+use feed::{Feed, History, Merged, Outlet, Skips};
 use source::Page;
 use wire::{Cursor, Epoch, GapReason, Seq};
 
@@ -50,6 +50,8 @@ struct State {
     overflow: Option<Overflow>,
     /// `None` without a broker.
     block: Option<Block>,
+    /// The numbers between blocks, which a single server skips at each start.
+    skips: Skips,
     /// For channels whose events were not always logged, the first position that can be resumed.
     floors: HashMap<String, Seq>,
     expiry_positions: ExpiryPositions,
@@ -79,6 +81,7 @@ impl Timeline {
                 last_events: LastEvents::new(limits.histories, Seq::ZERO),
                 overflow: None,
                 block: None,
+                skips: Skips::new(None, Seq::ZERO),
                 floors: HashMap::new(),
                 expiry_positions: ExpiryPositions::new(),
             }),
@@ -196,7 +199,9 @@ impl Timeline {
         let mut incomplete = Vec::new();
         let missed = match since {
             Some(since) if since.epoch != head.epoch => Err(GapReason::Epoch),
-            Some(since) if since.seq > newest_valid => Err(GapReason::Ahead),
+            Some(since) if since.seq > newest_valid || state.skips.contains(since.seq) => {
+                Err(GapReason::Ahead)
+            }
             Some(since) => state
                 .replay(topics, since.seq, upto)
                 .map(|(events, indexes)| {

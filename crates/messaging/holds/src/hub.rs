@@ -14,7 +14,7 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
-use feed::{Feed, History};
+use feed::{Feed, History, Skips};
 use journal::{JournalError, Ticket};
 use thiserror::Error;
 use wire::{Cursor, Epoch, GapReason, Seq};
@@ -134,6 +134,8 @@ struct State {
     /// Keeps the contents of the ring, within its bytes.
     recent: VecDeque<Frame>,
     recent_bytes: usize,
+    /// The numbers that the journal has skipped at its starts.
+    skips: Skips,
     stats: Stats,
     /// The time of the last sweep, which dates the entries of a cluster.
     swept_at: Duration,
@@ -175,6 +177,7 @@ impl Hub {
             pending: VecDeque::new(),
             recent: VecDeque::new(),
             recent_bytes: 0,
+            skips: Skips::new(store.is_some().then_some(journal::SKIP_MIN), floor),
             stats: Stats::default(),
             swept_at: Duration::ZERO,
         };
@@ -436,7 +439,11 @@ impl Hub {
         has_waited: bool,
     ) -> Result<(Cursor, Option<Ticket>), Refusal> {
         debug_assert!(self.node().is_none(), "a cluster changes through `submit`");
-        let cursor = Cursor::new(self.shared.epoch.clone(), state.last.next());
+        let seq = match &self.shared.store {
+            Some(store) => store.journal().next_after(state.last),
+            None => state.last.next(),
+        };
+        let cursor = Cursor::new(self.shared.epoch.clone(), seq);
         let frame = Frame::new(cursor.clone(), now, channel.clone(), content, twins.clone());
         let Some(store) = &self.shared.store else {
             state.last = cursor.seq;
@@ -497,6 +504,8 @@ impl Hub {
 
     fn keep(&self, state: &mut State, frame: Frame) {
         let limits = &self.shared.limits;
+        let seq = frame.cursor().seq;
+        state.skips.record(seq..=seq);
         let bytes = |frame: &Frame| feed::Kept::bytes(frame);
         state.recent_bytes += bytes(&frame);
         state.recent.push_back(frame.clone());
@@ -507,7 +516,7 @@ impl Hub {
             state.recent_bytes -= bytes(&oldest);
         }
         if frame.is_marker() {
-            return state.history.forget_all(frame.cursor().seq);
+            return state.history.forget_all(seq);
         }
         let channel = frame.channel().clone();
         // One is kept in any case: the order of the next goes by its id.

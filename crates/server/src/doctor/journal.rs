@@ -1,7 +1,7 @@
 //! The journal and the checkpoint: whether the sequence goes on at the next start.
 
 use documents::{CheckpointState, Inspection, JournalState, OpenError, Origin};
-use wire::{Epoch, Seq};
+use wire::Epoch;
 
 use super::Surroundings;
 use super::finding::Finding;
@@ -80,13 +80,12 @@ fn judge(inspection: &Inspection, around: &Surroundings<'_>, found: &mut Vec<Fin
                 );
                 found.push(Finding::warn(SUBJECT, what, serve));
             }
-            found.push(checkpoint(&inspection.checkpoint, epoch, *last, restart));
+            found.push(checkpoint(&inspection.checkpoint, epoch, restart));
         }
     }
 }
 
-/// Beside a server the checkpoint may be newer than the journal that was read before it.
-fn checkpoint(state: &CheckpointState, current: &Epoch, last: Seq, restart: &str) -> Finding {
+fn checkpoint(state: &CheckpointState, current: &Epoch, restart: &str) -> Finding {
     match state {
         CheckpointState::Absent => Finding::bad(SUBJECT, "the checkpoint is missing", restart),
         CheckpointState::Damaged => Finding::bad(SUBJECT, "the checkpoint is corrupt", restart),
@@ -95,8 +94,7 @@ fn checkpoint(state: &CheckpointState, current: &Epoch, last: Seq, restart: &str
             Finding::bad(SUBJECT, what, restart)
         }
         CheckpointState::Sound { seq, documents, .. } => {
-            let behind = last.get().saturating_sub(seq.get());
-            let what = format!("the checkpoint has {documents} documents, {behind} changes behind");
+            let what = format!("the checkpoint has {documents} documents, as of {current}:{seq}");
             Finding::ok(SUBJECT, what)
         }
     }

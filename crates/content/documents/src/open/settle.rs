@@ -119,7 +119,7 @@ pub(super) fn take_back(journal: &Journal, seqs: &HashSet<Seq>) -> Result<(), Op
     seqs.sort_unstable();
     for void in seqs {
         tracing::info!(seq = %void, "rolling back an incomplete write");
-        let seq = journal.last().next();
+        let seq = journal.next_after(journal.last());
         let ticket = journal.append(seq, &Record::Void(void).encode(None));
         ticket
             .and_then(|ticket| journal.wait(&ticket))

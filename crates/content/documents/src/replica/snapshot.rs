@@ -203,24 +203,15 @@ impl FileStore {
 /// Returns the oldest cursor from which `feed` resumes, and the changes after it.
 fn retained_changes(feed: &Feed<Change>) -> (Cursor, VecDeque<(Seq, Change)>) {
     let (head, outlet) = (feed.head(), Outlet::new());
-    let cursor = |seq| Cursor::new(head.epoch.clone(), Seq::new(seq));
-    let resume = |seq| feed.subscribe(Scope::Prefix("/".into()), Some(&cursor(seq)), &outlet);
-    let (mut low, mut floor) = (0, head.seq.get());
-    while low < floor {
-        let middle = low.midpoint(floor);
-        match resume(middle) {
-            Ok(_) => floor = middle,
-            Err(_) => low = middle + 1,
-        }
-    }
+    let (floor, _) = feed.retained();
     let mut changes = VecDeque::new();
-    if let Ok(mut subscription) = resume(floor) {
+    if let Ok(mut subscription) = feed.subscribe(Scope::Prefix("/".into()), Some(&floor), &outlet) {
         while let Next::Change(slot) = subscription.next() {
             changes.push_back((slot.seq(), slot.change().clone()));
         }
     }
     match changes.back() {
-        Some((last, _)) if *last == head.seq => (cursor(floor), changes),
-        _ => (head.clone(), VecDeque::new()),
+        Some((last, _)) if *last == head.seq => (floor, changes),
+        _ => (head, VecDeque::new()),
     }
 }

@@ -1,6 +1,6 @@
 //! The part of a timeline that follows a broker's log.
 
-use feed::History;
+use feed::{History, Skips};
 use wire::{Cursor, Seq};
 
 use super::last_events::LastEvents;
@@ -29,6 +29,7 @@ impl Timeline {
     pub(crate) fn with_blocks(self, is_clustered: bool) -> Self {
         let mut state = self.lock();
         state.block = Some(Block::default());
+        state.skips = Skips::new((!is_clustered).then_some(1), Seq::ZERO);
         state.local =
             is_clustered.then(|| History::new(self.limits.histories, RING_BYTES_MAX, Seq::ZERO));
         drop(state);
@@ -85,6 +86,7 @@ impl Timeline {
         let block = state.block.get_or_insert_default();
         block.last = Seq::new(start.seq.get() + len - 1);
         block.logged = logged.unwrap_or(block.logged);
+        state.skips.record(start.seq..=block.last);
         evicted
     }
 
@@ -147,6 +149,7 @@ impl Timeline {
         state.local = state.local.take().map(|_| empty(RING_BYTES_MAX));
         state.last_events = LastEvents::new(self.limits.histories, seq);
         state.overflow = None;
+        state.skips.restart(seq);
         state.expiry_positions.clear();
         let block = state.block.get_or_insert_default();
         (block.logged, block.has_dropped) = (seq, false);

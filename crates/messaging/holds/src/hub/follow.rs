@@ -189,7 +189,7 @@ impl Hub {
             if since.epoch != head.epoch {
                 return Err(GapReason::Epoch);
             }
-            if since.seq > head.seq.max(state.applied) {
+            if since.seq > head.seq.max(state.applied) || state.skips.contains(since.seq) {
                 return Err(GapReason::Ahead);
             }
             if self.shared.limits.replay_frames == 0 {

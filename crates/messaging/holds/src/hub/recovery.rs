@@ -77,10 +77,6 @@ impl Hub {
                 let named = (frame.channel().clone(), id.into());
                 state.order.recall(named, now + left, now);
             }
-            if frame.is_marker() {
-                // Release 3a063c3 issued the sequence after a marker without journalling it.
-                state.last = state.last.max(record.seq.next());
-            }
             previous = Some(frame.clone());
             self.keep(&mut state, frame);
         })?;
