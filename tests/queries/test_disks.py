@@ -148,6 +148,9 @@ def test_doctor_finds_the_damage_that_a_start_would(app):
     for store in ["channels", "holds", "idempotency"]:
         with changed(max((private / store).glob("*.seg")), flip):
             assert "is damaged" in findings(store)
+    with changed(max((private / "idempotency").glob("*.seg")), flip):
+        code, output = app.run("serve", "--admin=127.0.0.1:0")
+        assert code and "move .tidings/idempotency out of the data directory" in output
 
     segment = max((private / "events/0").glob("*.seg"))
     config = app.folder / "tidings.toml"
