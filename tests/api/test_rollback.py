@@ -10,7 +10,7 @@ import pytest
 from conftest import Server
 from waiting import PATIENCE_S
 
-SCOPES = ["channel:lobby", "doc:/", "events:o/t/1"]
+SCOPES = ["channel:lobby", "doc:/", "events:o/t/1", "hold:prices"]
 
 
 def write_everywhere(server, count):
@@ -22,8 +22,9 @@ def write_everywhere(server, count):
                 http.put("/documents/a.md", content=os.urandom(8).hex()),
                 http.post("/events/o/t/1", json={"type": "t"}),
             ]
-            http.post("/holds/prices", json={"data": "1"}).raise_for_status()
-    return [response.raise_for_status().json()["cursor"] for response in responses]
+            held = http.post("/holds/prices", json={"data": "1"}).raise_for_status()
+    cursors = [response.raise_for_status().json()["cursor"] for response in responses]
+    return [*cursors, held.json()["id"].replace("-", ":")]
 
 
 def hold_epoch(server):

@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 from httpx_sse import connect_sse
-from live import OUTDATED_QUERY, STREAM_STOPPED, Client, any_database, seq, token
+from live import OUTDATED_QUERY, STREAM_STOPPED, Client, any_database, only, seq, token
 from waiting import wait_for
 
 SCHEMA = """
@@ -87,6 +87,36 @@ def test_a_cursor_gives_a_delta_after_a_restart_unless_the_query_changed(app):
         client.connect()
         assert client.next("patch", "gap", "snapshot")["t"] == expected
         assert client.settle() == [[{"id": 1, "rank": rank}, {"id": 2, "rank": 20}]]
+
+
+@only("sqlite")
+def test_a_cursor_that_a_rollback_of_the_disk_has_lost_gets_a_gap(app):
+    start(app)
+    client = Client(app, TOP)
+    client.settle()
+    app.stop(is_crash=False)
+    # The database, and `resume.db`.
+    files = [path for path in app.folder.rglob("*.db*") if path.is_file()]
+    snapshot = {path: path.read_bytes() for path in files}
+    app.start(CONFIG)
+    client.connect()
+    app.sql("update tasks set rank = 11 where id = 1")
+    client.settle()
+    client.socket.close()
+    app.stop(is_crash=False)
+    for path in list(app.folder.rglob("*.db*")):
+        path.unlink()
+    for path, data in snapshot.items():
+        path.write_bytes(data)
+
+    app.start(CONFIG)
+    other = Client(app, TOP)
+    assert other.settle() == [[{"id": 1, "rank": 10}, {"id": 2, "rank": 20}]]
+    for rank in [21, 22, 23]:
+        app.sql(f"update tasks set rank = {rank} where id = 2")
+        other.settle()
+    client.connect()
+    assert client.next("patch", "gap", "snapshot")["t"] == "gap"
 
 
 @any_database
