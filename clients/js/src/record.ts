@@ -7,6 +7,7 @@
  * | A request arrives, and its response gets the ID | `backend/record/handlers` |
  * | The code that it runs knows its recording | `backend/record/context` |
  * | Its statements are noted | `backend/record/drivers`, `backend/record/statements` |
+ * | A refetch's writes are stopped | `backend/record/read-only` |
  * | Tidings is called before and after it | `backend/record/server` |
  */
 

@@ -25,7 +25,6 @@ import {
   liveHandler,
   liveMiddleware,
   liveServer,
-  record,
   scriptTag,
 } from "../dist/record.js";
 import { settle, until } from "./support/clock.js";
@@ -319,40 +318,14 @@ describe("the Node recorder", { skip: noBinary }, () => {
       assert.equal(await response.text(), "thrown");
     });
 
-    test("records a write that a refetch has not awaited", async (t) => {
+    test("reports a stopped write that a refetch has not awaited", async (t) => {
       const handler = liveHandler((_request, response) => {
         process.nextTick(() => database.exec("delete from words where key = 'none'"));
         response.end();
       });
       const response = await fetch(await serve(t, createServer(handler)), { headers: REFETCH });
-      assert.equal((await proxy.recordingOf(response)).statements[0].rows, 0);
-    });
-
-    test("logs a write that starts after the recording was sent, once for each route", async (t) => {
-      const warnings = t.mock.method(console, "warn", () => {}).mock;
-      const write = () => database.exec("delete from words where key = 'none'");
-      const lateCalls = {
-        "/read": () => read("late"),
-        "/driver": write,
-        "/own": () => record("delete from words"),
-      };
-      const sent = deferred();
-      const jobs = [];
-      const handler = liveHandler((request, response) => {
-        jobs.push(sent.promise.then(lateCalls[request.url]));
-        response.end();
-      });
-      const url = await serve(t, createServer(handler));
-      for (const path of [...Object.keys(lateCalls), "/driver"]) {
-        await keysOf(await fetch(new URL(path, url), { headers: RECORD }));
-      }
-      sent.resolve();
-      await Promise.all(jobs);
-      write();
-      assert.deepEqual(
-        warnings.calls.map((call) => call.arguments[0].split(" after ")[0]),
-        ["Tidings: /driver wrote", "Tidings: /own wrote"],
-      );
+      const { statements, stopped } = await proxy.recordingOf(response);
+      assert.deepEqual([statements[0].rows, stopped], [0, true]);
     });
 
     test("fails only its response if a delayed `end` throws", async (t) => {

@@ -20,7 +20,9 @@ import { listen } from "./support/recorder-proxy.js";
 
 const REFETCH = { "Tidings-Refetch": "1" };
 
-const tidings = createServer((_request, response) => response.end('{"id":"id"}'));
+const STARTED = JSON.stringify({ id: "id", allow_writes: [["*", "tokens", "*"]] });
+
+const tidings = createServer((_request, response) => response.end(STARTED));
 before(async () => {
   Object.assign(process.env, { TIDINGS_URL: await listen(tidings), TIDINGS_TIMEOUT_S: "60" });
 });

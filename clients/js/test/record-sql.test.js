@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 
+import { Allowance, writesOf } from "../dist/backend/record/read-only/allowance.js";
 import { DescriptionCache, effectOf, Session } from "../dist/backend/record/sessions.js";
 import { kindOf, split, writeOutline } from "../dist/backend/record/sql-text.js";
 import { record } from "../dist/record.js";
@@ -18,6 +19,34 @@ test("each statement has the shared kind, effect and outline", () => {
     assert.deepEqual([kindOf(text, dialect), effectOf(text, dialect)], [kind, effect], text);
     if (kind !== "write") continue;
     assert.equal(normalise(writeOutline(text, dialect, sql_mode)), normalise(outline));
+  }
+});
+
+test("each statement has the shared writes", () => {
+  for (const { text, dialect, writes } of vectors.writes) {
+    assert.deepEqual(writesOf(text, dialect), writes, text);
+  }
+});
+
+test("a write needs an entry for its schema, table and column", () => {
+  const allowance = new Allowance({
+    allow_writes: [
+      ["*", "users", "seen"],
+      ["app", "visits", "*"],
+    ],
+    writing_functions: ["next_number"],
+  });
+  for (const [sql, isAllowed] of [
+    ["/* seen */ update app.users set seen = 'a, name = b' where id = $1", true],
+    ["update users set seen = 1, name = 2", false],
+    ["delete from users", false],
+    ["delete from visits", true],
+    ["delete from other.visits", false],
+    ["select 'next_number()', my_next_number(), next_number from t", true],
+    ['select app."Next_Number" (1)', false],
+  ]) {
+    const hasEntries = writesOf(sql, "postgres").every((write) => allowance.allows(write));
+    assert.equal(hasEntries && !allowance.callsWritingFunction(sql, "postgres"), isAllowed, sql);
   }
 });
 

@@ -136,6 +136,9 @@ describe("with a driver", () => {
   });
 
   test("a compressed form is reported, has no tag and is no refetch", async (t) => {
+    // The header makes the recorder ask what the request may write.
+    process.env.TIDINGS_URL = await serve(t, (_request, response) => response.end('{"id":"id"}'));
+    process.env.TIDINGS_TIMEOUT_S = "60";
     const app = express().use(liveMiddleware({ pages: true }), compression({ threshold: 0 }));
     app.post("/", (_request, response) => response.send(`${scriptTag()}|${isRefetch()}`));
     const headers = { "Tidings-Refetch": "1" };

@@ -4,10 +4,13 @@
  */
 
 import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
+import { appendFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { json } from "node:stream/consumers";
 import { setImmediate } from "node:timers/promises";
-import { liveHandler, liveMiddleware, record, scriptTag } from "@tidings/client/record";
+import { promisify } from "node:util";
+import { follow, liveHandler, liveMiddleware, record, scriptTag } from "@tidings/client/record";
 import { ORMS } from "./orms.js";
 
 const [ormName, frameworkName] = process.argv.slice(2);
@@ -21,7 +24,16 @@ async function readTeam(db, id, isFiltered = false) {
   return { name: team.name, titles: notes.map((note) => note.title) };
 }
 
-/** Each returns the JSON of its response, or undefined for 404. */
+const EFFECTS_FILE = `${process.env.TMPDIR}/effects`;
+const EFFECTS = {
+  worker() {
+    follow([]);
+    return promisify(execFile)("sh", ["-c", 'echo worker >> "$0"', EFFECTS_FILE]);
+  },
+  request: () => fetch(`http://127.0.0.1:${process.env.PORT}/receive/0`, { method: "POST" }),
+};
+
+/** Each takes a number, its text, `{ query, response }`, and returns JSON, or undefined for 404. */
 const ROUTES = {
   teams: (id) => readTeam(db, id),
   transaction: (id) => transaction((tx) => readTeam(tx, id)),
@@ -49,7 +61,20 @@ const ROUTES = {
     await raw("delete from counters where id = 0");
     return readTeam(db, id);
   },
-  async late(id, _text, response) {
+  async run(_id, hex, { query }) {
+    const running = raw(String(Buffer.from(hex, "hex")));
+    await (query.has("caught") ? running.catch(() => {}) : running);
+    return readTeam(db, 70001);
+  },
+  async effect(_id, name) {
+    await EFFECTS[name]();
+    return readTeam(db, 70001);
+  },
+  receive() {
+    appendFileSync(EFFECTS_FILE, "request\n");
+    return {};
+  },
+  async late(id, _text, { response }) {
     const team = await readTeam(db, id);
     const write = async () => {
       await raw("delete from visits where id = 0");
@@ -108,15 +133,25 @@ const ROUTES = {
     }),
 };
 
-async function* streamTeam(id) {
+async function* streamJson(read) {
   yield " ";
   await setImmediate();
-  yield JSON.stringify(await readTeam(db, id));
+  yield JSON.stringify(await read());
 }
 
-async function writeStream(response, id) {
-  for await (const chunk of streamTeam(id)) response.write(chunk);
+async function writeStream(response, read) {
+  for await (const chunk of streamJson(read)) response.write(chunk);
   response.end();
+}
+
+/** Returns the function that reads a route's JSON, and whether the response streams. */
+function prepare(name, text, url, response) {
+  const query = new URLSearchParams(url.split("?")[1]);
+  const route = name === "stream" ? ROUTES.teams : ROUTES[name];
+  return {
+    read: () => route?.(Number(text), text, { query, response }),
+    isStream: name === "stream" || query.has("stream"),
+  };
 }
 
 async function accountRoutes(express) {
@@ -195,19 +230,20 @@ const FRAMEWORKS = {
     const { getRequestListener } = await import("@hono/node-server");
     const { Hono } = await import("hono");
     const app = new Hono();
-    for (const [name, read] of Object.entries(ROUTES)) {
+    for (const name of [...Object.keys(ROUTES), "stream"]) {
       app.all(`/${name}/:id`, async (context) => {
-        const team = await read(Number(context.req.param("id")), context.req.param("id"));
+        const { read, isStream } = prepare(name, context.req.param("id"), context.req.url);
+        if (isStream) {
+          const chunks = ReadableStream.from(streamJson(read));
+          return new Response(chunks.pipeThrough(new TextEncoderStream()));
+        }
+        const team = await read();
         return team ? context.json(team) : context.notFound();
       });
     }
     app.post("/search", async (context) => {
       const { team } = await context.req.json();
       return context.json(await readTeam(db, team));
-    });
-    app.all("/stream/:id", (context) => {
-      const chunks = ReadableStream.from(streamTeam(Number(context.req.param("id"))));
-      return new Response(chunks.pipeThrough(new TextEncoderStream()));
     });
     return getRequestListener(liveHandler(app.fetch));
   },
@@ -235,26 +271,25 @@ const FRAMEWORKS = {
       const team = await readTeam(db, Number(params.id));
       response.status(team ? 200 : 404).render("page", { name: team?.name });
     });
-    for (const [name, read] of Object.entries(ROUTES)) {
-      app.all(`/${name}/:id`, async (request, response) => {
-        const team = await read(Number(request.params.id), request.params.id, response);
+    for (const name of [...Object.keys(ROUTES), "stream"]) {
+      app.all(`/${name}/:id`, async ({ params, url }, response) => {
+        const { read, isStream } = prepare(name, params.id, url, response);
+        if (isStream) return writeStream(response, read);
+        const team = await read();
         return team ? response.json(team) : response.sendStatus(404);
       });
     }
-    return app.all("/stream/:id", ({ params }, response) =>
-      writeStream(response, Number(params.id)),
-    );
+    return app;
   },
 
   http: () =>
     liveHandler(async (request, response) => {
       const [, name, id] = request.url.split(/[/?]/);
-      if (name === "stream") return writeStream(response, Number(id));
+      const { read, isStream } = prepare(name, id, request.url, response);
+      if (isStream) return writeStream(response, read);
       try {
         const search = async () => readTeam(db, (await json(request)).team);
-        const team = await (name === "search"
-          ? search()
-          : ROUTES[name]?.(Number(id), id, response));
+        const team = await (name === "search" ? search() : read());
         response.writeHead(team ? 200 : 404, { "Content-Type": "application/json" });
         response.end(JSON.stringify(team));
       } catch (error) {

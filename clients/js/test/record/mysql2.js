@@ -8,6 +8,7 @@ import { instrument } from "@tidings/client/record";
 import knex from "knex";
 import mysql from "mysql2";
 import { prismaClass } from "./prisma.js";
+import { INSERT, settled, testReadOnly } from "./read-only.js";
 import { assertAttributed, captureWarnings, reads, recorded } from "./support.js";
 
 const uri = process.env.DATABASE_URL;
@@ -123,6 +124,46 @@ test("Prisma's models are followed if its SQL is not visible", async (t) => {
     [sql, params, search_path, approximate],
     ["select t0.* from `teams` t0 where t0.`id` = ?", [7], [database], true],
   );
+});
+
+testReadOnly("mysql2", async () => {
+  const promises = openPool();
+  const { pool } = promises;
+  for (const table of ["counts", "drafts"]) {
+    await promises.query(`create table if not exists ${table} (id integer)`);
+  }
+  return {
+    run: async (sql) => (await promises.query(sql))[0],
+    writes: {
+      query: () => promises.query(INSERT),
+      execute: () => promises.execute("insert into counts values (?)", [1]),
+      events: () => settled(() => pool.query(INSERT)),
+      stream: () => pool.query(INSERT).stream().toArray(),
+      async prepared() {
+        const connection = await promises.getConnection();
+        await (await connection.prepare(INSERT)).execute().finally(() => connection.release());
+      },
+    },
+    async abandon() {
+      const connection = await promises.getConnection();
+      await connection.beginTransaction();
+      await connection.query("insert into drafts (id) values (1)");
+      await connection.query(INSERT);
+    },
+  };
+});
+
+testReadOnly("Prisma's adapter for MariaDB", (t) => {
+  const adapter = new PrismaMariaDb(`${uri}?connectionLimit=1&acquireTimeout=60000`);
+  const prisma = instrument(new (prismaClass("mysql"))({ adapter }));
+  t.after(() => prisma.$disconnect());
+  return {
+    run: (sql) => prisma[sql.startsWith("select") ? "$queryRawUnsafe" : "$executeRawUnsafe"](sql),
+    writes: {
+      raw: () => prisma.$executeRawUnsafe(INSERT),
+      transaction: () => prisma.$transaction((inner) => inner.$executeRawUnsafe(INSERT)),
+    },
+  };
 });
 
 // This hooks the module, and so comes last.

@@ -1,15 +1,14 @@
 /**
- * Notices results whose statements no driver can see: those from a cache of Next.js, or from
- * another thread or process. The recording gets a warning, and a cached value's expiry.
+ * Notices results whose statements no driver can see, because they come from a cache of Next.js.
+ * The recording gets a warning, and a cached value's expiry.
  */
 
-import { environment } from "../adapters/http.js";
 import { currentScope } from "./context.js";
 import { wrapIfPresent } from "./drivers/hooks.js";
-import { hasWritingMethod } from "./handlers/headers.js";
 import { observe } from "./handlers/node-types.js";
+import { watchEffects } from "./read-only/effects.js";
 import type { Recording } from "./recording.js";
-import { builtin, shared } from "./runtime.js";
+import { shared } from "./runtime.js";
 import { INCOMPLETE_MAX_AGE_S } from "./statements.js";
 
 /** Next.js gives this life to an entry that does not expire. */
@@ -17,16 +16,6 @@ const FOREVER_S = 365 * 86_400;
 /** Next.js serves an expired entry once more, and needs some time to replace it. */
 const REVALIDATION_S = 5;
 const CACHE_HANDLERS = Symbol.for("@next/cache-handlers-map");
-const OUTGOING_CHANNELS = [
-  "http.client.request.created",
-  // Older versions of Node have only this one, which is published later.
-  "http.client.request.start",
-  "undici:request:create",
-];
-
-interface Channels {
-  subscribe?(name: string, listener: (message: unknown) => void): void;
-}
 
 interface DataEntry {
   isStale?: boolean;
@@ -37,9 +26,7 @@ interface DataEntry {
 export function watchBlindSpots(): void {
   shared("blindSpots", () => {
     watchNextCaches();
-    watchOutgoingRequests();
-    // `next dev` starts workers of its own during requests.
-    if (!environment("NEXT_RUNTIME") || environment("NODE_ENV") !== "development") watchWorkers();
+    watchEffects();
     return true;
   });
 }
@@ -87,36 +74,4 @@ function onLookup<Entry>(cache: unknown, listener: (recording: Recording, entry?
     if (scope) listener(scope.recording, entry);
     return entry;
   });
-}
-
-/** A handler can save through another service, and Next.js forwards some requests to itself. */
-function watchOutgoingRequests(): void {
-  const note = (message: unknown): void => {
-    const scope = currentScope();
-    if (!scope || !hasWritingMethod(Object(message).request ?? {})) return;
-    scope.recording.mayHaveHiddenWrites = true;
-  };
-  for (const name of OUTGOING_CHANNELS) {
-    builtin<Channels>("node:diagnostics_channel")?.subscribe?.(name, note);
-  }
-}
-
-function watchWorkers(): void {
-  const note = () => {
-    const scope = currentScope();
-    if (scope) scope.recording.hasDelegated = true;
-  };
-  for (const name of ["worker_threads", "child_process"]) {
-    builtin<Channels>("node:diagnostics_channel")?.subscribe?.(name, note);
-  }
-  const { Worker } = Object(builtin("node:worker_threads"));
-  wrapIfPresent(
-    Worker?.prototype,
-    "postMessage",
-    (post) =>
-      function (...args: unknown[]) {
-        note();
-        return post.apply(this, args);
-      },
-  );
 }

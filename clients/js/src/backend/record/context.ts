@@ -1,5 +1,6 @@
 /** The request that the running code works for. */
 
+import type { Guard } from "./read-only/guard.js";
 import type { Recording } from "./recording.js";
 import { currentValue, runWith } from "./runtime.js";
 
@@ -7,6 +8,8 @@ export interface Scope {
   recording: Recording;
   /** The call of a batch. A statement without one belongs to every part. */
   part?: string;
+  /** True within a database driver, whose requests and workers only carry statements. */
+  isDriver?: boolean;
 }
 
 /** The scope whose statements are wanted. It is undefined once the recording is over. */
@@ -15,15 +18,25 @@ export function currentScope(): Scope | undefined {
   return scope?.recording.isOver ? undefined : scope;
 }
 
-/**
- * The scope to which a driver reports. Code that outlives a sent recording has one that keeps no
- * statements, and logs the first write.
- */
+/** The scope to which a driver reports. Code that outlives a refetch's recording still has one. */
 export function statementScope(): Scope | undefined {
   const scope = currentValue() as Scope | undefined;
-  if (!scope?.recording.isOver) return scope;
-  const { lateWrites } = scope.recording;
-  return lateWrites && !lateWrites.hasWritten ? { recording: lateWrites } : undefined;
+  return scope?.recording.isOver ? scope.recording.guard?.lateScope : scope;
+}
+
+/** The guard of the refetch that the running code works for, until that expires. */
+export function currentGuard(): Guard | undefined {
+  const guard = (currentValue() as Scope | undefined)?.recording.guard;
+  return guard?.isExpired ? undefined : guard;
+}
+
+/** A server can call a handler in an earlier refetch's context, which must not stop its writes. */
+export function isAfterRefetch(): boolean {
+  return currentGuard()?.recording.respondedAt !== undefined;
+}
+
+export function isInDriver(): boolean {
+  return Boolean((currentValue() as Scope | undefined)?.isDriver);
 }
 
 /** The current request's recording, even if it is over or Tidings is unavailable. */
@@ -35,4 +48,9 @@ export function currentRecording(): Recording | undefined {
 /** Runs `work`, and everything that it starts, in `scope`. */
 export function runInScope<T>(scope: Scope | undefined, work: () => T): T {
   return runWith(scope, work);
+}
+
+/** Like `runInScope`, for a driver that can reach its database by HTTP or through a worker. */
+export function runInDriver<T>(scope: Scope | undefined, work: () => T): T {
+  return runWith(scope && { ...scope, isDriver: true }, work);
 }

@@ -20,6 +20,7 @@ import {
 } from "./drivers/pg.js";
 import { instrumentPostgresJs, type PostgresJs } from "./drivers/postgres-js.js";
 import { instrumentPrisma, type Prisma } from "./drivers/prisma.js";
+import { instrumentEffects } from "./read-only/effects.js";
 import { instrumentation } from "./statements.js";
 
 /**
@@ -31,14 +32,18 @@ import { instrumentation } from "./statements.js";
  * It also takes the `pg` module or one of its clients, Postgres.js, mysql2, `node:sqlite`,
  * better-sqlite3, libSQL, and an instance of Drizzle, Knex, TypeORM or Sequelize. A second call
  * changes nothing.
+ *
+ * The mail of a Nodemailer transporter and the jobs of a BullMQ queue then count as writes.
  */
 export function instrument<Client extends object>(client: Client): Client {
+  if (instrumentEffects(client)) return client;
   if (!instrumentDriver(client) && !instrumentOrm(client)) {
     throw new TypeError(
       "instrument() does not support this object; pass a PrismaClient, the `pg` module or its " +
         "Pool or Client, a client of Postgres.js, mysql2, node:sqlite, better-sqlite3 or " +
         "@libsql/client, or an instance of Drizzle, Knex, TypeORM or Sequelize that uses one of " +
-        "those drivers. For Kysely, pass the pool or database of its dialect",
+        "those drivers. For Kysely, pass the pool or database of its dialect. It also takes a " +
+        "transporter of Nodemailer and a queue of BullMQ",
     );
   }
   instrumentation().isUsed = true;

@@ -1,5 +1,6 @@
 /** What one request has read. It makes no calls. */
 
+import type { Guard } from "./read-only/guard.js";
 import type { Affected } from "./rollbacks.js";
 import { Statements } from "./statements.js";
 import { warnOnce } from "./warnings.js";
@@ -8,6 +9,9 @@ import { warnOnce } from "./warnings.js";
 export const PLACEHOLDER = "unavailable";
 /** In place of an ID, for a request of which only `Tidings-Wrote` is wanted. */
 export const WRITES_ONLY = "";
+
+/** A write that is no statement. */
+export type Effect = "job" | "mail" | "request" | "worker";
 
 export interface SessionChanges {
   /** The keys whose values the request has replaced, with their old strings. */
@@ -53,10 +57,12 @@ export class Recording {
   cacheHits = 0;
   /** The shortest remaining life of the cached values that the request has used. */
   cacheExpiresS: number | undefined;
-  /** Takes the statements that start after this recording was sent. */
-  lateWrites: Recording | undefined;
-  /** Called for each write, if `isWritesOnly`. */
-  onWrite: (() => void) | undefined;
+  /** Set if the request must not write. */
+  guard: Guard | undefined;
+  /** Those that the request has caused or attempted. */
+  readonly effects = new Set<Effect>();
+  /** The `performance.now()` at which the application has produced its whole response. */
+  respondedAt: number | undefined;
   readonly #tables = new Set<string>();
   #maxAgeS: number | undefined;
 
@@ -102,26 +108,12 @@ export class Recording {
     warnOnce(warning);
   }
 
-  /** Logs a write that starts from now on, once for each route. */
-  watchLateWrites(): void {
-    const late = new Recording(WRITES_ONLY);
-    // Only drivers see it, also in the callbacks that they run within it.
-    late.isOver = true;
-    late.lateWrites = late;
-    late.onWrite = () =>
-      warnOnce(
-        `${this.name ?? "a request"} wrote after its recording was sent, so \`allow_writes\` ` +
-          "cannot keep refetches from repeating that write; make it before the response ends, " +
-          "or skip it in a refetch",
-      );
-    this.lateWrites = late;
-  }
-
   /** Returns the body of the `PUT`. */
   async encode(name: string | undefined, durationMs: number): Promise<string> {
     // An empty recording never changes, whereas a missing one would cause a refetch at once.
-    if (this.isWithdrawn) return JSON.stringify({ name, statements: [] });
-    if (this.hasDelegated && !this.hasCalledFollow) {
+    const isStopped = this.guard?.isStopped;
+    if (this.isWithdrawn && !isStopped) return JSON.stringify({ name, statements: [] });
+    if (this.hasDelegated && !this.hasCalledFollow && !isStopped) {
       // Most such work reads no table, so it must not make an idle page poll.
       this.warn(
         "a request used a worker thread or child process, where no statement is recorded; " +
@@ -133,6 +125,8 @@ export class Recording {
     return this.statements.encode({
       name,
       refetch: this.isRefetch || undefined,
+      stopped: isStopped || undefined,
+      effects: this.effects.size > 0 ? [...this.effects].sort() : undefined,
       duration_ms: Math.max(1, Math.round(durationMs)),
       tables: this.#tables.size > 0 ? [...this.#tables].sort() : undefined,
       max_age_s: this.#maxAgeS,

@@ -11,6 +11,7 @@
  */
 
 import { runInScope } from "./context.js";
+import type { Lists } from "./read-only/allowance.js";
 import { PLACEHOLDER } from "./recording.js";
 import { shared } from "./runtime.js";
 import { postTimeoutMs, serverUrls, token } from "./settings.js";
@@ -49,8 +50,12 @@ class CallFailed extends Error {
 
 export interface Refetch {
   replaces: string | undefined;
+  /** True if it only asks what it may write. */
+  unrecorded?: true | undefined;
   /** Set by `start`: the session keys whose tokens it must not replace. */
   keptSessionKeys?: string[];
+  /** Set by `start`, unless Tidings does not respond in time. */
+  lists?: Lists;
 }
 
 interface Outage {
@@ -71,6 +76,11 @@ export class Server {
     this.#now = now;
   }
 
+  /** True if the server's last response has shown that it has no `[recordings]`. */
+  get isOff(): boolean {
+    return this.#outage?.reason === 404;
+  }
+
   /** Returns the ID of a new recording, or the placeholder. */
   async start(
     name: string | undefined,
@@ -79,8 +89,10 @@ export class Server {
     refetch?: Refetch,
   ): Promise<string> {
     if (serverUrls().length === 0) return PLACEHOLDER;
-    const replaces = refetch?.replaces;
-    const body = JSON.stringify(isRefetch ? { name, refetch: true, replaces } : { name });
+    const { replaces, unrecorded } = refetch ?? {};
+    const body = JSON.stringify(
+      isRefetch ? { name, refetch: true, replaces, unrecorded } : { name },
+    );
     const outage = this.#outage;
     if (!outage || (isRefetch && !(outage.reason in FIXES))) return this.#post(body, refetch);
     if (this.#now() < outage.probeAt) return PLACEHOLDER;
@@ -128,6 +140,7 @@ export class Server {
       if (typeof id !== "string" || !/^[\w-]{1,128}$/.test(id)) {
         throw new CallFailed("the response is not from Tidings; set TIDINGS_URL", 404);
       }
+      if (refetch) refetch.lists = started;
       if (this.#outage) runInScope(undefined, () => console.info("Tidings: pages are live again"));
       this.#outage = undefined;
       return id;
@@ -174,7 +187,7 @@ export function server(): Server {
   return shared("server", () => new Server());
 }
 
-interface Members {
+interface Members extends Lists {
   id?: unknown;
   keep_session_keys?: unknown;
   error?: { detail?: string; message?: string };

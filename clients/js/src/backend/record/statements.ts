@@ -41,6 +41,8 @@ export interface Statement {
   part?: string | undefined;
   /** Set for a write. Its driver corrects the number when the result arrives. */
   affected?: Affected | undefined;
+  /** True for a write of a session store. */
+  routine?: true | undefined;
   /** Resolves to undefined if the connection could not be inspected, and never rejects. */
   connection: Promise<Description | undefined>;
 }
@@ -205,7 +207,12 @@ export class Statements {
     }
     for (const finish of this.#unfinished) finish();
     await Promise.all(this.#undescribed);
-    if (this.#entries.size === 0 && !members.tables && !instrumentation().isUsed) {
+    if (
+      this.#entries.size === 0 &&
+      !members.tables &&
+      !members.stopped &&
+      !instrumentation().isUsed
+    ) {
       warnOnce(
         "a recorded request ran no statement that Tidings could see, so its page will not " +
           "update; pass your database client to instrument() of @tidings/client/record",
@@ -365,9 +372,9 @@ function toJsonWithoutPart(entry: Entry): string {
   return toJson({ ...entry, part: undefined });
 }
 
-function toJson({ sql, params, part, connection }: Entry): string {
+function toJson({ sql, params, part, routine, connection }: Entry): string {
   // The server refuses JSON with a lone surrogate, which drivers replace in the same way.
   const text = sql.replace(/\p{Surrogate}/gu, "\ufffd");
-  const json = JSON.stringify({ sql: text, part, connection });
+  const json = JSON.stringify({ sql: text, part, routine, connection });
   return params ? `${json.slice(0, -1)},"params":[${params}]}` : json;
 }

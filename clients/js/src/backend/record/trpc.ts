@@ -6,7 +6,7 @@
  */
 
 import { partNamer } from "../../pages/queries/parts.js";
-import { currentScope, runInScope, type Scope } from "./context.js";
+import { currentGuard, currentScope, runInScope, type Scope } from "./context.js";
 import type { Recording } from "./recording.js";
 import { builtin, shared } from "./runtime.js";
 
@@ -40,11 +40,20 @@ export function liveRouter<Router extends { _def: { procedures: object } }>(
       const procedure: unknown = Reflect.get(target, path);
       if (typeof procedure !== "function" || typeof path !== "string") return procedure;
       return new Proxy(procedure as Procedure, {
-        apply: (original, _this, [call]) => runCall(path, original, call),
+        apply: (original, _this, [call]) => hideStop(runCall(path, original, call)),
       });
     },
   });
   return { ...router, _def: { ...router._def, procedures } };
+}
+
+/** Keeps a stopped refetch's error from `onError`. Its response is withheld anyway. */
+function hideStop(result: unknown): unknown {
+  const guard = currentGuard();
+  if (!guard || guard.recording.respondedAt !== undefined) return result;
+  return Promise.resolve(result).catch((error) => {
+    if (!guard.isStopped) throw error;
+  });
 }
 
 function runCall(path: string, procedure: Procedure, call: ProcedureCall): unknown {

@@ -2,6 +2,8 @@
 
 import { encodeParam } from "../../adapters/params.js";
 import { runInScope, type Scope, statementScope } from "../context.js";
+import { UNKNOWN_WRITE, writesOf } from "../read-only/allowance.js";
+import { stopWrite } from "../read-only/stop.js";
 import type { Recording } from "../recording.js";
 import { type Affected, confirmCommit, type WriteLog } from "../rollbacks.js";
 import { changesIdentity } from "../sessions.js";
@@ -78,6 +80,8 @@ export interface Script {
   sql: string;
   /** Stands for the connection, on which a later script can roll this one back. */
   session?: object;
+  /** True if the driver has had it already, so that it is too late to stop it. */
+  hasRun?: boolean | undefined;
   /** Called only for a read. If it throws, the read is followed by its tables. */
   params(): string[] | undefined;
   /** Not called for a script that only has statements such as `BEGIN`. */
@@ -93,9 +97,11 @@ type Counts = unknown[] | "failed";
 
 /**
  * Adds the statements of one call to a recording. If it writes or commits, the driver calls the
- * result.
+ * result. If it throws `WriteStopped`, the driver must report that error in place of the call.
  */
-export function record({ recording, part }: Scope, script: Script): EndWrite | undefined {
+export function record(scope: Scope, script: Script): EndWrite | undefined {
+  if (!script.hasRun) checkWrites(scope, script);
+  const { recording, part } = scope;
   if (recording.isWritesOnly) return noteWrites(recording, script);
   const { dialect } = script;
   const all = split(script.sql, dialect);
@@ -114,10 +120,11 @@ export function record({ recording, part }: Scope, script: Script): EndWrite | u
     } else if (kinds[index] === "write") {
       const sql = writeOutline(text, dialect);
       const affected = { rows: 1 };
-      if (!SESSION_WRITE.test(sql)) recording.writes.push(affected);
+      const routine = SESSION_WRITE.test(sql) || undefined;
+      if (!routine) recording.writes.push(affected);
       const inMode = (sqlMode: string) =>
         /QUOTES|ESCAPES/.test(sqlMode) ? writeOutline(text, dialect, sqlMode) : sql;
-      recording.statements.add({ dialect, sql: inMode, affected, part, connection });
+      recording.statements.add({ dialect, sql: inMode, affected, routine, part, connection });
       writes.push({ index, sql, affected });
       log?.add(affected);
     } else if (log) {
@@ -137,6 +144,37 @@ export function record({ recording, part }: Scope, script: Script): EndWrite | u
     }
     end();
   };
+}
+
+/**
+ * Throws `WriteStopped` if a refetch must not run a call. It is part of `record`, so a driver needs
+ * it only for a call that it cannot record beforehand.
+ */
+export function checkWrites(scope: Scope, { dialect, sql }: Pick<Script, "dialect" | "sql">): void {
+  const { guard } = scope.recording;
+  if (!guard) return;
+  const writes = split(sql, dialect).flatMap((statement) => {
+    const own = writesOf(statement, dialect);
+    const isRoutine = own.length === 1 && SESSION_WRITE.test(writeOutline(statement, dialect));
+    const calls = guard.allowance.callsWritingFunction(statement, dialect) ? [UNKNOWN_WRITE] : [];
+    return isRoutine ? calls : [...own, ...calls];
+  });
+  if (guard.allows(writes)) return;
+  // The connection is not inspected, because a pool can close it after the error.
+  const unseen = { hasRun: true, params: () => undefined, describe: () => Promise.resolve({}) };
+  const { recording } = guard;
+  if (!recording.isOver) record({ ...scope, recording }, { dialect, sql, ...unseen })?.("failed");
+  throw stopWrite(guard);
+}
+
+/** Like `record`, for a write of which not even the table is known. */
+export function recordUnknownWrite(scope: Scope, warning: string): void {
+  const { guard } = scope.recording;
+  const recording = guard?.recording ?? scope.recording;
+  recording.statements.hasUnknownWrites = true;
+  recording.statements.addWarning(warning);
+  if (guard && !guard.allows([UNKNOWN_WRITE])) throw stopWrite(guard);
+  scope.recording.writes.push({ rows: 1 });
 }
 
 /** Like `record`, but keeps only whether the call writes, commits or rolls back. */
@@ -160,7 +198,6 @@ export function noteWrites(
     }
     const write: Affected = { rows: 1 };
     recording.writes.push(write);
-    recording.onWrite?.();
     log?.add(write);
     end = (counts) => noteOutcome(write, fromKeyword(text, dialect), counts, log);
   }

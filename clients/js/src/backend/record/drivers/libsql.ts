@@ -1,10 +1,11 @@
 /** Records `@libsql/client` and its transactions. */
 
-import { runInScope, statementScope } from "../context.js";
+import { runInDriver, runInScope, statementScope } from "../context.js";
+import { noteBegin, noteRelease } from "../read-only/connections.js";
 import type { WriteLog } from "../rollbacks.js";
 import { shared } from "../runtime.js";
 import { DescriptionCache } from "../sessions.js";
-import { commitEnd, type EndWrite, wrap, wrapIfPresent } from "./hooks.js";
+import { checkWrites, commitEnd, type EndWrite, wrap, wrapIfPresent } from "./hooks.js";
 import { inspectSqlite, type Placeholder, type Rows, recordSqlite } from "./sqlite.js";
 
 type Values = unknown[] | Record<string, unknown>;
@@ -32,11 +33,16 @@ export function instrumentLibsql(client: Libsql): void {
     // Tidings follows a file, which a database server does not share.
     const inspect = async () =>
       client.protocol === "file" ? inspectSqlite(run) : { id: "remote" };
-    const connection = { cache, inspect };
+    const connection = { cache, inspect, rollBack: () => executor.execute("rollback") };
     const observe = (inputs: Input[]) => {
       const scope = statementScope();
       if (!scope) return [];
-      return inputs.map(toPair).map(([sql, values = []]) => {
+      const pairs = inputs.map(toPair);
+      // A batch runs entirely or not at all.
+      if (pairs.length > 1 && scope.recording.guard) {
+        checkWrites(scope, { dialect: "sqlite", sql: pairs.map(([sql]) => sql).join("\n;") });
+      }
+      return pairs.map(([sql, values = []]) => {
         if (typeof sql !== "string") return undefined;
         return recordSqlite(scope, connection, sql, (placeholder) => {
           const value = valueAt(values, placeholder);
@@ -45,25 +51,26 @@ export function instrumentLibsql(client: Libsql): void {
       });
     };
     for (const name of ["execute", "executeMultiple"]) {
-      wrap(executor, name, (execute) => (input: Input, values?: Values) => {
+      wrap(executor, name, (execute) => async (input: Input, values?: Values) => {
         const ends = observe([typeof input === "string" ? [input, values ?? []] : input]);
-        return counted(execute.call(executor, input, values), ends);
+        return counted(() => execute.call(executor, input, values), ends);
       });
     }
     for (const [name, hook] of Object.entries({ batch: wrap, migrate: wrapIfPresent })) {
-      hook(executor, name, (batch) => (inputs: Input[], ...rest: unknown[]) => {
+      hook(executor, name, (batch) => async (inputs: Input[], ...rest: unknown[]) => {
         const ends = Array.isArray(inputs) ? observe(inputs) : [];
-        return counted(batch.call(executor, inputs, ...rest), ends);
+        return counted(() => batch.call(executor, inputs, ...rest), ends);
       });
     }
     return connection;
   };
   attach(client);
   wrap(client, "transaction", (begin) => async (...args: unknown[]) => {
-    const transaction = await begin.apply(client, args);
+    const transaction = await runInDriver(statementScope(), () => begin.apply(client, args));
     const connection = attach(transaction);
     const log = statementScope()?.recording.statements.writeLog(connection);
     if (log) observeEnd(transaction, log);
+    noteBegin(transaction, statementScope(), () => transaction.close());
     return transaction;
   });
 }
@@ -77,13 +84,15 @@ function observeEnd(transaction: Executor, log: WriteLog): void {
     wrapIfPresent(transaction, name, (end) => () => {
       const committed = !hasEnded || name !== "close" ? log.note(sql) : [];
       hasEnded = true;
-      return counted(end.call(transaction), [commitEnd(committed)]);
+      noteRelease(transaction);
+      return counted(() => end.call(transaction), [commitEnd(committed)]);
     });
   }
 }
 
 /** `ends` has an item for each statement of the call. */
-function counted(call: Promise<unknown>, ends: (EndWrite | undefined)[]): Promise<unknown> {
+function counted(start: () => Promise<unknown>, ends: (EndWrite | undefined)[]): Promise<unknown> {
+  const call = runInDriver(statementScope(), start);
   if (!ends.some(Boolean)) return call;
   return call.then(
     (outcome) => {

@@ -21,6 +21,7 @@ export function recordManually(scope: Scope, text: string, values: readonly unkn
   const endWrite = record(scope, {
     dialect,
     sql: dialect === "mysql" ? unambiguousPart(text, scope) : text,
+    hasRun: true,
     params: () => values.map(encode),
     describe: () => Promise.resolve({}),
   });
@@ -38,7 +39,6 @@ function unambiguousPart(script: string, { recording }: Scope): string {
   const target = rest.length === 0 && writeTarget(write);
   if (target) return [...all, target].join(";");
   recording.writes.push({ rows: 1 });
-  recording.onWrite?.();
   recording.statements.markLost(
     "a write with ambiguous strings cannot be recorded",
     "pass its values to record() as parameters",

@@ -48,6 +48,7 @@ function instrumentLease(connection: Connection): Connection {
           sql,
           values: Array.isArray(values) ? values : undefined,
           inspect,
+          rollBack: () => connection.query("rollback"),
           escape: (time) => connection.escape(time),
         },
         statementScope(),

@@ -1,6 +1,8 @@
 /** What the drivers for MySQL and MariaDB share: values, row counts and a connection's state. */
 
 import type { Scope } from "../context.js";
+import { noteUse } from "../read-only/connections.js";
+import { isWriteStopped } from "../read-only/guard.js";
 import { shared } from "../runtime.js";
 import { DescriptionCache, mysqlEffectOf } from "../sessions.js";
 import { fromKeyword, split } from "../sql-text.js";
@@ -34,6 +36,8 @@ export interface Call {
   escape(time: Date): string;
   /** Queues `INSPECTION_QUERY` at once, and returns its row. */
   inspect(): Promise<unknown[]>;
+  rollBack(): unknown;
+  hasRun?: boolean;
 }
 
 /** Takes the driver's result or results, or undefined after an error. */
@@ -60,15 +64,20 @@ export class MysqlSession {
     return session;
   }
 
-  /** Takes each call just before it is queued. It returns a function if it writes or commits. */
+  /**
+   * Takes each call just before it is queued. It returns a function if it writes or commits, and
+   * throws only `WriteStopped`.
+   */
   observe(call: Call, scope: Scope | undefined): Finish | undefined {
     if (call.sql === INSPECTION) return undefined;
     try {
       const finish = scope && this.#record(call, scope);
       const isPlain = PLAIN.test(call.sql) && !call.sql.includes(";");
       for (const sql of isPlain ? [call.sql] : split(call.sql, "mysql")) this.#note(sql, scope);
+      noteUse(this, scope, { sql: call.sql, dialect: "mysql" }, call.rollBack);
       return finish;
     } catch (error) {
+      if (isWriteStopped(error)) throw error;
       scope?.recording.statements.markLost(
         `a statement was not recorded because of a ${Object(error).name}`,
         "report this with the version of your driver",
@@ -94,6 +103,7 @@ export class MysqlSession {
       dialect: "mysql",
       sql: call.sql,
       session: this,
+      hasRun: call.hasRun,
       params: () => call.values?.map((value) => encode(value, call)),
       describe: () => this.#describe(call),
     });

@@ -8,7 +8,8 @@
  */
 
 import { type Scope, statementScope } from "../context.js";
-import { hasMethods, keepScope, type Method, wrap } from "./hooks.js";
+import { noteLease, noteRelease } from "../read-only/connections.js";
+import { hasMethods, keepScope, type Method, wrap, wrapIfPresent } from "./hooks.js";
 import { type Call, type Finish, INSPECTION_QUERY, MysqlSession } from "./mysql.js";
 
 interface Command {
@@ -25,6 +26,7 @@ interface Command {
 }
 
 interface Connection {
+  destroy(): void;
   escape(value: unknown): string;
   query(options: object, callback: (error: unknown, rows: [unknown[]]) => void): void;
 }
@@ -68,13 +70,24 @@ function instrumentPool(target: Pool): void {
         if (!this.listeners("connection").includes(instrumentConnection)) {
           this.prependListener("connection", instrumentConnection);
         }
+        const scope = statementScope();
         const receive = (error: unknown, connection?: Connection) => {
-          if (connection) instrumentConnection(connection);
+          if (connection) instrumentLease(connection, scope);
           return callback(error, connection);
         };
-        return get.call(this, keepScope(receive));
+        return get.call(this, keepScope(receive, scope));
       },
   );
+}
+
+function instrumentLease(connection: Connection, scope: Scope | undefined): void {
+  instrumentConnection(connection);
+  const session = MysqlSession.of(connection);
+  noteLease(session, scope, () => connection.destroy());
+  wrapIfPresent(connection, "release", (release) => () => {
+    noteRelease(session);
+    return release.call(connection);
+  });
 }
 
 function instrumentConnection(target: Connection): void {
@@ -84,12 +97,27 @@ function instrumentConnection(target: Connection): void {
     (add) =>
       function (command: Command) {
         const scope = statementScope();
-        observe(this, command, scope);
         command.onResult = keepScope(command.onResult, scope);
         command.emit = keepScope(command.emit, scope);
+        try {
+          observe(this, command, scope);
+        } catch (error) {
+          queueMicrotask(() => fail(command, error));
+          return command;
+        }
         return add.call(this, command);
       },
   );
+}
+
+/** Ends a command that was not sent. A pool releases its connection at `end`. */
+function fail(command: Command, error: unknown): void {
+  try {
+    if (command.onResult) command.onResult(error);
+    else command.emit("error", error);
+  } finally {
+    command.emit("end");
+  }
 }
 
 function observe(connection: Connection, command: Command, scope: Scope | undefined): void {
@@ -102,7 +130,8 @@ function observe(connection: Connection, command: Command, scope: Scope | undefi
   } else if (query && onResult && scope) {
     // The application can catch the error of `prepare`, and then executes nothing.
     command.onResult = function (...outcome) {
-      if (outcome[0]) session.observe(callOf(connection, query, undefined), scope)?.(undefined);
+      const call = { ...callOf(connection, query, undefined), hasRun: true };
+      if (outcome[0]) session.observe(call, scope)?.(undefined);
       return onResult.apply(this, outcome);
     };
   } else if ("user" in command || "resetConnectionResponse" in command) {
@@ -119,7 +148,8 @@ function callOf(connection: Connection, sql: string, values: Call["values"]): Ca
         error ? reject(error) : resolve(rows[0]),
       );
     });
-  return { sql, values, inspect, escape: (time) => connection.escape(time) };
+  const rollBack = () => void connection.query({ sql: "rollback" }, () => {});
+  return { sql, values, inspect, rollBack, escape: (time) => connection.escape(time) };
 }
 
 function reportResult(command: Command, finish: Finish): void {

@@ -6,7 +6,7 @@
 
 import { runInScope, statementScope } from "../context.js";
 import { shared } from "../runtime.js";
-import { type Method, wrap, wrapIfPresent } from "./hooks.js";
+import { checkWrites, type Method, recordUnknownWrite, wrap, wrapIfPresent } from "./hooks.js";
 import type { Rows, ValueAt } from "./sqlite.js";
 import {
   attach,
@@ -20,6 +20,7 @@ import {
 } from "./sync-sqlite.js";
 
 interface Prepared {
+  sourceSQL?: string;
   all(...values: unknown[]): Rows;
   setReturnArrays?(isOn: boolean): void;
 }
@@ -30,6 +31,9 @@ export interface NodeSqlite extends SyncDatabase<Prepared> {
 
 type Source = Pick<Call, "sql"> & { database: NodeSqlite };
 
+const CHANGESET_WARNING =
+  "`applyChangeset` can write to any table; skip it in a refetch, or allow `$unknown`";
+
 const sources = shared("node-sqlite.sources", () => new WeakMap<Prepared, Source>());
 const numberTypes = shared("node-sqlite.numbers", () => new WeakMap<NodeSqlite, unknown>());
 
@@ -39,6 +43,11 @@ export function instrumentNodeSqlite(database: NodeSqlite): void {
   wrapClassOrInstance(database, "prepare", aroundPrepare);
   wrapIfPresent(database, "createTagStore", (create) => (...args: unknown[]) => {
     return wrapTagStore(database, create.apply(database, args));
+  });
+  wrapIfPresent(database, "applyChangeset", (apply) => (...args: unknown[]) => {
+    const scope = statementScope();
+    if (scope) recordUnknownWrite(scope, CHANGESET_WARNING);
+    return apply.apply(database, args);
   });
   if (database.isOpen !== false) runInScope(undefined, () => database.prepare("select 1"));
 }
@@ -65,6 +74,7 @@ function aroundExecute(method: string): (execute: Method<Prepared>) => Method<Pr
       const scope = statementScope();
       const source = scope && sources.get(this);
       if (source) return run(source, method, args, () => execute.apply(this, args));
+      if (scope) checkWrites(scope, { dialect: "sqlite", sql: this.sourceSQL ?? "" });
       scope?.recording.statements.markLost(
         "a statement of node:sqlite was prepared before instrument() was called",
         "call instrument() first",

@@ -11,6 +11,8 @@
  */
 
 import { runInScope, type Scope, statementScope } from "../context.js";
+import { noteLease, noteRelease, noteUse } from "../read-only/connections.js";
+import { isWriteStopped } from "../read-only/guard.js";
 import { builtin, shared } from "../runtime.js";
 import { DescriptionCache, Session } from "../sessions.js";
 import { instrumentation } from "../statements.js";
@@ -33,6 +35,7 @@ interface QueryConfig {
   callback?: unknown;
   /** Cursors and streams have this, and are themselves the result of `query`. */
   submit?: unknown;
+  handleError?(error: unknown, connection: unknown): void;
   /** Of pg-query-stream. */
   cursor?: QueryConfig;
 }
@@ -45,6 +48,8 @@ export interface PgClient {
     Record<"parsedStatements" | "submittedNamedStatements", Record<string, string>>
   >;
   connectionParameters?: Record<string, unknown>;
+  /** A pool assigns it for each lease. */
+  release?(isDiscarded?: unknown): void;
 }
 
 export interface PgPool {
@@ -109,13 +114,33 @@ export function instrumentPgClient(target: PgClient): void {
         if (!config || inspections.has(config as object)) return query.call(this, config, ...rest);
         const scope = statementScope();
         const state = stateOf(this);
-        const endWrite = observe(this, state, scope, config, rest[0], query);
         const args = [withScope(config, scope), ...rest.map((arg) => keepScope(arg, scope))];
+        let endWrite: EndWrite | undefined;
+        try {
+          endWrite = observe(this, state, scope, config, rest[0], query);
+        } catch (error) {
+          if (!isWriteStopped(error)) throw error;
+          return fail(this, args, error);
+        }
         const send = () =>
           state.held ? hold(state, args, () => query.apply(this, args)) : query.apply(this, args);
         return endWrite ? sendWrite(args, send, endWrite) : send();
       },
   );
+}
+
+/** Returns what `query` would, and reports the error as it does for a closed connection. */
+function fail(client: PgClient, args: unknown[], error: unknown): unknown {
+  const config: QueryConfig = Object(args[0]);
+  const callback = [...args, config.callback].find((arg) => typeof arg === "function");
+  if (config.submit) {
+    if (callback) config.callback ??= callback;
+    queueMicrotask(() => config.handleError?.(error, client.connection));
+    return config;
+  }
+  if (!callback) return Promise.reject(error);
+  queueMicrotask(() => (callback as Method<void>)(error));
+  return undefined;
 }
 
 /** Reports the result, whether a callback or a promise gets it. `send` uses the changed `args`. */
@@ -159,10 +184,18 @@ function keepScopes(pool: PgPool): void {
     (connect) =>
       function (...args: unknown[]) {
         connects += 1;
-        return connect.apply(
-          this,
-          args.map((arg) => keepScope(arg)),
-        );
+        const scope = statementScope();
+        const [callback] = args;
+        if (typeof callback !== "function") {
+          const lease = connect.apply(this, args);
+          if (!scope?.recording.guard) return lease;
+          return lease.then((client: PgClient) => watchLease(client, scope));
+        }
+        const receive = (error: unknown, client?: PgClient, release?: unknown) =>
+          client?.release && scope?.recording.guard
+            ? callback(error, watchLease(client, scope), client.release)
+            : callback(error, client, release);
+        return connect.call(this, keepScope(receive, scope));
       },
   );
   wrap(
@@ -186,6 +219,20 @@ function keepScopes(pool: PgPool): void {
         return result;
       },
   );
+}
+
+function watchLease(client: PgClient, scope: Scope): PgClient {
+  let { release } = client;
+  client.release = (isDiscarded) => {
+    if (release) noteRelease(client);
+    release?.call(client, isDiscarded);
+  };
+  noteLease(client, scope, () => {
+    client.release?.(true);
+    // The pool throws if the application releases it too.
+    release = undefined;
+  });
+  return client;
 }
 
 /** Prisma merges the queries of several requests before they reach the pool. */
@@ -239,6 +286,7 @@ function observe(
       describe: () => state.session.describe(sql, (scripts) => scripts.map(run)),
     });
   state.session.note(sql, values);
+  noteUse(client, scope, { sql, dialect: "postgres" }, () => Object(client).query("rollback"));
   return endWrite;
 }
 

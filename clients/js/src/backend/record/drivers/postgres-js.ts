@@ -7,13 +7,15 @@
  */
 
 import { type Scope, statementScope } from "../context.js";
+import { noteLease, noteRelease, noteUse } from "../read-only/connections.js";
 import { confirmCommit, type WriteLog } from "../rollbacks.js";
-import { shared } from "../runtime.js";
+import { builtin, shared } from "../runtime.js";
 import { DescriptionCache, type Run, Session } from "../sessions.js";
 import { codePattern, kindOf, split } from "../sql-text.js";
 import type { Statement } from "../statements.js";
 import {
   checkScript,
+  checkWrites,
   encodeValue,
   isRollback,
   keepScope,
@@ -63,6 +65,12 @@ interface Target {
   sql: Sql;
   session: Session;
   pool?: PostgresJs;
+  /** Those of its pool. */
+  options: PostgresJs["options"];
+  /** True if the application's own `BEGIN` would leave this connection in a transaction. */
+  isSingle?: boolean;
+  /** The file that has the text of the query. */
+  path?: unknown;
 }
 
 const TIMESTAMPTZ = 1184;
@@ -75,14 +83,18 @@ export function instrumentPostgresJs(pool: PostgresJs): void {
   const query = pool.unsafe("");
   if (targets.has(query.handler)) return;
   const session = new Session(new DescriptionCache());
-  register({ sql: pool, session, pool });
+  const { options } = pool;
+  register({ sql: pool, session, pool, options, isSingle: options.max === 1 });
   wrap(pool, "reserve", (reserve) => () => {
     const reserved = reserve.call(pool);
+    const scope = statementScope();
+    const onReserved = (sql: Sql & { release(): void }) => {
+      const leased = session.lease(false);
+      register({ sql, session: leased, options, isSingle: true });
+      if (scope?.recording.guard) watchLease(sql, leased, scope);
+    };
     // This callback precedes the application's, and version 4's promise keeps its methods.
-    reserved.then(
-      (sql: Sql) => register({ sql, session: session.lease(false) }),
-      () => {},
-    );
+    reserved.then(onReserved, () => {});
     return reserved;
   });
   wrap<Query>(
@@ -92,14 +104,49 @@ export function instrumentPostgresJs(pool: PostgresJs): void {
       function () {
         const target = this.executed ? undefined : targets.get(this.handler);
         // Version 3 sends the `BEGIN` of `sql.begin` through the pool, with `onexecute`.
-        if (target && !this.options.isInspection && !this.options.onexecute) observe(this, target);
+        if (target && !this.options.isInspection && !this.options.onexecute) {
+          if (rejectIfStopped(this, target)) return undefined;
+          observe(this, target);
+        }
         return handle.call(this);
       },
   );
 }
 
+function watchLease(sql: Sql & { release(): void }, session: Session, scope: Scope): void {
+  let isReleased = false;
+  wrapIfPresent(sql, "release", (release) => () => {
+    noteRelease(session);
+    // By then, another request can have the connection.
+    if (!isReleased) release.call(sql);
+    isReleased = true;
+  });
+  noteLease(session, scope, () => sql.release());
+}
+
+function rejectIfStopped(query: Query, target: Target): boolean {
+  const scope = statementScope();
+  if (!scope?.recording.guard || query.onlyDescribe) return false;
+  try {
+    const texts = (query.parts ?? [query]).map((part) => expectedText(part, target));
+    checkWrites(scope, { dialect: "postgres", sql: texts.join("\n;") });
+    return false;
+  } catch (error) {
+    query.executed = true;
+    query.reject(error);
+    return true;
+  }
+}
+
+/** The text that a connection will build. It throws if the query is invalid. */
+function expectedText(query: Query, { options, path }: Target): string {
+  type Files = { readFileSync(path: unknown, encoding: string): string };
+  if (path) return builtin<Files>("node:fs")?.readFileSync(path, "utf8") ?? "";
+  return query.text ?? roughText(query, options);
+}
+
 function register(target: Target): void {
-  const { sql, session, pool } = target;
+  const { sql, session, pool, options } = target;
   targets.set(sql.unsafe("").handler, target);
   for (const name of ["begin", "savepoint"]) {
     const hook = pool && name === "begin" ? wrap : wrapIfPresent;
@@ -109,7 +156,7 @@ function register(target: Target): void {
       let rollBack: (() => void) | undefined;
       const withTarget = (work: Method) => (inner: Sql) => {
         const innerSession = pool ? session.lease(true) : session;
-        register({ sql: inner, session: innerSession });
+        register({ sql: inner, session: innerSession, options });
         // Version 4 sends the statements that begin and end a transaction without a query.
         log = recording?.statements.writeLog(innerSession);
         rollBack = log?.mark();
@@ -146,7 +193,7 @@ function register(target: Target): void {
   }
   wrapIfPresent(sql, "file", (file) => (...args: unknown[]) => {
     const query: Query = file.apply(sql, args);
-    targets.set(query.handler, target);
+    targets.set(query.handler, { ...target, path: args[0] });
     wrap(query, "resolve", (resolve) => (result: unknown) => {
       session.note(roughText(query), query.args);
       resolve.call(query, result);
@@ -160,14 +207,18 @@ function observe(query: Query, target: Target): void {
   query.cursorFn &&= keepScope(query.cursorFn, scope);
   query.forEachFn &&= keepScope(query.forEachFn, scope);
   const parts = query.parts ?? [query];
-  const script = parts.map(roughText).join(";");
+  const script = parts.map((part) => roughText(part)).join(";");
   const isWanted = scope && !query.onlyDescribe;
   const isWritesOnly = isWanted && (scope.recording.isWritesOnly || isOnlyControl(script));
   if (isWritesOnly) observeWrites(query, script, target, scope);
   const connection = isWanted && !isWritesOnly && describe(query, script, target, scope);
   target.session.note(script, query.parts?.flatMap((part) => part.args) ?? query.args);
-  if (!connection) return;
   const { session } = target;
+  if (target.isSingle) {
+    const rollBack = () => target.sql.unsafe("rollback");
+    noteUse(session, scope, { sql: script, dialect: "postgres" }, rollBack);
+  }
+  if (!connection) return;
   const { identityChanges } = session;
   const { statements } = scope.recording;
   const isWrite = split(script, "postgres").some((sql) => kindOf(sql, "postgres") === "write");
@@ -184,7 +235,14 @@ function observe(query: Query, target: Target): void {
       const params = () => sentValues(part).map(encode);
       const sql = texts[index] ?? "";
       const describe = () => connection;
-      const end = record(scope, { dialect: "postgres", sql, session, params, describe });
+      const end = record(scope, {
+        dialect: "postgres",
+        sql,
+        session,
+        params,
+        describe,
+        hasRun: true,
+      });
       end?.(results === "failed" ? results : [Object(results[index]).count]);
     }
   });
@@ -223,13 +281,25 @@ function isOnlyControl(script: string): boolean {
   );
 }
 
-/** The text without its values and helpers, which is enough to recognise a `SET`. */
-function roughText({ strings, args }: Query): string {
+/**
+ * The text without its values, which is enough to recognise a `SET`. With the pool's `options`, it
+ * has the names and lists of version 3's helpers.
+ */
+function roughText({ strings, args }: Query, options?: object): string {
   // A file has no text until it has been read.
   if (strings.length <= 1) return String(strings[0] ?? "");
-  const inner = (value: unknown) =>
-    value instanceof Promise && "strings" in value ? roughText(value as Query) : "$1";
-  return strings.reduce((text, next, index) => text + inner(args[index - 1]) + next);
+  const isFragment = (value: unknown) => value instanceof Promise && "strings" in value;
+  const inner = (before: string, value: unknown): string => {
+    if (isFragment(value)) return roughText(value as Query, options);
+    if (Array.isArray(value) && isFragment(value[0])) {
+      return value.map((item) => ` ${inner(before, item)}`).join("");
+    }
+    // Helpers have a `then` that throws. Of them, only a parameter has a `type`.
+    const helper = Object(value);
+    if (!options || !helper.then || "type" in helper) return "$1";
+    return String(helper.build?.(before, [], [], options) ?? helper.value);
+  };
+  return strings.reduce((text, next, index) => text + inner(text, args[index - 1]) + next);
 }
 
 function describe(

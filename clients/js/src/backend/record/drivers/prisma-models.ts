@@ -15,10 +15,7 @@
  * Leaving out a condition only widens a statement, so it costs refetches, but never a change.
  */
 
-import type { Scope } from "../context.js";
-import { changesIdentity } from "../sessions.js";
-import type { Statement } from "../statements.js";
-import { type EndWrite, encodeValue, record, UncertainValue } from "./hooks.js";
+import { type EndWrite, encodeValue, type Script, UncertainValue } from "./hooks.js";
 import {
   columnOf,
   declarationOf,
@@ -52,28 +49,21 @@ const READ = /^(?:find|aggregate|groupBy)/;
 /** Prisma passes the values of these types to the database as they are. */
 const PLAIN_TYPES = new Set(["Boolean", "Int", "String"]);
 
-export function recordOperation(
+/** Passes each statement of an operation to `note`, and returns its result for the main one. */
+export function noteOperation(
   { modelName, action, query }: Operation,
   schema: Schema,
-  scope: Scope,
-  connection: Statement["connection"],
+  note: (script: Pick<Script, "dialect" | "sql" | "params">) => EndWrite | undefined,
 ): EndWrite | undefined {
   const add = (text: string, values: () => unknown[]) => {
     // The text for a model has no strings, only quoted names.
     const sql = modelName && schema.dialect === "mysql" ? text.replaceAll('"', "`") : text;
     const params = () => values().map(encode);
-    return record(scope, { dialect: schema.dialect, sql, params, describe: () => connection });
+    return note({ dialect: schema.dialect, sql, params });
   };
   const args = query.arguments ?? {};
   if (modelName === undefined) {
-    const sql = String(args.query ?? "");
-    if (changesIdentity(sql, [args.parameters])) {
-      scope.recording.statements.markIncomplete(
-        "Prisma changed the role, search path or time zone where Tidings cannot inspect it",
-        "use Prisma's client engine with a driver adapter",
-      );
-    }
-    return add(sql, () => JSON.parse(String(args.parameters ?? "[]")));
+    return add(String(args.query ?? ""), () => JSON.parse(String(args.parameters ?? "[]")));
   }
   const isRead = READ.test(action);
   const all = allRows(tableOf(modelName, schema));

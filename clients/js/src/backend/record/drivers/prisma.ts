@@ -15,14 +15,14 @@
  * passes operations to clients of its own.
  */
 
-import { runInScope, type Scope, statementScope } from "../context.js";
+import { runInDriver, runInScope, type Scope, statementScope } from "../context.js";
 import { shared } from "../runtime.js";
-import { DescriptionCache, INSPECTION } from "../sessions.js";
+import { changesIdentity, DescriptionCache, INSPECTION } from "../sessions.js";
 import { type Description, instrumentation } from "../statements.js";
 import { warnOnce } from "../warnings.js";
-import { type EndWrite, wrap } from "./hooks.js";
+import { checkWrites, type EndWrite, record, wrap } from "./hooks.js";
 import { describe as describeMysql, INSPECTION as MYSQL_INSPECTION } from "./mysql.js";
-import { type Operation, recordOperation, rowsOf } from "./prisma-models.js";
+import { noteOperation, type Operation, rowsOf } from "./prisma-models.js";
 import type { Schema } from "./prisma-schema.js";
 import { inspectSqlite, type Rows } from "./sqlite.js";
 
@@ -43,6 +43,7 @@ export interface Prisma {
   _originalClient: Prisma;
   _requestHandler: RequestHandler;
   _runtimeDataModel: Pick<Schema, "models">;
+  $connect(): Promise<void>;
   $queryRawUnsafe(sql: string): Promise<Rows>;
 }
 
@@ -99,7 +100,7 @@ function prepare(handler: RequestHandler, instrumentDriver: InstrumentDriver): D
   if (known) return known;
   const cache = new DescriptionCache();
   caches.set(handler, cache);
-  separateScopes(handler.dataloader.options);
+  separateScopes(handler);
   // In the scope of the first operation, the calls of a batch would seem to share their results.
   wrap(handler.dataloader, "dispatchBatches", (dispatch) => () => {
     return runInScope(undefined, () => dispatch.call(handler.dataloader));
@@ -115,7 +116,8 @@ function prepare(handler: RequestHandler, instrumentDriver: InstrumentDriver): D
   return cache;
 }
 
-function separateScopes(loader: object): void {
+function separateScopes(handler: RequestHandler): void {
+  const loader = handler.dataloader.options;
   wrap(loader, "batchBy", (batchBy) => (request: Request) => {
     const key = batchBy.call(loader, request);
     const scope = scopes.get(request);
@@ -124,10 +126,24 @@ function separateScopes(loader: object): void {
     return JSON.stringify([key, scope.recording.id, scope.part]);
   });
   wrap(loader, "singleLoader", (load) => (request: Request) => {
-    return runInScope(scopes.get(request), () => load.call(loader, request));
+    return runOperations(handler.client, [request], () => load.call(loader, request));
   });
   wrap(loader, "batchLoader", (load) => (requests: [Request, ...Request[]]) => {
-    return runInScope(scopes.get(requests[0]), () => load.call(loader, requests));
+    return runOperations(handler.client, requests, () => load.call(loader, requests));
+  });
+}
+
+/** Runs operations in their scope. If no driver can stop a refetch's writes, it goes by models. */
+function runOperations(client: Prisma, requests: [Request, ...Request[]], run: () => unknown) {
+  const scope = scopes.get(requests[0]);
+  if (!scope?.recording.guard) return runInDriver(scope, run);
+  return runInDriver(scope, async () => {
+    const factory = adapterOf(client);
+    if (factory && !adapters.has(factory)) await client.$connect();
+    for (const { protocolQuery } of isRecordedByDriver(client) ? [] : requests) {
+      noteOperation(protocolQuery, schemaOf(client), (script) => void checkWrites(scope, script));
+    }
+    return run();
   });
 }
 
@@ -163,16 +179,27 @@ function recordModels(
     const [row] = await run(INSPECTION);
     return JSON.parse(String(row?.description));
   };
-  const schema: Schema = {
+  const { modelName, query } = request.protocolQuery;
+  const { query: sql = "", parameters } = query.arguments ?? {};
+  if (modelName === undefined && changesIdentity(String(sql), [parameters])) {
+    scope.recording.statements.markIncomplete(
+      "Prisma changed the role, search path or time zone where Tidings cannot inspect it",
+      "use Prisma's client engine with a driver adapter",
+    );
+  }
+  const connection = scope.recording.isWritesOnly
+    ? Promise.resolve(undefined)
+    : cache.get(inspect).then((members) => members && { ...members, approximate: true });
+  return noteOperation(request.protocolQuery, schemaOf(client), (script) =>
+    record(scope, { ...script, hasRun: true, describe: () => connection }),
+  );
+}
+
+function schemaOf(client: Prisma): Schema {
+  const provider = client._activeProvider;
+  return {
     dialect: provider === "sqlite" || provider === "mysql" ? provider : "postgres",
     models: client._runtimeDataModel.models,
     source: client._engineConfig.inlineSchema ?? "",
   };
-  if (scope.recording.isWritesOnly) {
-    return recordOperation(request.protocolQuery, schema, scope, Promise.resolve(undefined));
-  }
-  const connection = cache
-    .get(inspect)
-    .then((members) => members && { ...members, approximate: true });
-  return recordOperation(request.protocolQuery, schema, scope, connection);
 }

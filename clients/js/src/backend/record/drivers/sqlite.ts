@@ -2,6 +2,7 @@
 
 import { fileId } from "../../adapters/connection-state.js";
 import type { Scope } from "../context.js";
+import { noteUse } from "../read-only/connections.js";
 import { type DescriptionCache, effectOf } from "../sessions.js";
 import { codePattern, split } from "../sql-text.js";
 import type { Description } from "../statements.js";
@@ -25,6 +26,7 @@ export type ValueAt = (placeholder: Placeholder) => unknown;
 export interface SqliteConnection {
   cache: DescriptionCache;
   inspect(): Promise<Description>;
+  rollBack(): unknown;
 }
 
 const PLACEHOLDER = codePattern("sqlite", String.raw`\?\d*|(?<![\w$])[:@$][\w$\x80-\uffff]+`);
@@ -51,6 +53,7 @@ export function recordSqlite(
   connection: SqliteConnection,
   text: string,
   valueAt: ValueAt,
+  hasRun = false,
 ): EndWrite | undefined {
   // A virtual table can register functions.
   const isChange = (statement: string) =>
@@ -69,13 +72,16 @@ export function recordSqlite(
     placeholders.push({ token, name, index });
     return "?";
   });
-  return record(scope, {
+  const end = record(scope, {
     dialect: "sqlite",
     sql,
     session: connection,
+    hasRun,
     params: () => placeholders.map((placeholder) => encode(valueAt(placeholder))),
     describe: () => connection.cache.get(connection.inspect),
   });
+  if (!hasRun) noteUse(connection, scope, { sql, dialect: "sqlite" }, connection.rollBack);
+  return end;
 }
 
 /** Calls `run` at once, so that a transaction cannot end in between. */

@@ -41,7 +41,8 @@ export function isAttached(database: SyncDatabase): boolean {
 export function attach(database: SyncDatabase, readRows: (sql: string) => Rows): void {
   const query = (sql: string) => runInScope(undefined, () => readRows(sql));
   const cache = new DescriptionCache();
-  connections.set(database, { cache, inspect: () => inspectSqlite(query), query });
+  const rollBack = () => Object(database).exec("rollback");
+  connections.set(database, { cache, inspect: () => inspectSqlite(query), rollBack, query });
   for (const name of DESCRIPTION_CHANGES) {
     wrapIfPresent(database, name, (change) => (...args: unknown[]) => {
       cache.clear();
@@ -58,7 +59,7 @@ export function prepareRecorded<Prepared>(call: Call, prepare: () => Prepared): 
   try {
     return prepare();
   } catch (error) {
-    observe(call)?.("failed");
+    observe(call, true)?.("failed");
     throw error;
   }
 }
@@ -86,11 +87,14 @@ function countChanges(database: SyncDatabase): number[] {
   }
 }
 
-function observe({ database, sql, valueAt = () => undefined }: Call): EndWrite | undefined {
+function observe(
+  { database, sql, valueAt = () => undefined }: Call,
+  hasRun = false,
+): EndWrite | undefined {
   const scope = statementScope();
   const connection = connections.get(database);
   if (!scope || !connection || typeof sql !== "string") return;
-  return recordSqlite(scope, connection, sql, valueAt);
+  return recordSqlite(scope, connection, sql, valueAt, hasRun);
 }
 
 /** True for the argument that holds the values of named placeholders. */

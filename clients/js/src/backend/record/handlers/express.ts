@@ -1,12 +1,16 @@
 /** What Express, Connect and their session middleware need beyond Node's own requests. */
 
 import { runInScope } from "../context.js";
+import { hasUnfinishedWork } from "../read-only/connections.js";
 import { reportMissingHook } from "../statements.js";
 import { guessPattern, parameterNames } from "./names.js";
-import { type NodeRequest, observe, SCOPE } from "./node-types.js";
+import { type NodeRequest, type NodeResponse, observe, SCOPE } from "./node-types.js";
+import { endStopped } from "./refusal.js";
 
 const IS_PATCHED = Symbol.for("tidings.record.isPatched");
 const ROUTINE_KEY = /^(?:cookie|flash)$|[cx]srf/i;
+
+type Next = (error?: unknown) => void;
 
 /** True if Express runs `middleware` before any code that could refuse the request. */
 export function isFirstLayer(request: object, middleware: unknown): boolean {
@@ -52,11 +56,27 @@ function patchLayers({ app }: NodeRequest): void {
   for (const name of ["handleRequest", "handle_request"]) {
     const handle = prototype[name];
     if (!handle) continue;
-    prototype[name] = function (this: unknown, request: NodeRequest, ...rest: unknown[]) {
-      const work = () => handle.call(this, request, ...rest);
+    prototype[name] = function (
+      this: unknown,
+      request: NodeRequest,
+      response: NodeResponse,
+      next: Next,
+    ) {
+      const work = () => handle.call(this, request, response, hideStop(request, response, next));
       return SCOPE in request ? runInScope(request[SCOPE], work) : work();
     };
   }
+}
+
+/** Keeps a stopped refetch's error from the error handlers, unless they may have to clean up. */
+function hideStop(request: NodeRequest, response: NodeResponse, next: Next): Next {
+  const guard = request[SCOPE]?.recording.guard;
+  if (!guard) return next;
+  return (error) => {
+    const isError = error && error !== "route" && error !== "router";
+    if (isError && guard.isStopped && !hasUnfinishedWork(guard)) endStopped(response, guard);
+    else next(error);
+  };
 }
 
 /** The result returns true if the data of express-session or cookie-session has changed. */

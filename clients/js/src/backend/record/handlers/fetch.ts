@@ -1,6 +1,7 @@
 /** Records a function that takes a `Request`, or an event with one, and returns a `Response`. */
 
-import { currentScope, runInScope } from "../context.js";
+import { currentGuard, currentScope, isAfterRefetch, runInScope } from "../context.js";
+import { type Guard, WriteStopped } from "../read-only/guard.js";
 import { shared } from "../runtime.js";
 import { warnOnce } from "../warnings.js";
 import { noteWrittenCookies } from "./cookies.js";
@@ -17,7 +18,8 @@ import {
 } from "./headers.js";
 import { guessPattern, parameterNames } from "./names.js";
 import { wholeServer } from "./node.js";
-import { excludingSetting, mayReportWrites, unlistedRequests } from "./routes.js";
+import { onOverdue, refusal } from "./refusal.js";
+import { excludingSetting, isReadOnly, mayReportWrites, unlistedRequests } from "./routes.js";
 import { isSuccess, type RecordOptions, Visit } from "./visit.js";
 import { reportWrites, writesOnlyScope } from "./writes.js";
 
@@ -37,7 +39,8 @@ export function recordFetch(handler: Handler, args: unknown[], options: RecordOp
   const request = [args[0], eventOf(args).request].find(isRequest);
   if (request && isPreflight(request)) return editHeaders(handler(args), allowRequestHeaders);
   if (!request) return handler(args);
-  if (!asksForRecording(request)) return runUnrecorded(() => handler(args), request, options);
+  if (isAfterRefetch()) return runInScope(undefined, () => recordFetch(handler, args, options));
+  if (!asksForRecording(request)) return runUnrecorded(handler, args, request, options);
   // A request that a recorded one makes within the process stays in its scope.
   const outer = currentScope();
   if (outer && !outer.recording.isWritesOnly) {
@@ -55,16 +58,26 @@ export function recordFetch(handler: Handler, args: unknown[], options: RecordOp
     return record(handler, args, request, options);
   }
   unlistedRequests().add(request);
-  const result = runUnrecorded(() => handler(args), request, options);
+  const result = runUnrecorded(handler, args, request, options);
   return editHeaders(result, (headers) => setSkipped(headers, setting));
 }
 
-/** Only the outermost wrapper reports on writes, and its `routes` apply. */
-function runUnrecorded(work: () => unknown, request: Request, options: RecordOptions): unknown {
+/** Only the outermost wrapper stops writes or reports on them, and its `routes` apply. */
+function runUnrecorded(
+  handler: Handler,
+  args: unknown[],
+  request: Request,
+  options: RecordOptions,
+): unknown {
+  const work = () => handler(args);
   const seen = shared("unrecorded", () => new WeakSet<Request>());
-  if (!hasWritingMethod(request) || currentScope() || seen.has(request)) return work();
-  seen.add(request);
+  if (currentScope() || currentGuard() || seen.has(request)) return work();
   const { routes = wholeServer().routes, postReads = wholeServer().postReads } = options;
+  if (isReadOnly(request, request.url, { routes, postReads })) {
+    return record(handler, args, request, options, { isRecorded: false });
+  }
+  if (!hasWritingMethod(request)) return work();
+  seen.add(request);
   const isListed = mayReportWrites(request.url, { routes, postReads });
   return isListed ? watchWrites(work, request) : watchCookies(work, request);
 }
@@ -138,28 +151,38 @@ async function record(
   args: unknown[],
   request: Request,
   options: RecordOptions,
+  { isRecorded } = { isRecorded: true },
 ): Promise<unknown> {
   const event = eventOf(args);
   const pattern = event.route?.id ?? event.pattern?.replace(/^\/?/, "/");
   const name = options.name ?? pattern;
-  const visit = await Visit.start(request, [event, ...args.slice(1)], { ...options, name });
+  const visit = await Visit.start(
+    request,
+    [event, ...args.slice(1)],
+    { ...options, name },
+    { isRecorded },
+  );
   const findName = async () => {
     const params = await (event.params ?? (args[1] as RequestEvent | undefined)?.params);
     return guessPattern(new URL(request.url).pathname, new Map(parameterNames(params)));
   };
-  const finish = () => visit.finish(findName);
+  const finish = () => {
+    visit.noteResponse();
+    return visit.finish(findName);
+  };
   let result: unknown;
   try {
+    const passed = isRecorded ? withoutConditions(args, request) : args;
     // A Prisma query starts when it is awaited, which must happen within the scope.
-    const unconditional = withoutConditions(args, request);
-    result = await runInScope(visit.scope, async () => await handler(unconditional));
+    const handling = runInScope(visit.scope, async () => await handler(passed));
+    result = await (visit.guard ? unlessStopped(handling, visit.guard) : handling);
   } catch (thrown) {
     if (isResponse(thrown) && thrown.ok) throw await complete(request, thrown, visit, finish);
     await finish();
     throw thrown;
   }
   if (isResponse(result)) return complete(request, result, visit, finish);
-  if (typeof Object(result).headers?.get !== "function") {
+  if (isRecorded && typeof Object(result).headers?.get !== "function") {
     warnOnce(
       "a handler returned no Response, so it is not live; wrap the framework's middleware in " +
         "`liveHandler` instead, or call `liveServer`",
@@ -167,6 +190,19 @@ async function record(
   }
   await finish();
   return result;
+}
+
+/** After a stopped write, it resolves to a response, whatever the handler does. */
+function unlessStopped(handling: Promise<unknown>, guard: Guard): Promise<unknown> {
+  return new Promise((resolve, reject) => {
+    const cancel = onOverdue(guard, () => resolve(new Response()));
+    const settle = (usual: (value: unknown) => void) => (value: unknown) => {
+      cancel();
+      if (!guard.isStopped) usual(value);
+      else resolve(isResponse(value) ? value : new Response());
+    };
+    handling.then(settle(resolve), settle(reject));
+  });
 }
 
 async function complete(
@@ -178,12 +214,13 @@ async function complete(
   const headers = new Headers(response.headers);
   visit.annotate(response.status, headers);
   const { body, status } = response;
+  const { guard } = visit;
   reportWrites(visit.scope.recording, request, { status, headers, isEnded: !body });
-  if (!body || !isSuccess(status) || visit.scope.recording.isOver) {
+  if (!body || (!guard && (!isSuccess(status) || visit.recording.isOver))) {
     const sent = finish();
     visit.keepRunning(sent);
     if (visit.isBlocking) await sent;
-    return copy(response, body, headers);
+    return guard?.isStopped ? refusal(headers, guard) : copy(response, body, headers);
   }
   let onSent: (sent: Promise<void>) => void;
   visit.keepRunning(new Promise<void>((resolve) => (onSent = resolve)));
@@ -192,19 +229,35 @@ async function complete(
     onSent(sent);
     if (visit.isBlocking) await sent;
   };
-  return copy(response, streamInScope(body, visit, onEnd), headers);
+  const stream = streamInScope(body, visit, onEnd);
+  if (!guard) return copy(response, stream.body, headers);
+  // Some servers send a body that fails in its first turn as if it were complete.
+  await new Promise((resolve) => setTimeout(resolve, 0));
+  if (!stream.isAborted()) return copy(response, stream.body, headers);
+  await stream.end();
+  return refusal(headers, guard);
 }
 
 /**
  * Reads `body` within the scope, since producing a chunk can run statements. `onEnd` is also called
  * after a cancellation or an error, because the client can use the chunks that it has received.
+ * A stopped write aborts the body, unless that is complete.
  */
 function streamInScope(body: ReadableStream, visit: Visit, onEnd: () => Promise<void>) {
   const reader = body.getReader();
   let ending: Promise<void> | undefined;
   const end = () => (ending ??= onEnd());
-  let isCancelled = false;
+  let state: "open" | "cancelled" | "aborted" = "open";
   const source: UnderlyingDefaultSource = {
+    start(controller) {
+      visit.guard?.onStop(() => {
+        if (ending) return;
+        state = "aborted";
+        controller.error(new WriteStopped());
+        void end();
+        reader.cancel().catch(() => {});
+      });
+    },
     async pull(controller) {
       const chunk = await runInScope(visit.scope, () => reader.read()).catch(async (error) => {
         await end();
@@ -212,17 +265,18 @@ function streamInScope(body: ReadableStream, visit: Visit, onEnd: () => Promise<
       });
       visit.noteBody(chunk.value);
       if (chunk.done) await end();
-      if (isCancelled) return;
+      if (state !== "open") return;
       if (chunk.done) controller.close();
       else controller.enqueue(chunk.value);
     },
     async cancel(reason) {
-      isCancelled = true;
+      state = "cancelled";
       await Promise.all([end(), reader.cancel(reason)]);
     },
   };
   // With room for a second chunk, a body of one chunk ends even if nothing reads it.
-  return new ReadableStream(source, { highWaterMark: 2 });
+  const stream = new ReadableStream(source, { highWaterMark: 2 });
+  return { body: stream, end, isAborted: () => state === "aborted" };
 }
 
 function withoutConditions(args: unknown[], request: Request): unknown[] {

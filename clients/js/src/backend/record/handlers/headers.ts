@@ -31,7 +31,7 @@ export function header({ headers }: RequestHead, name: string): string {
   return String(value ?? "");
 }
 
-export function hasWritingMethod({ method = "GET" }: RequestHead): boolean {
+export function hasWritingMethod({ method = "GET" }: Pick<RequestHead, "method">): boolean {
   return !["GET", "HEAD", "OPTIONS"].includes(method);
 }
 

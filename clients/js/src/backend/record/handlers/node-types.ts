@@ -1,6 +1,7 @@
 /** The members of Node's requests and responses that the recorder uses. */
 
 import type { Scope } from "../context.js";
+import type { ResponseHeaders } from "./headers.js";
 
 /** A request has it once a wrapper has seen it. It is undefined if no statement is wanted. */
 export const SCOPE = Symbol.for("tidings.record.scope");
@@ -82,6 +83,48 @@ export function observe<Target>(target: Target, name: keyof Target, onAssigned: 
     set(assigned) {
       value = assigned;
       for (const listener of listeners) listener();
+    },
+  });
+}
+
+export function headersOf(response: NodeResponse): ResponseHeaders {
+  const values = (name: string) => [response.getHeader(name) ?? []].flat().map(String);
+  return {
+    get: (name) => values(name).join(", ") || null,
+    getSetCookie: () => values("Set-Cookie"),
+    set: (name, value) => response.setHeader(name, value),
+    append(name, value) {
+      const earlier = values(name);
+      response.setHeader(name, earlier.length > 0 ? earlier.concat(value) : value);
+    },
+    delete(name) {
+      // Removing a header that is not set would keep Node from adding it, as with `Date`.
+      if (response.getHeader(name) !== undefined) response.removeHeader(name);
+    },
+  };
+}
+
+/** Calls `listener` once, before every hook on a method, including those that are added later. */
+export function beforeHooks(
+  response: NodeResponse,
+  name: "end" | "writeHead",
+  listener: () => void,
+): void {
+  let isCalled = false;
+  const precede =
+    (method: Method) =>
+    (...args: unknown[]) => {
+      const isFirst = !isCalled;
+      isCalled = true;
+      if (isFirst) listener();
+      return method.apply(response, args);
+    };
+  let outermost = precede(response[name]);
+  Object.defineProperty(response, name, {
+    configurable: true,
+    get: () => outermost,
+    set(hook) {
+      outermost = precede(hook);
     },
   });
 }

@@ -1,6 +1,7 @@
 /** Records the requests of `node:http`: in one handler, in middleware, or in the whole process. */
 
-import { currentScope, runInScope, type Scope } from "../context.js";
+import { currentGuard, currentScope, isAfterRefetch, runInScope, type Scope } from "../context.js";
+import type { Recording } from "../recording.js";
 import { builtin, shared } from "../runtime.js";
 import { warnOnce } from "../warnings.js";
 import { noteWrittenCookies, type SessionRule } from "./cookies.js";
@@ -18,11 +19,25 @@ import {
   setSkipped,
 } from "./headers.js";
 import { guessPattern } from "./names.js";
-import { NEXT_META, type NodeRequest, type NodeResponse, SCOPE, wrap } from "./node-types.js";
+import {
+  beforeHooks,
+  headersOf,
+  NEXT_META,
+  type NodeRequest,
+  type NodeResponse,
+  SCOPE,
+  wrap,
+} from "./node-types.js";
 import { asksForLoader, serveLoader, templatePages } from "./pages.js";
-import { keepTokens } from "./refusal.js";
+import { endStopped, withhold } from "./refusal.js";
 import { markReload } from "./reload.js";
-import { excludingSetting, mayReportWrites, type Paths, unlistedRequests } from "./routes.js";
+import {
+  excludingSetting,
+  isReadOnly,
+  mayReportWrites,
+  type Paths,
+  unlistedRequests,
+} from "./routes.js";
 import { protectSessions, SessionWatcher } from "./session-middleware.js";
 import { applySpareCookies } from "./spare-cookie.js";
 import { observeUser } from "./user.js";
@@ -100,9 +115,12 @@ export function recordNode(work: () => unknown, args: unknown[], options: Wrappe
   // A query library sends our headers to every route, so a preflight must allow them everywhere.
   if (isPreflight(request)) beforeHeaders(response, (_status, all) => allowRequestHeaders(all));
   // A request without a server is made within the process, perhaps by one that is recorded.
-  const isInternal = !request.socket?.server;
+  const isInternal = !request.socket?.server && !isAfterRefetch();
+  if (isInternal && currentGuard()) return work();
+  const target = request.originalUrl ?? request.url ?? "/";
+  if (isReadOnly(request, target, options)) return runReadOnly(work, args, options);
   if (hasWritingMethod(request) && !(isInternal && currentScope())) {
-    const isListed = mayReportWrites(request.originalUrl ?? request.url ?? "/", options);
+    const isListed = mayReportWrites(target, options);
     if (isListed) return watchWrites(work, request, response);
     beforeHeaders(response, (_status, headers) => noteWrittenCookies(request, headers));
   }
@@ -110,6 +128,21 @@ export function recordNode(work: () => unknown, args: unknown[], options: Wrappe
   // The socket can still have the context of an earlier request.
   request[SCOPE] = undefined;
   return runInScope(undefined, work);
+}
+
+/** Stops the writes of a refetch or a lookup that is not recorded. */
+async function runReadOnly(
+  work: () => unknown,
+  args: unknown[],
+  options: WrapperOptions,
+): Promise<unknown> {
+  const [request, response] = args as [NodeRequest, NodeResponse];
+  const visit = await Visit.start(request, args, options, { isRecorded: false });
+  if (response.destroyed) return;
+  if (visit.guard) withhold(request, response, visit.guard);
+  finishWith(request, response, visit);
+  if (hasWritingMethod(request)) reportBeforeHeaders(visit.scope, request, response);
+  return enter(visit.scope, args, work);
 }
 
 function watchWrites(work: () => unknown, request: NodeRequest, response: NodeResponse): unknown {
@@ -161,7 +194,6 @@ async function record(
   options: WrapperOptions,
 ): Promise<unknown> {
   const [request, response] = args as [NodeRequest, NodeResponse];
-  const [path = "/"] = (request.originalUrl ?? request.url ?? "/").split("?");
   const visit = await Visit.start(request, args, options);
   // The client has left meanwhile, so a handler that streams would wait for `close` forever.
   if (response.destroyed) return;
@@ -174,7 +206,8 @@ async function record(
   scopesByKey().set(key, scope);
   const session = new SessionWatcher(request);
   scope.recording.findSessionChanges = () => session.changes();
-  const beforeSave = keepTokens(response, session, scope.recording.keptSessionKeys);
+  const beforeSave = () => keepTokens(response, session, scope.recording);
+  if (visit.guard) withhold(request, response, visit.guard, beforeSave);
   let cookieRules: SessionRule[] = [];
   if (asksForRecording(request)) {
     removeConditions(request);
@@ -187,16 +220,10 @@ async function record(
       else scope.recording.isWithdrawn = true;
     });
   }
-  const findRoute = observeRouting(request);
-  const findName = () =>
-    request[NEXT_META]?.match?.definition?.pathname ?? findRoute() ?? guessPattern(path, new Map());
-  finishWith(response, visit, (closed) => {
+  finishWith(request, response, visit, () => {
     scopesByKey().delete(key);
     const { isInPage, tagNonce } = scope.recording;
     if (isInPage && isSuccess(response.statusCode)) checkPolicy(request, response, tagNonce);
-    // A response that is made within the process may never close.
-    const willClose = request.socket?.server && !visit.isBlocking;
-    return visit.finish(findName, willClose ? closed : undefined);
   });
   if (hasWritingMethod(request)) reportBeforeHeaders(scope, request, response);
   if (asksForRecording(request)) observeBody(response, visit);
@@ -204,6 +231,14 @@ async function record(
   else if (header(request, "hx-request"))
     scope.recording.hasChangedSession = observeSession(request);
   return enter(scope, args, work);
+}
+
+/** A token that is rotated after the headers is saved as usual. */
+function keepTokens(response: NodeResponse, session: SessionWatcher, recording: Recording): void {
+  const { keptSessionKeys: keys, guard } = recording;
+  if (keys.length === 0 || (response.headersSent && !session.hasRestored)) return;
+  session.restoreTokens(keys);
+  if (session.hasRestored && !guard?.isStopped) guard?.stop();
 }
 
 function observeBody(response: NodeResponse, visit: Visit): void {
@@ -236,22 +271,36 @@ function enter(scope: Scope, args: unknown[], work: () => unknown) {
       return next(error);
     }
   };
+  const { guard } = scope.recording;
   // A Prisma query starts when it is awaited, which must happen within the scope.
-  return runInScope(scope, async () => await start());
+  return runInScope(scope, async () => await start()).catch((error) => {
+    if (!guard?.isStopped) throw error;
+    endStopped(response, guard);
+  });
 }
 
 function finishWith(
+  request: NodeRequest,
   response: NodeResponse,
   visit: Visit,
-  onEnd: (closed: Promise<void>) => Promise<void>,
+  onEnd?: () => void,
 ): void {
+  const [path = "/"] = (request.originalUrl ?? request.url ?? "/").split("?");
+  const findRoute = observeRouting(request);
+  const findName = () =>
+    request[NEXT_META]?.match?.definition?.pathname ?? findRoute() ?? guessPattern(path, new Map());
+  // A response that is made within the process may never close.
+  const willClose = request.socket?.server && !visit.isBlocking;
+  // Sessions and compression delay the real `end`.
+  beforeHooks(response, "end", () => visit.noteResponse());
   let onSent: (sent: Promise<void>) => void;
   visit.keepRunning(new Promise<void>((resolve) => (onSent = resolve)));
   let onClose: () => void;
   const closed = new Promise<void>((resolve) => (onClose = resolve));
   let sent: Promise<void> | undefined;
   const finish = () => {
-    sent ??= onEnd(closed);
+    if (!sent) onEnd?.();
+    sent ??= visit.finish(findName, willClose ? closed : undefined);
     onSent(sent);
     return sent;
   };
@@ -266,7 +315,7 @@ function finishWith(
   });
   let isDelayed = false;
   wrap(response, "end", (end, args) => {
-    if (!isDelayed && (!visit.isBlocking || visit.scope.recording.isOver)) {
+    if (!isDelayed && (!visit.isBlocking || visit.recording.isOver)) {
       const result = end(...args);
       void finish();
       return result;
@@ -317,21 +366,4 @@ function headerPairs(headers: unknown): [string, string][] {
   if (!Array.isArray(headers)) return Object.entries(headers ?? {});
   if (Array.isArray(headers[0])) return headers;
   return headers.flatMap((name, i) => (i % 2 === 0 ? [[name, headers[i + 1]]] : []));
-}
-
-function headersOf(response: NodeResponse): ResponseHeaders {
-  const values = (name: string) => [response.getHeader(name) ?? []].flat().map(String);
-  return {
-    get: (name) => values(name).join(", ") || null,
-    getSetCookie: () => values("Set-Cookie"),
-    set: (name, value) => response.setHeader(name, value),
-    append(name, value) {
-      const earlier = values(name);
-      response.setHeader(name, earlier.length > 0 ? earlier.concat(value) : value);
-    },
-    delete(name) {
-      // Removing a header that is not set would keep Node from adding it, as with `Date`.
-      if (response.getHeader(name) !== undefined) response.removeHeader(name);
-    },
-  };
 }

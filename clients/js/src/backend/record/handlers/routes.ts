@@ -2,6 +2,7 @@
 
 import { shared } from "../runtime.js";
 import { listedPaths } from "../settings.js";
+import { hasWritingMethod, header, type RequestHead } from "./headers.js";
 
 export interface Paths {
   /** Records only these paths, in which `*` matches any text. By default `TIDINGS_ROUTES`. */
@@ -34,6 +35,17 @@ export function excludingSetting(
 /** On other paths, the owner has not accepted that a client learns whether its request wrote. */
 export function mayReportWrites(target: string, paths: Paths): boolean {
   return excludingSetting("POST", target, paths) === undefined;
+}
+
+/**
+ * True for a refetch or a lookup. Anyone can send their headers, so a `POST` must be a listed read.
+ * Otherwise its status would show whether it writes, and a failed login would not be counted.
+ */
+export function isReadOnly(request: RequestHead, target: string, paths: Paths): boolean {
+  const isUnprompted =
+    header(request, "tidings-refetch") === "1" || header(request, "tidings-lookup") !== "";
+  if (!isUnprompted) return false;
+  return request.method === "POST" ? mayReportWrites(target, paths) : !hasWritingMethod(request);
 }
 
 function isListed(target: string, routes: readonly string[] | undefined): boolean {

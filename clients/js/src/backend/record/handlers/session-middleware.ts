@@ -12,7 +12,7 @@ import type { SessionChanges } from "../recording.js";
 import { RULES } from "../rules.js";
 import { type CookieRule, cookiesOf, type SessionRule } from "./cookies.js";
 import { header } from "./headers.js";
-import { type NodeRequest, type NodeResponse, observe, wrap } from "./node-types.js";
+import { beforeHooks, type NodeRequest, type NodeResponse, observe, wrap } from "./node-types.js";
 import { isReload } from "./reload.js";
 import { asSpare } from "./spare-cookie.js";
 import { isSameOrLater } from "./times.js";
@@ -249,7 +249,7 @@ function protectCookieSession(
 ): SessionRule {
   let removed: string[] = [];
   let isDead = false;
-  beforeHeaderHooks(response, () => {
+  beforeHooks(response, "writeHead", () => {
     beforeSave();
     if (!request.sessionOptions) return;
     const name = request.sessionOptions.name ?? "session";
@@ -267,27 +267,6 @@ function protectCookieSession(
     if (isUnchanged || isDead) removed = [name, `${name}.sig`];
   });
   return { removed: () => removed, substitute: spareIf(() => isDead && hasCsrfToken(request)) };
-}
-
-/** Calls `listener` before every hook on `writeHead`, including those that are added later. */
-function beforeHeaderHooks(response: NodeResponse, listener: () => void): void {
-  let isCalled = false;
-  const precede =
-    (writeHead: NodeResponse["writeHead"]) =>
-    (...args: unknown[]) => {
-      const isFirst = !isCalled;
-      isCalled = true;
-      if (isFirst) listener();
-      return writeHead.apply(response, args);
-    };
-  let outermost = precede(response.writeHead);
-  Object.defineProperty(response, "writeHead", {
-    configurable: true,
-    get: () => outermost,
-    set(hook) {
-      outermost = precede(hook);
-    },
-  });
 }
 
 /** True for a sign-in from a remember-me token, and for a reload, whose forms need a session. */

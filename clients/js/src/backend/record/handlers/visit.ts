@@ -1,8 +1,10 @@
-/** One recorded request, from the POST to the PUT, for any kind of handler. */
+/** One recorded or read-only request, from the POST to the PUT, for any kind of handler. */
 
 import { noteCached, watchBlindSpots } from "../blind-spots.js";
 import { runInScope, type Scope } from "../context.js";
-import { PLACEHOLDER, Recording } from "../recording.js";
+import { Allowance } from "../read-only/allowance.js";
+import { Guard } from "../read-only/guard.js";
+import { PLACEHOLDER, Recording, WRITES_ONLY } from "../recording.js";
 import { type Refetch, server, type WaitUntil } from "../server.js";
 import { warnOnce } from "../warnings.js";
 import { cookiesOf, removeRenewals, type SessionRule } from "./cookies.js";
@@ -38,6 +40,8 @@ export interface RecordOptions extends Paths {
 }
 
 export class Visit {
+  /** What is sent. Of a request that is not recorded, it has only the stopped writes. */
+  readonly recording: Recording;
   readonly scope: Scope;
   /** True if the end of the response must wait for `finish`. */
   readonly isBlocking: boolean;
@@ -50,8 +54,14 @@ export class Visit {
   #body: "unknown" | "document" | "live" = "unknown";
   #cookies: Cookies = new Map();
 
-  private constructor(recording: Recording, waitUntil: WaitUntil | false | undefined) {
-    this.scope = { recording };
+  private constructor(
+    recording: Recording,
+    isRecorded: boolean,
+    waitUntil: WaitUntil | false | undefined,
+  ) {
+    this.recording = recording;
+    this.scope = { recording: isRecorded ? recording : new Recording(WRITES_ONLY) };
+    this.scope.recording.guard = recording.guard;
     this.isBlocking = waitUntil === false;
     this.#waitUntil = waitUntil || undefined;
   }
@@ -61,12 +71,16 @@ export class Visit {
     request: RequestHead,
     args: unknown[],
     options: RecordOptions,
+    { isRecorded } = { isRecorded: true },
   ): Promise<Visit> {
     const hostWaitUntil = options.waitUntil ?? findWaitUntil(args);
     const waitUntil = hostWaitUntil && guarded(hostWaitUntil);
-    const isRefetch = asksForRefetch(request);
+    const isRefetch = !isRecorded || asksForRefetch(request);
     watchBlindSpots();
-    const refetch: Refetch = { replaces: replacedId(request) };
+    const refetch: Refetch = {
+      replaces: replacedId(request),
+      unrecorded: !isRecorded || undefined,
+    };
     const id = await server().start(
       shorten(options.name),
       isRefetch,
@@ -77,12 +91,29 @@ export class Visit {
     recording.name = options.name;
     // A POST can use up a token, which anyone could keep by claiming a refetch.
     if (!hasWritingMethod(request)) recording.keptSessionKeys = refetch.keptSessionKeys ?? [];
-    const visit = new Visit(recording, waitUntil);
+    // Without `[recordings]`, the owner has no way to allow a lookup's write.
+    const isExempt = server().isOff && header(request, "tidings-refetch") !== "1";
+    if (isRefetch && !isExempt)
+      recording.guard = new Guard(recording, new Allowance(refetch.lists));
+    const visit = new Visit(recording, isRecorded, waitUntil);
     const isHtmx = header(request, "hx-request") !== "";
     visit.#isHtmxGet = isHtmx && !hasWritingMethod(request);
     if (isHtmx || header(request, "turbo-frame")) visit.#body = "live";
     if (isRefetch) visit.#cookies = cookiesOf(request);
     return visit;
+  }
+
+  get guard(): Guard | undefined {
+    return this.recording.guard;
+  }
+
+  get isRecorded(): boolean {
+    return this.scope.recording === this.recording;
+  }
+
+  /** Call it once the application has produced its whole response. */
+  noteResponse(): void {
+    this.recording.respondedAt ??= performance.now();
   }
 
   /** Takes each chunk of the response, if possible before its headers are sent. */
@@ -108,7 +139,8 @@ export class Visit {
 
   /** Adds our headers to those of the response to a request that asked for a recording. */
   annotate(status: number, headers: ResponseHeaders, cookieRules: SessionRule[] = []): void {
-    const { recording } = this.scope;
+    const { recording } = this;
+    if (!this.isRecorded) return;
     if (recording.isRefetch) {
       headers.set("Tidings-Recorder", "1");
       const rotated = rotatedHeader(recording.findSessionChanges().replaced);
@@ -122,7 +154,8 @@ export class Visit {
     if (recording.isRefetch) preventCaching(headers);
     if (!isSuccess(status)) {
       headers.delete(RECORDING_HEADER);
-      recording.isOver = true;
+      // A refetch can still have a stopped write to report.
+      if (!this.guard) recording.isOver = true;
       return;
     }
     // A proxied response depends on the statements of its origin, which ours would hide.
@@ -151,19 +184,22 @@ export class Visit {
   }
 
   /**
-   * Ends the recording, and sends it if a client has its ID. It never rejects.
+   * Ends the recording, and sends it if a client has its ID or it was stopped. It never rejects.
    *
    * Writes that the handler has not awaited, or that start by the time of `closed`, still count.
    */
   async finish(findName: () => string | Promise<string>, closed?: Promise<void>): Promise<void> {
-    const { recording } = this.scope;
-    const isWanted = !recording.isOver && (this.#isWanted || recording.isInPage);
+    const { recording, guard } = this;
+    const isWanted = () =>
+      !recording.isOver && Boolean(this.#isWanted || recording.isInPage || guard?.isStopped);
     const durationMs = performance.now() - this.#startedAt;
-    if (isWanted) await recording.statements.waitForWrites(closed);
+    if (isWanted() || (guard && !recording.isOver))
+      await recording.statements.waitForWrites(closed);
+    const isSent = isWanted();
     recording.isOver = true;
-    if (!isWanted) return;
+    this.scope.recording.isOver = true;
+    if (!isSent) return;
     recording.isWithdrawn ||= this.#lacksTag;
-    if (!recording.isWithdrawn) recording.watchLateWrites();
     const encode = async () => {
       recording.name = shorten(recording.name ?? (await findName()));
       return recording.encode(recording.name, durationMs);
