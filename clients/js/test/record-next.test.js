@@ -297,6 +297,17 @@ describe("Next.js", { skip }, () => {
     await shows(tab, write("ann"));
   });
 
+  test("a refresh that would write keeps the content, and shows the notice", async (t) => {
+    for (const path of ["/inbox", "/inbox?delayMs=200"]) {
+      write("message", "none");
+      const tab = await open(t, path);
+      write("message");
+      await shows(tab, "This page has changed.");
+      await shows(tab, "inbox: none");
+    }
+    assert.equal(database.prepare("select word from words where key = 'seen'").get(), undefined);
+  });
+
   test("a server action reports whether it wrote", async (t) => {
     for (const [word, expected] of Object.entries({ no: "0", longer: "1" })) {
       const tab = await open(t, "/form");

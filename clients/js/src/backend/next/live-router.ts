@@ -12,6 +12,7 @@
  */
 
 import { PREFETCH_PAUSE_MS } from "../../pages/refetch/delays.js";
+import { UNAVAILABLE } from "../../pages/refetch/headers.js";
 import { type CommonOptions, waitsForDrafts } from "../../pages/refetch/options.js";
 import { watchInput } from "../../pages/refetch/reader/input.js";
 import { RecordingRefetcher } from "../../pages/refetch/recording-refetcher.js";
@@ -204,7 +205,9 @@ export class LiveRouter implements Observer {
     if (!this.isRecording) this.#refetcher?.stop();
     // For the refetcher, `follow` would be the end of the refresh.
     if (!this.isRecording || this.#refresh) return;
-    this.#refetcher?.follow(this.#ids(), isChanged);
+    const ids = this.#ids();
+    // A page learns from a subscription that its refresh was stopped, so it needs one.
+    this.#refetcher?.follow(this.#hasGap && !ids.length ? [UNAVAILABLE] : ids, isChanged);
     if (this.#hasGap) this.#refetcher?.signal("changed");
   }
 

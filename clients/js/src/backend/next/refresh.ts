@@ -10,6 +10,7 @@
  * refresh replaces that transition.
  */
 
+import { STOPPED } from "../../pages/refetch/headers.js";
 import type { Refetcher } from "../../pages/refetch/refetcher.js";
 import type { Send } from "../../pages/refetch/requests.js";
 import { type Reply, replyOf, verdictOf } from "../../pages/refetch/verdict.js";
@@ -44,13 +45,18 @@ export class Refresh {
     this.#onNavigation();
   }
 
-  /** `canWait` is false if the router would queue the reader's actions behind this request. */
-  async request(send: Send, canWait: boolean): Promise<Response> {
+  /**
+   * `added` has the headers of the next attempt. `canWait` is false if the router would queue the
+   * reader's actions behind this request.
+   */
+  async request(send: Send, added: Record<string, string>, canWait: boolean): Promise<Response> {
     const { refetcher } = this;
     const findDraft = () => (canWait && !this.isAwaited ? refetcher.draft : undefined);
     for (let failures = 0; ;) {
       const [reply, response] = await this.#attempt(send);
       refetcher.endRetries(send);
+      const stoppedId = reply.header?.(STOPPED);
+      if (stoppedId) added["Tidings-Record"] = stoppedId;
       if (response && !findDraft())
         return response.status === 200 ? this.#withholdFaults(response) : response;
       const pause = response
@@ -66,15 +72,21 @@ export class Refresh {
 
   /** Returns no response after a failure that can be temporary. */
   async #attempt(send: Send): Promise<[Reply, Response?]> {
+    let id: Reply["id"];
     try {
       const response = await send();
       const isEarlyReload = response.status === 404 && performance.now() < RELOAD_AGE_MIN_MS;
       const reply = replyOf(response);
+      id = reply.id;
       if (isEarlyReload || verdictOf(reply) === "retried") return [reply];
       // The body can be cut off, and a draft can begin while it arrives.
       await response.clone().arrayBuffer();
       return [reply, response];
     } catch (error) {
+      // Next.js sends its headers before it renders, so a stopped write can only cut off the body.
+      if (id && error instanceof TypeError) {
+        return [{ status: 0, header: (name) => (name === STOPPED ? id : null) }];
+      }
       // A redirect to another origin, such as a login page, fails in the same way as the network.
       const probe = await send({ redirect: "manual" }).catch(() => undefined);
       if (!(error instanceof TypeError) || probe?.type === "opaqueredirect") throw error;

@@ -40,7 +40,7 @@ export function observeRouter(observer: Observer): void {
   let hasSegmentCache = Number.parseInt(Reflect.get(globalThis, "next")?.version, 10) >= 16;
   observeRequests({ stage: "router", observe });
 
-  function observe({ url, headers, options }: SentRequest): Observation | undefined {
+  function observe({ url, headers, options, added }: SentRequest): Observation | undefined {
     if (headers.has("next-action")) {
       if (observer.refresh) observer.refresh.isAwaited = true;
       return { onResponse: noteRedirect };
@@ -56,7 +56,8 @@ export function observeRouter(observer: Observer): void {
     const refresh = isRecorded && asksForAllLayouts(headers) ? observer.refresh : undefined;
     if (!refresh && !isPrefetch) observer.refresh?.noteNavigation();
     const send = async (sendOriginal: Send) => {
-      const response = await (refresh?.request(sendOriginal, hasSegmentCache) ?? sendOriginal());
+      const response = await (refresh?.request(sendOriginal, added, hasSegmentCache) ??
+        sendOriginal());
       const isStatic =
         response.headers.has("x-nextjs-prerender") ||
         headers.get("next-router-segment-prefetch") === "/_tree";
