@@ -118,7 +118,8 @@ test("a page is not live while a change cannot be fetched, waits or fails", () =
   for (const state of STATES) {
     const what = JSON.stringify(state);
     const { cause } = decideWith({ ...state, isHidden: false }, []);
-    const isStuck = cause === "mode" || cause === "unrecorded" || state.cachedCount > 0;
+    const isHeld = cause === "mode" || (state.isFailing && state.mode === "notify");
+    const isStuck = isHeld || cause === "unrecorded" || state.cachedCount > 0;
     const isLive = !isStuck && !state.isFailing && state.mode !== "off";
     assert.equal(statusOf(state, false) === "live", isLive, what);
     assert.equal(findObstacle(state) !== undefined, isStuck && state.mode !== "off", what);

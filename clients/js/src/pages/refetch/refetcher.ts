@@ -159,7 +159,7 @@ export class Refetcher {
 
   /** Ends the refetch in flight, and repeats it after a delay, which the `replies` can extend. */
   fail(...replies: Reply[]): void {
-    if (this.#end) this.#reportFailure(replies);
+    if (this.#end) this.#reportOutcome("failed", replies);
     this.finish("failed", Math.max(0, ...replies.map(retryAfterMs)));
   }
 
@@ -208,7 +208,7 @@ export class Refetcher {
     this.#retries.set(request, performance.now() + retryAfterMs(reply));
     this.#report();
     const jitteredMs = Math.min(1000 * 2 ** failures, 15_000) * (1 - Math.random() / 4);
-    this.#reportFailure([reply]);
+    this.#reportOutcome("failed", [reply]);
     await sleep(Math.max(jitteredMs, retryAfterMs(reply)));
     while (this.mode !== "live" && this.#retries.has(request)) await sleep(POLL_MS);
   }
@@ -242,16 +242,10 @@ export class Refetcher {
     }, RENDER_MS);
   }
 
-  #reportFailure(replies: Reply[]): void {
-    this.#reportOutcome("failed");
-    const id = replies.map(({ header }) => header?.(STOPPED)).find(Boolean);
-    const all = this.#frontEnd.subscriptions();
-    const signalled = all.filter(({ signal }) => signal);
-    if (id) for (const own of signalled.length ? signalled : all) own.followAttempt(id);
-  }
-
-  #reportOutcome(outcome: Report): void {
-    for (const subscription of this.#frontEnd.subscriptions()) subscription.report(outcome);
+  #reportOutcome(outcome: Report, replies?: Reply[]): void {
+    const stoppedId = replies?.map(({ header }) => header?.(STOPPED)).find(Boolean);
+    for (const subscription of this.#frontEnd.subscriptions())
+      subscription.report(outcome, stoppedId);
   }
 
   #state(): LoopState {

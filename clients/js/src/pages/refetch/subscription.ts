@@ -40,7 +40,15 @@ export class Subscription {
   }
 
   /** Each failure counts, but a signal is declined only once. */
-  report(report: Report): void {
+  report(report: Report, stoppedId?: string | null): void {
+    if (stoppedId) {
+      this.attempt?.stop();
+      stoppedIds.set(this.id, stoppedId);
+      this.attempt = new Subscription(this.#url, stoppedId, () => {
+        this.attempt?.report("declined");
+        this.#listener("ack");
+      });
+    }
     if (!this.signal || this.#isStopped || (report === "declined" && this.#isReported)) return;
     this.#isReported = true;
     this.#endReport?.();
@@ -57,15 +65,6 @@ export class Subscription {
     this.#endLaterWatch?.();
     this.#endLaterWatch = sharedSocket(this.#url).subscribe(`later/${this.id}`, (event) => {
       if (event === "changed" || event === "unsure") listener();
-    });
-  }
-
-  followAttempt(id: string): void {
-    this.attempt?.stop();
-    stoppedIds.set(this.id, id);
-    this.attempt = new Subscription(this.#url, id, () => {
-      this.attempt?.report("declined");
-      this.#listener("ack");
     });
   }
 
