@@ -5,11 +5,14 @@ import re
 import shutil
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 
+import httpx
 import pytest
 import tools
 from applications import ROOT, Application
-from harness import RECORD, TEAMS, replacing, running
+from harness import RECORD, TEAMS, Site, replacing, running
+from test_scenarios import assert_notifies, stopped_id, writing_nothing
 
 TEAM = TEAMS[0]
 HEADER = "Tidings-Recording"
@@ -187,12 +190,18 @@ def test_a_late_write_a_fork_and_a_missing_hook_are_logged(sqlite_backend, tmp_p
     sqlite_backend.app.expected_warnings += ["forked a process", "Comparable#post"]
     with running(application("sqlite"), sqlite_backend, tmp_path) as site:
 
-        def logged_after(route: str, verb: str) -> list[str]:
-            site.proxy.body(site.record(f"/{route}/{TEAM}?verb={verb}")[1])
-            site.http.get(f"/resume/{TEAM}").raise_for_status()
-            return re.findall(r"(\w+) wrote after", (tmp_path / "application.log").read_text())
+        def logged_after(route: str, verb: str, headers: dict[str, str] = REFETCH) -> list[str]:
+            site.record(f"/{route}/{TEAM}?verb={verb}", headers)
+            site.http.get(f"/resume/{TEAM}?expired=1").raise_for_status()
+            return re.findall(r"(\w+) wrote after", site.log())
 
+        sqlite_backend.app.sql("insert into counters values (0, 0, '')")
+        with writing_nothing(site):
+            site.record(f"/outlived/{TEAM}?verb=delete", REFETCH)
+            site.http.get(f"/resume/{TEAM}").raise_for_status()
         assert logged_after("outlived", "select 1") == []
+        # That thread could be the worker of a queue by now, so its write is not stopped.
+        assert logged_after("outlived", "delete", RECORD) == []
         assert logged_after("outlived", "delete") == ["outlived"]
         assert logged_after("outlived", "delete") == ["outlived"]
         assert logged_after("outlived_own", "delete") == ["outlived", "outlived_own"]
@@ -202,6 +211,44 @@ def test_a_late_write_a_fork_and_a_missing_hook_are_logged(sqlite_backend, tmp_p
             assert cause in warning
             assert body["max_age_s"] == 60
             assert warning in (tmp_path / "application.log").read_text()
+
+
+@pytest.mark.parametrize("place", ["thread", "future", "rescue", "template", "middleware"])
+def test_a_write_is_stopped_without_a_log_line_wherever_it_runs(site: Site, place: str) -> None:
+    headers = REFETCH | ({"Track": "1"} if place == "middleware" else {})
+    with writing_nothing(site):
+        log = site.log()
+        assert_notifies(site, stopped_id(site.http.get(f"/misplaced/{place}", headers=headers)))
+    assert site.log() == log
+    # Neither the pool's thread nor Puma's has kept the guard.
+    site.http.get(f"/misplaced/{place}").raise_for_status()
+
+
+def test_a_stream_is_aborted_without_a_log_line(site: Site) -> None:
+    log = site.log()
+    # These would use up the two connections, if one were lost.
+    for _ in range(3):
+        with writing_nothing(site), pytest.raises(httpx.TransportError):
+            site.http.get(f"/run/{b'delete from visits'.hex()}?stream", headers=REFETCH)
+        # The response of another thread can be replaced or aborted.
+        with writing_nothing(site), suppress(httpx.TransportError):
+            stopped_id(site.http.get(f"/live/{TEAM}?write=1", headers=REFETCH))
+    assert site.log() == log
+
+
+def test_a_refetch_cannot_fork_but_can_write_to_its_session_store(site: Site) -> None:
+    recording_id = stopped_id(site.http.get(f"/forked/{TEAM}", headers=REFETCH))
+    assert site.proxy.body(recording_id)["effects"] == ["worker"]
+    write = site.proxy.body(site.record("/misplaced/store", REFETCH)[1])["statements"][0]
+    assert write["routine"] is True
+
+
+def test_only_a_lookup_can_write_if_recordings_are_off(sqlite_backend, tmp_path) -> None:
+    with running(application("sqlite"), sqlite_backend, tmp_path) as site:
+        site.proxy.refusal = 404
+        for _ in range(2):
+            site.http.get(f"/write/{TEAM}", headers={"Tidings-Lookup": "true"}).raise_for_status()
+            assert stopped_id(site.http.get(f"/write/{TEAM}", headers=REFETCH)) == "unavailable"
 
 
 def test_a_page_cannot_be_revived_by_a_304(site):
@@ -214,7 +261,10 @@ def test_a_page_cannot_be_revived_by_a_304(site):
     assert tag_ids(site.http.get(f"/fresh/{TEAM}", headers=condition | REFETCH))
 
 
-def test_a_remembered_member_is_signed_in_once(devise_site):
+def test_a_remembered_member_is_signed_in_once(devise_site, monkeypatch):
+    # `trackable` counts that sign-in.
+    allowed = [["*", "devise_members", "*"]]
+    monkeypatch.setattr(devise_site.proxy, "overrides", {"allow_writes": allowed})
     http = devise_site.http
     http.cookies.clear()
     http.get("/members/login?remember").raise_for_status()

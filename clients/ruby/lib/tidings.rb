@@ -17,6 +17,7 @@ require "set"
 # 2. `Database::Subscriber` notes each statement, with a description of its connection.
 # 3. `Recording::Recorder` calls Tidings before the first statement and after the last.
 # 4. `Script` renders the recording's ID, to which the page subscribes.
+# 5. In a refetch, `ReadOnly` stops each write that Tidings has not allowed.
 module Tidings
   # @param request [ActionDispatch::Request, Rack::Request]
   # @return [Boolean] true if no person asked for this request, so that it is not a visit
@@ -67,7 +68,7 @@ module Tidings
     if (visit = Context.visit)
       visit.start
       Database::Manual.record(visit, sql, params) if visit.recording?
-    elsif (visit = Context.sent_visit)
+    elsif (visit = Context.finished_refetch)
       visit.warn_of_late_write if Database::Manual.write?(sql)
     end
     nil
@@ -95,6 +96,11 @@ require_relative "tidings/hooks"
 require_relative "tidings/log"
 require_relative "tidings/middleware"
 require_relative "tidings/railtie"
+require_relative "tidings/read_only/allowance"
+require_relative "tidings/read_only/barrier"
+require_relative "tidings/read_only/catcher"
+require_relative "tidings/read_only/guard"
+require_relative "tidings/read_only/response"
 require_relative "tidings/recording/connection"
 require_relative "tidings/recording/gaps"
 require_relative "tidings/recording/node"
@@ -102,6 +108,7 @@ require_relative "tidings/recording/recorder"
 require_relative "tidings/recording/row_counts"
 require_relative "tidings/recording/statements"
 require_relative "tidings/refetch"
+require_relative "tidings/response_headers"
 require_relative "tidings/routes"
 require_relative "tidings/rules"
 require_relative "tidings/schema_dump"

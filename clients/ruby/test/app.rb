@@ -9,6 +9,8 @@ require "logger"
 require "rails"
 require "active_record/railtie"
 require "action_controller/railtie"
+# The guide's Gemfile has neither.
+%w[action_mailer active_job].each { require "#{_1}/railtie" } unless ENV["BUNDLE_GEMFILE"]
 require "puma"
 require "puma/configuration"
 require "devise" if ARGV.include?("devise")
@@ -35,6 +37,18 @@ class Authentication
   end
 end
 
+# Writes below the middleware that logs exceptions, as a hook of Warden can.
+class Tracking
+  def initialize(app)
+    @app = app
+  end
+
+  def call(env)
+    Visit.update_all(secret: "tracked") if env["HTTP_TRACK"]
+    @app.call(env)
+  end
+end
+
 # The application.
 class Scenarios < Rails::Application
   config.load_defaults Rails::VERSION::STRING.to_f
@@ -53,6 +67,7 @@ class Scenarios < Rails::Application
   config.content_security_policy { |policy| policy.script_src :self, :http }
   config.content_security_policy_nonce_generator = ->(_request) { SecureRandom.hex }
   config.middleware.insert_before 0, Authentication
+  config.middleware.use Tracking
 end
 
 $stdout.sync = true
@@ -63,6 +78,18 @@ class Note < ActiveRecord::Base; end
 class Counter < ActiveRecord::Base; end
 class Draft < ActiveRecord::Base; end
 class Visit < ActiveRecord::Base; end
+
+# A way to deliver mail, and an adapter for jobs.
+class Receiver
+  def initialize(_settings = nil) = super()
+
+  def deliver!(_message) = Rails.root.join("effects").write("received\n", mode: "a")
+
+  def enqueue_after_transaction_commit? = false
+
+  alias enqueue deliver!
+  alias enqueue_at deliver!
+end
 
 # The routes of the shared scenarios.
 class TeamsController < ActionController::Base
@@ -391,8 +418,10 @@ class RailsController < TeamsController
   def outlived
     sql = "#{params[:verb]} from counters where id = 0"
     is_own = action_name == "outlived_own"
+    guard = Tidings::Context.visit.guard
     Thread.new do
-      RESUMED.pop
+      is_expired = RESUMED.pop
+      guard.define_singleton_method(:expired?) { is_expired }
       Team.connection_pool.with_connection { |db| is_own ? Tidings.record(sql) : db.execute(sql) }
     ensure
       FINISHED << true
@@ -403,7 +432,7 @@ class RailsController < TeamsController
   def outlived_own = outlived
 
   def resume
-    RESUMED << true
+    RESUMED << params.key?(:expired)
     render json: FINISHED.pop
   end
 
@@ -459,6 +488,73 @@ class RailsController < TeamsController
   def read_in_executor = Rails.application.executor.wrap { read_team }
 end
 
+# The routes whose writes a refetch must not make.
+class WritesController < TeamsController
+  POOL = RailsController::POOL
+  STORE_EVENT = "ActiveRecord::SessionStore::Session Destroy"
+
+  rescue_from(Exception) { |error| logger.error(error.inspect) && raise(error) }
+  before_action { params[:id] = 70_001 }
+
+  def raw
+    return stream_after_space if params.key?(:stream)
+
+    params.key?(:caught) ? commit_catching : commit
+    show
+  end
+
+  def effect
+    if params[:name] == "mail"
+      mailer = Class.new(ActionMailer::Base) { def note = mail(from: "a@a.test", body: "") }
+      mailer.note.tap { |message| message.delivery_method(Receiver) }.deliver_now
+    else
+      Class.new(ActiveJob::Base) { self.queue_adapter = Receiver.new }.perform_later
+    end
+    show
+  end
+
+  def misplaced
+    case params[:place]
+    when "thread" then Thread.new { write_in_executor }.value || raise("no value")
+    when "future" then Concurrent::Promises.future_on(POOL) { write_in_executor }.value!
+    when "rescue" then write_or_log
+    when "store" then Team.connection.execute("delete from counters where id = 0", STORE_EVENT)
+    when "template" then return render(inline: "<%= Visit.update_all(secret: 'written') %>")
+    end
+    show
+  end
+
+  private
+
+  def commit
+    sql = params[:hex] ? [params[:hex]].pack("H*") : "update visits set secret = 'written'"
+    Team.connection_pool.with_connection { |db| db.transaction { db.execute(sql) } }
+  end
+
+  def commit_catching
+    commit
+  rescue Exception # rubocop:disable Lint/RescueException
+    nil
+  end
+
+  def stream_after_space
+    headers["Last-Modified"] = Time.now.httpdate
+    self.response_body = Enumerator.new do |body|
+      body << " "
+      commit
+      body << read_team.to_json
+    end
+  end
+
+  def write_in_executor = Rails.application.executor.wrap { commit }
+
+  def write_or_log
+    commit
+  rescue StandardError => e
+    logger.error(e.inspect)
+  end
+end
+
 # Responds in another thread.
 class LiveController < TeamsController
   include ActionController::Live
@@ -466,6 +562,7 @@ class LiveController < TeamsController
   def live
     headers["Last-Modified"] = Time.now.httpdate
     response.stream.write(" ")
+    Visit.update_all(secret: "written") if params[:write]
     response.stream.write(Team.connection_pool.with_connection { read_team }.to_json)
   ensure
     response.stream.close
@@ -483,6 +580,9 @@ Scenarios.routes.draw do
     get "#{action}/:id", to: "rails##{action}"
   end
   post "account/extend", to: "account#renew"
+  get "run/:hex", to: "writes#raw"
+  get "effect/:name", to: "writes#effect"
+  get "misplaced/:place", to: "writes#misplaced"
   post "search", to: "teams#search"
   match "teams/:id", to: "teams#show", via: %i[get post]
   TeamsController.action_methods.each do |action|

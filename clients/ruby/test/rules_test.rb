@@ -16,6 +16,8 @@ require_relative "../lib/tidings/database/parameters"
 require_relative "../lib/tidings/database/read_outline"
 require_relative "../lib/tidings/database/session"
 require_relative "../lib/tidings/database/text"
+require_relative "../lib/tidings/read_only/allowance"
+require_relative "../lib/tidings/read_only/guard"
 require_relative "../lib/tidings/recording/row_counts"
 require_relative "../lib/tidings/recording/statements"
 require_relative "../lib/tidings/log"
@@ -121,9 +123,10 @@ class RulesTest < Minitest::Test
 
   def test_to_ary_ends_a_visit_only_if_it_returns_the_content
     { ["a"] => true, ["a"].each => nil }.each do |content, is_finished|
-      visit = Struct.new(:is_finished) { def finish = self.is_finished = true }.new
+      visit = Struct.new(:guard, :is_finished) { def finish = self.is_finished = true }.new
+      visit.guard = Tidings::ReadOnly::Guard.new(false)
       Tidings::Body.new(Struct.new(:to_ary).new(content), visit).to_ary
-      assert_equal [is_finished], visit.to_a
+      assert_equal [is_finished], [visit.is_finished]
     end
   end
 
@@ -153,5 +156,32 @@ class RulesTest < Minitest::Test
     statements = Tidings::Recording::Statements.new
     reads.each { |sql| statements.add(sql, [], :postgres, { id: "1" }) }
     [statements, JSON.parse(statements.encode({}))]
+  end
+end
+
+# What a refetch must be allowed before it runs a statement.
+class AllowanceTest < Minitest::Test
+  Allowance = Tidings::ReadOnly::Allowance
+  Text = Tidings::Database::Text
+  Lexer = Tidings::Database::Lexer
+  LEXERS = { "mysql" => Lexer.mysql, "postgres" => Lexer::POSTGRES,
+             "sqlite" => Lexer::SQLITE }.freeze
+
+  def test_the_shared_writes
+    RulesTest::VECTORS["writes"].each do |vector|
+      text = Text.new(vector["text"], LEXERS.fetch(vector["dialect"]))
+      assert_equal vector["writes"], Allowance.writes(text), text.sql
+    end
+  end
+
+  def test_a_statement_needs_an_entry_for_each_write_and_each_writing_function
+    entries = [%w[* users seen], %w[app visits *]]
+    allowance = Allowance.new("allow_writes" => entries, "writing_functions" => ["stamp"])
+    allowed = ["update users set seen = 1", "delete from visits", "delete from app.visits",
+               "select 'stamp()', stamp, timestamp(a)"]
+    others = ["update users set seen = 1, name = 2", "delete from users", "delete from b.visits",
+              %(select app."Stamp" ()), "update users set seen = STAMP()", "call a()"]
+    is_allowed = ->(sql) { allowance.statement?(Text.new(sql, Lexer::POSTGRES)) }
+    assert_equal [allowed, others], (allowed + others).partition(&is_allowed)
   end
 end

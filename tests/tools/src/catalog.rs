@@ -87,9 +87,9 @@ const LARAVEL_PROBE: &str = "require 'Illuminate/autoload.php'; \
 
 /// Not the metapackage `rails`, which needs Debian's own Node.js.
 const RAILS_PACKAGES: &str = "ruby-railties ruby-activerecord ruby-actionpack ruby-actionview \
-    ruby-mysql2 ruby-pg ruby-sqlite3 ruby-bundler puma";
-const RAILS_PROBE: &str = "puts %w[railties activerecord mysql2 pg sqlite3 puma bundler]\
-    .map { |name| Gem::Specification.find_by_name(name) }.first.version";
+    ruby-actionmailer ruby-activejob ruby-mysql2 ruby-pg ruby-sqlite3 ruby-bundler puma";
+const RAILS_PROBE: &str = "puts %w[railties activerecord actionmailer activejob mysql2 pg sqlite3 \
+    puma bundler].map { |name| Gem::Specification.find_by_name(name) }.first.version";
 
 /// Finds the tool `name`, as [`Tool::find`] does. Panics if the catalog has no such tool.
 pub fn find(name: &str) -> Result<std::path::PathBuf, String> {

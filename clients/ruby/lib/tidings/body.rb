@@ -17,12 +17,13 @@ module Tidings
     end
 
     # @return [void]
-    def close = Context.with(@visit) { super }
+    def close = within_visit { super }
 
     # Delegates whichever of `each`, `call` and `to_ary` the body has.
     def method_missing(name, *arguments, &block) # rubocop:disable Style/MissingRespondToMissing
-      block <<= method(:without_shared_user) if block && name == :each
-      result = Context.with(@visit) { @body.public_send(name, *arguments, &block) }
+      block <<= method(:filter) if block && name == :each
+      result = within_visit { @body.public_send(name, *arguments, &block) }
+      abort_if_interrupted
       # Rack lets `to_ary` replace `close`. But for a stream, that of Rails 7.2 returns an
       # enumerator, and the server then calls `each`.
       return result unless name == :to_ary && result.is_a?(Array)
@@ -37,6 +38,18 @@ module Tidings
 
     private
 
+    def within_visit(&) = Context.with(@visit) { @visit.guard.contain(&) }
+
+    def filter(chunk)
+      abort_if_interrupted
+      without_shared_user(chunk)
+    end
+
+    # Servers take this error for a client that has left, and close the connection without logging.
+    def abort_if_interrupted
+      raise Errno::EPIPE if @visit.guard.interrupted?
+    end
+
     def finish_after(lists)
       @pending = lists.sum(&:size)
       return @visit.finish if @pending.zero?
@@ -48,7 +61,7 @@ module Tidings
 
     # After an error, a server can skip the remaining callbacks.
     def run(callback, arguments)
-      Context.with(@visit) { callback.call(*arguments) }
+      within_visit { callback.call(*arguments) }
       @visit.finish if (@pending -= 1).zero?
     rescue StandardError
       @visit.finish

@@ -8,19 +8,25 @@ module Tidings
     HAS_FIBER_STORAGE = Fiber.respond_to?(:[])
 
     class << self
-      # @return [Visit, nil] the current request, unless it has ended
+      # @return [Visit, nil] the current request, unless it has ended or is not recorded
       def visit
-        visit = stored
-        visit if visit.is_a?(Visit) && !visit.over?
+        visit = any_visit
+        visit if visit&.recorded? && !visit.over?
+      end
+
+      # @return [Visit, nil] the request whose guard applies to the running code
+      def guarded_visit
+        visit = any_visit
+        visit unless visit&.guard&.expired?
       end
 
       # @return [Writes, nil] those of the current request, if its response can report them
-      def writes = stored.is_a?(Writes) ? stored : visit&.writes
+      def writes = stored.is_a?(Writes) ? stored : guarded_visit&.writes
 
-      # @return [Visit, nil] the request that the running code has outlived, if it was recorded
-      def sent_visit
-        visit = stored
-        visit if visit.is_a?(Visit) && visit.sent?
+      # @return [Visit, nil] the refetch that the running code has outlived
+      def finished_refetch
+        visit = any_visit
+        visit if visit&.over? && visit&.refetch?
       end
 
       # @param visit [Visit, Writes, nil] the current request until the block ends
@@ -36,19 +42,27 @@ module Tidings
       # @param job [Proc, nil]
       # @return [Proc, nil] a job that works for the current request, wherever it runs
       def bind(job)
-        return job unless job && (request = visit || writes)
+        return job unless job && (request = guarded_visit || writes)
 
-        proc { |*arguments| with(request) { job.call(*arguments) } }.ruby2_keywords
+        proc do |*arguments|
+          with(request) { job.call(*arguments) }
+        rescue ReadOnly::Stopped
+          # Ruby would print it, and with `abort_on_exception` would end the process.
+          nil
+        end.ruby2_keywords
       end
 
       # @return [void]
       def install
         Hooks.attach(Concurrent::RubyExecutorService, Pool)
         Process.singleton_class.prepend(Fork)
-        [Thread, Fiber].each { |kind| kind.prepend(Inheritance) } unless HAS_FIBER_STORAGE
+        Thread.prepend(Inheritance)
+        Fiber.prepend(Inheritance) unless HAS_FIBER_STORAGE
       end
 
       private
+
+      def any_visit = stored.then { |request| request if request.is_a?(Visit) }
 
       # Before Ruby 3.2, an enumerator's fiber inherits nothing, and so uses its thread's request.
       # Under a scheduler, the fibers of one thread work for different requests.
@@ -83,13 +97,14 @@ module Tidings
     module Fork
       # @return [Integer]
       def _fork
+        ReadOnly::Barrier.check_effect("worker")
         Context.visit&.gaps&.note_missing("the request has forked a process")
         Context.writes&.note_uncertain
         super
       end
     end
 
-    # What Ruby 3.2 does by itself for new threads and fibers.
+    # For new threads, and before Ruby 3.2 for new fibers.
     module Inheritance
       def initialize(*arguments, &job)
         is_needed = is_a?(Thread) || Fiber.scheduler

@@ -4,10 +4,6 @@ module Tidings
   # Records reads, and serves the loader. It must precede middleware that runs statements.
   class Middleware
     Headers = Rack.release.to_i >= 3 ? Rack::Headers : Rack::Utils::HeaderHash
-    RESPONSE_HEADER = "Tidings-Recording"
-    # It needs no `Vary`, since it is true for every client that a cache gives it to.
-    SKIPPED_HEADER = "Tidings-Skipped"
-    REQUEST_HEADERS = "Tidings-Record, Tidings-Refetch"
 
     # @param env [Hash] as it arrives, with the traces of any authentication in `config.ru`
     # @return [Boolean] true if no known layer can refuse a request unseen
@@ -17,7 +13,7 @@ module Tidings
     end
 
     def initialize(app)
-      @app = app
+      @app = ReadOnly::Catcher.new(app)
       settings = Rails.configuration.tidings
       @routes = Routes.new(settings.routes || Settings[:routes] || "*",
                            settings.post_reads || Settings[:post_reads] || [])
@@ -32,7 +28,7 @@ module Tidings
       # `request.get?` would raise an error for an unknown method.
       method = env["REQUEST_METHOD"]
       writes = Writes.new if @routes.reports_writes?(method, request.path)
-      response = read?(env) ? read(request, method, writes) : pass(env, method, writes)
+      response = read?(env) ? read(request, method, writes) : pass(request, method, writes)
       writes ? report(writes, request, *response) : response
     end
 
@@ -51,15 +47,14 @@ module Tidings
 
     def report(writes, request, status, headers, body)
       headers = Headers[headers.to_hash]
-      if (wrote = writes.header(request, status.to_i, headers))
-        headers[Writes::HEADER] = wrote
-        append(headers, "Access-Control-Expose-Headers", Writes::HEADER)
-      end
+      wrote = writes.header(request, status.to_i, headers)
+      ResponseHeaders.expose(headers, Writes::HEADER, wrote) if wrote
       [status, headers, body]
     end
 
     # A POST without the header is a write, even on a path that also takes reads.
     def read?(env)
+      return false if env.key?("HTTP_TIDINGS_LOOKUP")
       return env["REQUEST_METHOD"] == "GET" if env["REQUEST_METHOD"] != "POST"
 
       record, refetch = env.values_at("HTTP_TIDINGS_RECORD", "HTTP_TIDINGS_REFETCH")
@@ -72,28 +67,33 @@ module Tidings
 
     def skip(request, setting)
       Refetch.ignore(request)
-      response = Context.with(nil) { @app.call(request.env) }
+      response = run_unrecorded(request, nil)
       return response if request.env.values_at("HTTP_TIDINGS_RECORD", "HTTP_TIDINGS_REFETCH").none?
 
       status, headers, body = response
       headers = Headers[headers.to_hash]
-      headers[SKIPPED_HEADER] = setting
-      append(headers, "Access-Control-Expose-Headers", SKIPPED_HEADER)
+      ResponseHeaders.expose(headers, ResponseHeaders::SKIPPED, setting)
       [status, headers, body]
     end
 
-    def pass(env, method, writes)
+    def pass(request, method, writes)
       # `Rack::MethodOverride` can turn a POST into a GET.
-      env[Refetch::IS_IGNORED] = true
-      response = Context.with(writes) { @app.call(env) }
+      request.env[Refetch::IS_IGNORED] = true
+      response = run_unrecorded(request, writes)
       return response if method != "OPTIONS"
 
       status, headers, body = response
       headers = Headers[headers.to_hash]
-      if headers.key?("Access-Control-Allow-Origin")
-        append(headers, "Access-Control-Allow-Headers", REQUEST_HEADERS)
-      end
+      ResponseHeaders.allow_request_headers(headers)
       [status, headers, body]
+    end
+
+    def run_unrecorded(request, writes)
+      return Context.with(writes) { @app.call(request.env) } unless @routes.read_only?(request)
+
+      visit = Visit.new(request, @routes, is_recorded: false)
+      visit.writes = writes
+      ReadOnly::Response.guard(request.env, visit, Context.with(visit) { @app.call(request.env) })
     end
 
     def record(request, visit)
@@ -101,14 +101,20 @@ module Tidings
       status, headers, body = Context.with(visit) { @app.call(request.env) }
       headers = Headers[headers.to_hash]
       visit.note_response(headers)
-      mark_refetch(request, headers, visit) if visit.refetch?
-      is_successful = (200..299).cover?(status.to_i)
-      return [status, headers, visit.page? ? Script.remove_tag(body) : body] unless is_successful
+      ResponseHeaders.mark_refetch(headers, visit, request) if visit.refetch?
+      is_successful = (200..299).cover?(status.to_i) && !visit.guard.stopped?
+      return unsuccessful(request, visit, status, headers, body) unless is_successful
 
-      announce(headers, visit, request) if visit.live?
-      visit.session_changes.response(status, headers, observe(body, headers, visit, request))
+      ResponseHeaders.announce(headers, visit, request) if visit.live?
+      [status, headers, observe(body, headers, visit, request)]
     ensure
       visit.abandon unless is_successful
+    end
+
+    def unsuccessful(request, visit, status, headers, body)
+      body = Script.remove_tag(body) if visit.page? && !visit.guard.stopped?
+      response = [status, headers, body]
+      visit.guard.active? ? ReadOnly::Response.guard(request.env, visit, response) : response
     end
 
     def prepare(request, visit)
@@ -118,33 +124,6 @@ module Tidings
 
       Refetch.prepare_request(request)
       request.env["rack-cache.force-pass"] = true if @has_rack_cache && visit.permitted?
-    end
-
-    def mark_refetch(request, headers, visit)
-      visit.session_changes.report_rotated(headers)
-      headers["Tidings-Recorder"] = "1"
-      return unless Tidings.refetch?(request)
-
-      Refetch.remove_unchanged_cookies(request, headers)
-      headers["Cache-Control"] = "no-store"
-      headers.delete("Expires")
-    end
-
-    def announce(headers, visit, request)
-      is_action = visit.has_written && !visit.writes && request.has_header?("HTTP_HX_REQUEST")
-      headers[Writes::HEADER] = "1" if is_action
-      headers[RESPONSE_HEADER] = visit.cached_id || visit.start
-      append(headers, "Access-Control-Expose-Headers", RESPONSE_HEADER)
-      append(headers, "Vary", REQUEST_HEADERS)
-      return unless visit.page?
-
-      Csp.check(request, headers["Content-Security-Policy"], visit.tag_nonce)
-      # After `fresh_when`, a 304 would revive this page when its recording is over.
-      %w[ETag Last-Modified].each { |name| headers.delete(name) }
-    end
-
-    def append(headers, name, value)
-      headers[name] = [*headers[name], value].compact_blank.join(", ")
     end
 
     # A streamed template renders its tag after the headers are sent.

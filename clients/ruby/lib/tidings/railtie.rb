@@ -13,9 +13,10 @@ module Tidings
       app.middleware.unshift(Middleware)
       # Rails applies moves after the application's own insertions, such as that of Rack::Cors.
       app.middleware.move_before(0, Middleware)
-      [Caches, Context, Database::Subscriber, Sessions].each(&:install)
+      [Caches, Context, Database::Subscriber, ReadOnly::Barrier, ReadOnly::Catcher, Sessions]
+        .each(&:install)
       ActiveSupport::Notifications.subscribe("start_processing.action_controller") do |*, payload|
-        Railtie.enter_action(payload[:request].controller_instance) if Context.visit
+        Railtie.enter_action(payload[:request].controller_instance) if Context.guarded_visit
       end
     end
 
@@ -24,7 +25,7 @@ module Tidings
     # @param controller [ActionController::Metal]
     # @return [void]
     def self.enter_action(controller)
-      Context.visit.enter_action("#{controller.controller_path}##{controller.action_name}")
+      Context.guarded_visit.enter_action("#{controller.controller_path}##{controller.action_name}")
     end
   end
 end

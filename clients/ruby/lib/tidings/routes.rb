@@ -48,6 +48,19 @@ module Tidings
       !%w[GET HEAD OPTIONS].include?(method) && !excluding_setting("POST", path)
     end
 
+    # Anyone can send these headers. On a POST to any path, they would stop the write that counts a
+    # failed login, while the status still shows whether the password is right.
+    #
+    # @param request [ActionDispatch::Request]
+    # @return [Boolean] true for a refetch or a login lookup, recorded or not
+    def read_only?(request)
+      env = request.env
+      return false unless env["HTTP_TIDINGS_REFETCH"] == "1" || env.key?("HTTP_TIDINGS_LOOKUP")
+
+      method = env["REQUEST_METHOD"]
+      method == "POST" ? !excluding_setting(method, request.path) : %w[GET HEAD].include?(method)
+    end
+
     # @param name [String, nil] `controller#action`
     # @return [Symbol, nil]
     def kind(name) = @kinds[name]

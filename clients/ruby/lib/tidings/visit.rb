@@ -1,7 +1,8 @@
 # frozen_string_literal: true
 
 module Tidings
-  # One read, from its start to its recording. Its threads share it.
+  # One read, from its start to its recording. Its threads share it. A read-only request that is not
+  # recorded has one too, which is sent only if it is stopped.
   #
   # Whether a response is a live page is known only when `tidings_script` is rendered, but its
   # recording must start before the first statement. So one starts unless the action's responses
@@ -13,6 +14,8 @@ module Tidings
 
     # @return [Recording::Gaps]
     attr_reader :gaps
+    # @return [ReadOnly::Guard]
+    attr_reader :guard
     # @return [Recording::Statements]
     attr_reader :statements
     # @return [String] the path at which the application is mounted
@@ -28,11 +31,14 @@ module Tidings
 
     # @param request [ActionDispatch::Request]
     # @param routes [Routes]
-    def initialize(request, routes)
+    # @param is_recorded [Boolean]
+    def initialize(request, routes, is_recorded: true)
       @request = request
       @routes = routes
       @root_path = request.script_name.presence || Rails.configuration.relative_url_root.to_s
-      @is_refetch = Tidings.refetch?(request)
+      @is_recorded = is_recorded
+      @is_refetch = !is_recorded || Tidings.refetch?(request)
+      @guard = ReadOnly::Guard.new(@is_refetch)
       @record_header = request.get_header("HTTP_TIDINGS_RECORD")&.b
       @is_outermost = Middleware.outermost?(request.env)
       @started_at_ms = now_ms
@@ -42,7 +48,10 @@ module Tidings
     end
 
     # @return [Sessions::Changes]
-    def session_changes = @session_changes ||= Sessions::Changes.new
+    def session_changes = @session_changes ||= Sessions::Changes.new(guard)
+
+    # @return [Boolean] false if only its guard applies
+    def recorded? = @is_recorded
 
     # @return [Boolean]
     def refetch? = @is_refetch
@@ -84,14 +93,10 @@ module Tidings
     # @return [Boolean]
     def over? = @is_over
 
-    # @return [Boolean, nil] true once its recording has been sent
-    def sent? = @is_sent
-
     # @return [void]
     def warn_of_late_write
-      Log.warn_once("#{@name || "a request"} wrote after its recording was sent, so " \
-                    "`allow_writes` cannot keep refetches from repeating that write; make it " \
-                    "before the response ends, or skip it in a refetch")
+      Log.warn_once("#{@name || "a request"} wrote after its refetch had ended, which was not " \
+                    "stopped; make it before the response ends, or skip it in a refetch")
     end
 
     # @return [String]
@@ -110,6 +115,8 @@ module Tidings
       return if @name
 
       @name = name
+      return unless recorded?
+
       kind = @routes.kind(name)
       is_ignored = kind == :document && !fragment?
       Refetch.ignore(@request) if is_ignored
@@ -137,23 +144,17 @@ module Tidings
     # @return [void]
     def abandon
       @is_over = true
+      guard.note_end_of_request
     end
 
-    # Ends a request whose successful response is complete.
+    # Ends a request whose response is complete.
     #
     # @return [void]
     def finish
-      return if over?
-
-      @is_over = true
-      learn
-      return unless live? && recording?
-
-      @is_sent = true
-      note_gaps
-      members = { name: @name, duration_ms: now_ms - @started_at_ms, refetch: refetch?,
-                  **session_changes.members, **gaps.report(@name) }.compact
-      Recording::Recorder.current.finish(id, @name) { statements.encode(members) }
+      is_whole = recorded? && !over?
+      abandon
+      learn if is_whole
+      send_recording if guard.stopped? || (is_whole && live?)
     end
 
     private
@@ -166,17 +167,33 @@ module Tidings
       @name_at_start = @name
       return Recording::PLACEHOLDER unless requested? || page? || page_expected?
 
-      members = { name: @name }
+      members = { name: @name, unrecorded: (true unless recorded?) }
       members.update(refetch: true, replaces: replaced_id) if refetch?
-      id, @has_permit, kept_keys = Recording::Recorder.current.start(members.compact)
+      adopt(Recording::Recorder.current.start(members.compact))
+    end
+
+    def adopt(response)
+      @has_permit = response["bypass_cache"] == true
+      guard.allowance = ReadOnly::Allowance.for(@request, response)
       # A POST can use up a token, which anyone could keep by claiming a refetch.
-      session_changes.kept_keys = Array(kept_keys) unless writes
-      id
+      session_changes.kept_keys = Array(response["keep_session_keys"]) unless writes
+      response["id"]
+    end
+
+    def send_recording
+      return if @is_sent || !recording?
+
+      @is_sent = true
+      gaps.check(statements)
+      gaps.forgo_permit unless page? || @record_header
+      members = { name: @name, duration_ms: now_ms - @started_at_ms, refetch: refetch?,
+                  **guard.members, **session_changes.members, **gaps.report(@name) }.compact
+      Recording::Recorder.current.finish(id, @name) { statements.encode(members) }
     end
 
     def accepted?(recording)
       members = { cached: recording, replaces: replaced_id, duration_ms: now_ms - @started_at_ms }
-      Recording::Recorder.current.start(members.compact).first == recording
+      Recording::Recorder.current.start(members.compact)["id"] == recording
     end
 
     def replaced_id = @record_header.to_s[REPLACED_ID]
@@ -192,15 +209,6 @@ module Tidings
       Log.warn_once(REFUSED) if @is_document && requested? && !refetch?
       kind = @is_document ? :document : :data
       [@name_at_start, @name].each { |name| @routes.learn(name, page? ? :page : kind) }
-    end
-
-    def note_gaps
-      gaps.check(statements)
-      # After hits, the server signals again, which is futile if no permit would be used.
-      return if page? || @record_header || gaps.cache_hits.zero?
-
-      gaps.cache_hits = 0
-      gaps.note_missing("a cache served a refetch without `Tidings-Record`", "update the client")
     end
 
     def now_ms

@@ -54,6 +54,21 @@ module Tidings
           note_lost("of #{e.class}")
         end
 
+        # @param name [String, nil] of an event
+        # @return [Boolean] true for a statement of Rails itself, or of a session or cache store
+        def routine?(name) = SKIPPED_NAME.match?(name.to_s) || ROUTINE_NAME.match?(name.to_s)
+
+        # An event's values and row count apply only to a single statement in a valid encoding.
+        #
+        # @param sql [String]
+        # @param session [Session]
+        # @return [Array(Array<Text>, Boolean)] its statements, and whether those apply
+        def split(sql, session)
+          valid = Parameters.text(sql)
+          texts = Text.split(valid || sql.dup.force_encoding("UTF-8").scrub, session.lexer)
+          [texts, valid && texts.one?]
+        end
+
         private
 
         def prepare(payload)
@@ -65,15 +80,15 @@ module Tidings
 
         # A thread can outlive its request.
         def note_unrecorded(texts, payload)
-          return if !(visit = Context.sent_visit) || ROUTINE_NAME.match?(payload[:name].to_s)
+          return if Context.guarded_visit || routine?(payload[:name])
 
-          visit.warn_of_late_write if texts.any? { |text| text.kind == :write }
+          Context.finished_refetch&.warn_of_late_write if texts.any? { |text| text.kind == :write }
         end
 
         def note_outcome(session, texts, payload)
           Writes.has_seen_driver = true
           has_failed = payload.key?(:exception)
-          return if !has_failed && ROUTINE_NAME.match?(payload[:name].to_s)
+          return if !has_failed && routine?(payload[:name])
 
           Context.writes&.note(session, texts, has_failed)
         end
@@ -81,13 +96,6 @@ module Tidings
         def note_lost(cause)
           Context.writes&.note_uncertain
           Context.visit&.gaps&.note_lost(cause)
-        end
-
-        # An event's values and row count apply only to a single statement in a valid encoding.
-        def split(sql, session)
-          valid = Parameters.text(sql)
-          texts = Text.split(valid || sql.dup.force_encoding("UTF-8").scrub, session.lexer)
-          [texts, valid && texts.one?]
         end
 
         # Inspecting the connection after BEGIN could make a later `SET TRANSACTION` fail.
@@ -111,7 +119,8 @@ module Tidings
         end
 
         def record_write(visit, session, text, payload, is_exact)
-          visit.has_written = true unless ROUTINE_NAME.match?(payload[:name].to_s)
+          is_routine = routine?(payload[:name])
+          visit.has_written = true unless is_routine
           return unless visit.recording?
 
           description = session.description_of(text) unless session.supported?
@@ -120,7 +129,8 @@ module Tidings
 
           rows = affected_rows(session, text, payload, is_exact)
           uncommitted = session if session.in_transaction?
-          visit.statements.add_write(text.outline, rows, session.description_of(text), uncommitted)
+          description = session.description_of(text)
+          visit.statements.add_write(text.outline, rows, description, uncommitted, is_routine:)
         end
 
         def affected_rows(session, text, payload, is_exact)

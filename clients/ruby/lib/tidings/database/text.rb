@@ -43,6 +43,9 @@ module Tidings
       # @return [Boolean] true if the driver's row count is that of the changed rows
       def counts_rows? = code.match?(/\A\s*(?:INSERT|UPDATE|DELETE|MERGE|REPLACE)\b/i)
 
+      # @return [Boolean] true if it changes nothing outside its connection
+      def private_write? = RULES[:private_write].match?(code)
+
       # @return [Boolean]
       def commit? = code.match?(/\A\s*(?:COMMIT|END)\b/i)
 

@@ -55,6 +55,16 @@ module Tidings
         note_lost("the table of a write is unknown") if statements.unknown_writes?
       end
 
+      # After hits, the server signals again, which is futile if no permit would be used.
+      #
+      # @return [void]
+      def forgo_permit
+        return if cache_hits.zero?
+
+        self.cache_hits = 0
+        note_missing("a cache served a refetch without `Tidings-Record`", "update the client")
+      end
+
       # @param life_s [Numeric, nil] until the entry expires, if ever
       # @return [void]
       def note_cached_value(life_s)

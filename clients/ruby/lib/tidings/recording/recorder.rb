@@ -40,13 +40,13 @@ module Tidings
       end
 
       # @param members [Hash] of the POST
-      # @return [Array(String, Boolean, Array<String>)] the ID of a new recording or the
-      #   placeholder, whether a refetch may bypass caches, and any session keys that it must keep
+      # @return [Hash] those of its response, or else the placeholder as `id`, and `is_off` if the
+      #   server has no `[recordings]`
       def start(members)
-        @is_down.true? ? [PLACEHOLDER, false] : Context.with(nil) { post(members) }
+        @is_down.true? ? unavailable : Context.with(nil) { post(members) }
       rescue CallError => e
         open_breaker(e)
-        [PLACEHOLDER, false]
+        unavailable
       end
 
       # Sends a recording in the background.
@@ -66,6 +66,8 @@ module Tidings
 
       private
 
+      def unavailable = { "id" => PLACEHOLDER, "is_off" => @failure_status == 404 }
+
       def post(members)
         node = @nodes.first
         response = node.call("POST", "/v1/recordings", JSON.generate(members), @timeout_s)
@@ -75,9 +77,7 @@ module Tidings
 
       def parse_start(response)
         members = JSON.parse(response)
-        return unless ID.match?(members["id"])
-
-        [members["id"], members["bypass_cache"] == true, members["keep_session_keys"]]
+        members if ID.match?(members["id"])
       rescue StandardError
         nil
       end
@@ -96,6 +96,7 @@ module Tidings
       end
 
       def open_breaker(error)
+        @failure_status = error.status
         return unless @is_down.make_true
 
         Log.write(:warn, "pages are served, but are not live: #{error.message}")
@@ -114,7 +115,7 @@ module Tidings
         # A server that comes back with another configuration needs another fix.
         is_new_cause = e.status != status && Node::FIXES.key?(e.status)
         Log.warn_once("pages are still not live: #{e.message}") if is_new_cause
-        status = e.status
+        @failure_status = status = e.status
         retry
       end
     end

@@ -57,10 +57,12 @@ module Tidings
       # @param rows [Integer, nil]
       # @param description [Hash] of its connection
       # @param session [Database::Session, nil] if its transaction is still open
+      # @param is_routine [Boolean] true for a write of the session store
       # @return [void]
-      def add_write(outline, rows, description, session = nil)
+      def add_write(outline, rows, description, session = nil, is_routine: false)
         @lock.synchronize do
-          entry = insert(Text.new(outline, nil, connection_index(description)), nil)
+          text = Text.new(outline, nil, connection_index(description))
+          entry = insert(text, nil, routine: is_routine || nil)
           @rows.add(entry, rows, session)
           shrink if load > 1
         end
@@ -101,8 +103,9 @@ module Tidings
         end
       end
 
-      def insert(text, params)
-        entry = JSON.generate({ sql: text.sql, params:, connection: text.connection }.compact)
+      def insert(text, params, routine: nil)
+        members = { sql: text.sql, params:, connection: text.connection, routine: }
+        entry = JSON.generate(members.compact)
         @bytes += entry.bytesize + 1 unless @entries.key?(entry)
         @entries[entry] = text
         entry

@@ -8,15 +8,13 @@ module Tidings
     class Changes
       # Proxies limit the size of headers.
       ROTATED_MAX = 20
-      # A page keeps its content after this status.
-      REFUSAL_STATUS = 503
-      CONTENT_HEADERS = %w[Tidings-Recording Tidings-Rotated Content-Encoding
-                           Transfer-Encoding].freeze
 
       # @return [Array<String>] the keys whose tokens must not be replaced
       attr_writer :kept_keys
 
-      def initialize
+      # @param guard [ReadOnly::Guard]
+      def initialize(guard)
+        @guard = guard
         @replaced = {}
         @added = []
         @kept_keys = []
@@ -35,17 +33,8 @@ module Tidings
           next if tokens_in(lost).empty?
 
           snapshot.restore(session, key)
-          @has_restored = true
+          @guard.note_stop
         end
-      end
-
-      # @return [Array] this successful Rack response, or an empty one if its token was not saved
-      def response(status, headers, body)
-        return [status, headers, body] unless @has_restored
-
-        CONTENT_HEADERS.each { |name| headers.delete(name) }
-        headers["Content-Length"] = "0"
-        [REFUSAL_STATUS, headers, Rack::BodyProxy.new([]) { body.try(:close) }]
       end
 
       # @param headers [Hash] of the response to a refetch
