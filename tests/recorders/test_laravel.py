@@ -8,12 +8,14 @@ import shutil
 import subprocess
 import threading
 from dataclasses import replace
+from pathlib import Path
 
 import psycopg
 import pytest
 import tools
 from applications import ROOT, Application
-from harness import RECORD, TEAMS, running
+from harness import RECORD, TEAMS, Backend, Site, running
+from test_scenarios import assert_notifies, stopped_id, writing_nothing
 from waiting import wait_for
 
 TEAM = TEAMS[0]
@@ -166,16 +168,61 @@ def test_reads_of_providers_and_subrequests_belong_to_the_request(site, path, ta
     assert table in json.dumps(site.proxy.body(recording_id)["statements"])
 
 
-@pytest.mark.parametrize("layer", ["laravel", "own"])
-def test_a_write_after_the_recording_is_logged(backend, tmp_path, layer: str) -> None:
-    log = tmp_path / "laravel.log"
-    log.touch()
+def test_a_write_after_the_recording_is_stopped_or_else_logged(backend, tmp_path) -> None:
     with running(SERVER, backend, tmp_path) as site:
-        for path in [f"/late/{TEAM}", f"/outlived/{TEAM}?{layer}&sql=select 1"]:
-            site.proxy.body(site.record(path)[1])
-        assert "wrote after" not in log.read_text()
-        site.record(f"/outlived/{TEAM}?{layer}&sql=delete from counters where id = 0")
-        wait_for(lambda: "/outlived/{id} wrote after its recording" in log.read_text())
+        with writing_nothing(site):
+            site.record(f"/outlived/{TEAM}?sql=delete from visits", REFETCH)
+        site.record(f"/outlived/{TEAM}?own&sql=select 1", REFETCH)
+        assert "wrote after" not in site.log()
+        site.record(f"/outlived/{TEAM}?own&sql=delete from counters where id = 0", REFETCH)
+        wait_for(lambda: "/outlived/{id} wrote after its recording" in site.log())
+
+
+def received(site: Site) -> int:
+    file = site.folder / "effects"
+    return len(file.read_text().splitlines()) if file.exists() else 0
+
+
+@pytest.mark.parametrize("application", [SERVER, WORKER], ids=["server", "worker"])
+def test_a_stop_is_not_logged_and_skips_no_other_callback(
+    backend: Backend, tmp_path: Path, application: Application
+) -> None:
+    with running(application, backend, tmp_path) as site:
+        for count, place in enumerate(["view", "middleware", "callback"], start=1):
+            with writing_nothing(site):
+                response = site.http.get(f"/misplaced/{place}", headers=REFETCH)
+                recording_id = stopped_id(response) if place == "view" else response.headers[HEADER]
+                assert_notifies(site, recording_id)
+            assert received(site) == count
+        # The next request can write, and has the application's exception handler.
+        site.http.get(f"/write/{TEAM}").raise_for_status()
+        assert site.http.get(f"/error/{TEAM}").status_code == 500
+        assert "intended" in site.log()
+
+
+def test_a_write_of_a_provider_is_stopped(site: Site) -> None:
+    with writing_nothing(site):
+        assert_notifies(site, stopped_id(site.http.get("/boot?write", headers=REFETCH)))
+
+
+def test_notifications_and_queued_jobs_are_stopped_but_inline_jobs_run(site: Site) -> None:
+    before = received(site)
+    for name, effect in [("notification", "mail"), ("unique", "job")]:
+        recording_id = stopped_id(site.http.get(f"/effect/{name}", headers=REFETCH))
+        assert site.proxy.body(recording_id)["effects"] == [effect]
+    assert received(site) == before
+    # The stopped job has left no lock behind.
+    site.record("/effect/unique")
+    assert "effects" not in site.proxy.body(site.record("/effect/sync", REFETCH)[1])
+    assert received(site) == before + 2
+
+
+def test_the_writes_of_sessions_caches_and_rate_limiters_are_routine(site: Site) -> None:
+    for path in ["/session/routine", *[f"/throttled/{TEAM}"] * 2]:
+        statements = site.proxy.body(site.record(path, REFETCH)[1])["statements"]
+        writes = [entry for entry in statements if not entry["sql"].startswith("select")]
+        assert writes and all(write.get("routine") for write in writes), writes
+    site.http.cookies.clear()
 
 
 def test_a_refusal_before_any_middleware_is_marked(site):

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 from applications import Application
-from harness import RECORD, TEAMS, Backend, running
+from harness import RECORD, TEAMS, Backend, Site, replacing, running
 
 TEAM = TEAMS[0]
 HEADER = "Tidings-Recording"
@@ -44,6 +44,20 @@ def test_an_update_is_recorded_if_it_asks_although_no_setting_lists_it(site):
     page = site.backend.subscribe(recording)
     site.backend.change("teams", "name", TEAM)
     assert page.last_reason() == "changed"
+
+
+def test_only_a_refresh_is_read_only(site: Site) -> None:
+    def calling(*methods: str) -> dict[str, object]:
+        return {"_token": "a", "components": [{"calls": [{"method": name} for name in methods]}]}
+
+    for body, status in [
+        (calling(), 503),
+        (calling("$refresh"), 503),
+        (calling("$refresh", "logIn"), 200),
+        (calling() | {"password": "guess"}, 200),
+    ]:
+        response = site.http.post(f"/write/{TEAM}", json=body, headers=UPDATE | replacing("1"))
+        assert response.status_code == status, body
 
 
 @pytest.mark.parametrize(("major", "warnings"), [(4, 0), (5, 1)])

@@ -13,6 +13,7 @@ import pytest
 import tools
 from applications import PLAIN_PHP, ROOT, Application
 from harness import RECORD, TEAMS, Site, running
+from test_scenarios import assert_notifies, stopped_id, writing_nothing
 from waiting import wait_for
 
 TEAM = TEAMS[0]
@@ -35,7 +36,6 @@ def started(request, database):
     backend.app.expected_warnings += causes
     folder = request.getfixturevalue("tmp_path_factory").mktemp("php")
     with running(replace(APPLICATION, database=database), backend, folder) as site:
-        site.folder = folder
         yield site
 
 
@@ -86,6 +86,7 @@ def test_the_shared_sql_vectors():
     scripts = vectors["scripts"] + vectors["mysql"]["scripts"]
     assert vector_results()["scripts"] == [script["statements"] for script in scripts]
     assert vector_results()["sequences"] == [vector["changed"] for vector in vectors["sequences"]]
+    assert vector_results()["writes"] == [vector["writes"] for vector in vectors["writes"]]
 
 
 def test_the_shared_forms_of_variables():
@@ -172,14 +173,35 @@ def test_a_page_that_cannot_be_recorded_is_logged(site, query, warning):
     wait_for(lambda: warning in log.read_text())
 
 
-def test_a_write_after_the_recording_is_logged(site: Site) -> None:
-    log = site.folder / "application.log"
+def test_a_write_after_the_recording_is_stopped_or_else_logged(site: Site) -> None:
     warning = "wrote after its recording was sent"
-    for path in [f"/late/{TEAM}", f"/outlived/{TEAM}?sql=select 1"]:
-        site.proxy.body(site.record(path)[1])
-    assert warning not in log.read_text()
-    site.record(f"/outlived/{TEAM}?sql=delete from counters where id = 0")
-    wait_for(lambda: warning in log.read_text())
+    with writing_nothing(site):
+        site.record(f"/outlived/{TEAM}?sql=delete from visits", REFETCH)
+    site.record(f"/outlived/{TEAM}?own&sql=select 1", REFETCH)
+    assert warning not in site.log()
+    site.record(f"/outlived/{TEAM}?own&sql=delete from counters where id = 0", REFETCH)
+    wait_for(lambda: warning in site.log())
+
+
+@pytest.mark.parametrize("place", ["destructor", "handler", "own class", "own layer", "shutdown"])
+@pytest.mark.parametrize("header", ["Tidings-Refetch", "Tidings-Lookup"])
+def test_a_write_is_stopped_without_a_trace_wherever_it_runs(
+    site: Site, place: str, header: str
+) -> None:
+    log = site.log()
+    with writing_nothing(site):
+        response = site.http.get("/shop/write.php", params={"in": place}, headers={header: "1"})
+        assert_notifies(site, stopped_id(response))
+    assert "Location" not in response.headers
+    assert site.log() == log
+
+
+def test_only_a_lookup_can_write_if_recordings_are_off(sqlite_backend, tmp_path) -> None:
+    with running(APPLICATION, sqlite_backend, tmp_path) as site:
+        site.proxy.refusal = 404
+        for _ in range(2):
+            site.http.get(f"/write/{TEAM}", headers={"Tidings-Lookup": "true"}).raise_for_status()
+            assert stopped_id(site.http.get(f"/write/{TEAM}", headers=REFETCH)) == "unavailable"
 
 
 def test_a_write_before_the_start_is_unknown(site):
@@ -300,7 +322,11 @@ def test_a_refetch_does_not_weaken_strict_mode(site):
     assert not (site.folder / "sess_chosen").exists()
 
 
-def test_a_save_handler_that_is_not_wrapped_is_recorded_and_reported(site):
+def test_a_save_handler_that_is_not_wrapped_is_recorded_and_reported(site, monkeypatch):
+    site.http.cookies.clear()
+    with writing_nothing(site):
+        assert_notifies(site, visit_session(site, "unwrapped", REFETCH, step=1).headers[HEADER])
+    monkeypatch.setattr(site.proxy, "overrides", {"allow_writes": [["*", "visits", "*"]]})
     site.http.cookies.clear()
     body = site.proxy.body(visit_session(site, "unwrapped", REFETCH, step=1).headers[HEADER])
     assert [entry["rows"] for entry in body["statements"]] == [1]

@@ -33,7 +33,7 @@ def app(tmp_path: Path) -> Iterator[App]:
 @pytest.fixture
 def url(app: App, tmp_path: Path) -> Iterator[str]:
     tools.need("laravel")
-    recorder = Recorder.start(app, "[recordings]\nrefetch_budget = 1000\nallow_writes = []")
+    recorder = Recorder.start(app, "[recordings]\nrefetch_budget = 1000")
     port = free_port()
     environment = os.environ | {
         "DATABASE_URL": app.database,

@@ -12,6 +12,7 @@ import tools
 from applications import ROOT, Application
 from harness import Backend, Site, replacing, running
 from mysql_server import Mysql
+from test_scenarios import assert_notifies, stopped_id
 
 CONFIG = r"""<?php
 require '%s/clients/php/autoload.php';
@@ -33,6 +34,12 @@ foreach (['core', 'plugins', 'themes'] as $kind) {
 add_filter('tidings_is_live', fn ($isLive) => $isLive && !isset($_GET['builder']));
 add_action('wp_head', fn () => array_map($GLOBALS['wpdb']->query(...), $_GET['sql'] ?? []));
 add_action('wp_head', fn () => get_post_meta(1, $_GET['meta'] ?? 'other'));
+add_action('wp_head', fn () => match ($_GET['do'] ?? null) {
+    'mail' => wp_mail('ann@example.com', 'Subject', 'Text'),
+    'option' => update_option('blogname', "WHERE `option_name` = '_transient_a'"),
+    'transient' => [set_transient('a', 1, 60), set_transient('a', 2), delete_transient('a')],
+    null => null,
+});
 """
 THEME = "<!doctype html><head><?php wp_head() ?></head><?php the_title() ?>"
 INSTALL = """
@@ -147,3 +154,20 @@ def test_a_write_has_its_count_unless_it_can_be_rolled_back(site: Site) -> None:
     statements = site.proxy.body(recording_id)["statements"]
     counts = [statement.get("rows") for statement in statements if statement["sql"] in steps]
     assert counts == [1, None]
+
+
+def test_a_refetch_changes_transients_but_sends_no_mail_and_changes_no_option(site: Site) -> None:
+    refetch = replacing("1")
+    site.backend.app.sql("insert into visits values (2, '')")
+    visits = site.backend.app.select("select * from visits")
+    for query in ["do=mail", "do=option", "sql[]=delete from visits"]:
+        assert_notifies(site, stopped_id(site.http.get(f"/?p=1&{query}", headers=refetch)))
+    assert site.backend.app.select("select * from visits") == visits
+    assert "Stopped" not in site.log()
+    name = site.backend.app.select("select * from wp_options where option_name = 'blogname'")
+    assert name[0]["option_value"] == "Site"
+    _, recording_id = site.record("/?p=1&do=transient", refetch)
+    statements = site.proxy.body(recording_id)["statements"]
+    verbs = {statement["sql"].split()[0] for statement in statements if statement.get("routine")}
+    assert verbs == {"INSERT", "UPDATE", "DELETE"}
+    assert site.backend.subscribe(recording_id).mode() == "live"

@@ -9,6 +9,7 @@ use SessionHandlerInterface;
 use Tidings\Database\Dialect;
 use Tidings\Http\Exchange;
 use Tidings\Http\Request;
+use Tidings\ReadOnly\Barrier;
 use Tidings\Recording\OwnLayer;
 use Tidings\Recording\Recording;
 use Tidings\Recording\Store;
@@ -77,18 +78,44 @@ final class Live
      * @param array<int|string, mixed> $params The values of `?`, `:name` or `$1`.
      * @param int|null $rows The rows that a write has affected, unless it can be rolled back.
      * @param string|null $driver `mysql`, `pgsql` or `sqlite`. By default, it is guessed.
+     * @param bool $isRoutine True for a write of a cache, which needs no entry in `allow_writes`.
      */
     public static function record(
         string $sql,
         ?array $params = null,
         ?int $rows = null,
         ?string $driver = null,
+        bool $isRoutine = false,
     ): void {
         $recording = Recording::active();
         $dialect = Dialect::ofDriver($driver);
-        Recording::observe(static fn () => OwnLayer::noteOutcome($sql, $rows, $dialect));
-        Recording::observe(static fn ()
-            => $recording?->ownLayer->add($recording, $sql, $params ?? [], $rows, $dialect));
+        if (!$isRoutine) {
+            Recording::observe(static fn () => OwnLayer::noteOutcome($sql, $rows, $dialect));
+        }
+        Recording::observe(static fn () => $recording?->ownLayer
+            ->add($recording, $sql, $params ?? [], $rows, $dialect, $isRoutine));
+    }
+
+    /**
+     * Call it before your own layer runs a statement. In a refetch, it throws an `Error` if that
+     * is a write which Tidings has not allowed. Let that end the request.
+     *
+     * @param string|null $driver As for `record`.
+     */
+    public static function beforeStatement(string $sql, ?string $driver = null): void
+    {
+        $dialect = Dialect::ofDriver($driver);
+        Barrier::checkScript(
+            static fn (): array => OwnLayer::split($sql, $dialect),
+            static fn (Recording $recording)
+                => $recording->ownLayer->add($recording, $sql, [], 0, $dialect),
+        );
+    }
+
+    /** Like `beforeStatement`, before you send mail. */
+    public static function beforeMail(): void
+    {
+        Barrier::checkEffect('mail');
     }
 
     /**

@@ -79,6 +79,17 @@ final class Settings
             && $this->excluding('POST', $path) === null;
     }
 
+    /**
+     * Anyone can claim to refetch. On a POST to any path, that would stop the write that counts a
+     * failed login, while the status still shows whether the password is right.
+     */
+    public function canBeReadOnly(string $method, string $path): bool
+    {
+        return $method === 'POST'
+            ? $this->excluding($method, $path) === null
+            : in_array($method, ['GET', 'HEAD'], true);
+    }
+
     /** @param list<string> $patterns */
     private static function matches(array $patterns, string $path): bool
     {

@@ -70,25 +70,15 @@ final class LiveMiddleware
                 $response->headers->remove('Expires');
             }
         }
-        $isRefused = $visit?->undoneWrites && $response instanceof Response
-            && $response->isSuccessful();
-        return $isRefused ? self::refuse($response, $visit) : $response;
-    }
-
-    private static function refuse(Response $response, Visit $visit): Response
-    {
-        $visit->isRefused = true;
-        $refusal = response('', Visit::REFUSAL_STATUS);
-        $refusal->headers = $response->headers;
-        $refusal->headers->set('Content-Length', '0');
-        array_map($refusal->headers->remove(...), Visit::CONTENT_HEADERS);
-        return $refusal;
+        $latest = Visit::latest();
+        $isGuarded = $latest?->guard->isActive && $response instanceof Response;
+        return $isGuarded ? $latest->containment->guardResponse($response) : $response;
     }
 
     /** Runs once the response is sent, which includes a streamed body. */
     public function terminate(Request $request, mixed $response): void
     {
-        $visit = Visit::current();
+        $visit = Visit::latest();
         if ($visit?->request === $request) {
             $isSuccessful = $response instanceof Response && $response->isSuccessful();
             if ($isSuccessful && $visit->hasTag && $response->headers->has(Csp::HEADER)) {

@@ -46,4 +46,22 @@ final class Livewire
             && $request->headers->has('X-Livewire')
             && self::isInstalled();
     }
+
+    /**
+     * True if it calls no action, and has no other input. Anyone can add Livewire's header to any
+     * POST, and must not be able to stop the write that counts a failed login.
+     */
+    public static function isRefresh(Request $request): bool
+    {
+        if (!self::isUpdate($request) || !$request->isJson() || $request->query->count() > 0) {
+            return false;
+        }
+        $body = $request->json()->all();
+        $methods = (array) data_get($body, 'components.*.calls.*.method');
+        $isAction = static fn (mixed $method): bool
+            => !in_array($method, ['$commit', '$refresh'], true);
+        return isset($body['components'])
+            && array_diff(array_keys($body), ['_token', 'components']) === []
+            && array_filter($methods, $isAction) === [];
+    }
 }

@@ -21,7 +21,17 @@ final class Routes
     public static function isListedRead(Request $request): bool
     {
         $isRead = $request->getRealMethod() === 'GET' || self::asksForRecording($request);
-        return $isRead && self::excludingSetting($request) === null;
+        return $isRead && !self::isLookup($request) && self::excludingSetting($request) === null;
+    }
+
+    /** True for a refetch or a login lookup, recorded or not. */
+    public static function isReadOnly(Request $request): bool
+    {
+        if ($request->headers->get('Tidings-Refetch') !== '1' && !self::isLookup($request)) {
+            return false;
+        }
+        return Settings::current()->canBeReadOnly($request->getRealMethod(), self::path($request))
+            || Livewire::isRefresh($request);
     }
 
     public static function asksForRecording(Request $request): bool
@@ -47,6 +57,11 @@ final class Routes
     public static function reportsWrites(Request $request): bool
     {
         return Settings::current()->reportsWrites($request->getRealMethod(), self::path($request));
+    }
+
+    public static function isLookup(Request $request): bool
+    {
+        return $request->headers->has('Tidings-Lookup');
     }
 
     private static function path(Request $request): string

@@ -20,6 +20,7 @@ use Illuminate\View\Compilers\BladeCompiler;
 use Tidings\Laravel\Database\CountingConnector;
 use Tidings\Laravel\Database\Listener;
 use Tidings\Laravel\Database\Sessions;
+use Tidings\Laravel\ReadOnly\Effects;
 use Tidings\Laravel\Recording\Visit;
 use Tidings\Laravel\Session\Watcher;
 use Tidings\Recording\Recorder;
@@ -45,12 +46,13 @@ final class TidingsServiceProvider extends ServiceProvider
         $events = $this->app->make('events');
         $sessions = $this->app->instance(Sessions::class, new Sessions($store));
         (new Listener($sessions))->subscribe($events);
+        Effects::subscribe($events);
         $events->listen(CacheHit::class, Caches::onHit(...));
         $events->listen(SchemaDumped::class, SchemaDump::filter(...));
         $events->listen(RequestHandled::class, LiveMiddleware::markRefetch(...));
         $events->listen(RouteMatched::class, Writes::observeSession(...));
         $events->listen(RouteMatched::class, static function (RouteMatched $event): void {
-            Visit::current()?->noteRoute($event->route->uri());
+            Visit::latest()?->noteRoute($event->route->uri());
         });
         $events->listen(RouteMatched::class, Watcher::attach(...));
 

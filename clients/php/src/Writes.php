@@ -10,12 +10,17 @@ use Illuminate\Routing\Events\RouteMatched;
 use Illuminate\Support\Arr;
 use Tidings\Laravel\Recording\Visit;
 
-/** Separates a controller's writes from Laravel's routine ones, for `Tidings-Wrote`. */
+/** Separates a controller's writes from Laravel's routine ones. */
 final class Writes
 {
     /** True for a write to the session table or a cache table. */
     public static function isRoutine(string $query, string $tablePrefix): bool
     {
+        $prefix = preg_quote($tablePrefix, '~');
+        $target = "~^(?:insert [a-z ]*into|update|delete from) [\"`]$prefix(.+?)[\"`]~";
+        if (!preg_match($target, $query, $match)) {
+            return false;
+        }
         $stores = config('cache.stores', []);
         $tables = [
             config('session.driver') === 'database' ? config('session.table') : null,
@@ -23,9 +28,7 @@ final class Writes
             ...array_column($stores, 'table'),
             ...array_column($stores, 'lock_table'),
         ];
-        $prefix = preg_quote($tablePrefix, '~');
-        $target = "~^(?:insert [a-z ]*into|update|delete from) [\"`]$prefix(.+?)[\"`]~";
-        return preg_match($target, $query, $match) && in_array($match[1], $tables, true);
+        return in_array($match[1], $tables, true);
     }
 
     /** Adds this class as the route's last middleware, which runs after the session has started. */

@@ -9,6 +9,7 @@ use Tidings\Database\Lexer;
 use Tidings\Database\Session;
 use Tidings\Database\Sql;
 use Tidings\Http\Csp;
+use Tidings\ReadOnly\Allowance;
 use Tidings\Recording\Store;
 use Tidings\Settings;
 
@@ -40,6 +41,9 @@ foreach ([...$vectors->statements, ...$vectors->mysql->statements] as $vector) {
 }
 foreach ([...$vectors->scripts, ...$vectors->mysql->scripts] as $vector) {
     $results['scripts'][] = array_map(trim(...), $lexer($vector)->split($vector->text));
+}
+foreach ($vectors->writes as $vector) {
+    $results['writes'][] = Allowance::writes(new Sql($vector->text, $lexer($vector)));
 }
 foreach ($vectors->sequences as $vector) {
     $pdo = new PDO('sqlite::memory:');

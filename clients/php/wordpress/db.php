@@ -35,10 +35,20 @@ $wpdb = new class (DB_USER, DB_PASSWORD, DB_NAME, DB_HOST) extends wpdb {
                 && preg_match('~^\s*(?:delete|insert|replace|update)\s~i', $sql);
             $option = "SELECT option_value FROM \w+ WHERE option_name = '(?:%s)' LIMIT 1";
             if (!preg_match(sprintf("~^$option$~", self::UNFOLLOWED), $sql)) {
-                Live::record($this->narrow($sql), null, $isCounted ? $result : null, 'mysql');
+                $rows = $isCounted ? $result : null;
+                Live::record($this->narrow($sql), null, $rows, 'mysql', $this->isRoutine($sql));
             }
         }
         return $result;
+    }
+
+    /** True if WordPress sets or deletes a transient with this statement. */
+    public function isRoutine(string $sql): bool
+    {
+        $name = "'(?:_site)?_transient_[^']*+'";
+        $insert = "INSERT INTO `$this->options` \(`option_name`, [^()]+\) VALUES \($name, ";
+        $change = "(?:UPDATE|DELETE FROM) `$this->options` .*WHERE `option_name` = $name$";
+        return preg_match("~^(?:$insert|$change)~sD", $sql) === 1;
     }
 
     /** Records the rows that `narrow` omits, once the page asks for one or, with '', for all. */
@@ -77,6 +87,20 @@ $wpdb = new class (DB_USER, DB_PASSWORD, DB_NAME, DB_HOST) extends wpdb {
         return preg_replace('~ WHERE ~', " WHERE $condition AND ", $sql, 1);
     }
 };
+
+// This filter is the last to see a statement before mysqli does.
+add_filter('query', static function (mixed $sql) use ($wpdb): mixed {
+    if (is_string($sql) && !$wpdb->isRoutine($sql)) {
+        Live::beforeStatement($sql, 'mysql');
+    }
+    return $sql;
+}, PHP_INT_MAX);
+
+// This one precedes `pre_wp_mail`, in which a plugin can send the mail by itself.
+add_filter('wp_mail', static function (mixed $mail): mixed {
+    Live::beforeMail();
+    return $mail;
+}, PHP_INT_MIN);
 
 foreach (['post', 'user'] as $type) {
     $recordMeta = static function (mixed $value, mixed $id, mixed $key) use ($wpdb, $type): mixed {

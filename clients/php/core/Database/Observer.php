@@ -7,6 +7,7 @@ namespace Tidings\Database;
 use Closure;
 use PDO;
 use PDOStatement;
+use Tidings\ReadOnly\Barrier;
 use Tidings\Recording\Outcome;
 use Tidings\Recording\Recording;
 use Tidings\Recording\Store;
@@ -58,10 +59,16 @@ final class Observer
     {
         $statement = false;
         try {
-            return $statement = $prepare();
+            $statement = $prepare();
         } finally {
-            Recording::observe(fn () => $this->afterPrepare($query, $statement));
+            if ($statement === false || $statement instanceof \Tidings\PDOStatement) {
+                Recording::observe(fn () => $this->afterPrepare($query, $statement));
+            }
         }
+        if ($statement !== false && !$statement instanceof \Tidings\PDOStatement) {
+            $this->takeHiddenExecution($query);
+        }
+        return $statement;
     }
 
     /**
@@ -72,6 +79,7 @@ final class Observer
     public function run(string $query, ?PDOStatement $statement, Closure $run): mixed
     {
         $script = Recording::observe(fn (): array => $this->before($query));
+        $this->check($query, $script);
         $values = Recording::observe(fn (): ?array => $statement && Recording::active()
             ? Bindings::of($statement)->values($this->session->dialect)
             : []);
@@ -87,23 +95,52 @@ final class Observer
 
     private function afterPrepare(string $query, PDOStatement|false $statement): void
     {
-        if ($statement instanceof \Tidings\PDOStatement) {
-            self::$byStatement ??= new WeakMap();
-            self::$byStatement[$statement] = $this;
-        } elseif ($statement === false) {
+        if ($statement === false) {
             $this->after($this->before($query, canInspect: false), null, false);
             Outcome::$current?->doubt();
         } else {
+            self::$byStatement ??= new WeakMap();
+            self::$byStatement[$statement] = $this;
+        }
+    }
+
+    /** Another class of statement hides its executions, so preparing it counts as one. */
+    private function takeHiddenExecution(string $query): void
+    {
+        $script = Recording::observe(fn (): array => $this->before($query));
+        $this->check($query, $script);
+        Recording::observe(function () use ($script): void {
             Recording::active()?->gaps->warn(
                 'the statement class hides its values, so any write to a table that it reads '
                 . 'refetches the page; let it extend Tidings\PDOStatement',
             );
-            $script = $this->before($query);
             $this->after($script, [], true);
             if (array_filter($script, static fn (Sql $sql): bool => $sql->isWrite())) {
                 Outcome::$current?->noteUncertain();
             }
-        }
+        });
+    }
+
+    /** @param list<Sql>|null $script Null if the recorder has failed. */
+    private function check(string $query, ?array $script): void
+    {
+        Barrier::checkScript(
+            fn (): array => $script ?? $this->split($query),
+            function (Recording $recording) use ($query): void {
+                $session = $this->session;
+                $description = $session->lastDescription() ?? $session->describe($this->pdo->get());
+                $connection = $session->dialect === null ? null : $description;
+                $recording->statements->addStopped($this->split($query), $connection);
+            },
+        );
+    }
+
+    /** @return list<Sql> */
+    private function split(string $query): array
+    {
+        $lexer = $this->session->lexer();
+        $convert = static fn (string $part): Sql => Sql::fromPdo($part, $lexer);
+        return array_map($convert, $lexer->split($query));
     }
 
     /** @return list<Sql> */
@@ -115,8 +152,7 @@ final class Observer
         if ($needsDescription && $session->dialect === Dialect::Mysql) {
             $session->describe($this->pdo->get());
         }
-        $convert = static fn (string $part): Sql => Sql::fromPdo($part, $session->lexer());
-        $script = array_map($convert, $session->lexer()->split($query));
+        $script = $this->split($query);
         // On Postgres, no statement may precede a `SET TRANSACTION`.
         $isControl = static fn (Sql $sql): bool => $sql->isControl();
         if ($needsDescription && array_filter($script, $isControl) !== $script) {
@@ -177,7 +213,7 @@ final class Observer
 
     private function addWrite(Recording $recording, Sql $sql, PDOStatement|int|bool $outcome): void
     {
-        $recording->noteWrite();
+        $recording->hasWritten = true;
         $description = $this->session->lastDescription();
         // Without these, its strings cannot be told from its code.
         if ($description === null || $this->session->dialect === null) {

@@ -23,6 +23,9 @@ final class Sql
     /** The first keyword, in lower case. */
     public readonly string $verb;
 
+    /** True for a write of the framework's own session or cache store. */
+    public bool $isRoutine = false;
+
     private ?self $outline = null;
 
     /** @param list<int|string> $keys The binding of each placeholder. */
@@ -122,7 +125,9 @@ final class Sql
     /** Has NULL for every value, and no comments. */
     public function writeOutline(): self
     {
-        return new self($this->lexer->outline($this->text), $this->lexer);
+        $outline = new self($this->lexer->outline($this->text), $this->lexer);
+        $outline->isRoutine = $this->isRoutine;
+        return $outline;
     }
 
     /** Has only a write's verb and table, as `delete from notes` does, if they are certain. */

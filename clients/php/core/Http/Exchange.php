@@ -7,6 +7,7 @@ namespace Tidings\Http;
 use Closure;
 use SessionHandlerInterface;
 use Tidings\Recording\Outcome;
+use Tidings\Recording\Recorder;
 use Tidings\Recording\Recording;
 use Tidings\Recording\Store;
 use Tidings\Session\SaveHandler;
@@ -20,6 +21,8 @@ final class Exchange
 
     /** Null unless the request is a read of a listed path. */
     public ?Visit $visit = null;
+
+    private ?Unrecorded $unrecorded = null;
 
     public function __construct(
         public readonly Request $request,
@@ -41,11 +44,20 @@ final class Exchange
         $excluding = $this->settings->excluding($request->method, $request->path);
         $isReported = $this->settings->reportsWrites($request->method, $request->path);
         $report = $isReported ? new WriteReport() : null;
-        if ($excluding === null && ($request->method === 'GET' || $request->asksForRecording())) {
+        Recording::resolveWith(fn (): ?Recording => $this->visit ?? $this->unrecorded);
+        $isRead = $request->method === 'GET' || $request->asksForRecording();
+        if ($excluding === null && $isRead && !$request->isLookup()) {
             $this->visit = new Visit($request, $this->settings, $store, $report);
-            Recording::resolveWith(fn (): ?Visit => $this->visit);
             $this->visit->begin();
-        } elseif ($request->asksForRecording()) {
+            return;
+        }
+        $claimsReadOnly = $request->claimsRefetch() || $request->isLookup();
+        if ($claimsReadOnly && $this->settings->canBeReadOnly($request->method, $request->path)) {
+            $recorder = new Recorder($store, $this->settings);
+            $this->unrecorded = new Unrecorded($request, $recorder, $store);
+            $this->unrecorded->begin();
+        }
+        if ($excluding !== null && $request->asksForRecording()) {
             self::editHeaders($store, static function () use ($excluding): void {
                 header("Tidings-Skipped: $excluding");
                 Headers::append('Access-Control-Expose-Headers', 'Tidings-Skipped');
@@ -61,6 +73,7 @@ final class Exchange
     {
         return match (true) {
             $this->visit !== null => $this->visit->wrapSessionHandler($handler),
+            $this->unrecorded !== null => $this->unrecorded->wrapSessionHandler($handler),
             Outcome::$current !== null => new SaveHandler($handler, false, Outcome::ignoring(...)),
             default => $handler,
         };

@@ -109,6 +109,11 @@ final class Request
         return $this->header('Tidings-Refetch') === '1' || $this->isReload();
     }
 
+    public function isLookup(): bool
+    {
+        return $this->header('Tidings-Lookup') !== null;
+    }
+
     public function asksForRecording(): bool
     {
         $record = $this->header('Tidings-Record');

@@ -5,6 +5,7 @@ declare(strict_types=1);
 namespace Tidings\Http;
 
 use Closure;
+use Tidings\ReadOnly\Stopped;
 
 /**
  * Runs code after the application's shutdown functions and destructors, which can still read,
@@ -33,6 +34,22 @@ final class Shutdown
         $defer = static fn (Closure $next): self => self::$pending[] = new self($next);
         // A fatal error cancels the destructors of the objects that exist by then.
         register_shutdown_function($defer, static fn (): self => $defer($finish));
+    }
+
+    /**
+     * Lets this exception end the script without a trace, unless the application catches it.
+     *
+     * @param Closure(): void $finish What was passed to `last`.
+     */
+    public static function silence(Stopped $stopped, Closure $finish): void
+    {
+        set_exception_handler(static fn () => null);
+        // There it can be a fatal error, after which PHP runs no handler and no destructor.
+        if ($stopped->isAfterScript()) {
+            error_reporting(0);
+            ExitWarning::disarm();
+            $finish();
+        }
     }
 
     /** Ends the response, as far as the web server allows that before the script ends. */

@@ -7,10 +7,9 @@ namespace Tidings\Http;
 use Closure;
 use SessionHandlerInterface;
 use Tidings\Database\Observer;
+use Tidings\ReadOnly\Guard;
 use Tidings\Recording\Gaps;
-use Tidings\Recording\Outcome;
 use Tidings\Recording\Recorder;
-use Tidings\Recording\Recording;
 use Tidings\Recording\Store;
 use Tidings\Session\NativeSession;
 use Tidings\Settings;
@@ -26,11 +25,8 @@ use Tidings\Settings;
  * An output buffer changes what `flush` and `ob_clean` do. So only a request that the page's script
  * makes gets one, which lets its headers depend on the whole response.
  */
-final class Visit extends Recording
+final class Visit extends PlainRecording
 {
-    // A longer response, such as a download, is sent in pieces of this size.
-    private const BUFFER_BYTES = 1024 * 1024;
-
     private readonly Recorder $recorder;
     private readonly NativeSession $session;
     private readonly Script $script;
@@ -39,17 +35,18 @@ final class Visit extends Recording
     private bool $hasCallback = false;
     private bool $isBuffering = false;
     private bool $hasSetHeaders = false;
-    private bool $isFinishing = false;
     private bool $isPaused = false;
 
     public function __construct(
-        private readonly Request $request,
+        Request $request,
         private readonly Settings $settings,
         Store $store,
         private readonly ?WriteReport $writeReport,
     ) {
         $isGet = $request->method === 'GET';
-        parent::__construct($store, new Gaps(), $request->claimsRefetch(), $isGet);
+        $isRefetch = $request->claimsRefetch();
+        parent::__construct($store, new Gaps(), new Guard($isRefetch), $isRefetch, $isGet);
+        $this->request = $request;
         $this->recorder = new Recorder($store, $settings);
         $this->script = new Script($store);
         $this->session = new NativeSession(
@@ -73,7 +70,7 @@ final class Visit extends Recording
         } elseif (Observer::$hasMissedRead) {
             $this->gaps->noteMissing('some ran before Tidings\Live::start()', 'call that earlier');
         }
-        Shutdown::last(fn () => $this->guarded($this->finish(...)));
+        Shutdown::last($this->finishOnce(...));
         if ($this->isRefetch) {
             $_SERVER['HTTP_TIDINGS_REFETCH'] = '1';
             unset($_SERVER['HTTP_IF_NONE_MATCH'], $_SERVER['HTTP_IF_MODIFIED_SINCE']);
@@ -101,6 +98,11 @@ final class Visit extends Recording
             $this->guarded($this->session->look(...));
         }
         return $isRecording;
+    }
+
+    /** `begin` has asked. */
+    public function askForAllowance(): void
+    {
     }
 
     public function noteTag(): void
@@ -132,7 +134,7 @@ final class Visit extends Recording
         $wasPaused = $this->isPaused;
         $this->isPaused = true;
         try {
-            return Outcome::ignoring($work);
+            return $this->routine($work);
         } finally {
             $this->isPaused = $wasPaused;
         }
@@ -153,10 +155,11 @@ final class Visit extends Recording
         }
         $this->head = $this->head === '' ? $output : $this->head;
         // The application can have replaced our callback.
-        if (!$this->hasCallback || $this->isFinishing || $this->keptKeys !== []) {
+        $canBeStopped = $this->guard->isStopped || $this->keptKeys !== [];
+        if (!$this->hasCallback || $this->isFinishing || $canBeStopped) {
             $this->guarded($this->setHeaders(...));
         }
-        return $this->isRefused ? '' : $output;
+        return $this->dropsOutput ? '' : $output;
     }
 
     /** Without our buffer, the application's outermost one has the body. */
@@ -181,9 +184,14 @@ final class Visit extends Recording
 
     private function setHeaders(): void
     {
-        if ($this->hasSetHeaders || headers_sent()) {
-            return;
+        if (!$this->hasSetHeaders && !headers_sent()) {
+            $this->addHeaders();
         }
+        $this->replaceStoppedResponse();
+    }
+
+    private function addHeaders(): void
+    {
         $this->guarded($this->findUndoneWrites(...));
         $this->hasSetHeaders = true;
         $this->writeReport?->setHeader();
@@ -203,9 +211,6 @@ final class Visit extends Recording
         if ($mayGetTag || $this->isLive()) {
             $this->nameRecording();
         }
-        if ($this->undoneWrites !== [] && Headers::isSuccessful()) {
-            $this->refuse();
-        }
     }
 
     /** A token is saved after all if the headers are set, or the save handler is not wrapped. */
@@ -217,14 +222,6 @@ final class Visit extends Recording
             $this->noteKeptTokens();
         }
         return $this->undoneWrites;
-    }
-
-    /** Only our buffer can drop the body. */
-    private function refuse(): void
-    {
-        $this->isRefused = true;
-        header('Tidings-Recorder: 1', response_code: self::REFUSAL_STATUS);
-        array_map(header_remove(...), [...self::CONTENT_HEADERS, 'Content-Length']);
     }
 
     private function compareSession(): void
@@ -287,15 +284,14 @@ final class Visit extends Recording
         }
     }
 
-    private function finish(): void
+    protected function finish(): void
     {
-        $this->isFinishing = true;
         if ($this->id === null && !$this->hasTag) {
             $this->hasSetHeaders = true;
             return;
         }
         $this->learn();
-        Shutdown::endBuffers($this->flushBuffer(...));
+        $this->endBuffers($this->flushBuffer(...));
         $this->setHeaders();
         $this->checkPolicy();
         if ($this->isRefetch) {
@@ -303,14 +299,14 @@ final class Visit extends Recording
         }
         $this->guarded($this->compareSession(...));
         // A save handler can run statements, and the user's next request should not wait for us.
-        NativeSession::close();
+        $this->guard->contain(NativeSession::close(...));
         if ($this->id() === Recorder::PLACEHOLDER) {
             Shutdown::finishResponse();
             $this->recorder->probe();
-        } elseif ($this->hasTag || $this->isLive() || $this->isRefused) {
+        } elseif ($this->hasTag || $this->isLive() || $this->guard->isStopped) {
             $route = $this->request->route();
             // An error page whose tag was rendered earlier must rest, and reveal no changes.
-            $body = Headers::isSuccessful() || $this->isRefused
+            $body = Headers::isSuccessful() || $this->guard->isStopped
                 ? $this->body($route, $this->request->startedAt())
                 : '{"statements":[]}';
             Shutdown::finishResponse();

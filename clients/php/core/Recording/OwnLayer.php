@@ -32,6 +32,7 @@ final class OwnLayer
         array $params,
         ?int $rows,
         ?Dialect $dialect,
+        bool $isRoutine = false,
     ): void {
         $isNumbered = ($dialect ?? Dialect::Postgres) === Dialect::Postgres
             && preg_match('~(?<![\w$])\$1\b~', Lexer::of(Dialect::Sqlite)->code($query));
@@ -47,7 +48,10 @@ final class OwnLayer
             if ($sql->isRead()) {
                 $this->addRead($recording, $sql, $params, $dialect === null && !$isNumbered);
             } elseif (!$sql->isControl()) {
-                $recording->noteWrite();
+                $sql->isRoutine = $isRoutine;
+                if (!$isRoutine) {
+                    $recording->noteOwnWrite();
+                }
                 $count = count($parts) === 1 ? $sql->changedRows($rows) : null;
                 if ($recording->isRefetch && $rows === null && $sql->verb === 'update') {
                     $this->store->warnOnce(
@@ -77,14 +81,20 @@ final class OwnLayer
         if ($outcome === null) {
             return;
         }
-        $lexer = Lexer::of($dialect ?? self::guess($query));
-        foreach ($lexer->split($query) as $part) {
-            $sql = new Sql($part, $lexer);
+        foreach (self::split($query, $dialect) as $sql) {
             if ($sql->isWrite()) {
                 $isCommitted = $rows > 0 && $sql->changedRows($rows) !== null;
                 $isCommitted ? $outcome->noteCommitted() : $outcome->noteUncertain();
             }
         }
+    }
+
+    /** @return list<Sql> */
+    public static function split(string $query, ?Dialect $dialect): array
+    {
+        $lexer = Lexer::of($dialect ?? self::guess($query));
+        $convert = static fn (string $part): Sql => new Sql($part, $lexer);
+        return array_map($convert, $lexer->split($query));
     }
 
     /** Even `utf8` differs from utf8mb4, in its characters and in its default collation. */

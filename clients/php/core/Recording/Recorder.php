@@ -46,14 +46,14 @@ final class Recorder
 
     /**
      * @param array $members Of the POST.
-     * @return array{string, bool, list<string>} The ID of a new recording or the placeholder,
-     *     whether a refetch may bypass caches, and the session keys whose tokens it must keep.
+     * @return array Those of its response, or else the placeholder as `id`, and `isOff` if the
+     *     server has no `[recordings]`.
      */
     public function start(array $members): array
     {
         $state = $this->state();
         $isOpen = self::failureAgeS($state) < self::FAILURE_MAX_AGE_S || !$this->settings->urls;
-        return $isOpen ? [self::PLACEHOLDER, false, []] : $this->post($state, $members);
+        return $isOpen ? self::unavailable($state['status']) : $this->post($state, $members);
     }
 
     /** Closes the breaker if Tidings is back. Call it after the response. */
@@ -91,12 +91,16 @@ final class Recorder
         return $this->store->get($this->key) ?? ['node' => 0, 'failedAt' => null, 'status' => null];
     }
 
+    private static function unavailable(?int $status): array
+    {
+        return ['id' => self::PLACEHOLDER, 'isOff' => $status === 404];
+    }
+
     private static function failureAgeS(array $state): float
     {
         return $state['failedAt'] === null ? INF : abs(microtime(true) - $state['failedAt']);
     }
 
-    /** @return array{string, bool, list<string>} */
     private function post(array $state, array $members): array
     {
         $node = $state['node'];
@@ -110,14 +114,13 @@ final class Recorder
             }
         } catch (CallFailed $failure) {
             $this->openBreaker($node, $failure);
-            return [self::PLACEHOLDER, false, []];
+            return self::unavailable($failure->getCode());
         }
         if ($state['failedAt'] !== null) {
             $this->store->put($this->key, ['failedAt' => null, 'status' => null] + $state);
             $this->store->log('info', 'pages are live again');
         }
-        $hasPermit = ($response['bypass_cache'] ?? false) === true;
-        return [$id, $hasPermit, (array) ($response['keep_session_keys'] ?? [])];
+        return $response;
     }
 
     private function openBreaker(int $node, CallFailed $failure): void

@@ -6,18 +6,13 @@ namespace Tidings\Recording;
 
 use Closure;
 use Throwable;
+use Tidings\ReadOnly\Guard;
+use Tidings\ReadOnly\Stopped;
 use Tidings\Rules;
 
 /** What one request has read and written. A subclass connects it to the request and response. */
 abstract class Recording
 {
-    /** A page keeps its content after this status. */
-    public const REFUSAL_STATUS = 503;
-    /** The 503 response lacks these, and has no body. */
-    public const CONTENT_HEADERS = [
-        'Tidings-Recording', 'Tidings-Rotated', 'Content-Encoding', 'Transfer-Encoding',
-    ];
-
     // Proxies limit the size of headers.
     private const ROTATED_MAX = 20;
 
@@ -32,8 +27,6 @@ abstract class Recording
     public array $keptKeys = [];
     /** @var array<list<string>> The `sessionWrites` that are undone for that reason. */
     public array $undoneWrites = [];
-    /** True if its successful response was replaced, because its new token was not saved. */
-    public bool $isRefused = false;
     public readonly Statements $statements;
     public readonly OwnLayer $ownLayer;
 
@@ -47,6 +40,7 @@ abstract class Recording
     protected function __construct(
         protected readonly Store $store,
         public readonly Gaps $gaps,
+        public readonly Guard $guard,
         public readonly bool $isRefetch,
         public readonly bool $isGet,
     ) {
@@ -57,16 +51,28 @@ abstract class Recording
     /** True if statements are wanted. The recording has started by the time that it returns. */
     abstract public function start(): bool;
 
+    /** Makes the POST of a read-only request, unless that has been made. */
+    abstract public function askForAllowance(): void;
+
+    /** Keeps this exception from the application's log, and sees to it that the PUT is sent. */
+    abstract protected function prepareForStop(Stopped $stopped): void;
+
     /** @param Closure(): ?self $resolver Returns the recording of the current request. */
     public static function resolveWith(Closure $resolver): void
     {
         self::$resolver = $resolver;
     }
 
+    /** Returns the current request's recording, also if only its guard applies. */
+    public static function ofRequest(): ?self
+    {
+        return self::$resolver === null ? null : (self::$resolver)();
+    }
+
     /** Returns the current request's recording, if it wants statements. */
     public static function active(): ?self
     {
-        $recording = self::$resolver === null ? null : (self::$resolver)();
+        $recording = self::ofRequest();
         return $recording?->start() ? $recording : null;
     }
 
@@ -87,17 +93,24 @@ abstract class Recording
         return $this->id ?? Recorder::PLACEHOLDER;
     }
 
-    /** Takes a write that is not routine. A destructor or a worker can run one after the PUT. */
-    public function noteWrite(): void
+    /** Takes a write of the application's own layer, which a destructor can run after the PUT. */
+    public function noteOwnWrite(): void
     {
         $this->hasWritten = true;
-        if ($this->sentAs !== null) {
+        if ($this->sentAs !== null && $this->isRefetch) {
             $this->store->warnOnce(
-                "$this->sentAs wrote after its recording was sent, so `allow_writes` cannot keep "
-                . 'refetches from repeating that write; make it before the response ends, or skip '
-                . 'it in a refetch',
+                "$this->sentAs wrote after its recording was sent, so refetches keep repeating "
+                . 'that write; make it before the response ends, or skip it in a refetch',
             );
         }
+    }
+
+    public function stop(): never
+    {
+        $this->guard->isStopped = true;
+        $stopped = new Stopped();
+        $this->guarded(fn () => $this->prepareForStop($stopped));
+        throw $stopped;
     }
 
     protected function guarded(Closure $work): void
@@ -114,13 +127,17 @@ abstract class Recording
     protected function post(Recorder $recorder, ?string $route, ?string $replaced): void
     {
         $isNamed = $this->isRefetch && preg_match('/^[A-Za-z0-9_-]{2,128}$/D', (string) $replaced);
-        [$this->id, $this->hasPermit, $keptKeys] = $recorder->start([
+        $response = $recorder->start([
             'name' => $route,
-            'refetch' => $this->isRefetch,
+            'refetch' => $this->isRefetch || $this->guard->isActive,
             'replaces' => $isNamed ? $replaced : null,
+            'unrecorded' => $this->guard->isActive && !$this->isRefetch,
         ]);
+        $this->id = $response['id'];
+        $this->hasPermit = ($response['bypass_cache'] ?? false) === true;
+        $this->guard->allow($response);
         // A POST can use up a token, which anyone could keep by claiming a refetch.
-        $this->keptKeys = $this->isGet ? $keptKeys : [];
+        $this->keptKeys = $this->isGet ? (array) ($response['keep_session_keys'] ?? []) : [];
     }
 
     /** Adds to `undoneWrites` those of `sessionWrites` that rotate a kept token. */
@@ -128,6 +145,9 @@ abstract class Recording
     {
         $kept = array_intersect_key($this->sessionWrites, array_flip($this->keptKeys));
         $this->undoneWrites += array_filter($kept, self::tokensIn(...));
+        if ($this->undoneWrites !== []) {
+            $this->guard->isStopped = true;
+        }
     }
 
     /** Returns the body of the PUT. `$startedAt` is the request's Unix time. */
@@ -144,7 +164,9 @@ abstract class Recording
         $body = $this->statements->encode(array_filter([
             'name' => $route,
             'duration_ms' => max(1, (int) round((microtime(true) - $startedAt) * 1000)),
-            'refetch' => $this->isRefetch,
+            'refetch' => $this->isRefetch || $this->guard->isActive,
+            'effects' => array_keys($this->guard->effects),
+            'stopped' => $this->guard->isStopped,
             'session_writes' => array_map(strval(...), array_keys($this->sessionWrites)),
             'session_additions' => array_map(strval(...), $this->sessionAdditions),
             ...$this->gaps->report($this->store, $name),

@@ -72,7 +72,7 @@ final class Statements
     {
         $index = $this->connectionIndex($connection);
         $outline = $sql->writeOutline();
-        $entry = self::entry($outline, $index);
+        $entry = self::entry($outline, $index, $sql->isRoutine);
         $this->rows->add($entry, $rows, $transaction);
         $this->insert($entry, $outline, $index);
         if ($this->load() > 1) {
@@ -86,6 +86,24 @@ final class Statements
         $this->insertTarget($sql, $rows, $this->connectionIndex($connection));
         if ($this->load() > 1) {
             $this->shrink();
+        }
+    }
+
+    /**
+     * Adds a script that has not run.
+     *
+     * @param list<Sql> $script
+     * @param array|null $connection Null if its strings cannot be told from its code.
+     */
+    public function addStopped(array $script, ?array $connection): void
+    {
+        foreach ($script as $sql) {
+            match (true) {
+                $sql->isControl() => null,
+                $sql->isRead() => $this->add($sql, null, $connection ?? ['changed' => true]),
+                $connection === null => $this->addWriteTarget($sql, 0, ['changed' => true]),
+                default => $this->addWrite($sql, 0, $connection, null),
+            };
         }
     }
 
@@ -166,7 +184,7 @@ final class Statements
             $this->hasUnknownWrites = true;
             return;
         }
-        $entry = self::entry($target, $connection);
+        $entry = self::entry($target, $connection, $sql->isRoutine);
         $this->targets[$entry] = true;
         $this->rows->add($entry, $rows, null);
         $this->insert($entry, $target, $connection);
@@ -233,9 +251,10 @@ final class Statements
     }
 
     /** A statement without its parameters. */
-    private static function entry(Sql $sql, int $connection): string
+    private static function entry(Sql $sql, int $connection, bool $isRoutine = false): string
     {
-        return self::json(['sql' => $sql->text, 'connection' => $connection]);
+        $routine = $isRoutine ? ['routine' => true] : [];
+        return self::json(['sql' => $sql->text, 'connection' => $connection, ...$routine]);
     }
 
     private static function json(array $members): string

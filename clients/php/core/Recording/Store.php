@@ -6,6 +6,7 @@ namespace Tidings\Recording;
 
 use Closure;
 use Throwable;
+use Tidings\ReadOnly\Barrier;
 
 /**
  * The little state that a host's PHP processes share, as one small file for each key.
@@ -66,7 +67,7 @@ final class Store
     public function log(string $level, string $message): void
     {
         try {
-            ($this->log)($level, "Tidings: $message");
+            Barrier::lifted(fn (): mixed => ($this->log)($level, "Tidings: $message"));
         } catch (Throwable) {
             // The application's log can be a table, and its transaction can have failed.
         }

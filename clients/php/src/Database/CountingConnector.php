@@ -16,6 +16,7 @@ final class CountingConnector implements ConnectorInterface
 
     public function connect(array $config): PDO
     {
-        return CountingStatement::attach($this->connector->connect($config));
+        $pdo = $this->connector->connect($config);
+        return CountingStatement::attach($pdo, (string) ($config['prefix'] ?? ''));
     }
 }

@@ -10,6 +10,7 @@ use PDOStatement;
 use Tidings\Database\Dialect;
 use Tidings\Database\Lexer;
 use Tidings\Database\Sql;
+use Tidings\Laravel\Writes;
 use Tidings\Recording\Outcome;
 use Tidings\Recording\Recording;
 
@@ -19,18 +20,20 @@ final class CountingStatement extends PDOStatement
     /** @var array{string, int}|null */
     private static ?array $last = null;
 
-    protected function __construct(private readonly ?Dialect $dialect)
-    {
+    protected function __construct(
+        private readonly ?Dialect $dialect,
+        private readonly string $tablePrefix,
+    ) {
     }
 
     /** Leaves the application's own class in place. A persistent connection cannot have one. */
-    public static function attach(PDO $pdo): PDO
+    public static function attach(PDO $pdo, string $tablePrefix): PDO
     {
         $isFree = !$pdo->getAttribute(PDO::ATTR_PERSISTENT)
             && $pdo->getAttribute(PDO::ATTR_STATEMENT_CLASS) === [PDOStatement::class];
         if ($isFree) {
             $dialect = Dialect::ofDriver($pdo->getAttribute(PDO::ATTR_DRIVER_NAME));
-            $pdo->setAttribute(PDO::ATTR_STATEMENT_CLASS, [self::class, [$dialect]]);
+            $pdo->setAttribute(PDO::ATTR_STATEMENT_CLASS, [self::class, [$dialect, $tablePrefix]]);
         }
         return $pdo;
     }
@@ -61,6 +64,7 @@ final class CountingStatement extends PDOStatement
     private function noteFailure(): void
     {
         $sql = Sql::fromPdo($this->queryString, Lexer::of(Dialect::Postgres));
+        $sql->isRoutine = Writes::isRoutine($sql->text, $this->tablePrefix);
         $isPostgres = $this->dialect === Dialect::Postgres;
         if ($isPostgres) {
             // It takes the COMMIT of a failed transaction for a ROLLBACK.

@@ -8,6 +8,7 @@ use Closure;
 use Illuminate\Contracts\Events\Dispatcher;
 use Illuminate\Database\Connection;
 use Illuminate\Database\DatabaseManager;
+use Illuminate\Database\Events\ConnectionEstablished;
 use Illuminate\Database\Events\QueryExecuted;
 use Illuminate\Database\Events\StatementPrepared;
 use Illuminate\Database\Events\TransactionBeginning;
@@ -21,6 +22,7 @@ use Tidings\Laravel\Caches;
 use Tidings\Laravel\Recording\Visit;
 use Tidings\Laravel\Settings;
 use Tidings\Laravel\Writes;
+use Tidings\ReadOnly\Barrier;
 use Tidings\Recording\Outcome;
 use WeakMap;
 
@@ -29,13 +31,16 @@ final class Listener
 {
     /** @var WeakMap<Connection, true> Those whose statement `beforeExecuting` has just noted. */
     private WeakMap $announced;
-    /** @var array{string, Lexer}|null The arguments that `$lastSql` was converted from. */
+    /** @var WeakMap<Connection, true> Those that have our callbacks. */
+    private WeakMap $observed;
+    /** @var array{string, Lexer, string}|null The arguments that `$lastSql` was converted from. */
     private ?array $lastQuery = null;
     private Sql $lastSql;
 
     public function __construct(private readonly Sessions $sessions)
     {
         $this->announced = new WeakMap();
+        $this->observed = new WeakMap();
     }
 
     public function subscribe(Dispatcher $events): void
@@ -48,7 +53,12 @@ final class Listener
             $this->guarded($this->onTransaction(...)),
         );
         if (Settings::isEnabled()) {
-            app()->afterResolving('db', $this->observeConnections(...));
+            $events->listen(ConnectionEstablished::class, function (object $event): void {
+                $this->observe($event->connection);
+            });
+            app()->resolved('db')
+                ? $this->observeConnections(app('db'))
+                : app()->afterResolving('db', $this->observeConnections(...));
         }
     }
 
@@ -62,12 +72,45 @@ final class Listener
     /** Laravel 8 has no event for a new connection. */
     private function observeConnections(DatabaseManager $manager): void
     {
-        $listener = $this->guarded($this->beforeExecuting(...));
-        foreach (['mariadb', 'mysql', 'sqlite'] as $driver) {
-            // Newer versions of the manager rebind this closure, which therefore cannot be static.
-            $manager->extend($driver, fn (array $config, ?string $name): Connection
-                => app('db.factory')->make($config, $name)->beforeExecuting($listener));
+        array_map($this->observe(...), $manager->getConnections());
+        if (class_exists(ConnectionEstablished::class)) {
+            return;
         }
+        $observe = $this->observe(...);
+        foreach (['mysql', 'pgsql', 'sqlite', 'sqlsrv'] as $driver) {
+            $manager->extend($driver, static fn (array $config, ?string $name): Connection
+                => $observe(app('db.factory')->make($config, $name)));
+        }
+    }
+
+    private function observe(Connection $connection): Connection
+    {
+        if (!isset($this->observed[$connection])) {
+            $this->observed[$connection] = true;
+            $dialect = Dialect::ofDriver($connection->getDriverName());
+            if ($dialect === Dialect::Mysql || $dialect === Dialect::Sqlite) {
+                $connection->beforeExecuting($this->guarded($this->beforeExecuting(...)));
+            }
+            $connection->beforeExecuting($this->check(...));
+        }
+        return $connection;
+    }
+
+    /** Laravel does not wrap an exception of this callback, and does not retry after it. */
+    private function check(string $query, array $bindings, Connection $connection): void
+    {
+        if ($connection->pretending()) {
+            return;
+        }
+        $split = fn (): array => array_map(
+            fn (string $part): Sql => $this->convert($connection, $part),
+            $this->sessions->lexer($connection)->split($query),
+        );
+        Barrier::checkScript($split, function (Visit $visit) use ($connection, $split): void {
+            $this->sessions->prepare($visit, $connection, isRead: false);
+            $description = $this->sessions->describeAfterStatement($connection);
+            $visit->statements->addStopped($split(), $description);
+        });
     }
 
     private function guarded(Closure $listener): Closure
@@ -138,8 +181,8 @@ final class Listener
             if ($sql->endsTransaction()) {
                 self::endTransaction($connection, in_array($sql->verb, ['commit', 'end'], true));
             }
-            if (!$sql->isRead() && !$sql->isControl()) {
-                self::noteWrite($connection, $sql);
+            if ($visit !== null && $sql->isWrite() && !$sql->isRoutine) {
+                $visit->hasWritten = true;
             }
             if ($visit?->start() && !$sql->isControl()) {
                 $sql->isRead()
@@ -147,15 +190,6 @@ final class Listener
                     : $this->recordWrite($visit, $event, $sql);
                 $visit->statements->confirmAttempt($sql);
             }
-        }
-    }
-
-    /** This also reaches a recording that has been sent. */
-    private static function noteWrite(Connection $connection, Sql $sql): void
-    {
-        $visit = Visit::active();
-        if ($visit !== null && !Writes::isRoutine($sql->text, $connection->getTablePrefix())) {
-            $visit->noteWrite();
         }
     }
 
@@ -167,7 +201,7 @@ final class Listener
         }
         if ($isInScript || !self::isSupported($connection)) {
             $outcome->noteUncertain();
-        } elseif (!Writes::isRoutine($sql->text, $connection->getTablePrefix())) {
+        } elseif (!$sql->isRoutine) {
             $outcome->note($sql, spl_object_id($connection), self::isInTransaction($connection));
         }
     }
@@ -260,9 +294,12 @@ final class Listener
     /** Both events of a statement need its SQL, and so does each further turn of a loop. */
     private function convert(Connection $connection, string $query): Sql
     {
-        $arguments = [$query, $this->sessions->lexer($connection)];
+        $lexer = $this->sessions->lexer($connection);
+        $prefix = $connection->getTablePrefix();
+        $arguments = [$query, $lexer, $prefix];
         if ($arguments !== $this->lastQuery) {
-            $this->lastSql = Sql::fromPdo(...$arguments);
+            $this->lastSql = Sql::fromPdo($query, $lexer);
+            $this->lastSql->isRoutine = Writes::isRoutine($query, $prefix);
             $this->lastQuery = $arguments;
         }
         return $this->lastSql;

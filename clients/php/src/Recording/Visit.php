@@ -10,11 +10,14 @@ use Symfony\Component\HttpFoundation\Response;
 use Tidings\Http\Html;
 use Tidings\Http\Shutdown;
 use Tidings\Laravel\Database\Listener;
+use Tidings\Laravel\ReadOnly\Containment;
 use Tidings\Laravel\Reload;
 use Tidings\Laravel\RouteKind;
 use Tidings\Laravel\Routes;
 use Tidings\Laravel\Settings;
 use Tidings\Laravel\Tidings;
+use Tidings\ReadOnly\Guard;
+use Tidings\ReadOnly\Stopped;
 use Tidings\Recording\Recorder;
 use Tidings\Recording\Recording;
 use Tidings\Recording\Store;
@@ -27,10 +30,15 @@ use Tidings\Recording\Store;
  * responses have so far lacked the tag. If that guess is wrong, the page gets the placeholder, and
  * refetches.
  *
+ * A read-only request that is not recorded has a visit too, which is sent only if it is stopped.
  * The current visit is kept in the container, which Octane discards after each request.
  */
 final class Visit extends Recording
 {
+    private const FINISH = [self::class, 'finish'];
+
+    public readonly Containment $containment;
+
     private readonly Routes $routes;
     private readonly bool $isRequested;
     private ?string $route = null;
@@ -38,11 +46,18 @@ final class Visit extends Recording
     private ?string $routeAtStart = null;
     private bool $isDocument = false;
     private bool $awaitsWrites = false;
+    private bool $hasLiveResponse = false;
 
-    private function __construct(public readonly Request $request, Store $store)
-    {
+    private function __construct(
+        public readonly Request $request,
+        Store $store,
+        private readonly bool $isRecorded,
+    ) {
+        $isReadOnly = Routes::isReadOnly($request) && Settings::isEnabled();
+        $guard = new Guard($isReadOnly, Routes::isLookup($request));
         $isGet = $request->getRealMethod() === 'GET';
-        parent::__construct($store, new Gaps(), Tidings::isRefetch($request), $isGet);
+        parent::__construct($store, new Gaps(), $guard, Tidings::isRefetch($request), $isGet);
+        $this->containment = new Containment($this);
         $this->routes = new Routes($store);
         $this->isRequested = $this->isRefetch || $request->headers->get('Tidings-Record') === '1';
     }
@@ -50,10 +65,10 @@ final class Visit extends Recording
     public static function current(): ?self
     {
         $visit = self::latest();
-        return $visit?->sentAs === null ? $visit : null;
+        return $visit?->isRecorded && $visit->sentAs === null ? $visit : null;
     }
 
-    /** Unlike `current`, this still returns a visit whose recording has been sent. */
+    /** Unlike `current`, this also returns a visit that is not recorded, or has been sent. */
     public static function latest(): ?self
     {
         $app = Container::getInstance();
@@ -71,11 +86,16 @@ final class Visit extends Recording
     /** Makes this request the current one. Returns null unless it is a read of a listed route. */
     public static function begin(Request $request): ?self
     {
-        if (self::current()?->request !== $request) {
+        $latest = self::latest();
+        if ($latest?->request !== $request || $latest->sentAs !== null) {
+            $latest?->containment->restore();
             app()->forgetInstance(self::class);
-            if (Routes::isListedRead($request)) {
+            $isRecorded = Routes::isListedRead($request);
+            if ($isRecorded) {
                 Reload::mark($request);
-                app()->instance(self::class, new self($request, app(Store::class)));
+            }
+            if ($isRecorded || Routes::isReadOnly($request)) {
+                app()->instance(self::class, new self($request, app(Store::class), $isRecorded));
             }
         }
         return self::current();
@@ -137,29 +157,32 @@ final class Visit extends Recording
     /** Starts the recording on its first call, if at all. True if statements are wanted. */
     public function start(): bool
     {
-        if (!$this->isDecided) {
-            $this->isDecided = true;
-            $this->routeAtStart = $this->route;
-            $kind = $this->routes->kind($this->route) ?? RouteKind::Page;
-            if (Settings::isEnabled() && ($this->isLive() || $kind === RouteKind::Page)) {
-                $replaced = $this->request->headers->get('Tidings-Record');
-                $this->guarded(fn () => $this->post(app(Recorder::class), $this->route, $replaced));
-            }
+        if ($this->isRecorded) {
+            $this->decide();
         }
-        return $this->id() !== Recorder::PLACEHOLDER;
+        return $this->isRecorded && $this->id() !== Recorder::PLACEHOLDER;
+    }
+
+    public function askForAllowance(): void
+    {
+        $this->decide();
     }
 
     /** Terminable middleware, and jobs that follow the response, can still write. */
     public function noteEndOfResponse(bool $isSuccessful): void
     {
+        $this->hasLiveResponse = $isSuccessful && $this->isRecorded && $this->isLive();
         $this->guarded(function () use ($isSuccessful): void {
-            if ($isSuccessful && $this->isDecided) {
+            if ($isSuccessful && $this->isRecorded && $this->isDecided) {
                 $this->rememberRoute();
             }
-            $isWanted = $isSuccessful || $this->isRefused;
             if ($this->id === Recorder::PLACEHOLDER) {
                 app(Recorder::class)->probe();
-            } elseif ($this->id !== null && $isWanted && $this->isLive()) {
+            }
+            if ($this->guard->isActive) {
+                Containment::containCallbacks(self::FINISH);
+            }
+            if ($this->guard->isActive || $this->isWanted()) {
                 $this->awaitWrites();
             }
         });
@@ -171,23 +194,65 @@ final class Visit extends Recording
     /** Sends the current recording, after the last code of its request. */
     public static function finish(): void
     {
-        $visit = self::current();
-        if ($visit?->awaitsWrites) {
-            app()->forgetInstance(self::class);
-            $visit->guarded($visit->send(...));
-            // From now on, it only logs the request's writes.
-            if ($visit->sentAs !== null) {
-                app()->instance(self::class, $visit);
-            }
+        $visit = self::latest();
+        if (!$visit?->awaitsWrites || (self::isInWorker() && $visit->yieldsToLaterCallbacks())) {
+            return;
         }
+        $visit->awaitsWrites = false;
+        app()->forgetInstance(self::class);
+        $visit->containment->replaceUnsentResponse();
+        if ($visit->isWanted()) {
+            $visit->guarded($visit->send(...));
+        }
+        // A worker goes on to other work, but a script stays read-only until it ends.
+        if (self::isInWorker()) {
+            $visit->containment->restore();
+        } else {
+            app()->instance(self::class, $visit);
+        }
+    }
+
+    protected function prepareForStop(Stopped $stopped): void
+    {
+        $this->containment->silenceHandler();
+        if (!self::isInWorker()) {
+            // The exception can keep the kernel from terminating.
+            $this->awaitWrites();
+            Shutdown::silence($stopped, self::finish(...));
+        }
+    }
+
+    private function decide(): void
+    {
+        if ($this->isDecided) {
+            return;
+        }
+        $this->isDecided = true;
+        $this->routeAtStart = $this->route;
+        $isPage = ($this->routes->kind($this->route) ?? RouteKind::Page) === RouteKind::Page;
+        if (Settings::isEnabled() && ($this->guard->isActive || $this->isLive() || $isPage)) {
+            $replaced = $this->request->headers->get('Tidings-Record');
+            $this->guarded(fn () => $this->post(app(Recorder::class), $this->route, $replaced));
+        }
+    }
+
+    /** True if its PUT is still due. */
+    private function isWanted(): bool
+    {
+        return $this->id() !== Recorder::PLACEHOLDER
+            && $this->sentAs === null
+            && ($this->hasLiveResponse || $this->guard->isStopped);
     }
 
     private function awaitWrites(): void
     {
+        if ($this->awaitsWrites) {
+            return;
+        }
         $this->awaitsWrites = true;
         $this->statements->addFailedAttempts();
         $this->statements->takesReads = false;
-        $finish = [self::class, 'finish'];
+        $finish = self::FINISH;
         if (!self::isInWorker()) {
             Shutdown::last($finish(...));
             return;
@@ -198,6 +263,20 @@ final class Visit extends Recording
             $others = array_filter($this->terminatingCallbacks, $isOther);
             $this->terminatingCallbacks = [...$others, $finish];
         })->call(app());
+    }
+
+    /** A terminating callback can add another. If one has, ours is added again after it. */
+    private function yieldsToLaterCallbacks(): bool
+    {
+        $last = (fn (): mixed => end($this->terminatingCallbacks))->call(app());
+        if ($last === self::FINISH) {
+            return false;
+        }
+        if ($this->guard->isActive) {
+            Containment::containCallbacks(self::FINISH);
+        }
+        app()->terminating(self::FINISH);
+        return true;
     }
 
     private function send(): void

@@ -13,15 +13,30 @@ use Illuminate\Database\QueryException;
 use Illuminate\Foundation\Http\Middleware\VerifyCsrfToken;
 use Illuminate\Http\Middleware\SetCacheHeaders;
 use Illuminate\Http\Request;
+use Illuminate\Mail\Events\MessageSent;
 use Illuminate\Routing\Middleware\ThrottleRequests;
 use Illuminate\Session\Middleware\StartSession;
 use Illuminate\Support\Facades\Cache;
 use Illuminate\Support\Facades\Concurrency;
 use Illuminate\Support\Facades\DB;
+use Illuminate\Support\Facades\Event;
+use Illuminate\Support\Facades\Mail;
+use Illuminate\Support\Facades\Notification;
 use Illuminate\Support\Facades\Route;
 use Symfony\Component\HttpFoundation\StreamedResponse;
 use Tidings\Http\Shutdown;
 use Tidings\Laravel\Tidings;
+use Tidings\Tests\Job;
+use Tidings\Tests\Notice;
+use Tidings\Tests\Receiver;
+use Tidings\Tests\Tracking;
+use Tidings\Tests\UniqueJob;
+
+require_once __DIR__ . '/effects.php';
+Event::listen(MessageSent::class, Receiver::receive(...));
+app()->afterResolving('queue', static function (object $queues): void {
+    $queues->addConnector('file', static fn (): Receiver => new Receiver());
+});
 
 $model = new class extends Model {
 };
@@ -104,6 +119,30 @@ Route::get('late/{id}', static function (Request $request, int $id) use ($readTe
         => request() === $request && DB::delete('delete from counters where id = 0');
     PHP_SAPI === 'cli' ? app()->terminating($write) : register_shutdown_function($write);
     return $readTeam($id);
+});
+
+Route::get('run/{hex}', static function (Request $request, string $hex) use ($readTeam): mixed {
+    $run = static function () use ($request, $hex, $readTeam): array {
+        $commit = static fn (): bool => DB::transaction(fn () => DB::statement(hex2bin($hex)));
+        $request->has('caught') ? rescue($commit) : $commit();
+        return $readTeam(70001);
+    };
+    return !$request->has('stream') ? $run() : new StreamedResponse(static function () use ($run) {
+        echo ' ';
+        flush();
+        echo json_encode($run());
+    });
+});
+
+Route::get('effect/{name}', static function (string $name) use ($readTeam): array {
+    match ($name) {
+        'mail' => Mail::raw('', static fn (object $mail): object => $mail->to('b@a.test')),
+        'job' => dispatch(new Job()),
+        'unique' => dispatch(new UniqueJob()),
+        'sync' => dispatch(new Job())->onConnection('sync'),
+        'notification' => Notification::route(Receiver::class, '')->notify(new Notice()),
+    };
+    return $readTeam(70001);
 });
 
 Route::any('own/{hex}', static function (string $hex): array {
@@ -199,6 +238,17 @@ Route::prefix('account')->middleware(StartSession::class)->group(static function
 });
 
 // The routes for Laravel's own tests.
+
+Route::get('misplaced/{place}', static function (Request $request, string $place): mixed {
+    $write = static fn (): bool
+        => request() === $request && DB::table('visits')->update(['secret' => 'written']);
+    if ($place === 'callback') {
+        app()->terminating(static fn (): mixed => app()->terminating($write));
+        app()->terminating($write);
+    }
+    app()->terminating(static fn (): bool => request() === $request && Receiver::receive());
+    return $place === 'view' ? view('write', ['write' => $write]) : [];
+})->middleware(Tracking::class);
 
 Route::get('boot', static fn (): string => 'booted');
 

@@ -79,12 +79,41 @@ return [
         return $readTeam($id);
     },
     'outlived' => static function (string $id) use ($db, $readTeam): array {
-        Tidings\Http\Shutdown::last(static fn () => $db->query($_GET['sql']));
+        $run = isset($_GET['own']) ? Tidings\Live::record(...) : $db->query(...);
+        // An object that a destructor creates is destroyed after the recorder's.
+        Tidings\Http\Shutdown::last(static fn (): object => $GLOBALS['last'] = new class ($run) {
+            public function __construct(private readonly Closure $run)
+            {
+            }
+
+            public function __destruct()
+            {
+                ($this->run)($_GET['sql']);
+            }
+        });
         return $readTeam($id);
     },
     'late' => static function (string $id) use ($db, $readTeam): array {
+        register_shutdown_function(Tidings\Http\Shutdown::endBuffers(...), ob_end_flush(...));
         register_shutdown_function($db->exec(...), 'delete from counters where id = 0');
         return $readTeam($id);
+    },
+    'run' => static function (string $hex) use ($db, $transaction, $readTeam): array|string {
+        if (isset($_GET['stream'])) {
+            echo ' ';
+            flush();
+        }
+        try {
+            $transaction(static fn (): array => $db->query(hex2bin($hex))->fetchAll());
+        } catch (Throwable $error) {
+            isset($_GET['caught']) ? $db->rollBack() : throw $error;
+        }
+        return isset($_GET['stream']) ? json_encode($readTeam(70001)) : $readTeam(70001);
+    },
+    'effect' => static function () use ($readTeam): array {
+        Tidings\Live::beforeMail();
+        file_put_contents(sys_get_temp_dir() . '/effects', "sent\n", FILE_APPEND);
+        return $readTeam(70001);
     },
     'own' => static function (string $hex): array {
         $sql = static fn (int $number): string => str_replace('NUMBER', "$number", hex2bin($hex));

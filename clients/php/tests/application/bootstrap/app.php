@@ -63,6 +63,12 @@ $app->afterBootstrapping(LoadConfiguration::class, static function () use ($stor
         'logging' => ['default' => 'file', 'channels' => [
             'file' => ['driver' => 'single', 'path' => "$storage/laravel.log"],
         ]],
+        'mail' => ['default' => 'array', 'from' => ['address' => 'a@a.test', 'name' => 'A']],
+        'mail.mailers.array.transport' => 'array',
+        'queue' => ['default' => 'file', 'connections' => [
+            'file' => ['driver' => 'file'],
+            'sync' => ['driver' => 'sync'],
+        ]],
         'session' => [
             'cookie' => 'session',
             'domain' => null,
@@ -83,7 +89,7 @@ $app->afterBootstrapping(LoadConfiguration::class, static function () use ($stor
 $app->afterBootstrapping(BootProviders::class, static function (): void {
     if (request()->is('boot')) {
         abort_if(request()->has('refuse'), 403);
-        DB::table('visits')->count();
+        request()->has('write') ? DB::table('visits')->delete() : DB::table('visits')->count();
     }
     require __DIR__ . '/../routes.php';
     if (getenv('LIVEWIRE_DIR')) {
