@@ -58,8 +58,8 @@ export function noteUnfollowed(
   const hasContent = status === 200 && CONTENT_TYPE.test(header?.("Content-Type") ?? "");
   if (!hasContent || wrote === "1" || declaresWrite(request) || !isLocal(request.url)) return;
   nameUnfollowed(request, remedy);
-  // Once the reader has acted, any other `POST` can be a save.
-  if (request.method === "GET" || wrote || pauseMs() === -Infinity) reportUnfollowed();
+  // Once the reader has acted, a `POST` can be a save, even a rejected one that has written nothing.
+  if (request.method === "GET" || pauseMs() === -Infinity) reportUnfollowed();
 }
 
 function nameUnfollowed(
