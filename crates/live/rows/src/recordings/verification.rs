@@ -133,7 +133,8 @@ mod tests {
             // The pacer is swept once a second, and a page waits a second before it refetches.
             let delay_s = BUDGET_WAIT.as_secs() + 2;
             for (start_s, length_s) in intervals(BASE, false, jitter) {
-                prop_assert!(length_s + delay_s <= if start_s < 60 { 40 } else { 300 });
+                let bound_s = if start_s < 60 { 40 } else { 300 };
+                prop_assert!(length_s + delay_s <= bound_s);
             }
         }
     }
