@@ -200,7 +200,7 @@ describe("in a browser", { skip, concurrency: 4 }, () => {
     const site = await new GallerySite({ body }).serve(context);
     const report = await site.check(browser, "visit", { actions: [] });
     assert.ok(report.isPassed, formatReport(report));
-    assert.deepEqual(report.writes[0].idle.outside, ["Outside: 1"]);
+    assert.deepEqual(report.writes[0].idle.outside, [], "the footer is updated too");
   });
 
   test("a kept message, and a renewed token in an outdated form, pass", async (context) => {
