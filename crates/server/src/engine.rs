@@ -202,6 +202,25 @@ pub(crate) fn problems(error: &anyhow::Error) -> Vec<String> {
     }
 }
 
+/// Fails with the problems of all `results`. A single error stays as it is.
+pub(crate) fn check_all(
+    results: impl IntoIterator<Item = anyhow::Result<()>>,
+) -> anyhow::Result<()> {
+    let mut errors = Vec::new();
+    let mut all = Vec::new();
+    for error in results.into_iter().filter_map(Result::err) {
+        let mut own = problems(&error);
+        own.retain(|problem| !all.contains(problem));
+        errors.extend((!own.is_empty()).then_some(error));
+        all.extend(own);
+    }
+    match errors.len() {
+        0 => Ok(()),
+        1 => Err(errors.remove(0)),
+        _ => Err(ConfigError::Problems(all).into()),
+    }
+}
+
 /// Runs database calls from synchronous code.
 pub(crate) fn block_on<T>(calls: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
     tokio::runtime::Builder::new_current_thread()

@@ -10,6 +10,7 @@ mod agreement;
 mod banner;
 mod bucket;
 mod channels;
+mod check;
 mod declarations;
 mod demo;
 mod dev;
@@ -37,7 +38,7 @@ use std::time::{Duration, Instant};
 
 use ::documents::OpenError;
 use anyhow::Context;
-use auth::{Authority, Keyring};
+use auth::Authority;
 use clap::Args;
 use commands::stderr::say;
 use gate::Memory;
@@ -49,9 +50,9 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinSet;
 
 use crate::admin::{self, Audience, Parts, Status};
-use crate::config::{AccessError, Capacity, ConfigError, FileFlags, Flag, Refusals, Settings};
+use crate::config::{Capacity, ConfigError, FileFlags, Flag, Settings};
 use crate::disks::Disks;
-use crate::engine::{self, Checked};
+use crate::engine;
 use crate::event_log;
 use crate::log;
 use crate::metrics;
@@ -61,6 +62,8 @@ use crate::rollback;
 use crate::sources::Sources;
 use crate::validity;
 use access::Access;
+pub(crate) use check::check_settings;
+use check::{check_basics, check_files, check_start};
 use declarations::{Load, Reloader};
 pub(crate) use demo::DemoArgs;
 use dev::Watcher;
@@ -245,18 +248,17 @@ fn run_with<'a>(
         io::stdout().write_all(settings.print().as_bytes())?;
         return Ok(());
     }
-    let refusals = match args.check {
-        true => engine::block_on(async { Ok(retention::review(&settings).await) })?,
-        false => Refusals::default(),
-    };
-    let access = check_basics(&settings, access).or_else(|error| refusals.before(Err(error)))?;
-    let fallback = is_dev_command.then(|| dev::fall_back_to_polling(&mut settings));
+    let access = check_basics(&settings, access);
+    let fallback =
+        (is_dev_command && access.is_ok()).then(|| dev::fall_back_to_polling(&mut settings));
     let fallback = fallback.flatten().unwrap_or_default();
     if args.check {
-        refusals.before(check(&settings, &access).map_err(|error| settings.locate(error)))?;
+        let refusals = engine::block_on(async { Ok(retention::review(&settings).await) })?;
+        refusals.before(check_start(&settings, access))?;
         say!("{fallback}The configuration is valid.");
         return Ok(());
     }
+    let access = access?;
     let announce = |addresses| {
         if is_dev_command {
             dev::ignore_in_git(&settings);
@@ -285,17 +287,6 @@ fn run_with<'a>(
         }
     }
     outcome.map_err(|error| settings.locate(error))
-}
-
-/// Fails with the mistakes that can be found before anything is opened.
-fn check_basics(
-    settings: &Settings,
-    access: Result<Access, AccessError>,
-) -> anyhow::Result<Access> {
-    settings.check_data_dir()?;
-    settings.check_webhooks(None)?;
-    settings.pusher_apps()?;
-    access.map_err(|error| settings.locate(error))
 }
 
 /// Raises the open-file limit, fills in the defaults that depend on the machine or on other
@@ -358,43 +349,6 @@ fn start(settings: &Settings, access: &Access, launch: Launch<'_>) -> anyhow::Re
         let _ = std::fs::remove_dir_all(settings.private_dir());
     }
     result
-}
-
-/// Reads what else a start reads, and makes nothing.
-fn check(settings: &Settings, access: &Access) -> anyhow::Result<()> {
-    check_files(settings, access)?;
-    engine::block_on(async {
-        match Checked::open(settings).await? {
-            Some(checked) => {
-                settings.check_webhooks(Some(&checked.schema))?;
-                checked.diagnose().await
-            }
-            None => Ok(()),
-        }
-    })
-}
-
-fn check_files(settings: &Settings, access: &Access) -> anyhow::Result<()> {
-    check_settings(settings)?;
-    event_log::check_layout(settings)?;
-    named_certificate(settings)?;
-    if let Access::Tokens(files) = access {
-        let keyring = Keyring {
-            tokens: files.tokens.clone(),
-            closed: files.closed.clone(),
-        };
-        keyring.list()?;
-    }
-    Ok(())
-}
-
-/// Checks the settings that only a start uses, and the keys that they name. Changes nothing.
-pub(crate) fn check_settings(settings: &Settings) -> anyhow::Result<()> {
-    log::filter(&settings.log)?;
-    settings.check_webhooks(None)?;
-    settings.pusher_apps()?;
-    holds::read_grip_key(settings)?;
-    Issuer::open(&settings.jwt).map(drop)
 }
 
 /// A runtime whose threads nobody waits for at the end.

@@ -117,7 +117,20 @@ async fn load(settings: Settings, diagnose: bool) -> anyhow::Result<(Interface, 
         settings.file.is_some() || settings.uses_database(),
         ConfigError::NoFile
     );
-    let checked = Checked::open(&settings).await?;
+    let checked = match Checked::open(&settings).await {
+        Err(error) if diagnose => {
+            let results = [
+                settings.check_webhooks(None).map_err(anyhow::Error::from),
+                settings
+                    .pusher_apps()
+                    .map(drop)
+                    .map_err(anyhow::Error::from),
+                Err(error),
+            ];
+            return Err(crate::engine::check_all(results).expect_err("one result is an error"));
+        }
+        checked => checked?,
+    };
     let mut webhook_count = 0;
     if diagnose {
         settings.check_webhooks(checked.as_ref().map(|checked| &checked.schema))?;
