@@ -425,6 +425,7 @@ impl Settings {
             accepts_other_databases: self.live.accepts_other_databases,
             live_allowed_columns: self.live.allowed_columns.clone(),
             settings: self.row_security.settings()?,
+            tenant_claim: self.tenant_claim.clone(),
             handle_keys: self.live.keys(self.bus.is_enabled())?,
             recordings: self.recordings(),
             ..self.queries.config.clone()

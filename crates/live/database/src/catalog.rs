@@ -161,6 +161,15 @@ impl Table {
     }
 }
 
+/// The constraints of a table that show how its rows can be joined.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Keys {
+    /// The columns of each unique index, also of a partial one, unless it has an expression.
+    pub unique: Vec<Vec<String>>,
+    /// Each column that is a foreign key by itself, with the schema and the name of its parent.
+    pub parents: Vec<(String, (String, String))>,
+}
+
 /// A column of a table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Column {

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 
-use crate::catalog::{Catalog, Function, Table};
+use crate::catalog::{Catalog, Function, Keys, Table};
 use crate::error::{Error, ScriptError};
 use crate::reads::{Reads, RoleReads};
 use crate::session::Session;
@@ -44,6 +44,11 @@ pub trait Database: Debug + Send + Sync {
     /// counts as an index.
     async fn indexes(&self, _table: &Table) -> Result<Vec<Vec<String>>, Error> {
         Ok(Vec::new())
+    }
+
+    /// The unique indexes and foreign keys of `table`. They need not include [`Table::key`].
+    async fn keys(&self, _table: &Table) -> Result<Keys, Error> {
+        Ok(Keys::default())
     }
 
     /// The SQL by which the database can change further columns when a row of `table` is updated.
@@ -89,6 +94,22 @@ pub trait Database: Debug + Send + Sync {
     /// role. Fails with [`Error::Sql`] if the role may not run it.
     async fn reads_as(&self, _: &Session, _sql: &str, _: &Description) -> Result<RoleReads, Error> {
         Err(no_row_security())
+    }
+
+    /// Like [`reads_as`](Self::reads_as) for a SELECT of the tables of a write. It includes their
+    /// policies for every command, and the role need not be able to read them.
+    async fn writes_as(&self, _: &Session, _sql: &str) -> Result<RoleReads, Error> {
+        Err(no_row_security())
+    }
+
+    /// A role that Tidings can assume, that has privileges on all of `tables`, and to which their
+    /// row policies apply. With `is_for_writes`, it can also change one of them.
+    async fn restricted_role(
+        &self,
+        _tables: &[&Table],
+        _is_for_writes: bool,
+    ) -> Result<Option<String>, Error> {
+        Ok(None)
     }
 
     /// Lists what would prevent [`follow`](Self::follow), each with its fix. Changes nothing.
@@ -416,6 +437,9 @@ pub type Render = Box<dyn Fn(Option<Vec<Vec<Row>>>, u64) -> String + Send + Sync
 pub struct Write {
     /// An idempotency key and a digest of the request, committed together with the response.
     pub key: Option<(String, String)>,
+    /// The role and the settings of the guard and the statements. Only an engine that has
+    /// [`Database::writes_as`] receives one.
+    pub session: Option<Session>,
     /// Runs after the key is checked, and denies the write unless it returns a row.
     pub guard: Option<Statement>,
     /// The statements, possibly none.

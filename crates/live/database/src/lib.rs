@@ -15,7 +15,7 @@ mod session;
 mod stream;
 mod value;
 
-pub use catalog::{Catalog, Column, Comparison, Function, Table, TableId, quote, sql_name};
+pub use catalog::{Catalog, Column, Comparison, Function, Keys, Table, TableId, quote, sql_name};
 pub use dialect::Dialect;
 pub use engine::{
     CaptureMode, Database, Description, Health, Mutations, OUTBOX_RETENTION, Options,

@@ -25,31 +25,17 @@ use crate::extend;
 use crate::failure::Failure;
 use crate::flush;
 use crate::monitor::Monitor;
+use crate::pools::{CONTROL_SETTINGS, read_pool};
 use crate::publication::{self, Coverage};
 use crate::replicas::{ReplicaReport, Replicas};
 use crate::replication::Replication;
 use crate::reset::ResetWatch;
+use crate::role_reads::Purpose;
 use crate::schema::{self, Schema};
 use crate::slot::Slot;
 use crate::snapshot::not_running;
 use crate::views::Views;
-use crate::{primary, reads, receipts, role_reads, setup, write};
-
-/// The stream ignores row-level security, so a read that it would filter must fail. A read that
-/// waited for a lock would keep its connection from the queries on other tables.
-const READ_SETTINGS: &[(&str, &str)] = &[("row_security", "off"), ("lock_timeout", "10ms")];
-
-/// Planning the monitor's catalog queries costs more than running them. The catalogs are in memory,
-/// where index scans are cheaper than the planner assumes.
-const CONTROL_SETTINGS: &[(&str, &str)] = &[
-    ("plan_cache_mode", "force_generic_plan"),
-    ("random_page_cost", "1"),
-];
-
-fn read_pool(address: &Address, options: Options, control: &Arc<Pool>) -> Pool {
-    let pool = Pool::new(address, options, READ_SETTINGS);
-    pool.with_sessions().with_preemption(control.clone())
-}
+use crate::{keys, primary, reads, receipts, role_reads, setup, write};
 
 /// A Postgres database.
 pub struct Postgres {
@@ -434,9 +420,28 @@ impl Database for Postgres {
         sql: &str,
         description: &Description,
     ) -> Result<RoleReads, Error> {
-        role_reads::probe(&self.reads, session, sql, description)
+        role_reads::probe(&self.reads, session, sql, description, Purpose::Read)
             .await
             .map_err(Failure::into_read_error)
+    }
+
+    async fn writes_as(&self, session: &Session, sql: &str) -> Result<RoleReads, Error> {
+        let description = Description::default();
+        role_reads::probe(&self.reads, session, sql, &description, Purpose::Write)
+            .await
+            .map_err(Failure::into_read_error)
+    }
+
+    async fn restricted_role(
+        &self,
+        tables: &[&Table],
+        is_for_writes: bool,
+    ) -> Result<Option<String>, Error> {
+        role_reads::restricted_role(&self.control, tables, is_for_writes).await
+    }
+
+    async fn keys(&self, table: &Table) -> Result<database::Keys, Error> {
+        keys::read(&self.control, table).await
     }
 
     async fn diagnose(&self, capture: &Capture) -> Result<Vec<String>, Error> {

@@ -51,6 +51,8 @@ impl Failure {
                 message,
             },
             _ if routine == "exec_stmt_raise" => Error::Constraint(message),
+            // A row policy has refused the new row.
+            (_, "42501", _) if routine == "ExecWithCheckOptions" => Error::Constraint(message),
             ("23" | "44", ..) => Error::Constraint(message),
             ("22", ..) => {
                 // The offending value follows a colon or a quotation mark.

@@ -16,14 +16,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use database::{
-    Call, Description, Error, Reads, RoleReads, Row, Session, Statement, Value, Volatility, quote,
+    Call, Description, Error, Reads, RoleReads, Row, Session, Statement, Table, Value, Volatility,
+    quote,
 };
 
 use crate::client::connection::{Connection, statement};
 use crate::client::pool::Pool;
 use crate::failure::Failure;
 use crate::reads::{self, Objects};
-use crate::text::Fields;
+use crate::text::{self, Fields};
 use crate::{probe, session, setting_calls};
 
 const ROLE: &str = "
@@ -83,9 +84,10 @@ with recursive step (class, id, attribute, in_view, in_policy, caller, reader, p
         where class = 'pg_class' and ev_class = id and ev_type = '1' and attribute = 0
             and relkind = 'v'
         union all
-        select p.tableoid, p.oid, polqual::text, null, true, caller, reader, path
+        select p.tableoid, p.oid, condition, null, true, caller, reader, path
         from pg_policy p join pg_class c on c.oid = polrelid join pg_roles r on r.oid = reader
-        where class = 'pg_class' and polrelid = id and attribute = 0 and polcmd in ('r', '*')
+        cross join lateral (POLICY_TREES) policy_tree (condition)
+        where class = 'pg_class' and polrelid = id and attribute = 0
             and relrowsecurity and not rolsuper and not rolbypassrls
             and (relforcerowsecurity or not pg_has_role(reader, relowner, 'usage'))
             and exists (select from unnest(polroles) subject
@@ -183,18 +185,65 @@ const CONDITIONS: &str = "
             where subject = 0 or pg_has_role($2, subject, 'usage'))
     group by 1, 2";
 
+/// See [`Database::restricted_role`](database::Database::restricted_role). `anon` is left out,
+/// because a declaration with that role admits guests.
+const RESTRICTED_ROLE: &str = "
+    select rolname from pg_roles r, lateral (
+        select bool_and((can_read or can_write and $2) and (not relrowsecurity
+                or (relforcerowsecurity or not pg_has_role(r.oid, relowner, 'usage')) and exists (
+                    select from pg_policy, unnest(polroles) subject where polrelid = c.oid
+                        and (subject = 0 or pg_has_role(r.oid, subject, 'usage')))))
+            and (bool_or(can_write) or not $2)
+        from unnest($1::text[]) name join pg_class c on c.oid = to_regclass(name), lateral (
+            select has_any_column_privilege(r.oid, c.oid, 'select'),
+                has_any_column_privilege(r.oid, c.oid, 'insert, update')
+                    or has_table_privilege(r.oid, c.oid, 'delete')
+        ) privilege (can_read, can_write)
+    ) verdict (qualifies)
+    where qualifies and not rolsuper and not rolbypassrls and rolname !~ '^(pg_|anon$)'
+    order by pg_has_role(session_user, r.oid, 'member') desc, rolname limit 1";
+
+/// What the role is to do with the tables of the statement.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    Read,
+    Write,
+}
+
+impl Purpose {
+    /// Selects the conditions of the policy `p` that apply.
+    const fn policy_trees(self) -> &'static str {
+        match self {
+            Self::Read => "select polqual::text where polcmd in ('r', '*')",
+            Self::Write => "values (polqual::text), (polwithcheck::text)",
+        }
+    }
+}
+
 /// A role's OID and a search path.
 type Context = [Value; 2];
+
+pub(crate) async fn restricted_role(
+    pool: &Pool,
+    tables: &[&Table],
+    is_for_writes: bool,
+) -> Result<Option<String>, Error> {
+    let names = text::array(tables.iter().map(|table| table.sql_name()));
+    let params = [names, Value::Int(is_for_writes.into())];
+    let [roles] = pool.read([statement(RESTRICTED_ROLE, &params)]).await?;
+    Ok(roles.first().map(|row| row.text(0).to_owned()))
+}
 
 pub(crate) async fn probe(
     pool: &Pool,
     session: &Session,
     sql: &str,
     description: &Description,
+    purpose: Purpose,
 ) -> Result<RoleReads, Failure> {
     let [rows] = pool.read([find_role(session)]).await?;
     let context = context(session, &rows)?;
-    let reads = Box::pin(inspect(pool, session, context, sql, description)).await;
+    let reads = Box::pin(inspect(pool, session, context, sql, description, purpose)).await;
     match (reads, refusal(session, &rows[0])) {
         (Err(_), Some(refusal)) => Err(Error::Sql(refusal).into()),
         (reads, refusal) => Ok(RoleReads { refusal, ..reads? }),
@@ -207,12 +256,13 @@ async fn inspect(
     context: Context,
     sql: &str,
     description: &Description,
+    purpose: Purpose,
 ) -> Result<RoleReads, Failure> {
     let mut opaque = BTreeSet::new();
     let (mut connection, objects) = loop {
         let mut connection = probe::begin(pool).await?;
         create(&mut connection, &context, &probe::create(sql, description)).await?;
-        match copy_functions(&mut connection, &context, &opaque).await? {
+        match copy_functions(&mut connection, &context, &opaque, purpose).await? {
             Copies::Failed(name) => opaque.insert(name),
             Copies::Complete(objects) => break (connection, objects),
         };
@@ -227,7 +277,15 @@ async fn inspect(
         statement.code = reads::code(&mut connection, &objects).await?;
     }
     let role = &context[..1];
-    let exemption = permissions(&mut connection, session, &objects, role, &mut statement).await?;
+    let checked = permissions(
+        &mut connection,
+        session,
+        &objects,
+        role,
+        &mut statement,
+        purpose,
+    );
+    let exemption = checked.await?;
     let mut conditions = BTreeMap::new();
     for row in reads::run(&mut connection, objects.on_steps(CONDITIONS, role)).await? {
         let table = (row.text(0).to_owned(), row.text(1).to_owned());
@@ -252,10 +310,17 @@ pub(crate) async fn check_access(
 ) -> Result<(), Failure> {
     let rows = reads::run(connection, find_role(session)).await?;
     let context = context(session, &rows)?;
-    let objects = walk(connection, &context).await?;
-    permissions(connection, session, &objects, &context[..1], reads)
-        .await
-        .map(drop)
+    let objects = walk(connection, &context, Purpose::Read).await?;
+    permissions(
+        connection,
+        session,
+        &objects,
+        &context[..1],
+        reads,
+        Purpose::Read,
+    )
+    .await
+    .map(drop)
 }
 
 /// Adds to `reads` what the role's access depends on. Returns [`RoleReads::exemption`].
@@ -265,6 +330,7 @@ async fn permissions(
     reached: &Objects,
     role_id: &[Value],
     reads: &mut Reads,
+    purpose: Purpose,
 ) -> Result<Option<String>, Failure> {
     let role = quoted_role(session);
     connection.queue_prepared(&[
@@ -273,7 +339,9 @@ async fn permissions(
     ])?;
     let mut response = connection.run(usize::MAX).await?;
     let objects = response.pop();
-    if let Some(denied) = objects.iter().find(|object| object.flag(1)) {
+    if purpose == Purpose::Read
+        && let Some(denied) = objects.iter().find(|object| object.flag(1))
+    {
         let problem = format!(
             "the role {role} cannot read {}; leave it out, or use a role that can",
             denied.text(0)
@@ -293,8 +361,13 @@ async fn permissions(
     }))
 }
 
-async fn walk(connection: &mut Connection, context: &Context) -> Result<Objects, Failure> {
+async fn walk(
+    connection: &mut Connection,
+    context: &Context,
+    purpose: Purpose,
+) -> Result<Objects, Failure> {
     let steps = STEPS
+        .replace("POLICY_TREES", purpose.policy_trees())
         .replace("ROUTINE", ROUTINE)
         .replace("IDENTITY", IDENTITY);
     Objects::list(connection, &steps, context).await
@@ -365,9 +438,10 @@ async fn copy_functions(
     connection: &mut Connection,
     context: &Context,
     opaque: &BTreeSet<String>,
+    purpose: Purpose,
 ) -> Result<Copies, Failure> {
     loop {
-        let objects = walk(connection, context).await?;
+        let objects = walk(connection, context, purpose).await?;
         let mut copies = Vec::new();
         if objects.has_any_source() {
             let sql = COPIES.replace("ROUTINE", ROUTINE);

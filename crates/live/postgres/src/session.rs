@@ -150,11 +150,9 @@ fn is_for_one_caller(session: &Session) -> bool {
     session.role.is_some() || !session.caller_settings.is_empty()
 }
 
-/// The statements before and after those of `session`. `is_direct` is false behind a pooler.
-fn boundaries(
-    session: &Session,
-    is_direct: bool,
-) -> Result<(Vec<Statement>, Vec<Statement>), Error> {
+/// The statements that adopt all of `session`, until the transaction ends. `is_direct` is false if
+/// the connection may lead to a pooler.
+pub(crate) fn enter(session: &Session, is_direct: bool) -> Result<Vec<Statement>, Error> {
     let mut settings = shared_settings(session);
     if let Some(role) = &session.role {
         // Postgres takes this name for the role that logged in.
@@ -165,17 +163,40 @@ fn boundaries(
     }
     let caller_settings = session.caller_settings.iter();
     settings.extend(caller_settings.map(|(name, value)| (name.as_str(), value.clone())));
-    let mut enter = vec![statement("savepoint caller", &[]), set(&settings)];
+    let mut enter = vec![set(&settings)];
     let unmatched = Vec::from_iter(session.unset_settings.iter().filter_map(
         |(name, without_null)| (*without_null == WithoutNull::Unmatched).then_some(name),
     ));
     if !is_direct && !unmatched.is_empty() {
         enter.push(statement(SET_UNMATCHED, &[text::array(unmatched)]));
     }
+    if is_for_one_caller(session) {
+        enter.push(statement(DISCARD, &[]));
+    }
+    Ok(enter)
+}
+
+/// The statements that return to our own role after [`enter`], and keep what was written. Deferred
+/// triggers run first, since they would otherwise have our privileges.
+pub(crate) fn leave_write() -> [Statement; 3] {
+    let statements = [
+        "set constraints all immediate",
+        "set local role to default",
+        DISCARD,
+    ];
+    statements.map(|sql| statement(sql, &[]))
+}
+
+/// The statements before and after the reads of `session`.
+fn boundaries(
+    session: &Session,
+    is_direct: bool,
+) -> Result<(Vec<Statement>, Vec<Statement>), Error> {
+    let mut enter = enter(session, is_direct)?;
+    enter.insert(0, statement("savepoint caller", &[]));
     let mut leave =
         Vec::from(["rollback to caller", "release caller"].map(|sql| statement(sql, &[])));
     if is_for_one_caller(session) {
-        enter.push(statement(DISCARD, &[]));
         leave.push(statement(DISCARD, &[]));
     }
     Ok((enter, leave))

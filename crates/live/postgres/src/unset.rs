@@ -26,8 +26,8 @@ use crate::failure::Failure;
 use crate::text::{self, Fields};
 use crate::{reads, session};
 
-const EMPTY_SETTINGS: &str =
-    "select name from unnest($1::text[]) name where current_setting(name, true) = ''";
+const EMPTY_SETTINGS: &str = "select name, pg_backend_pid() from unnest($1::text[]) name
+    where current_setting(name, true) = ''";
 
 /// Returns what a spare connection adopts, if there are any [`EMPTY_SETTINGS`].
 const EXPORT: &str = "select pg_export_snapshot(), current_setting('search_path'), current_user
@@ -235,14 +235,48 @@ impl SpareRead<'_> {
                 return Ok(spare);
             }
         }
-        Err(Error::Setup(format!(
-            "a caller lacks `{}`, but even a new connection has '' in place of NULL; write \
-             nullif(current_setting(NAME, true), '') or, behind a pooler, set \
-             `database.replication_url`",
-            Vec::from_iter(empty).join("`, `")
+        Err(never_null(
+            empty,
+            " or, behind a pooler, set `database.replication_url`",
         ))
-        .into())
     }
+}
+
+/// Begins a write on a connection with `label`, where the settings that its caller lacks are NULL.
+pub(crate) async fn begin_write<'p>(
+    pool: &'p Pool,
+    label: &BTreeSet<String>,
+    lacking: &Lacking,
+) -> Result<Lease<'p>, Failure> {
+    let mut empty = BTreeSet::new();
+    // Each attempt that fails closes its connection.
+    for _ in 0..=pool.options.connections {
+        let mut connection = pool.begin_labelled(label, "begin", &[]).await?;
+        let names = must_be_null(lacking, &connection, false);
+        if names.is_empty() {
+            return Ok(connection);
+        }
+        let rows = connection
+            .query(EMPTY_SETTINGS, &[text::array(names)])
+            .await?;
+        empty = rows.iter().map(|row| row.text(0).to_owned()).collect();
+        let pid = u64::from(connection.announced_pid);
+        let is_new_backend = |row: &Row| connection.is_new && row.int(1) == pid;
+        if rows.iter().all(is_new_backend) {
+            connection.empty_by_default.extend(empty);
+            return Ok(connection);
+        }
+    }
+    Err(never_null(empty, ""))
+}
+
+fn never_null(names: BTreeSet<String>, further_fix: &str) -> Failure {
+    Error::Setup(format!(
+        "a caller lacks `{}`, but even a new connection has '' in place of NULL; write \
+         nullif(current_setting(NAME, true), ''){further_fix}",
+        Vec::from_iter(names).join("`, `")
+    ))
+    .into()
 }
 
 /// Takes the results of a [rewrite check](crate::transaction::rewrite_check) and the commit.

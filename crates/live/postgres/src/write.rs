@@ -6,10 +6,10 @@ use std::time::Duration;
 use database::{Error, ScriptError, ScriptPlace, Write, Written};
 
 use crate::client::connection::{Overflow, statement};
-use crate::client::pool::{PREAMBLE, Pool, extend_search_path};
+use crate::client::pool::{Lease, Pool, extend_search_path};
 use crate::failure::Failure;
 use crate::text::Fields;
-use crate::{receipts, setup};
+use crate::{receipts, session, setup, unset};
 
 const RETRIES: u32 = 4;
 
@@ -47,20 +47,30 @@ fn own_settings(write: &Write) -> BTreeSet<String> {
     names
 }
 
+/// Begins a transaction on a connection that has had no other settings than those of `write`.
+async fn begin<'p>(pool: &'p Pool, write: &Write) -> Result<Lease<'p>, Failure> {
+    let mut label = own_settings(write);
+    let Some(session) = &write.session else {
+        return pool.begin_labelled(&label, "begin", &[]).await;
+    };
+    label.extend(session.caller_settings.keys().cloned());
+    unset::begin_write(pool, &label, &session.unset_settings).await
+}
+
 async fn attempt(pool: &Pool, write: &Write) -> Result<Written, Failure> {
     let limit = pool.options.result_bytes;
-    let mut connection = pool
-        .begin_labelled(&own_settings(write), "begin", &[])
-        .await?;
-    // The preamble travels with the first round trip.
-    let mut queued = PREAMBLE;
-    if let Some((key, digest)) = &write.key {
-        if let Some(receipt) = receipts::claim(&mut connection, key, digest).await? {
-            connection.rollback().await?;
-            return Ok(Written::Repeated(receipt));
-        }
-        queued = 0;
+    let mut connection = begin(pool, write).await?;
+    if let Some((key, digest)) = &write.key
+        && let Some(receipt) = receipts::claim(&mut connection, key, digest).await?
+    {
+        connection.rollback().await?;
+        return Ok(Written::Repeated(receipt));
     }
+    if let Some(caller) = &write.session {
+        connection.queue(&session::enter(caller, false)?)?;
+    }
+    // Our own statements travel with the next round trip.
+    let mut queued = connection.queued_count();
     if write.guard.is_some() {
         connection.queue(write.guard.as_slice())?;
         let mut response = connection
@@ -108,14 +118,22 @@ async fn attempt(pool: &Pool, write: &Write) -> Result<Written, Failure> {
     has_overflowed |= response.has_overflowed;
     results.extend(response.results.into_iter().skip(queued));
     let rendered = (write.render)((!has_overflowed).then_some(results), xid);
+    commit(&mut connection, write, &rendered).await?;
+    Ok(Written::Applied(rendered))
+}
+
+/// Stores the response and the entry of the outbox under our own role, and commits.
+async fn commit(connection: &mut Lease<'_>, write: &Write, response: &str) -> Result<(), Failure> {
+    if write.session.is_some() {
+        connection.queue(&session::leave_write())?;
+    }
     if let Some((key, _)) = &write.key {
-        connection.queue(&[receipts::complete(key, &rendered)])?;
+        connection.queue(&[receipts::complete(key, response)])?;
     }
     if let Some((id, payload)) = &write.outbox {
         connection.queue(&[receipts::add_to_outbox(id, payload)])?;
     }
-    connection.query("commit", &[]).await?;
-    Ok(Written::Applied(rendered))
+    connection.query("commit", &[]).await.map(drop)
 }
 
 /// Uses a connection of its own, because a script can change the session's state.

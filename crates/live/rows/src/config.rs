@@ -51,12 +51,25 @@ pub struct Config {
     /// The claim that fills each Postgres setting, as `claims.NAME`, or nothing to leave it unset.
     #[serde(skip)]
     pub settings: BTreeMap<String, String>,
+    /// `auth.tenant_claim`, or nothing for its default.
+    #[serde(skip)]
+    pub tenant_claim: String,
     /// The keys that open handles. The first seals new ones.
     #[serde(skip)]
     pub handle_keys: Vec<HandleKey>,
     /// `[recordings]`. Without it, none is accepted.
     #[serde(skip)]
     pub recordings: Option<Arc<RecordingsConfig>>,
+}
+
+impl Config {
+    /// The claim that names a caller's tenant.
+    pub(crate) fn tenant_claim(&self) -> &str {
+        match &*self.tenant_claim {
+            "" => "tenant",
+            claim => claim,
+        }
+    }
 }
 
 /// How recordings are followed.
@@ -194,6 +207,9 @@ pub struct EntitySpec {
     /// True if its shapes and channels are meant to ignore the row policies of its table.
     #[serde(default)]
     pub bypass_row_security: bool,
+    /// The tables in which its shapes and channels are meant to reach the rows of every tenant.
+    #[serde(default, deserialize_with = "one_or_many")]
+    pub unfiltered_tables: Option<Vec<String>>,
     /// The columns that its shapes and channels can send, although they look secret.
     #[serde(default)]
     pub allow_columns: Vec<String>,
@@ -254,13 +270,21 @@ pub struct MutationSpec {
     pub action: Option<String>,
     /// The types of an action's parameters. Without it, the action accepts any.
     pub params: Option<BTreeMap<String, String>>,
-    /// Who can run it. Planning fails without it.
+    /// Who can run it. Planning fails without it, unless it has a role.
     pub policy: Option<String>,
     /// Events to publish after the commit.
     #[serde(default)]
     pub publish: Vec<PublishSpec>,
     /// Unless it is false, the transaction is rejected if one of its writes affects no row.
     pub require_rows: Option<bool>,
+    /// The Postgres role to write as, under row-level security.
+    pub row_security: Option<String>,
+    /// See [`QuerySpec::reads_settings`].
+    #[serde(default, deserialize_with = "one_or_many")]
+    pub reads_settings: Option<Vec<String>>,
+    /// The tables in which it is meant to reach the rows of every tenant.
+    #[serde(default, deserialize_with = "one_or_many")]
+    pub unfiltered_tables: Option<Vec<String>>,
     /// True if it is meant to ignore the row policies of its tables.
     #[serde(default)]
     pub bypass_row_security: bool,
@@ -295,6 +319,9 @@ pub struct ChannelSpec {
     pub events: Vec<String>,
     /// The entities that it carries. Each parameter is a column of each.
     pub records: Vec<String>,
+    /// Who can subscribe, unless a backend decides that.
+    #[serde(default)]
+    pub policy: Option<String>,
     /// Its policies that query the database, by label.
     #[serde(default)]
     pub policies: BTreeMap<String, String>,

@@ -5,6 +5,7 @@ mod names;
 mod needs;
 mod records;
 mod refusals;
+mod tenants;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -38,6 +38,7 @@ pub(crate) struct ShapeEntity {
 }
 
 impl ShapeEntity {
+    /// It must not be served if it has added to `refusals`.
     pub(crate) async fn plan(
         name: &str,
         policy: &str,
@@ -45,6 +46,7 @@ impl ShapeEntity {
         catalog: &Catalog,
         database: &dyn Database,
         limits: &Limits,
+        (options, refusals): (Options<'_>, &mut Vec<PlanError>),
     ) -> Result<Self, PlanError> {
         let table = catalog.tables[id].clone();
         if policy.trim().is_empty() {
@@ -64,10 +66,12 @@ impl ShapeEntity {
         let options = Options {
             lacks_refresh_key: true,
             capture: limits.database.capture,
-            ..Options::default()
+            ..options
         };
         let planner = Planner::new(database, catalog, limits.shape_rows).with(options);
-        let plan = planner.query(&sql, policy, None).await?;
+        let (plan, refused) = planner.query_with_refusals(&sql, policy, None).await;
+        refusals.extend(refused.into_iter().map(|error| error.at("shape")));
+        let plan = plan?;
         if let Some(param) = plan.inputs.params().next() {
             let name = param.name;
             return Err(

@@ -36,6 +36,8 @@ pub struct Audit {
     pub denied_columns: BTreeSet<(TableId, usize)>,
     /// See [`RoleReads::conditions`].
     pub row_conditions: BTreeMap<TableId, String>,
+    /// The columns that those conditions equate with the caller's tenant.
+    pub(crate) tenant_columns: BTreeSet<(TableId, usize)>,
     /// The lower-case names of the objects whose definitions affect the plan.
     pub names: BTreeSet<String>,
     /// False if the database could not say what it reads, so that functions were judged by name.
@@ -222,12 +224,24 @@ impl Planner<'_> {
         Ok((reads, policies))
     }
 
-    fn add_policies(&self, reads: RoleReads, audit: &mut Audit) -> Result<(), String> {
-        for ((schema, name), condition) in reads.conditions {
+    pub(crate) fn add_conditions(
+        &self,
+        reads: &RoleReads,
+        audit: &mut Audit,
+    ) -> Result<(), String> {
+        for ((schema, name), condition) in &reads.conditions {
+            let table = self.relation(schema, name)?;
+            let columns = self.tenant_columns(table, condition, &reads.statement.code);
             audit
-                .row_conditions
-                .insert(self.relation(&schema, &name)?, condition);
+                .tenant_columns
+                .extend(columns.into_iter().map(|column| (table, column)));
+            audit.row_conditions.insert(table, condition.clone());
         }
+        Ok(())
+    }
+
+    fn add_policies(&self, reads: RoleReads, audit: &mut Audit) -> Result<(), String> {
+        self.add_conditions(&reads, audit)?;
         let policies = reads.policies;
         let in_policy = |error| format!("in a row-level security policy: {error}");
         for call in &policies.calls {

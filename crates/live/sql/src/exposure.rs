@@ -195,7 +195,7 @@ const fn can_hold_text(kind: Type) -> bool {
 }
 
 /// Quotes `name` only if it needs that.
-fn identifier(name: &str) -> String {
+pub(crate) fn identifier(name: &str) -> String {
     let is_plain = |letter: char| matches!(letter, 'a'..='z' | '0'..='9' | '_');
     let needs_quotes = !name.chars().all(is_plain)
         || name.starts_with(|letter: char| letter.is_ascii_digit())

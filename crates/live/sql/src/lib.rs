@@ -62,6 +62,7 @@ pub use audit::Audit;
 pub use bound_clock::{BoundClock, ClockCheck};
 pub use clock::SQLITE_TIME_FUNCTIONS;
 pub use error::PlanError;
+pub use escape::{TenantUse, Tenants, claim_sql};
 pub use exposure::Exposure;
 pub use form::{Form, Substitution};
 pub use gate::Gate;

@@ -3,14 +3,17 @@
 mod writes;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use database::{Dialect, TableId, quote};
 use serde_json::Value as Json;
 
 use self::writes::Writes;
-use crate::bind::{Target, bind};
+use crate::audit::Audit;
+use crate::bind::{Op, Target, Tree, bind};
 use crate::clause::at;
 use crate::error::PlanError;
+use crate::escape::TenantUse;
 use crate::exposure::Exposure;
 use crate::input::{BindError, Inputs, Params, Source, Template};
 use crate::output::OutputColumn;
@@ -32,6 +35,8 @@ pub struct MutationPlan {
     pub steps: Vec<Step>,
     /// The tables and views that they read or write, apart from those of functions and triggers.
     pub tables: BTreeSet<TableId>,
+    /// How it separates tenants.
+    pub tenant_use: Arc<TenantUse>,
     /// The forms that work, but should be written differently.
     pub warnings: BTreeSet<String>,
 }
@@ -102,19 +107,36 @@ impl Planner<'_> {
     ///
     /// With `counts_rows`, a statement that writes has a row count or returns a row only if each of
     /// its writes has affected one.
+    ///
+    /// It also returns the refusals. Unless there is none, the plan must not be served.
     pub async fn mutation(
         mut self,
         statements: &[String],
         policy: &str,
         exposed: &BTreeMap<TableId, Vec<usize>>,
         counts_rows: bool,
+    ) -> (Result<MutationPlan, PlanError>, Vec<PlanError>) {
+        let planned = self.plan_mutation(statements, policy, exposed, counts_rows);
+        (Box::pin(planned).await, self.refusals)
+    }
+
+    async fn plan_mutation(
+        &mut self,
+        statements: &[String],
+        policy: &str,
+        exposed: &BTreeMap<TableId, Vec<usize>>,
+        counts_rows: bool,
     ) -> Result<MutationPlan, PlanError> {
+        if let Some(role) = self.options.role {
+            self.bind_identity(role);
+        }
         for (name, declaration) in self.options.params.into_iter().flatten() {
             let declared = self.inputs.declare(name, declaration);
             declared.map_err(|message| PlanError::Malformed("params", message))?;
         }
         let mut steps = Vec::new();
         let mut tables = BTreeSet::new();
+        let mut trees = Vec::new();
         for sql in statements {
             let mut text = self.text(sql)?;
             let target = self.add_returning(&mut text, exposed)?;
@@ -136,24 +158,71 @@ impl Planner<'_> {
             } else {
                 prepared.template.clone()
             };
+            let is_write = !writes.is_empty();
             steps.push(Step {
                 template,
                 returning,
-                is_write: !writes.is_empty(),
+                is_write,
             });
+            trees.push((prepared.tree, is_write && counts_rows));
         }
         let (callers, guard) = self
             .guard(policy)
             .await
             .map_err(|error| error.at("policy"))?;
+        let guard_tree = guard.as_ref().map(|guard| (&guard.tree, true));
+        let trees = trees.iter().map(|(tree, is_required)| (tree, *is_required));
+        let trees = Vec::from_iter(trees.chain(guard_tree));
+        let audit = self.audit_role(&tables, &trees).await?;
         Ok(MutationPlan {
-            inputs: self.inputs,
+            tenant_use: self.tenant_use(&trees, &callers, &audit)?,
+            inputs: self.inputs.clone(),
             callers,
-            guard,
+            guard: guard.map(|guard| guard.template),
             steps,
             tables,
-            warnings: self.warnings,
+            warnings: self.warnings.clone(),
         })
+    }
+
+    /// Checks the role, if there is one, and adds an input for each setting. `tables` are those of
+    /// the statements, and `trees` also has the guard.
+    async fn audit_role(
+        &mut self,
+        tables: &BTreeSet<TableId>,
+        trees: &[(&Tree, bool)],
+    ) -> Result<Audit, PlanError> {
+        let mut audit = Audit::default();
+        if self.options.role.is_none() {
+            return Ok(audit);
+        }
+        let catalog = self.catalog;
+        let occurrences = trees.iter().flat_map(|(tree, _)| &tree.occurrences);
+        let mut tables = tables.clone();
+        tables.extend(occurrences.filter_map(|occurrence| occurrence.table));
+        let select =
+            |id: &TableId| format!(" UNION SELECT 1 FROM {}", catalog.tables[*id].sql_name());
+        let sql = format!("SELECT 1{}", String::from_iter(tables.iter().map(select)));
+        let session = self.session_as(self.options.role);
+        let reads = self.database.writes_as(&session, &sql).await;
+        let reads = reads.map_err(|error| PlanError::from_database(error).at("row_security"))?;
+        let exemption = reads.exemption.as_ref();
+        let exemption = exemption.map(|cause| format!("{cause}; use a role that they apply to"));
+        if let Some(problem) = reads.refusal.clone().or(exemption) {
+            return Err(PlanError::Invalid("row_security", problem));
+        }
+        let text = Text::new(&sql, catalog.dialect)?;
+        let settings = self.review_settings(&text, &reads.statement, &reads.policies)?;
+        self.bind_settings(&settings);
+        // The policies of the tables that a function or a procedure uses are unknown.
+        let is_own_call =
+            |op: &Op| matches!(op, Op::Call(name) if catalog.definitions.contains_key(name));
+        let has_unknown_tables = trees.iter().any(|(tree, _)| {
+            tree.unresolved.is_some() || tree.exprs.iter().any(|expr| is_own_call(&expr.op))
+        });
+        self.bind_other_settings(has_unknown_tables);
+        self.add_conditions(&reads, &mut audit)?;
+        Ok(audit)
     }
 
     /// The records of a statement that has had its `table`'s key added to RETURNING.
@@ -222,15 +291,14 @@ impl Planner<'_> {
         Ok(template)
     }
 
-    async fn guard(&mut self, policy: &str) -> Result<(CallerPolicy, Option<Template>), PlanError> {
+    async fn guard(&mut self, policy: &str) -> Result<(CallerPolicy, Option<Prepared>), PlanError> {
         let select = self.text("SELECT 1")?;
         match self.apply_policy(policy, &select).await {
-            Ok((callers, guard)) => Ok((callers, guard.map(|prepared| prepared.template))),
             Err(PlanError::Invalid(_, message)) => Err(format!(
                 "{message} (conditions on the changed row belong in the statement's WHERE)"
             )
             .into()),
-            Err(error) => Err(error),
+            applied => applied,
         }
     }
 

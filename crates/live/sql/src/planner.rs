@@ -33,6 +33,8 @@ pub struct Planner<'a> {
     pub(crate) options: Options<'a>,
     pub(crate) inputs: Inputs,
     pub(crate) warnings: BTreeSet<String>,
+    /// The errors that do not end the planning, so that one run finds them all.
+    pub(crate) refusals: Vec<PlanError>,
     pub(crate) resolved_objects: BTreeSet<String>,
     pub(crate) resolved_overloads: BTreeSet<String>,
     pub(crate) is_query: bool,
@@ -57,13 +59,15 @@ pub struct Options<'a> {
     pub reads_settings: Option<&'a [String]>,
     /// The tables whose rows it is meant to read without the policy.
     pub unfiltered_tables: &'a [String],
+    /// The claim that names a caller's tenant. Without it, the plan's `tenant_use` is empty.
+    pub tenant_claim: Option<&'a str>,
     /// The declared types of columns.
     pub types: Option<&'a BTreeMap<String, String>>,
     /// The declared types of an action's parameters.
     pub params: Option<&'a BTreeMap<String, String>>,
     /// What the query reads, if that is known from an earlier plan.
     pub audit: Option<&'a Audit>,
-    /// The Postgres role to read as, under row-level security.
+    /// The Postgres role to run as, under row-level security.
     pub role: Option<&'a str>,
     /// The claim that fills each setting, as `claims.NAME`, or nothing if it is to stay unset.
     pub settings: Option<&'a BTreeMap<String, String>>,
@@ -133,6 +137,7 @@ impl<'a> Planner<'a> {
             options: Options::default(),
             inputs: Inputs::new(catalog.dialect),
             warnings: BTreeSet::new(),
+            refusals: Vec::new(),
             resolved_objects: BTreeSet::new(),
             resolved_overloads: BTreeSet::new(),
             is_query: false,
@@ -151,6 +156,12 @@ impl<'a> Planner<'a> {
             };
         }
         Self { options, ..self }
+    }
+
+    /// Adds the input from which the session takes `role` and the claims. It must be the first.
+    pub(crate) fn bind_identity(&mut self, role: &str) {
+        let index = self.inputs.add(Source::Identity(role.to_owned()));
+        self.inputs.all[index].is_bound = true;
     }
 
     /// Reads one statement.
@@ -244,7 +255,9 @@ impl<'a> Planner<'a> {
         {
             return Err("the policy cannot be added to this SQL; move the SQL into a view".into());
         }
-        check_qualified(&tree.movable_columns)?;
+        let unqualified = check_qualified(&tree.movable_columns).err();
+        self.refusals
+            .extend(unqualified.map(|error| error.at("policy")));
         let edits = tree.qualifiers.iter().map(|(position, qualifier)| {
             let name = &text.lexemes[*position].spelling;
             text.edit(

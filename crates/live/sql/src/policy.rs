@@ -51,17 +51,25 @@ impl CallerPolicy {
 
     /// The parameters that it tests.
     pub(crate) fn params(&self) -> BTreeSet<&str> {
-        let mut params = BTreeSet::new();
+        self.checks()
+            .into_iter()
+            .flat_map(Expression::params)
+            .collect()
+    }
+
+    /// Its conditions on claims and parameters.
+    pub(crate) fn checks(&self) -> Vec<&Expression> {
+        let mut checks = Vec::new();
         let mut pending = vec![&self.0];
         while let Some(node) = pending.pop() {
             match node {
                 Node::All(nodes) | Node::Any(nodes) => pending.extend(nodes),
                 Node::Not(node) => pending.push(node),
-                Node::Check(check) => params.extend(check.params()),
+                Node::Check(check) => checks.push(check),
                 Node::Sql => {}
             }
         }
-        params
+        checks
     }
 }
 

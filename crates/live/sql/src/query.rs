@@ -10,6 +10,7 @@ use database::{Dialect, TableId};
 use crate::audit::Audit;
 use crate::bind::Tree;
 use crate::error::{PlanError, optional};
+use crate::escape::TenantUse;
 use crate::exposure::Exposure;
 use crate::gate::Gate;
 use crate::input::{Inputs, Source, Template};
@@ -47,6 +48,8 @@ pub struct QueryPlan {
     pub origins: Vec<Origin>,
     /// What the rows disclose. It is empty for a recorded statement, whose rows nobody receives.
     pub exposure: Exposure,
+    /// How it separates tenants.
+    pub tenant_use: Arc<TenantUse>,
     /// The tables that the SQL reads, without those that only the policy reads.
     pub source_tables: Vec<TableId>,
     /// The qualified names of the tables that a posted statement names without their schema, and of
@@ -90,7 +93,29 @@ impl QueryPlan {
 impl Planner<'_> {
     /// Plans `sql` under `policy`. `key` names the columns that identify a row.
     pub async fn query(
+        self,
+        sql: &str,
+        policy: &str,
+        key: Option<&[String]>,
+    ) -> Result<QueryPlan, PlanError> {
+        let (planned, refusals) = self.query_with_refusals(sql, policy, key).await;
+        refusals.into_iter().next().map_or(planned, Err)
+    }
+
+    /// Like [`query`](Self::query), but continues after a refusal, and also returns all of those.
+    /// Unless there is none, the plan must not be served.
+    pub async fn query_with_refusals(
         mut self,
+        sql: &str,
+        policy: &str,
+        key: Option<&[String]>,
+    ) -> (Result<QueryPlan, PlanError>, Vec<PlanError>) {
+        let planned = Box::pin(self.plan_query(sql, policy, key)).await;
+        (planned, self.refusals)
+    }
+
+    async fn plan_query(
+        &mut self,
         sql: &str,
         policy: &str,
         key: Option<&[String]>,
@@ -103,6 +128,8 @@ impl Planner<'_> {
             .audit_with_policy(&declared, restricted.as_ref())
             .await?;
         self.check_escapes(&declared, restricted.as_ref(), &callers, &audit)?;
+        let tree = &restricted.as_ref().unwrap_or(&declared).tree;
+        let tenant_use = self.tenant_use(&[(tree, false)], &callers, &audit)?;
         let source_tables = source_tables(&declared.tree, &audit);
         let columns = self.output_columns(restricted.as_ref().unwrap_or(&declared))?;
         let origins = origin::find(&declared.tree, &columns, self.catalog);
@@ -126,6 +153,7 @@ impl Planner<'_> {
             record_table: None,
             origins,
             exposure,
+            tenant_use,
             source_tables,
             resolved_objects: std::mem::take(&mut self.resolved_objects),
             resolved_overloads: std::mem::take(&mut self.resolved_overloads),
@@ -187,8 +215,7 @@ impl Planner<'_> {
         let is_recorded = self.options.recorded.is_some();
         // A recorded statement is never run as the application's role.
         if let Some(role) = self.options.role.filter(|_| !is_recorded) {
-            let index = self.inputs.add(Source::Identity(role.to_owned()));
-            self.inputs.all[index].is_bound = true;
+            self.bind_identity(role);
         }
         let mut text = self.text(sql)?;
         self.make_analysable(&mut text)?;
@@ -210,7 +237,8 @@ impl Planner<'_> {
         }
         let prepared = self.prepare(text).await?;
         self.check_order(&prepared.tree);
-        self.check_filter_names(&prepared)?;
+        let unqualified = self.check_filter_names(&prepared).err();
+        self.refusals.extend(unqualified);
         Ok(prepared)
     }
 

@@ -179,6 +179,41 @@ impl Planner<'_> {
         }
     }
 
+    /// Adds an input for each configured setting that has none, since a trigger or a column's
+    /// default can read any. Unless they `are_required`, a caller need not have their claims.
+    pub(crate) fn bind_other_settings(&mut self, are_required: bool) {
+        let mut others = UsedSettings::default();
+        for (name, source) in self.options.settings.into_iter().flatten() {
+            let name = name.to_ascii_lowercase();
+            if let Some(path) = source.strip_prefix("claims.")
+                && self.inputs.settings().all(|bound| bound != name)
+            {
+                others.named.push(Setting {
+                    name,
+                    fallback: match are_required {
+                        true => Fallback::Claim(path.to_owned()),
+                        false => Fallback::OptionalClaim(path.to_owned()),
+                    },
+                    can_null_grant: true,
+                    without_null: Some(WithoutNull::Empty),
+                });
+            }
+        }
+        self.bind_settings(&others);
+    }
+
+    /// True if the setting `name` has the caller's tenant.
+    pub(crate) fn is_tenant_setting(&self, name: &str) -> bool {
+        let Some(claim) = self.options.tenant_claim else {
+            return false;
+        };
+        let mut configured = self.options.settings.into_iter().flatten();
+        match configured.find(|(key, _)| key.eq_ignore_ascii_case(name)) {
+            Some((_, source)) => source.strip_prefix("claims.") == Some(claim),
+            None => name.strip_prefix(CLAIM_PREFIX) == Some(claim),
+        }
+    }
+
     /// Decides where the value of each setting comes from, and what applies without one.
     pub(crate) fn review_settings(
         &mut self,
@@ -204,7 +239,8 @@ impl Planner<'_> {
         if let Some(function) = readers.first()
             && self.options.reads_settings.is_none()
         {
-            return Err(PlanError::malformed(self.cannot_list_settings(function)));
+            let message = self.cannot_list_settings(function);
+            self.refusals.push(PlanError::malformed(message));
         }
         let listed = self.options.reads_settings.unwrap_or_default().iter();
         let listed = Vec::from_iter(listed.map(|name| name.to_ascii_lowercase()));
@@ -218,7 +254,8 @@ impl Planner<'_> {
         let may_read_any =
             !readers.is_empty() || any_claim.is_some_and(|read| !read.is_empty_like_null);
         for (name, read) in settings {
-            let effect = if listed.contains(&name) {
+            // Only the policies of reads are evaluated with NULL.
+            let effect = if listed.contains(&name) || !self.is_query {
                 Effect::CanGrant
             } else {
                 unset::effect(&name, text, &statement.code)
@@ -234,7 +271,8 @@ impl Planner<'_> {
     fn cannot_list_settings(&self, function: &str) -> String {
         let is_query = self.options.posted.is_none() && !self.options.lacks_refresh_key;
         let line = if is_query {
-            ", or list them, as in `reads_settings = [\"app.tenant\"]`"
+            ", or list them, as in `reads_settings = [\"app.tenant\"]`, and fill each in \
+             `database.settings`, as in `settings = { \"app.tenant\" = \"claims.tenant\" }`"
         } else {
             ""
         };
@@ -323,12 +361,13 @@ impl Planner<'_> {
                      Tidings cannot rule out that this grants rows; use a claim in its place"
                 )));
             }
-            _ if is_required => return Err(unfilled(name).into()),
             _ => {
-                return Err(PlanError::malformed(format!(
-                    "{}. Tidings cannot rule out that this grants rows",
-                    unfilled(name)
-                )));
+                let risk = "Tidings cannot rule out that this grants rows";
+                self.refusals.push(match is_required {
+                    true => unfilled(name).into(),
+                    false => PlanError::malformed(format!("{}. {risk}", unfilled(name))),
+                });
+                return Ok(Fallback::Refuse);
             }
         };
         self.warnings.insert(unfilled(name));

@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
 
-use database::{Catalog, Column, Comparison, Dialect, Error, LOCAL_TIME_SETTING, Table, quote};
+use database::{
+    Catalog, Column, Comparison, Dialect, Error, Keys, LOCAL_TIME_SETTING, Table, quote,
+};
 use rusqlite::Connection;
 
 use crate::error::{Failure, Result};
@@ -127,6 +129,23 @@ pub(crate) fn indexes(db: &Connection, table: &str) -> Result<Vec<Vec<String>>> 
         .map(|index| Vec::from_iter(index.iter().map_while(|(.., name)| name.clone())))
         .filter(|names| !names.is_empty())
         .collect())
+}
+
+pub(crate) fn keys(db: &Connection, table: &str) -> Result<Keys> {
+    let sql = "SELECT seq, info.name FROM pragma_index_list(?1) list,
+        pragma_index_info(list.name) info WHERE [unique] ORDER BY seq, seqno";
+    let columns = select::<(i64, Option<String>)>(db, sql, [table])?;
+    let indexes = columns.chunk_by(|left, right| left.0 == right.0);
+    let unique = indexes.filter_map(|index| index.iter().map(|(_, name)| name.clone()).collect());
+    let sql = "SELECT [from], name FROM pragma_foreign_key_list(?1) list
+        JOIN sqlite_schema ON name = [table] COLLATE NOCASE AND type = 'table'
+        GROUP BY id HAVING count(*) = 1";
+    let parents = select::<(String, String)>(db, sql, [table])?.into_iter();
+    let parents = parents.map(|(column, parent)| (column, ("main".to_owned(), parent)));
+    Ok(Keys {
+        unique: unique.collect(),
+        parents: parents.collect(),
+    })
 }
 
 /// The definitions of a table and of the application's triggers on it.

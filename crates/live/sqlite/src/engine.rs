@@ -146,6 +146,13 @@ impl Database for Sqlite {
             .await
     }
 
+    async fn keys(&self, table: &Table) -> Result<database::Keys, Error> {
+        let name = table.name.clone();
+        self.readers
+            .run(move |db| catalog::keys(&*db.transaction()?, &name))
+            .await
+    }
+
     async fn update_rules(&self, table: &Table) -> Result<Vec<String>, Error> {
         let name = table.name.clone();
         self.readers

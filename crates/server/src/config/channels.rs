@@ -132,6 +132,10 @@ impl ChannelTables {
                 params: params.into_keys().collect(),
                 events,
                 records,
+                policy: table
+                    .get("policy")
+                    .and_then(Value::as_str)
+                    .map(str::to_owned),
                 policies: policies.collect(),
             };
             Ok((name.clone(), spec))

@@ -23,7 +23,7 @@ pub(crate) const READ: &str = "begin isolation level repeatable read, read only"
 pub(crate) const MAINTAIN: &str = "begin isolation level read committed, read write";
 
 /// The number of statements that [`Pool::begin`] queues on a connection without a session.
-pub(crate) const PREAMBLE: usize = 2;
+const PREAMBLE: usize = 2;
 
 /// How much longer than the statement timeout a working server may take to respond.
 const GRACE: Duration = Duration::from_secs(5);

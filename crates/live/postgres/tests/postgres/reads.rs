@@ -25,6 +25,7 @@ async fn write_randomly(db: Arc<Postgres>, seed: u64) {
         let statements = vec![sql(&mode, &[]), sql(text, &params)];
         let write = Write {
             key: None,
+            session: None,
             guard: None,
             statements,
             required: Vec::new(),

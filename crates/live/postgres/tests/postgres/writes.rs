@@ -7,6 +7,7 @@ use crate::fixture::*;
 pub(crate) fn write(key: &str, text: &str) -> Write {
     Write {
         key: Some((key.into(), "digest".into())),
+        session: None,
         guard: Some(sql("select where $1 <> 'denied'", &[key.into()])),
         statements: vec![sql(text, &[])],
         required: Vec::new(),

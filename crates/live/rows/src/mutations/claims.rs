@@ -63,7 +63,7 @@ pub(super) fn is_reference(text: &str) -> bool {
 }
 
 /// Reads a reference such as `claims.app.org` or `claims['https://example.com/org']`.
-pub(super) fn parse_reference(text: &str) -> Option<ClaimPath> {
+pub(crate) fn parse_reference(text: &str) -> Option<ClaimPath> {
     let mut rest = after_root(text)?;
     let mut path = ClaimPath::new();
     while !rest.is_empty() {

@@ -1,6 +1,6 @@
 //! Runs mutations: SQL in one transaction, or an HTTP action in the application.
 
-mod claims;
+pub(crate) mod claims;
 mod declaration;
 pub(crate) mod full;
 pub(crate) mod outbox;
@@ -265,6 +265,7 @@ impl Call<'_> {
         };
         let write = Write {
             key: self.key.clone(),
+            session: plan.inputs.session(&self.bound),
             guard: self.guard(),
             statements: plan
                 .steps
@@ -351,6 +352,7 @@ impl Call<'_> {
         if self.outbox.is_some() {
             let write = Write {
                 key: None,
+                session: None,
                 guard: None,
                 statements: Vec::new(),
                 required: Vec::new(),
@@ -372,6 +374,7 @@ impl Call<'_> {
             let render: Render = Box::new(move |_, _| stored.clone());
             let write = Write {
                 key: self.key.clone(),
+                session: None,
                 guard: None,
                 statements: Vec::new(),
                 required: Vec::new(),

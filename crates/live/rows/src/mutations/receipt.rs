@@ -64,7 +64,7 @@ struct FirstCall {
     sent: String,
     /// The claims that the mutation read.
     used_claims: BTreeSet<ClaimPath>,
-    /// An action receives the token, and so can read any claim.
+    /// True if it can read any claim, as an action and the row policies of a role can.
     is_action: bool,
     /// The digest of those claims.
     claims: String,
@@ -114,7 +114,7 @@ impl Fingerprint {
             call = json!([call, inputs]);
         }
         let used_claims = mutation.claims();
-        let is_action = mutation.action.is_some();
+        let is_action = mutation.action.is_some() || mutation.plan.inputs.role().is_some();
         let mut described: Vec<Json> = events
             .iter()
             .map(|(topic, name, _)| json!([topic.to_string(), name, params]))

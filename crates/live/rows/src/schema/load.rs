@@ -1,22 +1,25 @@
 //! Plans each declaration of the configuration.
 
+mod channel;
+mod mutation;
+
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 use std::time::Duration;
 
 use database::identity::Digest;
-use database::{Capture, Catalog, Database, Error, TableId, quote};
+use database::{Capture, Catalog, Database, Error, TableId};
 use matcher::{KeySecret, Limits, Query, QueryKind, RecordOrigin};
-use sql::{Encoding, MutationPlan, Options, PlanError, Planner, QueryPlan};
+use sql::{Encoding, Options, PlanError, Planner, QueryPlan, TenantUse};
 use tokio::time::{Instant, sleep};
 use wire::is_channel_name;
 
 use super::names::names;
+use super::tenants::{self, Declaration};
 use super::{Problem, Schema, listed_tables, refusals};
-use crate::config::{ChannelSpec, Config, DEV_POLICY, EntitySpec, MutationSpec, QuerySpec};
+use crate::config::{Config, DEV_POLICY, EntitySpec, QuerySpec};
 use crate::live::tables;
-use crate::mutations::Mutation;
 use crate::shape::ShapeEntity;
 
 const LOCK_RETRY_PAUSE: Duration = Duration::from_millis(250);
@@ -87,6 +90,7 @@ impl Schema {
             limits,
             earlier,
             refusals: Vec::new(),
+            tenant_uses: Vec::new(),
         };
         for (name, spec) in &config.entities {
             let result = loader.entity(name, spec).await;
@@ -105,6 +109,7 @@ impl Schema {
         for (name, spec) in &config.channels {
             loader.channel_queries(name, spec).await?;
         }
+        tenants::refuse(&mut loader.schema, database, config, &loader.tenant_uses).await?;
         if !loader.schema.problems.is_empty() {
             // The fix can be in a function that the SQL does not name.
             let Capture { catalog, names, .. } = &mut loader.schema.capture;
@@ -127,6 +132,8 @@ struct Loader<'a> {
     earlier: Option<&'a Schema>,
     /// The errors of the current declaration that do not end its planning. Any one disables it.
     refusals: Vec<PlanError>,
+    /// They are judged together, once all are known.
+    tenant_uses: Vec<(Declaration, Arc<TenantUse>)>,
 }
 
 impl Loader<'_> {
@@ -137,8 +144,14 @@ impl Loader<'_> {
         name: &str,
         result: Result<(), PlanError>,
     ) -> Result<(), Error> {
-        let refused = std::mem::take(&mut self.refusals);
-        for error in result.err().into_iter().chain(refused) {
+        let mut errors = Vec::new();
+        // A declaration that was planned twice has repeated its refusals.
+        for error in result.err().into_iter().chain(self.refusals.drain(..)) {
+            if !errors.contains(&error) {
+                errors.push(error);
+            }
+        }
+        for error in errors {
             let is_fatal = matches!(error, PlanError::Malformed(..));
             match error {
                 PlanError::Database(Error::Locked) => self.schema.locked += 1,
@@ -185,9 +198,25 @@ impl Loader<'_> {
         }
         if let Some(policy) = &spec.shape {
             let (catalog, table) = (&schema.capture.catalog, (id, &*schema.exposed[&id]));
-            let planned =
-                ShapeEntity::plan(name, policy, table, catalog, self.database, self.limits);
+            let options = Options {
+                tenant_claim: Some(self.config.tenant_claim()),
+                unfiltered_tables: spec.unfiltered_tables.as_deref().unwrap_or_default(),
+                ..Options::default()
+            };
+            let review = (options, &mut self.refusals);
+            let planned = ShapeEntity::plan(
+                name,
+                policy,
+                table,
+                catalog,
+                self.database,
+                self.limits,
+                review,
+            );
             let shape = planned.await.map_err(|error| error.at("shape"))?;
+            let declaration = Declaration::Shape(name.to_owned());
+            self.tenant_uses
+                .push((declaration, shape.plan.tenant_use.clone()));
             let refused = refusals::of_entity("shape", name, Some(spec), &shape.plan, catalog);
             self.refusals.extend(refused);
             let subject = format!("the shape `{name}`");
@@ -214,17 +243,17 @@ impl Loader<'_> {
         let has_policy = policy != Ok("true");
         let planned = match self.earlier.and_then(|schema| schema.queries.get(name)) {
             Some(earlier) if earlier.survives(&self.schema.capture) => Ok(earlier.plan.clone()),
-            _ => async { self.plan_query(spec, &kind, policy?).await }.await,
+            _ => async { self.plan_query(spec, &kind, policy.clone()?).await }.await,
         };
         // A faulty policy must not hide the refusals of the SQL.
         if has_policy
             && planned.as_ref().is_err_and(is_authors_error)
             && let Ok(plan) = self.plan_query(spec, &kind, "true").await
         {
-            self.check_query(spec, &kind, &plan);
+            self.check_query(name, spec, &kind, &plan, "true").await?;
         }
         let plan = planned?;
-        self.check_query(spec, &kind, &plan);
+        self.check_query(name, spec, &kind, &plan, policy?).await?;
         let record_type = plan
             .record_table
             .map_or_else(|| format!("query:{name}"), |it| self.schema.entity(it));
@@ -256,8 +285,9 @@ impl Loader<'_> {
         Ok(())
     }
 
+    /// Adds to the refusals.
     async fn plan_query(
-        &self,
+        &mut self,
         spec: &QuerySpec,
         kind: &QueryKind,
         policy: &str,
@@ -278,20 +308,65 @@ impl Loader<'_> {
             types: spec.types.as_ref(),
             settings: Some(&self.config.settings),
             role: spec.row_security.as_deref(),
+            tenant_claim: Some(self.config.tenant_claim()),
             ..Options::default()
         };
         let planner = planner.with(options);
-        Box::pin(planner.query(&spec.sql, policy, spec.key.as_deref())).await
+        let planned = planner.query_with_refusals(&spec.sql, policy, spec.key.as_deref());
+        let (planned, refusals) = Box::pin(planned).await;
+        self.refusals.extend(refusals);
+        planned
     }
 
-    fn check_query(&mut self, spec: &QuerySpec, kind: &QueryKind, plan: &QueryPlan) {
+    async fn check_query(
+        &mut self,
+        name: &str,
+        spec: &QuerySpec,
+        kind: &QueryKind,
+        plan: &QueryPlan,
+        policy: &str,
+    ) -> Result<(), PlanError> {
+        let mut tenant_use = plan.tenant_use.clone();
         if matches!(kind, QueryKind::Declared | QueryKind::DevOnly) {
-            let refused = refusals::of_query(spec, plan, &self.schema.capture.catalog);
-            self.refusals.extend(refused);
+            self.refusals.extend(refusals::of_query(spec, plan));
+            if spec.row_security.is_none()
+                && !spec.bypass_row_security
+                && let Some(role) = self.refuse_bypass(&plan.source_tables, false).await?
+            {
+                let advised = QuerySpec {
+                    row_security: Some(role),
+                    ..spec.clone()
+                };
+                tenant_use = self.plan_query(&advised, kind, policy).await?.tenant_use;
+            }
+        }
+        if matches!(kind, QueryKind::Declared) {
+            self.tenant_uses
+                .push((Declaration::Query(name.to_owned()), tenant_use));
         }
         if plan.is_key_hidden() && !spec.is_ad_hoc {
             self.require_key_secret();
         }
+        Ok(())
+    }
+
+    /// Refuses a declaration without a role, if one of `tables` has row-level security. Returns the
+    /// existing role that it advises, so that the caller can report what else that would need.
+    async fn refuse_bypass(
+        &mut self,
+        tables: &[TableId],
+        is_mutation: bool,
+    ) -> Result<Option<String>, PlanError> {
+        let catalog = &self.schema.capture.catalog;
+        let tables = Vec::from_iter(tables.iter().map(|id| &*catalog.tables[*id]));
+        if !tables.iter().any(|table| table.has_row_security) {
+            return Ok(None);
+        }
+        let role = self.database.restricted_role(&tables, is_mutation).await;
+        let role = role.map_err(PlanError::Database)?;
+        let refusal = refusals::of_bypass(&tables, role.as_deref(), is_mutation, catalog);
+        self.refusals.push(refusal);
+        Ok(role)
     }
 
     fn add_warnings(&mut self, subject: &str, warnings: &BTreeSet<String>) {
@@ -340,167 +415,6 @@ impl Loader<'_> {
         match &plan.record_table {
             Some(table) => persists(table),
             None => !plan.source_tables.is_empty() && plan.source_tables.iter().all(persists),
-        }
-    }
-
-    /// Plans a channel's records, and a query for each policy that has one row while it grants.
-    async fn channel_queries(&mut self, name: &str, spec: &ChannelSpec) -> Result<(), Error> {
-        for entity in &spec.records {
-            let result = self.records(name, &spec.params, entity).await;
-            self.report(
-                "channels",
-                name,
-                result.map_err(|error| error.at("records")),
-            )?;
-        }
-        for (label, policy) in &spec.policies {
-            let query = QuerySpec {
-                sql: "SELECT 1 AS granted".to_owned(),
-                policy: Some(policy.clone()),
-                ..QuerySpec::default()
-            };
-            let internal = format!("{name}#{label}");
-            let mut result = self.query(&internal, &query, QueryKind::Channel).await;
-            let planned = self.schema.queries.get(&internal).into_iter();
-            let undeclared = planned
-                .flat_map(|query| query.plan.inputs.params())
-                .map(|param| param.name.to_owned())
-                .find(|param| !spec.params.contains(param));
-            if let Some(param) = undeclared {
-                self.schema.queries.remove(&internal);
-                let problem = format!("uses undeclared params.{param}; add it to `params`");
-                result = Err(PlanError::malformed(problem));
-            }
-            let key = if label == "publish" {
-                "publish"
-            } else {
-                "policy"
-            };
-            self.report("channels", name, result.map_err(|error| error.at(key)))?;
-        }
-        Ok(())
-    }
-
-    async fn records(
-        &mut self,
-        channel: &str,
-        params: &[String],
-        entity: &str,
-    ) -> Result<(), PlanError> {
-        let catalog = &self.schema.capture.catalog;
-        let id = match self.config.entities.contains_key(entity) {
-            true => self
-                .schema
-                .declared(entity)
-                .ok_or("the entity's table does not exist")?,
-            false => sql::find_table(catalog, entity)?,
-        };
-        let table = &catalog.tables[id];
-        if table.key.is_empty() {
-            return Err(format!("`{}` needs a primary key", table.name).into());
-        }
-        let names = |it: &Vec<usize>| {
-            it.iter()
-                .map(|it| quote(&table.columns[*it].name))
-                .collect::<Vec<_>>()
-        };
-        let columns = self
-            .schema
-            .exposed
-            .get(&id)
-            .map_or_else(|| "*".to_owned(), |it| names(it).join(", "));
-        let mut sql = format!("SELECT {columns} FROM {} t WHERE true", table.sql_name());
-        for param in params {
-            if table.columns.iter().all(|it| it.name != *param) {
-                return Err(format!(
-                    "the parameter `{param}` must be a column of `{}`",
-                    table.name
-                )
-                .into());
-            }
-            sql += &format!(" AND t.{0} = :{0}", quote(param));
-        }
-        let spec = QuerySpec {
-            sql,
-            policy: Some("true".to_owned()),
-            ..QuerySpec::default()
-        };
-        let name = format!("{channel}/{entity}");
-        self.query(&name, &spec, QueryKind::Channel).await?;
-        if let Some(query) = self.schema.queries.get(&name) {
-            let spec = self.config.entities.get(entity);
-            let refused = refusals::of_entity("records", entity, spec, &query.plan, &query.catalog);
-            self.refusals.extend(refused);
-        }
-        if !self.refusals.is_empty() {
-            self.schema.queries.remove(&name);
-        }
-        Ok(())
-    }
-
-    async fn mutation(&mut self, name: &str, spec: &MutationSpec) -> Result<(), PlanError> {
-        let statements = spec.sql.as_deref().unwrap_or_default();
-        if statements.is_empty() == spec.action.is_none() {
-            return Err(PlanError::malformed(
-                "set exactly one of `sql` and `action`",
-            ));
-        }
-        if spec.params.is_some() && spec.action.is_none() {
-            return Err(
-                PlanError::malformed("SQL determines its own parameters; remove this key")
-                    .at("params"),
-            );
-        }
-        let policy = policy(spec.policy.as_deref());
-        let planned = async { self.plan_mutation(spec, policy?).await }.await;
-        // A faulty policy must not hide the refusals of the SQL.
-        if planned.as_ref().is_err_and(is_authors_error)
-            && let Ok(plan) = self.plan_mutation(spec, "true").await
-        {
-            self.check_mutation(spec, &plan);
-        }
-        let plan = planned?;
-        self.check_mutation(spec, &plan);
-        let subject = format!("the mutation `{name}`");
-        self.add_warnings(&subject, &plan.warnings);
-        match Mutation::new(spec, plan, &self.config.channels) {
-            Ok(mutation) if self.refusals.is_empty() => {
-                let mutations = &mut self.schema.mutations;
-                mutations.insert(name.to_owned(), Arc::new(mutation));
-            }
-            Ok(_) => {}
-            Err(errors) => self.refusals.extend(errors),
-        }
-        Ok(())
-    }
-
-    async fn plan_mutation(
-        &self,
-        spec: &MutationSpec,
-        policy: &str,
-    ) -> Result<MutationPlan, PlanError> {
-        let planner = Planner::new(
-            self.database,
-            &self.schema.capture.catalog,
-            self.limits.result_rows,
-        );
-        let options = Options {
-            values: self.config.values,
-            params: spec.params.as_ref(),
-            ..Options::default()
-        };
-        let planner = planner.with(options);
-        let statements = spec.sql.as_deref().unwrap_or_default();
-        let counts_rows = spec.require_rows != Some(false);
-        Box::pin(planner.mutation(statements, policy, &self.schema.exposed, counts_rows)).await
-    }
-
-    fn check_mutation(&mut self, spec: &MutationSpec, plan: &MutationPlan) {
-        let refused = refusals::of_mutation(spec, plan, &self.schema.capture.catalog);
-        self.refusals.extend(refused);
-        let mut returned = plan.steps.iter().flat_map(|step| &step.returning);
-        if returned.any(|returning| returning.is_key_hidden) {
-            self.require_key_secret();
         }
     }
 }

@@ -5,40 +5,20 @@
 
 use std::collections::BTreeSet;
 
-use database::{Catalog, TableId};
+use database::{Catalog, Table, TableId, quote};
 use sql::{Exposure, MutationPlan, PlanError, QueryPlan};
 
 use crate::config::{EntitySpec, MutationSpec, QuerySpec};
 use crate::secret_columns::{SecretColumns, looks_secret};
 
-pub(super) fn of_query(spec: &QuerySpec, plan: &QueryPlan, catalog: &Catalog) -> Vec<PlanError> {
-    let is_bypass_allowed = spec.bypass_row_security || plan.inputs.role().is_some();
-    let bypassed = secured_tables(&plan.source_tables, catalog).filter(|_| !is_bypass_allowed);
-    let bypass = bypassed.map(|tables| {
-        format!(
-            "it would bypass the row-level security of {tables}; add `row_security = \"ROLE\"` to \
-             apply it, or repeat its conditions, such as the tenant, in the query's `policy` and \
-             add `bypass_row_security = true`"
-        )
-    });
+pub(super) fn of_query(spec: &QuerySpec, plan: &QueryPlan) -> Vec<PlanError> {
     let secrets = SecretColumns::find(&plan.exposure.names, &spec.allow_columns);
     let secrets =
         secrets.map(|found| format!("{found}; select other columns, or add {}", found.line()));
-    refusals("sql", [wildcard(&[&plan.exposure]), secrets, bypass])
+    refusals("sql", [wildcard(&[&plan.exposure]), secrets])
 }
 
-pub(super) fn of_mutation(
-    spec: &MutationSpec,
-    plan: &MutationPlan,
-    catalog: &Catalog,
-) -> Vec<PlanError> {
-    let bypassed = secured_tables(&plan.tables, catalog).filter(|_| !spec.bypass_row_security);
-    let bypass = bypassed.map(|tables| {
-        format!(
-            "it would bypass the row-level security of {tables}; repeat its conditions, such as \
-             the tenant, in each statement, and add `bypass_row_security = true`"
-        )
-    });
+pub(super) fn of_mutation(spec: &MutationSpec, plan: &MutationPlan) -> Vec<PlanError> {
     let returned = plan.steps.iter().flat_map(|step| &step.returning);
     let exposures = Vec::from_iter(returned.map(|returning| &returning.exposure));
     let names = exposures.iter().flat_map(|exposure| &exposure.names);
@@ -48,7 +28,58 @@ pub(super) fn of_mutation(
             found.line()
         )
     });
-    refusals("sql", [wildcard(&exposures), secrets, bypass])
+    refusals("sql", [wildcard(&exposures), secrets])
+}
+
+/// The role that the refusal of a bypass creates, if the database has none that qualifies.
+const NEW_ROLE: &str = "tidings_caller";
+
+/// For a query or a mutation without a role, if one of its `tables` has row-level security. `role`
+/// is one that it could have.
+pub(super) fn of_bypass(
+    tables: &[&Table],
+    role: Option<&str>,
+    is_mutation: bool,
+    catalog: &Catalog,
+) -> PlanError {
+    let fix = match role {
+        Some(role) => format!("add `row_security = {role:?}`"),
+        None => format!(
+            "add `row_security = {NEW_ROLE:?}`, or another role that its policies apply to. To \
+             create it, run: {}",
+            role_script(tables, is_mutation, catalog)
+        ),
+    };
+    let end = if role.is_some() { "." } else { "" };
+    PlanError::malformed(format!(
+        "it would bypass the row-level security of {}; {fix}{end} Only if every caller may reach \
+         every tenant's rows, add `bypass_row_security = true`",
+        secured_names(tables.iter().copied()).unwrap_or_default()
+    ))
+}
+
+fn role_script(tables: &[&Table], is_mutation: bool, catalog: &Catalog) -> String {
+    let own_role = catalog
+        .session
+        .role
+        .as_deref()
+        .map_or_else(|| "CURRENT_USER".to_owned(), quote);
+    let schemas = BTreeSet::from_iter(tables.iter().map(|table| quote(&table.schema)));
+    let schemas = Vec::from_iter(schemas).join(", ");
+    let tables = Vec::from_iter(tables.iter().map(|table| table.sql_name())).join(", ");
+    let mut grants = vec![format!("USAGE ON SCHEMA {schemas}")];
+    if is_mutation {
+        grants.push(format!("USAGE ON ALL SEQUENCES IN SCHEMA {schemas}"));
+        grants.push(format!("SELECT, INSERT, UPDATE, DELETE ON {tables}"));
+    } else {
+        grants.push(format!("SELECT ON {tables}"));
+    }
+    let grants = String::from_iter(
+        grants
+            .iter()
+            .map(|grant| format!(" GRANT {grant} TO {NEW_ROLE};")),
+    );
+    format!("CREATE ROLE {NEW_ROLE}; GRANT {NEW_ROLE} TO {own_role};{grants}")
 }
 
 /// For a shape or a channel's records, which `key` declares. `spec` is that of the entity `name`.
@@ -60,7 +91,11 @@ pub(super) fn of_entity(
     catalog: &Catalog,
 ) -> Vec<PlanError> {
     let is_bypass_allowed = spec.is_some_and(|spec| spec.bypass_row_security);
-    let bypassed = secured_tables(&plan.source_tables, catalog).filter(|_| !is_bypass_allowed);
+    let tables = plan
+        .source_tables
+        .iter()
+        .map(|id: &TableId| &*catalog.tables[*id]);
+    let bypassed = secured_names(tables).filter(|_| !is_bypass_allowed);
     let bypass = bypassed.map(|tables| {
         format!(
             "it would bypass the row-level security of {tables}; repeat its conditions, such as \
@@ -104,12 +139,8 @@ fn wildcard(exposures: &[&Exposure]) -> Option<String> {
     })
 }
 
-/// The names of those of `ids` that have row-level security, if any does.
-fn secured_tables<'a>(
-    ids: impl IntoIterator<Item = &'a TableId>,
-    catalog: &Catalog,
-) -> Option<String> {
-    let tables = ids.into_iter().map(|id| &catalog.tables[*id]);
+/// The names of those of `tables` that have row-level security, if any does.
+fn secured_names<'a>(tables: impl Iterator<Item = &'a Table>) -> Option<String> {
     let secured = tables.filter(|table| table.has_row_security);
     let names = BTreeSet::from_iter(secured.map(|table| format!("`{}`", table.name)));
     (!names.is_empty()).then(|| Vec::from_iter(names).join(", "))

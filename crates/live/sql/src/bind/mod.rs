@@ -36,7 +36,7 @@ pub(crate) use self::from::find_table;
 use self::scope::Scope;
 pub(crate) use self::tree::{
     ColumnRef, Expr, Field, Join, Limit, Occurrence, OccurrenceId, Op, Query, Select, Target, Tree,
-    Unresolved,
+    Unresolved, Write,
 };
 use crate::parse::{self, ParseError};
 use crate::text::Text;

@@ -21,6 +21,8 @@ pub(crate) struct Tree {
     pub(crate) root: Query,
     pub(crate) occurrences: Vec<Occurrence>,
     pub(crate) selects: Vec<Arc<Select>>,
+    /// Each INSERT, UPDATE and DELETE, also in a CTE.
+    pub(crate) writes: Vec<Write>,
     /// Every expression, after its operands.
     pub(crate) exprs: Vec<Arc<Expr>>,
     /// What each `table.*` in an expression stands for, by the expression's address.
@@ -190,7 +192,23 @@ pub(crate) struct Target {
     pub(crate) returned: Vec<Arc<Expr>>,
 }
 
-#[derive(Debug)]
+/// An INSERT, UPDATE or DELETE.
+#[derive(Debug, Default)]
+pub(crate) struct Write {
+    /// Its clauses as a SELECT of what it returns. The first item in FROM is the changed table, and
+    /// in an upsert, the second is `excluded`. The source of an INSERT is one of its subqueries.
+    pub(crate) select: Select,
+    /// For an INSERT, each column with each of its values.
+    pub(crate) inserted: Option<Vec<(usize, Arc<Expr>)>>,
+    /// The SELECT whose items those values are.
+    pub(crate) source: Option<Arc<Select>>,
+    /// The columns and values of its SET clause.
+    pub(crate) updated: Vec<(usize, Arc<Expr>)>,
+    /// The columns by which an upsert finds the row that it updates, if it names them.
+    pub(crate) conflict_columns: Vec<usize>,
+}
+
+#[derive(Debug, Default)]
 pub(crate) struct Select {
     /// The position of the keyword.
     pub(crate) position: usize,

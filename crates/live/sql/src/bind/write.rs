@@ -4,22 +4,24 @@ use std::sync::Arc;
 
 use database::Dialect;
 use sqlparser::ast::{
-    Assignment, AssignmentTarget, FromTable, Ident, Insert, ObjectName, OnConflictAction, OnInsert,
-    SelectItem, SetExpr, Statement, TableObject, UpdateTableFromKind,
+    Assignment, AssignmentTarget, ConflictTarget, FromTable, Ident, Insert, ObjectName,
+    OnConflictAction, OnInsert, SelectItem, SetExpr, Statement, TableObject, UpdateTableFromKind,
 };
 
 use super::from::last;
 use super::scope::Scope;
-use super::{Binder, ColumnRef, Expr, OccurrenceId, Op, Query, Target};
+use super::{Binder, ColumnRef, Expr, OccurrenceId, Op, Query, Target, Write};
 use crate::value_type::ValueType;
 
 impl Binder<'_> {
     pub(super) fn statement(&mut self, statement: &Statement) -> Query {
         self.tree.is_parsed = true;
         self.context.scopes.push(Scope::default());
+        let first_expr = self.exprs.len();
+        let mut write = Write::default();
         let query = match statement {
             Statement::Query(query) => self.query(query),
-            Statement::Insert(insert) => self.insert(insert),
+            Statement::Insert(insert) => self.insert(insert, &mut write),
             Statement::Update(update) => {
                 use UpdateTableFromKind::{AfterSet, BeforeSet};
 
@@ -28,7 +30,8 @@ impl Binder<'_> {
                     self.from(tables);
                 }
                 let assigned = self.assignments(&update.assignments);
-                self.children(&update.selection);
+                write.updated = self.assigned_since(first_expr);
+                write.select.conditions = self.conjuncts(update.selection.as_ref());
                 self.returning(update.returning.as_deref(), assigned, false)
             }
             Statement::Delete(delete) => {
@@ -36,16 +39,61 @@ impl Binder<'_> {
                     &delete.from;
                 self.from(tables);
                 self.from(delete.using.as_deref().unwrap_or_default());
-                self.children(&delete.selection);
+                write.select.conditions = self.conjuncts(delete.selection.as_ref());
                 self.returning(delete.returning.as_deref(), Vec::new(), true)
             }
             _ => self.unsupported("this kind of statement"),
         };
-        self.context.scopes.pop();
+        let scope = self.context.scopes.pop().unwrap_or_default();
+        if let Some(target) = query
+            .target
+            .as_ref()
+            .filter(|_| !scope.occurrences.is_empty())
+        {
+            write.select.from = scope.occurrences;
+            write.select.joins = scope.joins;
+            write.select.items.clone_from(&target.returned);
+            write
+                .select
+                .exprs
+                .extend_from_slice(&self.exprs[first_expr..]);
+            self.tree.writes.push(write);
+        }
         query
     }
 
-    fn insert(&mut self, insert: &Insert) -> Query {
+    fn conjuncts(&mut self, condition: Option<&sqlparser::ast::Expr>) -> Vec<Arc<Expr>> {
+        condition.map_or_else(Vec::new, |condition| self.expr(condition).conjuncts())
+    }
+
+    /// The columns and values of the assignments among the statement's expressions from `first`.
+    fn assigned_since(&self, first: usize) -> Vec<(usize, Arc<Expr>)> {
+        let assignment = |expr: &Arc<Expr>| match (&expr.op, &expr.args[..]) {
+            (Op::Assign, [column, value]) => Some((column.column()?.column, value.clone())),
+            _ => None,
+        };
+        self.exprs[first..].iter().filter_map(assignment).collect()
+    }
+
+    /// Binds the SELECT of an INSERT, and returns its items.
+    fn source(
+        &mut self,
+        source: &sqlparser::ast::Query,
+        write: &mut Write,
+    ) -> Option<Vec<Arc<Expr>>> {
+        let query = self.query(source);
+        write.source.clone_from(&query.select);
+        write.select.exprs.push(Arc::new(Expr {
+            op: Op::Rows(query.into()),
+            args: Vec::new(),
+            ty: ValueType::UNKNOWN,
+            sql: String::new(),
+        }));
+        write.source.as_ref().map(|select| select.items.clone())
+    }
+
+    fn insert(&mut self, insert: &Insert, write: &mut Write) -> Query {
+        let first_expr = self.exprs.len();
         let TableObject::TableName(name) = &insert.table else {
             return self.unsupported("this INSERT");
         };
@@ -56,7 +104,7 @@ impl Binder<'_> {
                     .iter()
                     .map(|row| self.children(&row.content))
                     .collect(),
-                _ => Vec::from_iter(self.query(source).select.map(|select| select.items.clone())),
+                _ => Vec::from_iter(self.source(source, write)),
             },
             None => Vec::new(),
         };
@@ -69,15 +117,24 @@ impl Binder<'_> {
             let by_position = (index < width).then_some(index);
             self.assign(named.get(index).copied().unwrap_or(by_position), value);
         }
+        write.inserted = Some(self.assigned_since(first_expr));
         let mut assigned = Vec::from_iter(named.into_iter().flatten());
         if let Some(OnInsert::OnConflict(conflict)) = &insert.on
             && let OnConflictAction::DoUpdate(update) = &conflict.action
         {
+            if let Some(ConflictTarget::Columns { columns, .. }) = &conflict.conflict_target {
+                let columns = columns
+                    .iter()
+                    .map(|name| self.position(name, &query.fields));
+                write.conflict_columns = columns.flatten().collect();
+            }
             // Its columns need the qualifier.
             self.add(table, query, Some(&Ident::new("excluded")));
             self.scope().columns.truncate(width);
+            let first_expr = self.exprs.len();
             assigned.extend(self.assignments(&update.assignments));
-            self.children(&update.selection);
+            write.updated = self.assigned_since(first_expr);
+            write.select.conditions = self.conjuncts(update.selection.as_ref());
         }
         self.returning(insert.returning.as_deref(), assigned, false)
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use database::{Catalog, Column, TableId};
 
-use crate::bind::{Expr, Join, Occurrence, OccurrenceId, Op, Query, Select, Tree};
+use crate::bind::{Expr, Join, Occurrence, OccurrenceId, Op, Query, Select, Tree, Write};
 use crate::input::Inputs;
 
 /// Bounds the work for CTEs that each use the previous one twice. A join of ten tables with ten
@@ -61,6 +61,8 @@ pub(super) struct Expansion<'a> {
     pub(super) reads: Vec<Read>,
     /// The branches of the statement.
     pub(super) roots: Vec<BlockId>,
+    /// Its writes, each with its block.
+    pub(super) writes: Vec<(BlockId, &'a Write)>,
     steps_left: Cell<usize>,
 }
 
@@ -79,13 +81,22 @@ impl<'a> Expansion<'a> {
             blocks: Vec::new(),
             reads: Vec::new(),
             roots: Vec::new(),
+            writes: Vec::new(),
             steps_left: Cell::new(STEPS_MAX),
         };
         for (select, written) in tree.root.branches.iter().zip(&declared.root.branches) {
             let root = expansion.add_block(select, written.conditions.len(), Parent::Result, 0);
             expansion.roots.push(root);
         }
-        expansion.add_subqueries(&tree.root.exprs, Parent::Limit, 0);
+        for write in &tree.writes {
+            let select = &write.select;
+            let block = expansion.add_block(select, select.conditions.len(), Parent::Result, 0);
+            expansion.writes.push((block, write));
+        }
+        // The expressions of a write are those of its block.
+        if tree.root.target.is_none() {
+            expansion.add_subqueries(&tree.root.exprs, Parent::Limit, 0);
+        }
         expansion
     }
 
@@ -236,7 +247,9 @@ impl<'a> Expansion<'a> {
         for read in reads {
             let query = &self.occurrence(read).query;
             self.reads[read].branches = self.add_branches(query, Parent::From(read), depth);
-            self.add_subqueries(&query.exprs, Parent::Row(block), depth);
+            if query.target.is_none() {
+                self.add_subqueries(&query.exprs, Parent::Row(block), depth);
+            }
         }
         let is_aggregate = |expr: &&Arc<Expr>| matches!(expr.op, Op::Aggregate(_));
         let aggregates = select.exprs.iter().filter(is_aggregate);

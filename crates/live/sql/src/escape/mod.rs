@@ -19,19 +19,23 @@
 //! 4. `term` proves those conditions for every other read of such a table.
 //!
 //! What cannot be proved is refused, so SQL that is not understood costs a line in the declaration.
+//!
+//! `tenants` follows the same ways to the other tables of a query or a mutation.
 
 mod expansion;
 mod path;
 mod restriction;
+mod tenants;
 mod term;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use database::{TableId, Volatility};
+use database::{Table, TableId, Volatility};
 
 use self::expansion::{Expansion, ReadId};
 use self::path::Path;
 use self::restriction::Restriction;
+pub use self::tenants::{TenantUse, Tenants, claim_sql};
 use self::term::{Facts, Term};
 use crate::audit::Audit;
 use crate::bind::Tree;
@@ -49,16 +53,13 @@ type Escapes = BTreeMap<TableId, String>;
 impl Planner<'_> {
     /// `restricted` is `declared` with the part of the policy that the database evaluates, if any.
     pub(crate) fn check_escapes(
-        &self,
+        &mut self,
         declared: &Prepared,
         restricted: Option<&Prepared>,
         callers: &CallerPolicy,
         audit: &Audit,
     ) -> Result<(), PlanError> {
-        let find = |name: &String| parse::find_table(self.catalog, name);
-        let listed: Result<BTreeSet<_>, _> =
-            self.options.unfiltered_tables.iter().map(find).collect();
-        let listed = listed.map_err(|message| PlanError::Invalid("unfiltered_tables", message))?;
+        let listed = self.unfiltered_tables()?;
         let restricted = restricted.unwrap_or(declared);
         let mut escapes = self.escapes(declared, restricted, callers, audit);
         escapes.retain(|table, _| !listed.contains(table));
@@ -68,7 +69,14 @@ impl Planner<'_> {
         let tables = listed.iter().chain(escapes.keys());
         let names = Vec::from_iter(tables.map(|table| self.table_name(*table)));
         let message = format!("{cause}, or add `unfiltered_tables = {names:?}`");
-        Err(PlanError::malformed(message))
+        self.refusals.push(PlanError::malformed(message));
+        Ok(())
+    }
+
+    fn unfiltered_tables(&self) -> Result<BTreeSet<TableId>, PlanError> {
+        let find = |name: &String| parse::find_table(self.catalog, name);
+        let listed: Result<_, _> = self.options.unfiltered_tables.iter().map(find).collect();
+        listed.map_err(|message| PlanError::Invalid("unfiltered_tables", message))
     }
 
     fn escapes(
@@ -219,14 +227,17 @@ impl Planner<'_> {
         Some((table, cause))
     }
 
-    /// The name by which a declaration lists the table.
     fn table_name(&self, id: TableId) -> String {
-        let table = &self.catalog.tables[id];
-        if table.is_visible {
-            table.name.clone()
-        } else {
-            table.sql_name()
-        }
+        listed_name(&self.catalog.tables[id])
+    }
+}
+
+/// The name by which a declaration lists `table`.
+fn listed_name(table: &Table) -> String {
+    if table.is_visible {
+        table.name.clone()
+    } else {
+        table.sql_name()
     }
 }
 

@@ -21,7 +21,7 @@ pub(super) struct Path<'a> {
     /// The read at which it starts.
     pub(super) read: ReadId,
     /// The blocks whose rows it must pass, from the innermost.
-    blocks: Vec<BlockId>,
+    pub(super) blocks: Vec<BlockId>,
     /// The items of FROM clauses that it leads through, each with its branch, and with true if no
     /// subquery in an expression lies before it.
     through: BTreeMap<ReadId, (BlockId, bool)>,
@@ -41,15 +41,24 @@ struct Place<'p> {
 }
 
 impl<'a> Path<'a> {
-    pub(super) fn new(expansion: &'a Expansion<'a>, read: ReadId) -> Self {
-        let mut block = expansion.reads[read].block;
-        let mut path = Self {
+    /// A path that starts at no read, so that every block is beside it.
+    pub(super) const fn empty(expansion: &'a Expansion<'a>) -> Self {
+        Self {
             expansion,
-            read,
-            blocks: vec![block],
+            read: ReadId::MAX,
+            blocks: Vec::new(),
             through: BTreeMap::new(),
             root: None,
             is_direct: true,
+        }
+    }
+
+    pub(super) fn new(expansion: &'a Expansion<'a>, read: ReadId) -> Self {
+        let mut block = expansion.reads[read].block;
+        let mut path = Self {
+            read,
+            blocks: vec![block],
+            ..Self::empty(expansion)
         };
         loop {
             let parent = expansion.blocks[block].parent;
@@ -76,23 +85,34 @@ impl<'a> Path<'a> {
 
     /// The conditions that a row of the read must meet to affect the result.
     pub(super) fn conditions_met(&self) -> Vec<Term> {
+        let met = self.met_in(&self.blocks).into_iter();
+        met.map(|(expr, block)| self.term(expr, block)).collect()
+    }
+
+    /// True if it leads through `read`, which is a subquery, a CTE or a view.
+    pub(super) fn leads_through(&self, read: ReadId) -> bool {
+        self.through.contains_key(&read)
+    }
+
+    /// The conditions that the rows of `blocks` meet, each with the block that has it.
+    pub(super) fn met_in(&self, blocks: &[BlockId]) -> Vec<(&'a Arc<Expr>, BlockId)> {
         let expansion = self.expansion;
         let mut present = BTreeSet::from_iter(self.through.keys().copied().chain([self.read]));
-        let mut terms = Vec::new();
+        let mut conditions = Vec::new();
         // A stack, with the innermost on top.
-        let mut pending = Vec::from_iter(self.blocks.iter().rev().copied());
+        let mut pending = Vec::from_iter(blocks.iter().rev().copied());
         while let Some(block) = pending.pop() {
             let met = expansion.conditions_met(block, &mut present);
             let met = met
                 .into_iter()
                 .filter(|expr| !self.comes_after_outer_join(expr, block));
-            terms.extend(met.map(|expr| self.term(expr, block)));
+            conditions.extend(met.map(|expr| (expr, block)));
             let reads = self
                 .beside(block)
                 .filter(|(read, _)| present.contains(read));
             pending.extend(reads.map(|(_, branch)| branch));
         }
-        terms
+        conditions
     }
 
     /// Every condition that joins or filters the rows, also in outer joins, except the policy.
@@ -355,7 +375,7 @@ impl<'a> Path<'a> {
 }
 
 /// True if `item` is computed from several rows.
-fn is_summary(item: &Expr) -> bool {
+pub(super) fn is_summary(item: &Expr) -> bool {
     let is_window = |part: &Expr| matches!(part.op, Op::Call(_)) && part.sql.contains(" OVER ");
     let mut parts = item.parts().into_iter();
     parts.any(|part| matches!(part.op, Op::Aggregate(_)) || is_window(part))

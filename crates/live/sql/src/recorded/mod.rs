@@ -273,6 +273,7 @@ impl Planner<'_> {
         let select = self.template("SELECT")?;
         let read = Arc::new(self.whole_tables(select.clone(), 0, &audit));
         Ok(QueryPlan {
+            tenant_use: Default::default(),
             inputs: self.inputs,
             callers,
             select,

@@ -28,7 +28,7 @@ mod forest;
 mod graph;
 mod implied;
 mod partition;
-mod row_security;
+pub(crate) mod row_security;
 mod selectivity;
 mod trace;
 

@@ -82,7 +82,7 @@ impl Planner<'_> {
     }
 }
 
-fn parse(condition: &str) -> Option<Expr> {
+pub(crate) fn parse(condition: &str) -> Option<Expr> {
     if condition.len() > CONDITION_BYTES_MAX {
         return None;
     }
@@ -127,7 +127,7 @@ fn equality(subject: &Expr, value: &Expr, table: &Table) -> Option<Equality> {
     (is_exact && may_be_claim).then_some((index, sql))
 }
 
-fn column(expr: &Expr, table: &Table) -> Option<usize> {
+pub(crate) fn column(expr: &Expr, table: &Table) -> Option<usize> {
     match expr {
         Expr::Identifier(name) => table
             .columns

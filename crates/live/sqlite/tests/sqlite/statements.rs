@@ -94,6 +94,7 @@ async fn a_write_commits_once_with_its_receipt() {
     let write = |is_allowed: bool, parent: i64| {
         app.db.write(Write {
             key: Some(("key".into(), "digest".into())),
+            session: None,
             guard: Some(statement(&format!("SELECT 1 WHERE {is_allowed}"))),
             statements: vec![statement(&format!(
                 "INSERT INTO t (p) VALUES ({parent}) RETURNING k"
@@ -126,6 +127,7 @@ async fn writes_recover_once_a_dropped_log_is_restored() {
     let write = || {
         app.db.write(Write {
             key: None,
+            session: None,
             guard: None,
             statements: vec![statement("INSERT INTO t (u) VALUES (1)")],
             required: Vec::new(),

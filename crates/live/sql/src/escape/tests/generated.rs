@@ -3,6 +3,9 @@
 //! A result must be the same on a copy of the database that lacks the rows which the policy denies
 //! to its caller. Those rows are chosen here, without the planner. A refused declaration is run
 //! with `unfiltered_tables`, to show that the comparison finds leaks.
+//!
+//! The claim `team` is the tenant. Under the policy that tests it, the copy also lacks the `staff`
+//! of other teams.
 
 use auth::Claims;
 use database::Value;
@@ -12,21 +15,22 @@ use rusqlite::types::Value as Stored;
 use serde_json::{Value as Json, json};
 
 use crate::tests::Fixture;
-use crate::{Options, Params, PlanError, Planner, QueryPlan};
+use crate::{Options, Params, PlanError, Planner, QueryPlan, Tenants};
 
 /// A few seconds in a debug build. `TIDINGS_TEST_DECLARATIONS` replaces it.
 const DECLARATIONS: u64 = 120;
 
 const SCHEMA: &str = "
     create table notes (id integer primary key, owner text, team integer, kind integer, title text);
-    create table comments (id integer primary key, note integer, body text);
+    create table comments (id integer primary key, note integer, body text, team integer);
     create table staff (team integer, login text, primary key (team, login));
     create view every_note as select * from notes;
     insert into staff values (1, 'ann'), (2, 'bob'), (3, 'bob');
     with recursive n (i) as (values (1) union all select i + 1 from n where i < 12)
     insert into notes select i, case i % 4 when 1 then 'ann' when 2 then 'bob' when 3 then 'eve'
         end, i % 3 + 1, i % 5, 'title ' || (i * 7 % 13) from n;
-    insert into comments select id, id * 5 % 12 + 1, 'body ' || id from notes";
+    insert into comments select id, id * 5 % 12 + 1, 'body ' || id, null from notes;
+    update comments set team = (select team from notes where id = note)";
 
 /// `@` stands for a note's alias.
 struct Policy {
@@ -57,7 +61,15 @@ fn in_teams(claims: &Json, operator: &str) -> String {
     }
 }
 
-const POLICIES: [Policy; 9] = [
+/// The index of the policy that separates tenants.
+const TENANT_POLICY: usize = 0;
+
+const POLICIES: [Policy; 10] = [
+    Policy {
+        text: "@.team = claims.team",
+        sql: "@.team = claims.team",
+        granted: |claims| format!("team = {}", claims["team"]),
+    },
     Policy {
         text: "@.owner = claims.sub",
         sql: "@.owner = claims.sub",
@@ -110,8 +122,8 @@ const POLICIES: [Policy; 9] = [
 
 fn callers() -> [Json; 5] {
     [
-        json!({"sub": "ann", "teams": [1], "role": "guest"}),
-        json!({"sub": "bob"}),
+        json!({"sub": "ann", "team": 1, "teams": [1], "role": "guest"}),
+        json!({"sub": "bob", "team": 2}),
         json!({"sub": "eve", "teams": [1, 3], "role": "admin"}),
         json!({"other": true}),
         json!({}),
@@ -125,6 +137,8 @@ struct Generator<'a> {
     has_cte: bool,
     /// True if the result joins comments to their notes, so that the policy restricts them too.
     has_comments: bool,
+    /// True if it also reads the other tables that have a tenant column.
+    has_tenants: bool,
 }
 
 impl Generator<'_> {
@@ -218,8 +232,48 @@ impl Generator<'_> {
         (from, last)
     }
 
+    /// Another table with a tenant column as `alias`, and a condition on it and the note `note`.
+    fn tenant_table(&mut self, alias: &str, note: &str) -> (String, String) {
+        let table = self.pick(&["staff", "comments"]);
+        let own: &[_] = match table {
+            "staff" => &[
+                "@.login = #.owner",
+                "@.login = claims.sub",
+                "@.login = #.owner or @.team > 1",
+            ],
+            _ => &[
+                "@.note = #.id",
+                "@.note = #.id or @.id = 3",
+                "@.note > #.id",
+                "@.note in (select x.id from notes x where x.team = claims.team)",
+                "@.note not in (select x.id from notes x where x.team = claims.team)",
+                "exists (select 1 from notes x where x.team = claims.team and x.id = @.note)",
+                "exists (select 1 from notes x where x.team = claims.team)",
+            ],
+        };
+        let own = self.pick(own);
+        let tenant = self.pick(&[
+            "true",
+            "true",
+            "@.team = #.team",
+            "@.team = claims.team",
+            "@.team <> claims.team",
+            "#.team = claims.team",
+        ]);
+        let condition = format!("({own}) and {tenant}");
+        (
+            format!("{table} {alias}"),
+            condition.replace('@', alias).replace('#', note),
+        )
+    }
+
     fn subquery(&mut self, outer: &[&str], depth: usize) -> String {
         let alias = self.alias();
+        if self.has_tenants && self.rng.usize(..4) > 0 {
+            let note = self.rng.choice(outer).copied().unwrap_or("n");
+            let (table, condition) = self.tenant_table(&alias, note);
+            return format!("(select 'title ' || count(*) from {table} where {condition})");
+        }
         if self.has_comments && self.rng.usize(..3) == 0 {
             let other = self.rng.choice(outer).copied().unwrap_or("n");
             let form = self.pick(&["@.note = #.id", "@.note = #.id", "@.id = #.id", "true"]);
@@ -239,6 +293,11 @@ impl Generator<'_> {
         let (mut from, last) = self.joins("n", &[], 1);
         if self.has_comments {
             from += " join comments c on c.note = n.id";
+        }
+        if self.has_tenants && self.rng.usize(..3) == 0 {
+            let (table, condition) = self.tenant_table("other", &last);
+            let kind = self.pick(&["join", "left join", "right join", "full join"]);
+            from += &format!(" {kind} {table} on {condition}");
         }
         let filter = match self.policy.text.contains("params") {
             true => "n.team = :team",
@@ -283,10 +342,13 @@ impl Databases {
             connection
         };
         let of_caller = |policy: &Policy, claims: Json| {
+            let granted = (policy.granted)(&claims);
+            let has_tenants = policy.text == POLICIES[TENANT_POLICY].text;
+            let staff = if has_tenants { &*granted } else { "true" };
             let connection = open(&format!(
-                "delete from notes where ({}) is not true;
-                delete from comments where note not in (select id from notes)",
-                (policy.granted)(&claims)
+                "delete from notes where ({granted}) is not true;
+                delete from comments where note not in (select id from notes);
+                delete from staff where ({staff}) is not true"
             ));
             (
                 Claims::new(claims.as_object().unwrap().clone(), None),
@@ -349,6 +411,33 @@ struct Counts {
     invalid: u64,
 }
 
+/// Returns `None` if the declaration is refused for a read that is not filtered.
+async fn plan(
+    fixture: &Fixture,
+    sql: &str,
+    policy: &str,
+    unfiltered_tables: &[String],
+) -> Result<Option<QueryPlan>, PlanError> {
+    let Fixture {
+        database, catalog, ..
+    } = fixture;
+    let options = Options {
+        unfiltered_tables,
+        tenant_claim: Some("team"),
+        ..Options::default()
+    };
+    let planner = Planner::new(database, catalog, 100).with(options);
+    let plan = match Box::pin(planner.query(sql, policy, None)).await {
+        Err(PlanError::Malformed(_, message)) if message.contains("unfiltered_tables") => {
+            return Ok(None);
+        }
+        planned => planned?,
+    };
+    let tenants = Tenants::find(database, catalog, "team", &[&plan.tenant_use]).await;
+    let refusal = tenants.unwrap().refusal(&plan.tenant_use);
+    Ok(refusal.is_none().then_some(plan))
+}
+
 #[tokio::test]
 async fn no_accepted_declaration_depends_on_a_row_that_its_policy_denies() {
     let number = |name| std::env::var(name).ok().map(|text| text.parse().unwrap());
@@ -356,14 +445,18 @@ async fn no_accepted_declaration_depends_on_a_row_that_its_policy_denies() {
     let count = number("TIDINGS_TEST_DECLARATIONS").unwrap_or(DECLARATIONS);
     let fixture = Fixture::new(SCHEMA).await;
     let databases = Databases::new();
-    let restricted = ["notes", "comments"].map(str::to_owned);
+    let restricted = ["notes", "comments", "staff"].map(str::to_owned);
     let mut counts = Counts::default();
     let mut leaks = Vec::new();
     for seed in first_seed..first_seed + count {
         let mut rng = Rng::with_seed(seed);
-        let index = rng.usize(..POLICIES.len());
+        let index = match rng.usize(..4) {
+            0 => TENANT_POLICY,
+            _ => rng.usize(..POLICIES.len()),
+        };
         let mut generator = Generator {
             has_comments: rng.usize(..5) == 0,
+            has_tenants: index == TENANT_POLICY,
             rng,
             policy: &POLICIES[index],
             alias_count: 0,
@@ -371,23 +464,16 @@ async fn no_accepted_declaration_depends_on_a_row_that_its_policy_denies() {
         };
         let sql = generator.query();
         let policy = POLICIES[index].text.replace('@', "n");
-        let plan = async |unfiltered_tables: &[String]| {
-            let options = Options {
-                unfiltered_tables,
-                ..Options::default()
-            };
-            let planner = Planner::new(&fixture.database, &fixture.catalog, 100).with(options);
-            Box::pin(planner.query(&sql, &policy, None)).await
-        };
-        match plan(&[]).await {
-            Ok(plan) => {
+        match plan(&fixture, &sql, &policy, &[]).await {
+            Ok(Some(plan)) => {
                 let (is_leak, has_title) = databases.run(&plan, index);
                 counts.accepted += 1;
                 counts.accepted_with_titles += u64::from(has_title);
                 leaks.extend(is_leak.then(|| format!("seed {seed}: {sql}\n  under {policy}")));
             }
-            Err(PlanError::Malformed(_, message)) if message.contains("unfiltered_tables") => {
-                let unchecked = plan(&restricted).await.expect(&sql);
+            Ok(None) => {
+                let unchecked = plan(&fixture, &sql, &policy, &restricted).await;
+                let unchecked = unchecked.expect(&sql).expect(&sql);
                 counts.refused += 1;
                 counts.refused_that_leak += u64::from(databases.run(&unchecked, index).0);
             }

@@ -1,0 +1,248 @@
+//! Refuses a declaration that can reach the rows of another tenant.
+//!
+//! A *tenant column* has the name of a column that some declaration, or a row policy, equates with
+//! the tenant claim. If `users` is unique in `(tenant, sub)`, a query of `comments c` with the
+//! policy `c.tenant = claims.tenant` is judged like this:
+//!
+//! ```text
+//! join notes n on n.id = c.note_id                         accepted: a key ties `n` to `c`
+//! join users u on u.sub = c.author                         refused: each tenant has a user 1
+//! join users u on u.sub = c.author and u.tenant = c.tenant accepted
+//! ```
+//!
+//! 1. `conditions` reduces the path of each read to equalities.
+//! 2. `usage` collects those for one declaration, while it is planned.
+//! 3. [`Tenants`] learns the tenant columns from all declarations, and judges each.
+//! 4. `ties` finds the reads that belong to the caller's tenant.
+//!
+//! Unlike the rest of `escape`, this errs towards accepting. It trusts that a key leads to a row of
+//! the same tenant, and does not judge a statement that the binder has not understood.
+
+mod conditions;
+mod ties;
+mod usage;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use database::{Catalog, Database, Error, TableId};
+
+use self::conditions::Operand;
+use self::ties::Ties;
+pub use self::usage::TenantUse;
+use self::usage::{Read, Row};
+use super::expansion::ReadId;
+use super::listed_name;
+use crate::convert::quoted;
+use crate::exposure::identifier;
+
+/// What all declarations together show about tenants.
+#[derive(Debug)]
+pub struct Tenants<'a> {
+    catalog: &'a Catalog,
+    claim: &'a str,
+    /// The columns that are equated with the claim.
+    columns: BTreeSet<(TableId, usize)>,
+    /// Their names, except those of keys: `tenants.id` makes no other `id` a tenant column.
+    names: BTreeSet<&'a str>,
+    /// The tables whose rows a declaration restricts by such a column.
+    restricted: BTreeSet<TableId>,
+    /// The unique sets of columns of each table in use.
+    keys: BTreeMap<TableId, Vec<Vec<usize>>>,
+    /// The table that each foreign key refers to.
+    parents: BTreeMap<(TableId, usize), TableId>,
+}
+
+impl<'a> Tenants<'a> {
+    /// Asks `database` for keys only if one of `uses` equates a column with the tenant `claim`.
+    pub async fn find(
+        database: &dyn Database,
+        catalog: &'a Catalog,
+        claim: &'a str,
+        uses: &[&TenantUse],
+    ) -> Result<Self, Error> {
+        let found = Vec::from_iter(uses.iter().flat_map(|usage| usage.tenant_columns()));
+        let restricting = found.iter().filter(|(_, restricts)| *restricts);
+        let mut tenants = Self {
+            catalog,
+            claim,
+            columns: found.iter().map(|(column, _)| *column).collect(),
+            names: BTreeSet::new(),
+            restricted: restricting.map(|((table, _), _)| *table).collect(),
+            keys: BTreeMap::new(),
+            parents: BTreeMap::new(),
+        };
+        if found.is_empty() {
+            return Ok(tenants);
+        }
+        let reads = uses.iter().flat_map(|usage| usage.reads.values());
+        let tables = BTreeSet::from_iter(reads.map(|read| read.table));
+        for table in tables {
+            tenants.add_keys(table, &database.keys(&catalog.tables[table]).await?);
+        }
+        for ((table, column), _) in found {
+            if !tenants.is_key(table, &[column]) {
+                tenants
+                    .names
+                    .insert(&catalog.tables[table].columns[column].name);
+            }
+        }
+        Ok(tenants)
+    }
+
+    /// Why `usage` is refused, if it is. The message ends with the line that allows it.
+    pub fn refusal(&self, usage: &TenantUse) -> Option<String> {
+        let mut is_refused = !usage.tenant_columns().is_empty();
+        let mut tables = BTreeSet::new();
+        let mut fixes = Vec::new();
+        for (&id, read) in &usage.reads {
+            // A declaration without a role needs `bypass_row_security` for such a table.
+            let is_bypassed = self.catalog.tables[read.table].has_row_security && !usage.has_role;
+            let is_listed = usage.unfiltered_tables.contains(&read.table);
+            let column = self.tenant_columns(read.table).next();
+            let Some(column) = column.filter(|_| !read.is_secured && !is_bypassed && !is_listed)
+            else {
+                continue;
+            };
+            let ties = Ties::new(self, usage, &read.conditions);
+            let own_fixes = self.fixes(id, read, column, &ties);
+            if !own_fixes.is_empty() {
+                is_refused |= self.is_known_leak(usage, id, &ties);
+                tables.insert(read.table);
+                fixes.extend(own_fixes);
+            }
+        }
+        if !is_refused || fixes.is_empty() {
+            return None;
+        }
+        fixes.dedup();
+        let name = |table: &TableId| listed_name(&self.catalog.tables[*table]);
+        let listed = Vec::from_iter(usage.unfiltered_tables.union(&tables).map(name));
+        Some(format!(
+            "a caller can reach other tenants' rows of `{}`; {}. Only if every caller may reach \
+             them, add `unfiltered_tables = {listed:?}`",
+            Vec::from_iter(tables.iter().map(name)).join("` and `"),
+            fixes.join(", and ")
+        ))
+    }
+
+    /// What `read` lacks to stay within the tenant. `column` is its first tenant column.
+    fn fixes(&self, id: ReadId, read: &Read, column: usize, ties: &Ties<'_>) -> Vec<String> {
+        let table = &self.catalog.tables[read.table];
+        let name = |column: usize| identifier(&table.columns[column].name);
+        let claim = claim_sql(self.claim);
+        let mut fixes = Vec::new();
+        if read.row == Row::Existing && !ties.is_tied(id) {
+            fixes.push(match read.view {
+                Some(view) => format!(
+                    "compare the column `{}` of the view `{}` with `{claim}`",
+                    name(column),
+                    self.catalog.tables[view].name
+                ),
+                None => format!(
+                    "add the condition `{}.{} = {claim}`",
+                    identifier(&read.alias),
+                    name(column)
+                ),
+            });
+        }
+        // Of two tenant columns, such as a sender's and a recipient's, one is enough.
+        let stored = read.stored.iter();
+        let stored =
+            Vec::from_iter(stored.filter(|(column, _)| self.is_tenant_column(read.table, *column)));
+        let is_safe =
+            |value: &Operand| *value == Operand::Fixed || ties.are_equal(value, &Operand::Tenant);
+        let is_foreign = |column: usize| {
+            stored
+                .iter()
+                .any(|(other, values)| *other == column && !values.iter().any(is_safe))
+        };
+        if let Some((column, _)) = stored.first()
+            && stored.iter().all(|(column, _)| is_foreign(*column))
+        {
+            fixes.push(format!(
+                "store `{claim}` in `{}.{}`",
+                identifier(&table.name),
+                name(*column)
+            ));
+        }
+        fixes
+    }
+
+    /// True if a read that is not tied to the tenant is a mistake, even in a declaration that never
+    /// names the tenant.
+    fn is_known_leak(&self, usage: &TenantUse, id: ReadId, ties: &Ties<'_>) -> bool {
+        let Read {
+            table,
+            conditions,
+            row,
+            ..
+        } = &usage.reads[&id];
+        let has_ambiguous_user = |column: usize| {
+            ties.are_equal(&Operand::Column(id, column), &Operand::Subject)
+                && self
+                    .tenant_columns(*table)
+                    .any(|tenant| self.is_key(*table, &[tenant, column]))
+        };
+        let mut columns = 0..self.catalog.tables[*table].columns.len();
+        *row == Row::Existing && columns.any(has_ambiguous_user)
+            || usage.admits_every_user && self.restricted.contains(table) && !conditions.tests_claim
+    }
+
+    fn add_keys(&mut self, id: TableId, keys: &database::Keys) {
+        let tables = &self.catalog.tables;
+        let position = |name: &String| {
+            tables[id]
+                .columns
+                .iter()
+                .position(|column| column.name == *name)
+        };
+        let unique = keys
+            .unique
+            .iter()
+            .filter_map(|names| names.iter().map(position).collect());
+        let known = tables[id].candidate_keys().map(<[usize]>::to_vec);
+        self.keys.insert(id, known.chain(unique).collect());
+        for (column, (schema, name)) in &keys.parents {
+            let parent = tables
+                .iter()
+                .position(|table| table.schema == *schema && table.name == *name);
+            self.parents
+                .extend(position(column).map(|column| (id, column)).zip(parent));
+        }
+    }
+
+    fn keys(&self, table: TableId) -> &[Vec<usize>] {
+        self.keys.get(&table).map_or(&[], Vec::as_slice)
+    }
+
+    fn is_key(&self, table: TableId, columns: &[usize]) -> bool {
+        let mut keys = self.keys(table).iter();
+        keys.any(|key| {
+            key.len() == columns.len() && key.iter().all(|column| columns.contains(column))
+        })
+    }
+
+    fn is_tenant_column(&self, table: TableId, column: usize) -> bool {
+        let name = &self.catalog.tables[table].columns[column].name;
+        self.columns.contains(&(table, column)) || self.names.contains(&**name)
+    }
+
+    fn tenant_columns(&self, table: TableId) -> impl Iterator<Item = usize> {
+        let columns = 0..self.catalog.tables[table].columns.len();
+        columns.filter(move |column| self.is_tenant_column(table, *column))
+    }
+}
+
+/// How a policy or a statement refers to the claim `name`.
+pub fn claim_sql(name: &str) -> String {
+    match name
+        .chars()
+        .all(|letter| letter.is_ascii_alphanumeric() || letter == '_')
+    {
+        true => format!("claims.{name}"),
+        false => format!("claims[{}]", quoted(name)),
+    }
+}
+
+#[cfg(test)]
+mod tests;

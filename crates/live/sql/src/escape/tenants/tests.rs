@@ -1,0 +1,264 @@
+//! Which declarations reach the rows of another tenant.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::{TenantUse, Tenants};
+use crate::tests::Fixture;
+use crate::{Options, Planner};
+
+const SCHEMA: &str = "
+    create table tenants (id text primary key, name text);
+    create table countries (id integer primary key, name text);
+    create table users (id integer primary key, tenant text, sub text, country integer,
+        unique (tenant, sub));
+    create table notes (id integer primary key, tenant text, owner text, editor integer,
+        reviewer integer, country integer, title text);
+    create table comments (id integer primary key, tenant text, note integer references notes,
+        author text);
+    create table likes (id integer primary key, tenant text, note integer references notes);
+    create table labels (note integer, tag integer, primary key (note, tag));
+    create table tags (id integer primary key, tenant text);
+    create table points (tenant text, sub text, total integer, primary key (tenant, sub));
+    create view authors as select note, author from comments";
+
+const USER: &str = "claims.sub != null";
+const TENANT: &str = "n.tenant = claims.tenant";
+
+/// Statements that do not start with `select` are a mutation, with `;` between them.
+async fn plan(fixture: &Fixture, sql: &str, policy: &str, unfiltered: &[String]) -> Arc<TenantUse> {
+    let options = Options {
+        tenant_claim: Some("tenant"),
+        unfiltered_tables: unfiltered,
+        ..Options::default()
+    };
+    let planner = Planner::new(&fixture.database, &fixture.catalog, 100).with(options);
+    if sql.starts_with("select") {
+        let (plan, _) = Box::pin(planner.query_with_refusals(sql, policy, None)).await;
+        return plan.expect(sql).tenant_use;
+    }
+    let statements = Vec::from_iter(sql.split(';').map(str::to_owned));
+    let (plan, _) = Box::pin(planner.mutation(&statements, policy, &BTreeMap::new(), true)).await;
+    plan.expect(sql).tenant_use
+}
+
+/// Each case has the table that is refused, or `""`. The printed line must be enough to accept it.
+/// Other declarations restrict `notes` and `tenants` by the tenant.
+async fn assert_refusals(cases: &[(impl AsRef<str>, &str, &str)]) {
+    let fixture = Fixture::new(SCHEMA).await;
+    let notes = plan(&fixture, "select id from notes n", TENANT, &[]).await;
+    let own = plan(
+        &fixture,
+        "select name from tenants",
+        "id = claims.tenant",
+        &[],
+    )
+    .await;
+    let refusal = async |sql: &str, policy: &str, unfiltered: &[String]| {
+        let usage = plan(&fixture, sql, policy, unfiltered).await;
+        let uses = [&*notes, &*own, &*usage];
+        let tenants = Tenants::find(&fixture.database, &fixture.catalog, "tenant", &uses);
+        tenants.await.unwrap().refusal(&usage)
+    };
+    let mut failures = Vec::new();
+    for (sql, policy, table) in cases {
+        let sql = sql.as_ref();
+        let message = refusal(sql, policy, &[]).await;
+        let is_right = match &message {
+            None => table.is_empty(),
+            Some(message) => {
+                message.ends_with(&format!("add `unfiltered_tables = [\"{table}\"]`"))
+                    && refusal(sql, policy, &[table.to_string()]).await.is_none()
+            }
+        };
+        if !is_right {
+            failures.push(format!("{sql}\n  under {policy}: {message:?}"));
+        }
+    }
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+#[tokio::test]
+async fn a_joined_table_must_be_tied_to_the_tenant() {
+    let cases = [
+        ("join users u on u.sub = n.owner", "users"),
+        ("join users u on u.sub = n.owner and u.tenant = :t", "users"),
+        (
+            "join users u on u.id = n.editor or u.sub = n.owner",
+            "users",
+        ),
+        ("join users u on u.tenant <> n.tenant", "users"),
+        ("join users u on u.id = :user", "users"),
+        (
+            "join countries c on c.id = n.country join users u on u.country = c.id",
+            "users",
+        ),
+        ("join comments c on c.note = n.id or :all", "comments"),
+        ("join authors a on a.author = n.owner", "comments"),
+        (
+            "join users u on u.sub = n.owner and u.tenant = n.tenant",
+            "",
+        ),
+        ("join users u on u.tenant = cast(claims.tenant as text)", ""),
+        (
+            "join users u on u.tenant = n.tenant or u.tenant is null",
+            "",
+        ),
+        ("join users u on u.tenant = 'shared'", ""),
+        ("join users u using (tenant)", ""),
+        ("left join users u on u.id = n.editor", ""),
+        ("join users u on u.id = n.editor or u.id = n.reviewer", ""),
+        ("join users u on u.id in (n.editor, n.reviewer)", ""),
+        ("join users u on u.id = claims.sub", ""),
+        ("join comments c on c.note = n.id", ""),
+        ("join comments c on c.note = :id where n.id = :id", ""),
+        ("join authors a on a.note = n.id", ""),
+        (
+            "join labels l on l.note = n.id join tags t on t.id = l.tag",
+            "",
+        ),
+        (
+            "join (select note, count(*) from comments group by note) c on c.note = n.id",
+            "",
+        ),
+        ("where n.id not in (select c.note from comments c)", ""),
+        ("cross join countries", ""),
+    ];
+    let case = |(join, table)| (format!("select n.id from notes n {join}"), TENANT, table);
+    assert_refusals(&cases.map(case)).await;
+}
+
+#[tokio::test]
+async fn a_subquery_or_a_parameter_can_tie_a_table() {
+    let own_note = "select id from notes n where n.tenant = claims.tenant";
+    let comments = |condition: &str| format!("select c.id from comments c where {condition}");
+    let count = |from: &str| format!("select (select count(*) from {from}) from comments c");
+    let comment = "c.tenant = claims.tenant";
+    let same_tenant = "params.t == claims.tenant";
+    assert_refusals(&[
+        (comments(&format!("c.note in ({own_note})")), USER, ""),
+        (
+            comments(&format!("exists ({own_note} and n.id = c.note)")),
+            USER,
+            "",
+        ),
+        (
+            comments(&format!("c.note in ({own_note}) or claims.role = 'admin'")),
+            USER,
+            "",
+        ),
+        (
+            comments(&format!("c.note not in ({own_note})")),
+            USER,
+            "comments",
+        ),
+        (comments(&format!("exists ({own_note})")), USER, "comments"),
+        (comments("c.tenant = :t"), same_tenant, ""),
+        (
+            count("users") + " where c.tenant = :t",
+            same_tenant,
+            "users",
+        ),
+        (count("likes l where l.note = c.note"), comment, ""),
+        (count("users u where u.sub = c.author"), comment, "users"),
+    ])
+    .await;
+}
+
+#[tokio::test]
+async fn each_write_must_be_tied_to_the_tenant() {
+    let own = "update notes set title = '' where id = :id and tenant = claims.tenant";
+    let insert = "insert into notes (id, tenant) values (:id, claims.tenant)";
+    let upsert = format!("{insert} on conflict (id) do update set title = ''");
+    let guard =
+        "exists (select 1 from notes n where n.id = params.id and n.tenant = claims.tenant)";
+    let copy = "insert into comments (tenant, note) select claims.tenant, id from notes";
+    assert_refusals(&[
+        (
+            format!("{own}; update points set total = 1 where sub = claims.sub"),
+            USER,
+            "points",
+        ),
+        (
+            format!("{own}; delete from comments where id = :comment"),
+            USER,
+            "comments",
+        ),
+        (
+            format!("{own}; insert into tags (tenant) values (:t)"),
+            USER,
+            "tags",
+        ),
+        (own.replace("title = ''", "tenant = :t"), USER, "notes"),
+        (upsert.clone(), USER, "notes"),
+        (format!("{copy} where id = :id"), USER, "notes"),
+        (
+            "insert into comments (tenant, note) values (claims.tenant, :id); \
+             update notes set title = '' where id = :id"
+                .to_owned(),
+            USER,
+            "notes",
+        ),
+        (
+            format!("{own}; delete from comments where note = :id"),
+            USER,
+            "",
+        ),
+        (
+            format!("{own}; insert into tags (id) values (:id)"),
+            USER,
+            "",
+        ),
+        (
+            format!("{insert}; update comments set author = '' where note = :id"),
+            USER,
+            "",
+        ),
+        (
+            format!("{upsert} where notes.tenant = excluded.tenant"),
+            USER,
+            "",
+        ),
+        (format!("{copy} where tenant = claims.tenant"), USER, ""),
+        ("delete from notes where id = :id".to_owned(), guard, ""),
+        (
+            "insert into points values (claims.tenant, claims.sub, 1) \
+             on conflict (tenant, sub) do update set total = total + 1"
+                .to_owned(),
+            USER,
+            "",
+        ),
+    ])
+    .await;
+}
+
+#[tokio::test]
+async fn a_declaration_without_the_claim_is_refused_only_on_evidence() {
+    assert_refusals(&[
+        ("select id from users", "sub = claims.sub", "users"),
+        (
+            "update points set total = 1 where sub = claims.sub",
+            USER,
+            "points",
+        ),
+        ("select id from notes where id = :id", USER, "notes"),
+        (
+            "delete from notes where id = :id",
+            "claims.tenant != null",
+            "notes",
+        ),
+        ("insert into notes (tenant) values (:t)", USER, "notes"),
+        ("select id from notes", "true", ""),
+        ("select id from notes", "claims.role == 'admin'", ""),
+        ("select id from notes", "owner = claims.sub", ""),
+        ("select id from notes where owner = claims.sub", USER, ""),
+        (
+            "select id from notes where id = :id",
+            "claims.notes contains params.id",
+            "",
+        ),
+        ("select id from tags", USER, ""),
+        ("select id from countries", USER, ""),
+    ])
+    .await;
+}

@@ -1,0 +1,154 @@
+"""Two tenants, whose users share their IDs, are separated by what `tidings check` demands.
+
+The planner's own tests have each form of SQL that is refused.
+"""
+
+import re
+import uuid
+
+import pytest
+from live import App, Client, only
+
+pytestmark = only("postgres")
+
+ACME = {"sub": "1", "tenant": "acme"}
+GLOBEX = {"sub": "1", "tenant": "globex"}
+SETTINGS = 'connections = 1\nsettings = { "app.tenant" = "claims.tenant" }\n'
+SCHEMA = """
+create table users (id int primary key, tenant text, sub text, name text, unique (tenant, sub));
+create table notes (id int primary key, tenant text, owner text, title text);
+create table comments (id int primary key, tenant text, note int references notes, author text);
+create table points (tenant text, sub text, total int, primary key (tenant, sub));
+insert into users values (1, 'acme', '1', 'acme'), (2, 'globex', '1', 'globex');
+insert into notes values (1, 'acme', '1', 'acme'), (2, 'globex', '1', 'globex');
+insert into comments values (1, 'acme', 1, '1'), (2, 'globex', 2, '1');
+insert into points values ('acme', '1', 0), ('globex', '1', 0);
+alter table notes enable row level security;
+create policy tenant on notes using (tenant = current_setting('app.tenant'));
+create role {role};
+grant all on users, notes, comments, points to {role};
+"""
+# Each `«…»` is what an error demands.
+DECLARATIONS = """
+[queries.authors]
+sql = "select c.id, u.name from comments c join users u on u.sub = c.author« and u.tenant = claims.tenant»"
+policy = "c.tenant = claims.tenant"
+[queries.me]
+sql = "select id, name from users"
+policy = "sub = claims.sub« and users.tenant = claims.tenant»"
+[queries.thread]
+sql = "select c.id, n.title from comments c left join notes n on n.id = c.note« where c.tenant = claims.tenant»"
+row_security = "{role}"
+[entities.comments]
+shape = "claims.sub != null« and comments.tenant = claims.tenant»"
+[mutations.finish]
+sql = [
+  "update notes set title = title || ' done' where id = :id and owner = claims.sub",
+  "update points set total = total + 1 where sub = claims.sub« and points.tenant = claims.tenant»",
+]
+policy = "claims.sub != null"
+publish = [{{ channel = "team?id={{claims.tenant}}", event = "finished" }}]
+«row_security = "{role}"»
+[mutations.add]
+sql = "insert into notes values (:id, :tenant, claims.sub, '')"
+policy = "claims.sub != null"
+«row_security = "{role}"»
+[channels.team]
+params = {{ id = "string" }}
+policy = "claims.sub != null« and claims.tenant == params.id»"
+events = ["finished"]
+history = 10
+[channels.comments]
+params = {{ tenant = "string" }}
+policy = "claims.sub != null« and claims.tenant == params.tenant»"
+records = ["comments"]
+"""  # noqa: E501
+
+
+@pytest.fixture
+def role(app: App) -> str:
+    role = f"user_{uuid.uuid4().hex}"
+    app.sql(SCHEMA.format(role=role))
+    return role
+
+
+def configure(app: App, declarations: str, settings: str = SETTINGS) -> None:
+    app.configure(declarations)
+    with (app.folder / "tidings.toml").open("a") as file:
+        file.write(settings)
+
+
+def test_one_check_demands_every_line(app: App, role: str) -> None:
+    configure(app, re.sub("«.*?»", "", DECLARATIONS.format(role=role)))
+    status, output = app.run("check")
+    demands = re.findall(r"toml:\d+: (\w+\.\w+).*?; (?:add|write)[a-z ]* `(.*?)`", output)
+    assert status == 2
+    assert sorted(demands) == [
+        ("channels.comments", "t.tenant = claims.tenant"),
+        ("channels.team", 'policy = "claims.sub != null and claims.tenant == params.id"'),
+        ("entities.comments", "comments.tenant = claims.tenant"),
+        ("mutations.add", f'row_security = "{role}"'),
+        ("mutations.finish", "points.tenant = claims.tenant"),
+        ("mutations.finish", f'row_security = "{role}"'),
+        ("queries.authors", "u.tenant = claims.tenant"),
+        ("queries.me", "users.tenant = claims.tenant"),
+        ("queries.thread", "c.tenant = claims.tenant"),
+    ], output
+
+
+def test_no_refusal_hides_another(app: App, role: str) -> None:
+    declarations = """
+        [queries.joined]
+        sql = "select n.id, (select count(*) from notes) from notes n join comments c on c.note = n.id"
+        policy = "owner = claims.sub"
+    """  # noqa: E501
+    configure(app, declarations, settings="")
+    app.env["TIDINGS_AUTH_JWKS"] = "missing.json"
+    status, output = app.run("serve", "--check")
+    demands = ["missing.json", "`n.owner`", "unfiltered_tables", role, "the setting `app.tenant`"]
+    assert (status, [demand for demand in demands if demand not in output]) == (2, []), output
+
+
+def test_with_those_lines_a_tenant_reaches_only_its_own_rows(app: App, role: str) -> None:
+    configure(app, re.sub("[«»]", "", DECLARATIONS.format(role=role)))
+    app.start()
+    for query in ["authors", "me", "thread"]:
+        for claims, own in [(ACME, 1), (GLOBEX, 2)]:
+            rows = [list(row.values()) for row in app.rows(query, **claims)]
+            assert rows == [[own, claims["tenant"]]], query
+        assert "globex" not in app.get(query).text
+    client = Client(app, **ACME)
+    client.subscribe("channel:team?id=globex")
+    assert client.next("ack", "error").get("code") == "not-permitted"
+
+    for name, params in [("finish", {"id": 2}), ("add", {"id": 3, "tenant": "globex"})]:
+        assert app.mutate(name, params, **ACME).json()["error"]["code"] == "mutation-rejected"
+        assert app.mutate(name, params).status_code in {401, 403}
+        assert app.mutate(name, params, sub="1").status_code == 403
+    # The receipt and the outbox are written in the same transaction, without the role.
+    for issued_at in [1, 2]:
+        response = app.mutate("finish", {"id": 1}, key="k", iat=issued_at, **ACME)
+        assert response.json()["records"]["notes"][0]["row"] == {"id": 1, "title": "acme done"}
+    assert app.select("select title from notes order by id") == [
+        {"title": "acme done"},
+        {"title": "globex"},
+    ]
+    assert app.select("select total from points order by tenant") == [{"total": 1}, {"total": 0}]
+
+
+def test_a_write_policy_reads_its_settings_as_on_a_new_connection(app: App, role: str) -> None:
+    app.sql("""create policy staff on notes as restrictive for insert
+        with check (current_setting('app.staff', true) is not null)""")
+    add = f"""[mutations.add]
+        sql = "insert into notes (id, tenant) values (:id, claims.tenant)"
+        row_security = "{role}"
+        [mutations.taint]
+        sql = "select set_config('app.' || 'staff', 'yes', true), count(*) from notes"
+        row_security = "{role}"
+    """
+    configure(app, add)
+    assert "the setting `app.staff`" in app.run("check")[1]
+    configure(app, add, SETTINGS.replace("}", ', "app.staff" = "" }'))
+    app.start()
+    assert app.mutate("taint", {}, **ACME).is_success
+    assert app.mutate("add", {"id": 3}, **ACME).json()["error"]["code"] == "mutation-rejected"
