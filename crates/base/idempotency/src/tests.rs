@@ -168,3 +168,18 @@ fn a_further_key_is_refused_when_there_are_as_many_as_may_be() {
         Ok(Begun::Fresh(_))
     ));
 }
+
+#[test]
+fn a_damaged_journal_is_refused_until_it_is_moved_away() {
+    let disk = disk();
+    fresh(&open(&disk, now(), &None), "a", "one").complete(kept("first"));
+    let dir = std::path::Path::new(DIR);
+    let segment = disk.open_write(&dir.join(format!("{:020}.seg", 1)));
+    segment.unwrap().write_at(0, b"damage").unwrap();
+    for _ in 0..2 {
+        let error = Keys::open(disk.clone(), 4, epoch(), now(), &mut |_| None).unwrap_err();
+        assert!(matches!(error, KeysError::Unusable(_)), "{error}");
+    }
+    disk.rename_new(dir, std::path::Path::new("moved")).unwrap();
+    fresh(&open(&disk, now(), &None), "a", "one").release();
+}
