@@ -301,8 +301,9 @@ describe("Next.js", { skip }, () => {
     for (const path of ["/inbox", "/inbox?delayMs=200"]) {
       write("message", "none");
       const tab = await open(t, path);
+      await tab.locator("html[data-tidings=live]").waitFor();
       write("message");
-      await shows(tab, "This page has changed.");
+      await tab.getByText(/^This page (has|may have) changed/).waitFor();
       await shows(tab, "inbox: none");
     }
     assert.equal(database.prepare("select word from words where key = 'seen'").get(), undefined);
