@@ -10,7 +10,7 @@ import type { Reason } from "../refetch/scheduler.js";
 import { withoutNotice } from "../refetch/status/hazard.js";
 import { report } from "../refetch/status/status.js";
 import { Subscription } from "../refetch/subscription.js";
-import { warnNotLive } from "../refetch/warnings.js";
+import { warnInDevelopment, warnNotLive } from "../refetch/warnings.js";
 import { shownReads } from "../texts/shown-reads.js";
 import { Fallback, type HazardOverrides, outdatedHazard } from "./fallback.js";
 import {
@@ -313,7 +313,7 @@ export class Connection {
       !this.#hasKeys() &&
       !isFollowing
     ) {
-      warnNotLive("page", this.#route, "refresh sent no read");
+      warnInDevelopment("page", this.#route, "refresh sent no read");
       // A router ignores a refresh until it has hydrated the page.
       if (!reads.size) this.#followUnseen("expired");
     }

@@ -16,8 +16,7 @@ import { warnOfRequest } from "./warnings.js";
 /** A path is periodic once it has been written this often without input or a refresh. */
 const PERIODIC_WRITES = 2;
 
-const AFTER_REFRESH = `has followed a refresh without any input, so refreshes stop. \
-Save only what the reader has changed.`;
+const AFTER_REFRESH = "has followed a refresh without any input, so refreshes stop";
 
 /** Called when `savesOnRefresh` may have changed. */
 export const refreshWriteListeners = new Set<() => void>();

@@ -30,14 +30,14 @@ import {
 import { inputListeners, isEntered, wasSavedByWrite } from "../refetch/reader/input.js";
 import { currentRoute, measureText, type Snapshot } from "../refetch/reader/use.js";
 import type { Refetcher } from "../refetch/refetcher.js";
-import { type Hazard, hazard } from "../refetch/status/hazard.js";
+import { hazard } from "../refetch/status/hazard.js";
 import { Reloader } from "../refetch/status/reloader.js";
 import { embeddedObjects, embeddedStrings } from "./embedded.js";
 import {
   type ChangedText,
-  changedMembers,
   changedTexts,
   compareRecord,
+  describeChange,
   type FormValues,
   fitsEarlierVersion,
   hasOwnChange,
@@ -56,8 +56,8 @@ interface Copy {
   refetcher: Refetcher;
   /** False once the page has updated it. */
   isOutdated: () => boolean;
-  /** Set if the only evidence is a change to these members of its record. */
-  members?: string[] | undefined;
+  /** For the console, if the only evidence is a change to its record. */
+  finding?: string | undefined;
 }
 
 interface Refresh {
@@ -93,19 +93,14 @@ export function noteData(
   if (!refetcher) return;
   lastRefresh = { refetcher, route: currentRoute() };
   inputListeners.add(checkOpenedForms);
-  checkCopies(refetcher, update.before, update.after, isLoading);
+  checkCopies({ ...update, refetcher }, isLoading);
 }
 
 /** Checks the open forms after a refresh has replaced `before`, an object or a response's text. */
-async function checkCopies(
-  refetcher: Refetcher,
-  before: unknown,
-  after: unknown,
-  isLoading?: () => boolean,
-): Promise<void> {
+async function checkCopies(refresh: Refresh, isLoading?: () => boolean): Promise<void> {
+  const { refetcher, before, after } = refresh;
   const { pageBefore } = refetcher;
   await waitForRender(refetcher, before !== after, isLoading);
-  const refresh = { refetcher, before, after };
   noteOldInForms(refresh, pageBefore);
   if (pageBefore && before !== after) noteOldTexts(refresh, pageBefore.text);
   recheck();
@@ -247,7 +242,7 @@ function noteOldForms(
       convertsData(form, formFields, after) &&
       hasOwnChange(values, oldRecords, newRecords);
     if (isPageSame || mayHideChange)
-      noteOldForm(form, formFields, refetcher, changedMembers(values, oldRecords, newRecords));
+      noteOldForm(form, formFields, refetcher, describeChange(values, oldRecords, newRecords));
   }
 }
 
@@ -262,24 +257,21 @@ function noteOldForm(
   form: Element,
   fields: Element[],
   refetcher: Refetcher,
-  members?: string[],
+  finding?: string,
 ): void {
   const values = fields.map(valueIn);
   const isOutdated = () =>
     fields.every((field, index) => isEntered(field) || valueIn(field) === values[index]);
-  copies.set(form, { refetcher, isOutdated, members });
+  copies.set(form, { refetcher, isOutdated, finding });
 }
 
 function recheck(): void {
   for (const [element, { isOutdated }] of copies) {
     if (!isVisible(element) || !isOutdated()) copies.delete(element);
   }
-  reloader?.consider([...copies].map(([element, { members }]) => hazardOf(element, members)));
-}
-
-function hazardOf(element: Element, members: string[] | undefined): Hazard {
-  const finding = members ? `may not show a change to [${members}]` : "has an old value";
-  return hazard("copy", element, finding);
+  const hazardOf = ([element, { finding = "has an old value" }]: [Element, Copy]) =>
+    hazard("copy", element, finding);
+  reloader?.consider([...copies].map(hazardOf));
 }
 
 function groupByForm(fields: Element[]): [form: Element, fields: Element[]][] {

@@ -2,6 +2,8 @@
 
 import { parseJson } from "../refetch/bodies.js";
 
+declare const process: { env: { NODE_ENV?: string } };
+
 export interface FormValues {
   /** The values of its text fields. Its record must have at least one. */
   texts: string[];
@@ -46,15 +48,20 @@ export function compareRecord(
   return [...old.records].every((record) => current.records.has(record)) ? "same" : "changed";
 }
 
-/** The names of the members in which the form's record has changed. */
-export function changedMembers(form: FormValues, before: object[], after: object[]): string[] {
-  const old = bestMatches(form, before).records;
-  const current = bestMatches(form, after).records;
-  const findOwn = (records: Set<string>, others: Set<string>) =>
-    Object(parseJson([...records].find((record) => !others.has(record)) ?? ""));
-  const earlier = findOwn(old, current);
-  const later = findOwn(current, old);
-  return Object.keys(later).filter((name) => encode(earlier[name]) !== encode(later[name]));
+/** A development build names the members in which the form's record has changed. */
+export function describeChange(form: FormValues, before: object[], after: object[]): string {
+  try {
+    if (process.env.NODE_ENV !== "production") {
+      const membersOf = (records: object[]) =>
+        [...bestMatches(form, records).records].map(parseJson).map(Object).flatMap(Object.entries);
+      const old = membersOf(before).map(encode);
+      const changed = membersOf(after).filter((member) => !old.includes(encode(member)));
+      return `may have an old value in [${changed.map(([name]) => name)}]`;
+    }
+  } catch {
+    // Bundlers replace that expression. Without one, a browser has no `process`.
+  }
+  return "may have an old value";
 }
 
 /** Ignores nested data, and the one array into which a router can flatten all its records. */

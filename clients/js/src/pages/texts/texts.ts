@@ -54,7 +54,7 @@ export function recordsOf(data: unknown): object[] {
 
 /** The objects with an `id`. Their key also has their members' names, since types share IDs. */
 export function recordsById(data: unknown): Map<string, object> {
-  const hasId = ({ id }: { id?: unknown }) => typeof id === "string" || typeof id === "number";
+  const hasId = ({ id }: { id?: unknown }) => /string|number/.test(typeof id);
   const records: { id?: unknown }[] = recordsOf(data).filter(hasId);
   return new Map(records.map((record) => [`${record.id} ${Object.keys(record)}`, record]));
 }

@@ -107,15 +107,18 @@ export function defaultOf(control: Element): string {
 export function isDirty(field: Element): boolean {
   const state = stateOf(field);
   if (state === defaultOf(field)) return false;
-  if (field.matches(CHOICES)) return true;
-  // The browser derives some defaults, such as the middle of a range.
+  return field.matches(CHOICES) || state !== stateAfterReset(field);
+}
+
+/** Unlike `defaultOf`, it includes what the browser derives, such as the middle of a range. */
+export function stateAfterReset(field: Element): string {
   const copy = field.cloneNode(true) as Element;
   const form = document.createElement("form");
   // With this attribute, Firefox would not give the copy to that form.
   copy.removeAttribute("form");
   form.append(copy);
   HTMLFormElement.prototype.reset.call(form);
-  return state !== stateOf(copy);
+  return stateOf(copy);
 }
 
 export function defaultOptions(select: HTMLSelectElement): (HTMLOptionElement | undefined)[] {

@@ -11,13 +11,12 @@ import {
   CONTROLS,
   DIALOGS,
   DIRTY,
-  defaultOf,
   formOf,
-  isDirty,
   isTextField,
   OFF,
   SEARCH,
   SUBMIT,
+  stateAfterReset,
   stateOf,
   statesIn,
   TICKS,
@@ -109,7 +108,7 @@ export function watchInput(): void {
     ? ", :user-valid, :user-invalid"
     : "";
   for (const field of selectAll(document, `:is(input, select, textarea):is(:focus${used})`)) {
-    if (isDirty(field)) noteUnobservedEdit(field);
+    if (stateOf(field) !== stateAfterReset(field)) noteUnobservedEdit(field);
   }
 }
 
@@ -119,7 +118,7 @@ export function noteRestored(field: Element, original?: string): void {
   noteUnobservedEdit(field, original);
 }
 
-function noteUnobservedEdit(field: Element, original = defaultOf(field)): void {
+function noteUnobservedEdit(field: Element, original = stateAfterReset(field)): void {
   const form = formOf(ancestorsOf(field).filter(isElement));
   if (form) draftOf(form).noteEdit(field, original);
 }
@@ -277,7 +276,7 @@ function noteClickedBox(control: Element): void {
 }
 
 function isBlank(field: Element): boolean {
-  return isTextField(field) && !isEntered(field) && !stateOf(field) && !isDirty(field);
+  return isTextField(field) && !isEntered(field) && !stateOf(field) && !stateAfterReset(field);
 }
 
 /** The text in a frame of another origin is unknown, so its focus counts as a press. */
