@@ -183,6 +183,7 @@ def test_only_dirty_roots_and_groups_are_evaluated(app):
 def test_a_missed_dependency_is_repaired_counted_and_logged(app):
     app.sql(f"""{SCHEMA}; create function label_name(integer) returns text immutable
         language plpgsql as 'begin return (select name from labels where id = $1); end'""")
+    app.env["TIDINGS_DATABASE_CHECK_INTERVAL"] = "1s"
     app.start(declare([Case("select label_name(label) as name from tasks where id = :id")]))
     client = Client(app, "q0?id=1")
     assert client.settle() == [[{"name": "a"}]]

@@ -89,14 +89,6 @@ impl Dialect {
         }
     }
 
-    /// True if a session can write without moving the stream, as with `sql_log_bin = 0`.
-    pub const fn can_skip_log(self) -> bool {
-        match self {
-            Self::Mysql => true,
-            Self::Postgres | Self::Sqlite => false,
-        }
-    }
-
     /// True if NULL sorts after every value in ascending order.
     pub const fn is_null_greatest(self) -> bool {
         match self {

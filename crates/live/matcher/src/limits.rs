@@ -33,6 +33,8 @@ pub struct Limits {
     pub slow_read: Duration,
     /// The seconds of reading per second. Without it, only polling has a budget.
     pub read_budget: Option<f64>,
+    /// The time within which the sampling check reads every result, if the budget allows.
+    pub check_interval: Duration,
     /// The limits that the database engine applies.
     pub database: database::Options,
 }
@@ -54,6 +56,7 @@ impl Default for Limits {
             sleep_after: None,
             slow_read: Duration::from_millis(250),
             read_budget: None,
+            check_interval: Duration::from_mins(5),
             database: database::Options::default(),
         }
     }

@@ -1,6 +1,7 @@
 //! All instances and the position of the stream. It connects routing, scheduling and results, and
 //! does no I/O.
 
+mod check;
 mod cost;
 mod dispatch;
 mod failure;
@@ -16,7 +17,7 @@ mod recordings;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use database::{Change, Commit, ResumeId, Row, identity};
 use source::{Code, Fault};
@@ -40,7 +41,7 @@ use crate::results::guard::{OutputGuard, Unguarded};
 use crate::results::history::History;
 use crate::results::output::Output;
 use crate::routing::{HOT_RESULTS_MIN, Id, Index, Term};
-use crate::scheduling::{Budget, Caller, Queue, Recent};
+use crate::scheduling::{Budget, Caller, Checks, Queue, Recent};
 
 /// Larger results are read alone, and not kept without subscribers.
 const SMALL_BYTES_MAX: usize = 256 << 10;
@@ -99,10 +100,9 @@ pub struct Matcher {
     recent: Recent,
     /// Since when the reads of an instance have failed.
     failing: HashMap<Id, Failing>,
-    /// The instance whose next read only verifies it.
+    checks: Checks,
+    /// The instance whose queued or running read only verifies it.
     checked: Option<Id>,
-    /// How long the last such read took.
-    check_duration: Duration,
     /// The stored histories of new instances.
     restored: HashMap<Id, (History, u64)>,
     /// The large results whose first snapshot may not be encoded yet.
@@ -125,6 +125,7 @@ impl Matcher {
         Self {
             queue: Queue::new(limits.database.connections),
             budget: Budget::new(limits.read_budget.unwrap_or(POLL_BUDGET)),
+            checks: check::new_checks(&limits),
             locked_lanes: BTreeSet::new(),
             polls: Polls::default(),
             awaited: HashMap::new(),
@@ -149,7 +150,6 @@ impl Matcher {
             recent: Recent::default(),
             failing: HashMap::new(),
             checked: None,
-            check_duration: Duration::ZERO,
             restored: HashMap::new(),
             unsent: Vec::new(),
             published_changes: 0,
@@ -406,6 +406,10 @@ impl Matcher {
         self.stale.remove(&id);
         self.cancel_poll(id);
         self.budget.forget(id);
+        self.checked.take_if(|checked| *checked == id);
+        if let Some(due) = instance.check_due {
+            self.checks.remove(id, due);
+        }
         self.awaited.remove(&id);
         instance.set_lag(None);
         self.failing.remove(&id);

@@ -1,4 +1,4 @@
-//! Reports a change stream that is late or behind, while polling stands in for it.
+//! Reports a change stream that is late or behind, and a sampling check that is late.
 
 use database::{CaptureMode, Health};
 use tracing::{info, warn};
@@ -18,6 +18,20 @@ impl Rows {
     /// Why results are polled that should be streamed, and how far the stream is behind.
     pub fn lag_warning(&self) -> Option<String> {
         warning(&self.0, &self.0.database.health())
+    }
+
+    /// How late the sampling check was at the last sweep, if it misses `database.check_interval`.
+    pub fn check_warning(&self) -> Option<String> {
+        let bound = self.0.metrics.check_bound.get();
+        let interval = self.0.limits.check_interval.as_secs_f64();
+        (bound > interval).then(|| {
+            format!(
+                "a result can lack a write that the database has not reported for {} s or more, \
+                 although `database.check_interval` is {interval} s; raise `database.read_budget` \
+                 or `database.connections`, make the queries cheaper, or accept a longer interval",
+                bound.ceil()
+            )
+        })
     }
 }
 

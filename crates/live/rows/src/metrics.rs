@@ -10,6 +10,7 @@ use prometheus_client::registry::Registry;
 pub(crate) struct Metrics {
     pub(crate) asleep: Gauge,
     pub(crate) changes: Counter,
+    pub(crate) check_bound: Gauge<f64, AtomicU64>,
     pub(crate) checks: Counter,
     pub(crate) connected: Gauge,
     pub(crate) disabled: Gauge,
@@ -60,6 +61,8 @@ impl Metrics {
         queries.register("reads", help, it.reads);
         let help = "Sampling checks, which do not count as reads";
         queries.register("checks", help, it.checks);
+        let help = "How long a result can lack a write that the database has not reported";
+        queries.register("check_bound_seconds", help, it.check_bound);
         queries.register("repairs", "Checks that found a difference", it.repairs);
         let help = "Requests that got `busy` at `request_timeout_ms` or `per_user`";
         queries.register("refusals", help, it.refusals);

@@ -1,14 +1,13 @@
 //! Runs the matcher's rounds on the database, and its periodic work.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use database::{Dialect, Error, ReadAhead, Visibility};
+use database::{Error, ReadAhead, Visibility};
 use futures_channel::oneshot;
-use matcher::{Matcher, Round, Work};
+use matcher::{Round, Work};
 use tokio::task::JoinSet;
-use tokio::time::{MissedTickBehavior, interval, sleep, sleep_until, timeout};
+use tokio::time::{MissedTickBehavior, interval, sleep_until, timeout};
 
 use crate::fault::interrupted;
 use crate::lag;
@@ -26,10 +25,6 @@ const BATCHED_BYTES_MAX: usize = 1 << 20;
 const BATCH_TIMEOUT: Duration = Duration::from_secs(2);
 
 const SWEEP_INTERVAL: Duration = Duration::from_secs(2);
-const CHECK_INTERVAL: Duration = Duration::from_secs(5);
-
-/// Checks use at most one part in this many of one connection's time.
-const CHECK_SHARE: u32 = 100;
 
 /// Starts work whenever a connection is free.
 pub(crate) async fn run_work(shared: &Arc<Shared>) {
@@ -44,7 +39,8 @@ pub(crate) async fn run_work(shared: &Arc<Shared>) {
             let next = || matcher.next_work(now, |query| plans.current(query));
             let all = Vec::from_iter(std::iter::from_fn(next));
             let unplanned = std::mem::take(&mut plans.posted.requests);
-            (all, unplanned, matcher.next_timer(now))
+            let timers = [matcher.start_check(now), matcher.next_timer(now)];
+            (all, unplanned, timers.into_iter().flatten().min())
         });
         for (lane, work) in all {
             tasks.spawn(run(
@@ -76,14 +72,15 @@ async fn plan_again(shared: Arc<Shared>, outdated: Planned) {
 /// Forgets what is no longer used, and samples the gauges.
 fn sweep(shared: &Shared, polling_cause: &mut Option<String>) {
     let now = Instant::now();
-    let stale = shared.matcher(|matcher| {
+    let (stale, check_bound) = shared.matcher(|matcher| {
         matcher.sweep(now);
         // Under the matcher's lock, so that no result takes a recorder as it expires.
         shared.stats.expire(now);
-        matcher.stale_count()
+        (matcher.stale_count(), matcher.check_bound(now))
     });
     shared.stats.advance(now);
     shared.metrics.stale.set(stale as i64);
+    shared.metrics.check_bound.set(check_bound.as_secs_f64());
     let health = shared.database.health();
     shared
         .metrics
@@ -91,21 +88,6 @@ fn sweep(shared: &Shared, polling_cause: &mut Option<String>) {
         .set(health.retained_wal_bytes.cast_signed());
     shared.metrics.leader.set(health.is_leader.into());
     lag::report(shared, &health, polling_cause);
-}
-
-/// Verifies one result at a time, for as long as the database may be written.
-pub(crate) async fn run_checks(shared: &Shared) {
-    let mut checked_at = 0;
-    loop {
-        sleep(CHECK_INTERVAL).await;
-        sleep(CHECK_SHARE * shared.matcher(Matcher::take_check_duration)).await;
-        let head = shared.head.load(Ordering::Acquire);
-        let has_moved = std::mem::replace(&mut checked_at, head) != head;
-        if has_moved || shared.dialect().is_ok_and(Dialect::can_skip_log) {
-            let random = getrandom::u32().unwrap_or_default();
-            shared.matcher(|matcher| matcher.check_one(random as usize, Instant::now()));
-        }
-    }
 }
 
 /// A connection that a lane holds.

@@ -81,7 +81,6 @@ impl Rows {
             self.follow(),
             self.watch_locks(),
             refresh::run_work(&self.0),
-            refresh::run_checks(&self.0),
             resume::run_saves(&self.0),
             recordings::run(&self.0)
         );

@@ -324,6 +324,7 @@ impl State {
         let verifier = self.verifier.as_ref();
         let rows = self.parts.as_ref().and_then(|parts| parts.rows.as_ref());
         json!({
+            "check": rows.and_then(rows::Rows::check_warning),
             "jwt": verifier.and_then(|verifier| verifier.warning(jiff::Timestamp::now())),
             "lag": rows.and_then(rows::Rows::lag_warning),
             "lock": rows.and_then(rows::Rows::lock_warning),

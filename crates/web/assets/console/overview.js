@@ -72,7 +72,11 @@ const FAILURES = {
 };
 
 /** @type {Record<string, string>} */
-const WARNINGS = { jwt: "Users' tokens are being rejected", lock: "A table is locked" };
+const WARNINGS = {
+  check: "The sampling check is late",
+  jwt: "Users' tokens are being rejected",
+  lock: "A table is locked",
+};
 
 const STREAM_LATE =
   "Streaming resumes by itself. To avoid this, keep write transactions short, and backfill in " +

@@ -1,20 +1,17 @@
 //! Queues stale instances, and turns those that are still wanted into rounds.
 
-use std::hash::BuildHasher;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use database::{Error, Polled};
-use foldhash::quality::FixedState;
 use futures_channel::oneshot;
 
-use super::instance::{Instance, State};
+use super::instance::State;
 use super::{COPIES_PER_RESULT, Matcher, SMALL_BYTES_MAX, get};
 use crate::fault;
-use crate::observer::Role;
 use crate::query::Query;
 use crate::routing::Id;
-use crate::scheduling::{Caller, Purpose, Read, Round, Speed, Tracing};
+use crate::scheduling::{Caller, Purpose, Read, Round, Speed, Tracing, phase};
 
 /// The right to use one connection, until it is dropped.
 pub type Grant = oneshot::Sender<()>;
@@ -162,46 +159,6 @@ impl Matcher {
         }
     }
 
-    /// Queues a result that is thought to be current, to verify that. `random` chooses it.
-    ///
-    /// Does nothing while the last one is still queued. It would become an ordinary read, which
-    /// corrects a difference without reporting it.
-    pub fn check_one(&mut self, random: usize, now: Instant) {
-        if self.checked.is_some_and(|id| self.is_queued(id)) {
-            return;
-        }
-        let is_eligible = |instance: &&Instance| {
-            let query = &instance.query;
-            let recorded = instance.recorded.as_ref();
-            instance.state == State::Idle
-                && query.plan.window.is_err()
-                && instance.polling.is_none()
-                && query.refresh.is_none()
-                && !query.is_shape()
-                && recorded.is_none_or(|recorded| recorded.needs_check(now))
-        };
-        let eligible = self.instances.values().map(Box::as_ref).filter(is_eligible);
-        let ids = eligible.map(|instance| instance.output.id);
-        let shuffle = FixedState::with_seed(random as u64);
-        if let Some(id) = ids.min_by_key(|id| shuffle.hash_one(id))
-            && self.is_wanted(id)
-        {
-            let instance = get(&mut self.instances, id);
-            if instance.role == Role::Direct && instance.tracing != Tracing::On {
-                // Whatever made its trace fail may have passed.
-                instance.tracing = Tracing::On;
-                instance.unregister(&mut self.index);
-            }
-            self.checked = Some(id);
-            self.mark_stale(id);
-        }
-    }
-
-    /// How long the last check took, or zero if none has ended since the last call.
-    pub fn take_check_duration(&mut self) -> Duration {
-        std::mem::take(&mut self.check_duration)
-    }
-
     pub(super) fn enqueue(&mut self, id: Id) {
         let instance = get(&mut self.instances, id);
         instance.state = State::Queued;
@@ -225,10 +182,8 @@ impl Matcher {
     /// Starts the periodic reads of a new instance. Its ID chooses a moment within the interval, so
     /// that results which are opened together, as after a restart, are not read together.
     pub(super) fn schedule(&mut self, id: Id, interval: Duration, now: Instant) {
-        // Multiples of the golden ratio spread evenly, however many there are.
-        let phase = (id as f64 * 0.618_033_988_749_895).fract();
         self.timers
-            .insert((now + interval.mul_f64(phase), id, Timer::Refresh));
+            .insert((now + interval.mul_f64(phase(id)), id, Timer::Refresh));
         self.has_work = true;
     }
 
@@ -267,12 +222,14 @@ impl Matcher {
         let is_full = self.is_memory_full();
         let instance = self.instances.get(&id)?;
         let is_budgeted = self.is_budgeted(id);
+        let is_checked = self.checked == Some(id);
+        let is_check_due = instance.check_due.is_some_and(|due| due <= now);
         if !self.is_wanted(id) {
             self.remove(id);
         } else if instance.is_new && is_full {
             // Clients can queue any number of large results while there is still memory.
             self.fail(id, &fault::out_of_memory());
-        } else if instance.query.is_shape() && !instance.output.is_awaited() {
+        } else if instance.query.is_shape() && !instance.output.is_awaited() && !is_checked {
             get(&mut self.instances, id).state = State::Parked;
             self.failing.remove(&id);
         } else if self.divert(id) {
@@ -286,7 +243,7 @@ impl Matcher {
                     let mut read = get(&mut self.instances, id).begin_read(have_changes);
                     read.is_budgeted = is_budgeted;
                     read.began_at = Some(now);
-                    let is_checked = self.checked.take_if(|checked| *checked == id).is_some();
+                    read.is_check_due = is_check_due;
                     if is_checked && read.polled_at.is_none() {
                         read.purpose = Purpose::Check;
                     }

@@ -95,6 +95,8 @@ pub(super) struct Instance {
     pub(super) waited_sweeps: u8,
     /// The speed of its last read.
     pub(super) speed: Speed,
+    /// When the sampling check must read it whole.
+    pub(super) check_due: Option<Instant>,
     terms: Box<[u64]>,
 }
 
@@ -136,6 +138,7 @@ impl Instance {
             was_slowed: false,
             waited_sweeps: 0,
             speed: Speed::Unknown,
+            check_due: None,
             terms: Box::default(),
         }
     }
@@ -250,6 +253,10 @@ impl Instance {
         let old_terms = std::mem::take(&mut self.terms);
         for term in &old_terms {
             index.terms.remove(*term, id);
+        }
+        // A check leaves the window in place.
+        if let Some(window) = self.window.take() {
+            window.unregister(index);
         }
         if let Ok(plan) = &self.query.plan.window {
             let window =

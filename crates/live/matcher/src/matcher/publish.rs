@@ -69,6 +69,7 @@ impl Matcher {
         for mut read in round.reads {
             let id = read.id;
             self.charge(&read, duration, now);
+            self.end_check(&read, duration, now);
             match (read.error.take(), outcome) {
                 // Its query was retired during the read.
                 _ if !self.instances.contains_key(&id) => {
@@ -80,7 +81,9 @@ impl Matcher {
                 (None, Ok((visibility, _))) => {
                     // The next read does not repeat the listing.
                     let duration = duration.saturating_sub(read.listing_time);
-                    let has_missed_write = self.judge_check(&mut read, now);
+                    let has_missed_write = self.judge_check(&mut read);
+                    self.judge_window_check(&mut read);
+                    let whole_at = read.began_at.filter(|_| read.is_whole);
                     self.account(&read, duration, now);
                     read.included_to = extent.last;
                     read.polled_at = read.polled_at.map(|_| match visibility {
@@ -89,6 +92,7 @@ impl Matcher {
                         Visibility::Transactions { .. } => began_at,
                     });
                     let version = self.finish_and_record_read(read, visibility, &commits, now);
+                    self.schedule_check(id, whole_at);
                     self.schedule_next_read(id, version, duration, now);
                     if has_missed_write {
                         self.repair_recorded(id);
@@ -208,7 +212,6 @@ impl Matcher {
         }
         if read.purpose != Purpose::Update {
             observer.observe(Event::Checked);
-            self.check_duration = duration;
         }
         if read.purpose == Purpose::Repair {
             observer.observe(Event::Repaired(&read.query));

@@ -174,11 +174,10 @@ impl Matcher {
 
     /// Returns true if `read` is the check of a recorded statement, and has found a difference. A
     /// check never replaces the fingerprint, since the database can have broken ties differently.
-    pub(super) fn judge_check(&mut self, read: &mut Read, now: Instant) -> bool {
-        let Some(recorded) = &mut get(&mut self.instances, read.id).recorded else {
+    pub(super) fn judge_check(&self, read: &mut Read) -> bool {
+        let Some(recorded) = &self.instances[&read.id].recorded else {
             return false;
         };
-        recorded.verified_at = Some(now);
         let checked = read.fingerprint.take_if(|_| read.purpose == Purpose::Check);
         if checked.is_some_and(|checked| recorded.has_missed_write(&checked)) {
             read.purpose = Purpose::Repair;

@@ -1,8 +1,11 @@
 //! Interleavings of reads and commits that a real database produces only rarely.
 
+mod checks;
 mod cursors;
 mod recordings;
 mod single_read;
+
+use std::time::Duration;
 
 use database::{Change, Error, Value, Visibility};
 
@@ -349,24 +352,4 @@ fn a_queued_shape_is_not_read_once_memory_is_full() {
     matcher.memory = Some(Box::new(Full));
     assert!(next_work(&mut matcher).is_none());
     assert_eq!(output.read_log(|_, _| ()).unwrap_err().code, Code::Busy);
-}
-
-#[test]
-fn a_sampling_check_waits_for_the_one_that_is_queued() {
-    let (mut matcher, _first, round) = reading(RE_EXECUTED);
-    assert!(!finish(&mut matcher, round, &[1], Visibility::UpTo(10)));
-    let query = Query::clone(&matcher.instances[&1].query);
-    let _second = acquire(&mut matcher, query, [1; 16]);
-    let round = begin(&mut matcher);
-    finish(&mut matcher, round, &[1], Visibility::UpTo(10));
-
-    matcher.check_one(0, Instant::now());
-    matcher.check_one(0, Instant::now());
-    let round = begin(&mut matcher);
-    let purposes = Vec::from_iter(round.reads.iter().map(|read| read.purpose));
-    assert_eq!(purposes, [Purpose::Check]);
-    assert!(next_work(&mut matcher).is_none());
-
-    matcher.check_one(0, Instant::now());
-    assert_eq!(begin(&mut matcher).reads[0].purpose, Purpose::Check);
 }

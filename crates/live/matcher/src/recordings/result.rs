@@ -1,6 +1,6 @@
 //! The result of one recorded statement: when it was touched, and whether a window affects it.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use database::{Change, TableId};
 use sql::Reach;
@@ -14,14 +14,8 @@ use super::watches::OwnWrites;
 use crate::query::Query;
 use crate::routing::ReadSet;
 
-/// The sampling check skips a result that was read within this time. Pages have many results, and
-/// any read also finds a missed write.
-const CHECK_AGE_MIN: Duration = Duration::from_mins(1);
-
 #[derive(Debug, Default)]
 pub(crate) struct RecordedResult {
-    /// When its last read or check ended.
-    pub(crate) verified_at: Option<Instant>,
     /// True once the statement has failed, so that only its trace is read.
     pub(crate) has_failed: bool,
     /// True if the last read has left the statement to its trace for being slow.
@@ -53,12 +47,9 @@ impl RecordedResult {
         self.is_touch_pending = true;
     }
 
-    /// True if the sampling check could find a difference, and is due.
-    pub(crate) fn needs_check(&self, now: Instant) -> bool {
+    /// True if the sampling check could find a difference.
+    pub(crate) fn is_exact(&self) -> bool {
         self.fingerprint.as_ref().is_some_and(Fingerprint::is_exact)
-            && self
-                .verified_at
-                .is_some_and(|time| now - time >= CHECK_AGE_MIN)
     }
 
     /// True if `checked` shows a write, although no commit has touched the last read.

@@ -51,6 +51,8 @@ pub(super) struct State {
     stale_at: Option<u64>,
     /// True if its stream has ended since its last read. DDL can change rows within one position.
     is_outdated: bool,
+    /// True if the next read corrects rows that other servers can still have.
+    is_contradicted: bool,
     pub(super) is_lagging: bool,
     /// True if a subscriber that resumes may believe that it lags.
     pub(super) has_lagged: bool,
@@ -106,6 +108,7 @@ impl Output {
             history: History::default(),
             stale_at: Some(0),
             is_outdated: false,
+            is_contradicted: false,
             is_lagging: false,
             has_lagged: false,
             failure: None,
@@ -196,7 +199,8 @@ impl Output {
         let definition = shared.map_or(definition, |identity| {
             Digest::new().integer(definition).integer(identity).finish()
         });
-        let continues = state.history.definition == definition && seq >= before;
+        let must_leave = std::mem::take(&mut state.is_contradicted) && shared.is_some();
+        let continues = state.history.definition == definition && seq >= before && !must_leave;
         let patch = continues.then(|| state.history.update(loaded.records, seq));
         // One cursor must never stand for two different lists.
         let patch = patch.filter(|patch| seq > before || patch.is_empty());
@@ -263,6 +267,12 @@ impl Output {
 
     pub(crate) fn mark_outdated(&self) {
         lock(&self.state).is_outdated = true;
+    }
+
+    /// Has the next read begin an epoch of its own, so that a subscriber who comes from a server
+    /// with the wrong rows gets a snapshot.
+    pub(crate) fn leave_shared_epoch(&self) {
+        lock(&self.state).is_contradicted = true;
     }
 
     /// True while it does not follow its writes at once.

@@ -110,6 +110,15 @@ impl Window {
         &self.records[..self.limit.min(self.records.len())]
     }
 
+    /// True if its visible rows are those of a read, in any order.
+    pub(crate) fn shows(&self, read: &[Arc<Record>]) -> bool {
+        let sum = |records: &[Arc<Record>]| {
+            let digests = records.iter().take(self.limit).map(|record| record.digest);
+            digests.fold(0, u64::wrapping_add)
+        };
+        sum(&self.records) == sum(read)
+    }
+
     /// Applies one change of its table. Returns true if the window changed.
     pub(crate) fn apply(
         &mut self,

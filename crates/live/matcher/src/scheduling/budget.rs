@@ -83,6 +83,12 @@ impl Budget {
         false
     }
 
+    /// True if `statement` is within its share. Unlike [`admit`](Self::admit), it holds nothing.
+    pub(crate) fn has_room(&mut self, statement: &str, now: Instant) -> bool {
+        self.pay(now);
+        self.excess(statement).is_zero()
+    }
+
     /// Counts a read that has just ended.
     pub(crate) fn charge(&mut self, statement: &str, duration: Duration, now: Instant) {
         self.pay(now);

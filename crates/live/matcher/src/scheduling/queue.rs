@@ -114,6 +114,11 @@ impl<T> Queue<T> {
         self.turns.is_empty()
     }
 
+    /// True if nothing runs, or a further batch would still leave a connection free.
+    pub(crate) const fn has_spare_connection(&self) -> bool {
+        self.running.is_empty() || self.running.len() + 1 < self.connections
+    }
+
     pub(crate) fn push(&mut self, name: &Arc<str>, caller: Caller, job: T, runs_alone: bool) {
         let lane = self.lanes.entry(name.clone()).or_insert_with(|| Lane {
             jobs: HashMap::new(),

@@ -122,6 +122,10 @@ pub(crate) struct Read {
     pub(crate) is_first: bool,
     /// True if its time counts against the budget.
     pub(crate) is_budgeted: bool,
+    /// True if the sampling check is due, so that it must read every row.
+    pub(crate) is_check_due: bool,
+    /// True once it has read every row.
+    pub(crate) is_whole: bool,
     /// True if a trace that it shared with its [`group`] has been of no use.
     traces_alone: bool,
     inputs: Arc<[Row]>,
@@ -161,6 +165,8 @@ impl Read {
             data_version: None,
             is_first: false,
             is_budgeted: false,
+            is_check_due: false,
+            is_whole: query.is_recorded(),
             query,
             target,
             contents,
@@ -377,6 +383,7 @@ impl Read {
     }
 
     fn load_whole(&mut self, results: Vec<Vec<Row>>, limits: &Limits) -> Result<Step, Error> {
+        self.is_whole = true;
         let mut results = results.into_iter();
         let rows = match self.target {
             Target::Trace => Vec::new(),
@@ -433,16 +440,16 @@ impl Read {
                 fingerprint.set_outputs(&rows.records, plan);
             }
         }
-        // A recorded statement keeps no rows, so the matcher checks its fingerprint.
-        let checks_rows = self.purpose != Purpose::Update && self.fingerprint.is_none();
-        if checks_rows {
-            let known = &self.contents.rows;
-            if !known.is_equivalent(&rows, self.partitioning(), &self.inputs) {
-                self.purpose = Purpose::Repair;
-            }
-            if self.contents.tracing == Tracing::On {
-                self.contents.read_set.reset();
-            }
+        // The matcher compares a fingerprint or a window, and the clock can change rows.
+        let is_check = self.purpose != Purpose::Update && self.fingerprint.is_none();
+        let checks_rows =
+            is_check && self.query.plan.window.is_err() && self.query.refresh.is_none();
+        let known = &self.contents.rows;
+        if checks_rows && !known.is_equivalent(&rows, self.partitioning(), &self.inputs) {
+            self.purpose = Purpose::Repair;
+        }
+        if is_check && self.contents.tracing == Tracing::On {
+            self.contents.read_set.reset();
         }
         if !checks_rows || self.purpose == Purpose::Repair {
             self.contents.rows = rows;

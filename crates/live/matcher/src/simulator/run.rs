@@ -164,7 +164,7 @@ impl<'a> Run<'a> {
                 self.store
                     .extend(unsaved.map(|(id, (output, is_live))| (id, output.saved(is_live))));
             }
-            Step::Check(number) => self.check(*number),
+            Step::Check(number) => self.matcher.check_any(*number),
             Step::Wait(millis) => {
                 self.now += Duration::from_millis(*millis);
                 self.matcher.sweep(self.now);
@@ -229,12 +229,6 @@ impl<'a> Run<'a> {
             page.subscribe(&mut self.matcher, self.database.delivered, &observer);
         }
         Ok(false)
-    }
-
-    /// Pretends that every recorded result is old enough for the sampling check.
-    fn check(&mut self, number: usize) {
-        let later = self.now + Duration::from_hours(1);
-        self.matcher.check_one(number, later);
     }
 
     fn start_stream(&mut self) {

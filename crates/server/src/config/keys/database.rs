@@ -163,6 +163,15 @@ pub(super) const KEYS: &[Key] = &[
     ),
     key(
         "database",
+        "check_interval",
+        Kind::Interval(Duration::from_secs(1), |s| {
+            &mut s.query_limits.check_interval
+        }),
+        "The time within which every live query and shape is read whole, to find writes that the \
+         database has not reported. Checks take at most a fifth of `read_budget`.",
+    ),
+    key(
+        "database",
         "connections",
         Kind::Count(1, 1024, |s| &mut s.query_limits.database.connections),
         "Maximum concurrent reads and, separately, concurrent writes. Further reads take turns, \

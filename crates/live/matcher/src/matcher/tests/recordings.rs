@@ -172,11 +172,11 @@ fn the_sampling_check_signals_a_missed_write_but_not_another_order() {
         }
         let before = Instant::now();
         recording.read(&[1, 2], Duration::ZERO);
-        recording.matcher.check_one(0, before);
+        recording.matcher.start_check(before);
         assert!(!recording.matcher.is_queued(id), "it has just been read");
         for (ids, is_repaired) in [([2, 1], false), ([1, 3], true)] {
-            let later = Instant::now() + Duration::from_mins(1);
-            recording.matcher.check_one(0, later);
+            let later = Instant::now() + Duration::from_mins(6);
+            recording.matcher.start_check(later);
             assert_eq!(recording.read(&ids, Duration::ZERO), is_run);
             assert_eq!(recording.signals(), []);
             assert_eq!(recording.matcher.is_queued(id), is_repaired);

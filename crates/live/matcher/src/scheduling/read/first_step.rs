@@ -17,10 +17,11 @@ impl Read {
     pub(in crate::scheduling) fn start(&mut self) {
         let read_set = &mut self.contents.read_set;
         self.was_stale = !read_set.is_clean();
-        if self.was_stale {
+        // A window's read set is new in most reads, so the matcher judges its check.
+        if self.was_stale && self.query.plan.window.is_err() {
             self.purpose = Purpose::Update;
         }
-        if self.fingerprint.is_some() {
+        if self.fingerprint.is_some() || self.is_check_due && self.was_stale {
             // Only whole reads and traces can be compared.
             read_set.invalidate();
         }

@@ -12,8 +12,9 @@ use crate::diagnosis::old_values::explain_unlisted;
 use crate::diagnosis::redact::redact;
 use crate::fault;
 
-const REPAIR_ADVICE: &str = "check that the query's LIMITs and aggregates have a complete ORDER BY \
-    and that its IMMUTABLE functions read no table, and otherwise report this as a bug";
+const REPAIR_ADVICE: &str = "unless a write has bypassed the database's log or triggers, check \
+    that the query's LIMITs and aggregates have a complete ORDER BY and that its IMMUTABLE \
+    functions read no table, and otherwise report this as a bug";
 
 pub(crate) fn warn_of_repair(query: &Query, title: Option<&str>, advice: &str) {
     warn!(
