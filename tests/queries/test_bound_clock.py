@@ -89,3 +89,25 @@ def test_the_start_of_a_period_stays_fixed_unless_the_caller_decides(app):
     for condition in ["at <= $1", '"trialEndsAt" > $1', "at > cast($1 as bigint) - 60000"]:
         assert not is_kept(condition), condition
         assert is_kept(condition, fixed_time=True), condition
+
+
+def test_a_handle_with_a_moving_time_lasts_a_minute(app):
+    app.sql("create table posts (id integer primary key, at timestamp)")
+    app.configure('[live]\ntables = ["posts"]\n')
+    backend = Backend(app)
+    app.start()
+    sql = "select id from posts where at < $1"
+    week_ago = str(wall(now() - timedelta(days=7)))
+    today = str(now().date())
+    for query, ttl_s in [
+        (backend.live(sql, week_ago), 60),
+        (backend.live(sql, today, ttl_s=86_400), 60),
+        (backend.live(sql.replace("$1", f"'{week_ago}'")), 60),
+        (backend.live(sql, week_ago, ttl_s=30), 30),
+        (backend.live(sql, week_ago, fixed_time=True), 3600),
+        (backend.live(sql, "2020-01-01 00:00:00"), 3600),
+        # The database's clock takes its place.
+        (backend.live(sql, str(wall(now())), refresh="1m"), 3600),
+    ]:
+        assert query["ttl_s"] == ttl_s
+        assert datetime.fromisoformat(query["expires_at"]) <= now() + timedelta(seconds=ttl_s + 2)

@@ -89,6 +89,21 @@ test("rows keep their identity through subscribing, patches and renewals", async
   assert.equal(page.clock.pending, 0);
 });
 
+test("a moving time makes each renewal another result, which follows without a break", async () => {
+  const next = [
+    { ...issue("b", 1, [1, 3]), id: "later", ttl_s: 60 },
+    { ...issue("c", 1, [3]), id: "latest", ttl_s: 60 },
+  ];
+  const { page, list } = await open(async () => next.shift());
+  await page.clock.advance(81_000);
+  page.last.say({ t: "patch", scope: "live:b", cursor: "h.r:2", drop: [["1"]] });
+  await page.clock.advance(54_000);
+  assert.deepEqual(requests(page), ["live:a h.r:1", "live:b h.r:1", "live:c h.r:1"]);
+  const states = new Set(list.seen.map((state) => summary({ get: () => state })));
+  assert.deepEqual([...states].slice(-2), ["ready 1,3", "ready 3"]);
+  assert.ok(list.seen.every(({ status }) => status === "ready"));
+});
+
 test("a page without a framework renders a view's query, and fetches it again", async () => {
   await import("@tidings/client/live");
   const page = new Page();

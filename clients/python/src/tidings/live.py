@@ -31,7 +31,7 @@ class LiveOptions(TypedDict, total=False):
     refresh: str
     """An interval such as `"1m"`. It allows the database's clock in the query."""
     fixed_time: bool
-    """Whether a parameter that is the current time keeps its value despite `refresh`."""
+    """True if times among the parameters are meant to stay fixed, and so need no early renewal."""
     connection: Mapping[str, object]
     """The state of the application's connection, which the ORM adapters read themselves.
 

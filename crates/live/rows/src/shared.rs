@@ -11,6 +11,7 @@ use matcher::{Caller, Grant, Limits, Matcher, OutputGuard, Query, RESTART_WAIT, 
 use mutex::lock;
 use prometheus_client::registry::Registry;
 use source::{Code, Fault};
+use sql::MovingBounds;
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
@@ -79,6 +80,8 @@ pub(crate) struct Shared {
     /// A copy of `capture`, while the holder of its lock only waits for the database.
     pub(crate) lent_capture: watch::Sender<Option<Capture>>,
     pub(crate) planning: Turns,
+    /// What is known of the times in posted statements.
+    pub(crate) moving_bounds: Mutex<MovingBounds>,
     /// Ends the stream, so that a new one reads every result again.
     pub(crate) restart: Notify,
     /// For handles and hidden primary keys, unless the configuration has secrets for them.
@@ -128,6 +131,7 @@ impl Shared {
             capture: tokio::sync::Mutex::default(),
             lent_capture: watch::Sender::default(),
             planning: Turns::new(limits.database.connections),
+            moving_bounds: Mutex::default(),
             restart: Notify::new(),
             default_key: OnceLock::new(),
             sleep: Sleep::new(limits.sleep_after),

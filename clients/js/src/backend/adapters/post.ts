@@ -26,7 +26,7 @@ interface Settings extends ServerOptions {
   ttl_s?: number;
   /** Allows the clock in the SQL. It advances in these steps, such as `"1m"`. */
   refresh?: string;
-  /** Whether a parameter that is the current time keeps its value despite `refresh`. */
+  /** True if times among the parameters are meant to stay fixed, and so need no early renewal. */
   fixed_time?: boolean;
   /** The Postgres `search_path`. The default is that of the ORM's connection. */
   schema?: string | readonly string[];

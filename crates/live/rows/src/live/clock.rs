@@ -1,8 +1,10 @@
-//! Lets a parameter that is the current time advance with `refresh`.
+//! Keeps the times in a posted statement from standing still: the current time advances with
+//! `refresh`, and any other that moves is replaced when the page renews its handle.
 
 use std::sync::Arc;
 
 use jiff::Timestamp;
+use mutex::lock;
 use serde_json::Value as Json;
 use source::Fault;
 use sql::{ClockCheck, ParamClass};
@@ -41,4 +43,11 @@ pub(super) async fn planned(
     *params = kept;
     let filled = form::planned(shared, statement, params).await?;
     Ok((filled, outcome.warnings))
+}
+
+/// True if the backend would probably compute other values for `filled` later.
+pub(super) fn has_moving_time(shared: &Shared, filled: &Filled, now: Timestamp) -> bool {
+    let sql = &filled.planned.statement.sql;
+    let dialect = filled.planned.query.catalog.dialect;
+    lock(&shared.moving_bounds).has_moving_time(sql, dialect, &filled.params, now)
 }

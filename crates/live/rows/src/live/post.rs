@@ -22,6 +22,8 @@ use crate::service::{QueryResult, Rows};
 
 const TTL_DEFAULT_S: u32 = 3_600;
 const TTL_MAX_S: u32 = 86_400;
+/// The lifetime of a handle whose statement has a time that moves with the application's clock.
+const TTL_MOVING_S: u32 = 60;
 const NAME_LEN_MAX: usize = 200;
 
 /// A statement that a backend has authorised for a user.
@@ -44,13 +46,14 @@ pub struct LiveRequest {
     tenant: Option<StringOrInteger>,
     /// The columns that identify a row, by name or by index from 0.
     key: Option<Vec<StringOrInteger>>,
-    /// How long the handle lasts: an hour by default, and at most a day.
+    /// How long the handle lasts: an hour by default, and at most a day. With a parameter such as
+    /// a week ago or today's date, it is at most a minute, unless `fixed_time` is true.
     ttl_s: Option<u32>,
     /// How often the result is read without a write, such as `1m`. It allows the clock in the SQL.
     #[serde(default, deserialize_with = "interval")]
     #[schemars(with = "Option<String>")]
     refresh: Option<Duration>,
-    /// Whether a parameter that is the current time keeps its value despite `refresh`.
+    /// True if the times among the parameters are meant to stay fixed, also with `refresh`.
     fixed_time: Option<bool>,
     /// The state of the application's connection. Postgres requires it; `{}` stands for ours.
     connection: Option<Connection>,
@@ -146,15 +149,20 @@ impl Rows {
         request
             .validate()
             .map_err(|detail| Fault::detailed(Code::BadBody, detail))?;
-        let ttl_s = request.ttl_s.unwrap_or(TTL_DEFAULT_S);
+        let mut ttl_s = request.ttl_s.unwrap_or(TTL_DEFAULT_S);
+        let is_fixed = request.fixed_time == Some(true);
         let issuer = caller.token_hash().filter(|_| !access.grants.is_dev());
         // Rounded up, so that it lasts for at least `ttl_s`.
-        let expires = access.now.as_second() + 1 + i64::from(ttl_s);
+        let expires = |ttl_s: u32| access.now.as_second() + 1 + i64::from(ttl_s);
         let issuer = issuer.map(|hash| hash.hex());
-        let (statement, grant, filled, warnings) = self
-            .plan_request(request, expires, issuer, access.now)
+        let (statement, mut grant, filled, warnings) = self
+            .plan_request(request, expires(ttl_s), issuer, access.now)
             .await
             .map_err(suggest_live_endpoint)?;
+        if !is_fixed && clock::has_moving_time(&self.0, &filled, access.now) {
+            ttl_s = ttl_s.min(TTL_MOVING_S);
+            grant.expires = expires(ttl_s);
+        }
         let key = &self.0.handle_keys()?[0];
         let handle = seal(key, &statement, &grant, &filled)?;
         let acquired = filled.acquire(&self.0, &grant)?;

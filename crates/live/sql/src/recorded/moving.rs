@@ -11,6 +11,9 @@
 //! | last Monday 00:00:00, or 09:41:27 | fixed | none of these holds |
 //!
 //! A fixed value that is taken for a moving one only widens a reach.
+//!
+//! A posted statement with a moving time gets a short handle, so that its page gets a new value.
+//! There, a recent date counts too, since it can be "today" or "the start of this month".
 
 use std::collections::{HashMap, VecDeque};
 use std::hash::{BuildHasher, RandomState};
@@ -38,6 +41,16 @@ const ZONE_OFFSET_MAX_S: f64 = 15.0 * 3_600.0;
 
 /// A number counts as a Unix time if it is within a year of the present.
 const UNIX_TIME_DISTANCE_MAX_S: f64 = 366.0 * 86_400.0;
+
+/// How long before it posts a statement a backend can have read its clock.
+const POSTING_DURATION: Duration = Duration::from_secs(10);
+
+/// The start of a day or an hour counts as a moving bound within this distance, which includes
+/// "30 days ago" and the start of this month in every time zone.
+const PERIOD_DISTANCE_MAX_S: f64 = 33.0 * 86_400.0;
+
+/// The start of today's date in UTC is this close, whichever zone has that date.
+const TODAY_DISTANCE_MAX_S: f64 = 86_400.0 + ZONE_OFFSET_MAX_S;
 
 /// The values that are kept of one parameter. A form can be used with several distances.
 const SAMPLES_MAX: usize = 4;
@@ -91,6 +104,32 @@ impl MovingBounds {
             }
         }
         moving
+    }
+
+    /// True if a statement that is posted `now` may have other `params` when it is posted again.
+    /// `sql` is that of its form.
+    pub fn has_moving_time(
+        &mut self,
+        sql: &str,
+        dialect: Dialect,
+        params: &[Json],
+        now: Timestamp,
+    ) -> bool {
+        let now_s = now.as_duration().as_secs_f64();
+        let time_of = |value: &Json| unix_date(value).or_else(|| unix_time(value, now_s));
+        if params.iter().all(|value| time_of(value).is_none()) {
+            return false;
+        }
+        let is_today = |unix_s: f64| (unix_s - now_s).abs() < TODAY_DISTANCE_MAX_S;
+        let is_period =
+            |unix_s: f64| unix_s % 60.0 == 0.0 && (unix_s - now_s).abs() < PERIOD_DISTANCE_MAX_S;
+        let outline = Outline::of(sql, dialect);
+        let indexes = outline.possible_bounds.iter();
+        let bounds = indexes.filter_map(|index| params.get(*index));
+        let moving = self.find(&outline, params, now - POSTING_DURATION, POSTING_DURATION);
+        !moving.is_empty()
+            || bounds.filter_map(time_of).any(is_period)
+            || params.iter().filter_map(unix_date).any(is_today)
     }
 
     /// True if `value` can be the time of its request, in any zone, truncated to whole seconds.
@@ -164,6 +203,13 @@ fn unix_time(value: &Json, now_s: f64) -> Option<f64> {
     };
     let mut candidates = [number, number / 1000.0].into_iter();
     candidates.find(|unix_s| (unix_s - now_s).abs() < UNIX_TIME_DISTANCE_MAX_S)
+}
+
+/// Reads a date such as `2026-01-02`, as its start in UTC.
+fn unix_date(value: &Json) -> Option<f64> {
+    let text = value.as_str();
+    let text = text.filter(|text| text.len() == "2026-01-02".len())?;
+    iso_time(&format!("{text}T00:00:00"))
 }
 
 /// A time without an offset counts as UTC.
