@@ -165,7 +165,7 @@ def test_a_query_has_the_rows_of_its_claims_across_a_crash(app, receiver):
     items = receiver.until("notes", op="snapshot")
     assert (names(items), rows_after(items)) == (["gap", "snapshot"], ["private"])
     # The webhook's permissions are its own.
-    assert app.http.get("/v1/documents/", headers=bearer({"sub": "ada"})).status_code == 401
+    assert app.http.get("/v1/documents/", headers=bearer({"sub": "ada"})).status_code == 403
 
 
 @sqlite

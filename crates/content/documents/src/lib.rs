@@ -91,7 +91,7 @@ pub use service::{
 pub use store::{Outage, Store, WriteOp};
 pub use summary::Summary;
 pub use title::DESCRIPTION_REVISION;
-pub use watch::DocumentSource;
+pub use watch::{DocumentSource, denial};
 
 /// What happened to a document.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]

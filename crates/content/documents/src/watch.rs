@@ -46,9 +46,10 @@ impl Source for DocumentSource {
             _ => Err(Fault::new(Code::ManyFeeds)),
         });
         let caller = client.principal.caller.clone();
+        let permissions = admit(scopes.collect::<Result<_, _>>()?, &caller, access);
         let watch: Arc<dyn Subscription> = Arc::new(Watch {
             store: self.0.clone(),
-            permissions: admit(scopes.collect::<Result<_, _>>()?, &caller, access)?,
+            permissions: permissions.map_err(|denied| denial(denied.into(), &client.principal))?,
             caller,
             min_gap: options.min_gap,
             inline: options.inline,
@@ -76,6 +77,17 @@ impl Source for DocumentSource {
             details: json!({ "documents": health.documents, "writable": writable }),
         }
     }
+}
+
+/// Replaces `unauthorized` for a signed-in user, whose valid credential grants no document.
+pub fn denial(fault: Fault, principal: &Principal) -> Fault {
+    let is_user = principal.caller.is_anonymous() && !principal.claims.is_anonymous();
+    if fault.code != Code::Unauthorized || !is_user {
+        return fault;
+    }
+    let detail = "a JWT or a login grants no document; use a token from `tidings token add`, or \
+                  list the path in `documents.public` to let anyone read it";
+    Fault::detailed(Code::NotPermitted, detail)
 }
 
 fn admit(
@@ -154,8 +166,9 @@ impl Subscription for Watch {
         if principal.caller == self.caller {
             return Ok(None);
         }
+        let permissions = admit(self.scopes().collect(), &principal.caller, access);
         Ok(Some(Arc::new(Self {
-            permissions: admit(self.scopes().collect(), &principal.caller, access)?,
+            permissions: permissions.map_err(|denied| denial(denied.into(), principal))?,
             caller: principal.caller.clone(),
             ..self.clone()
         })))

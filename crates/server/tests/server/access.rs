@@ -6,10 +6,12 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
 
+use serde_json::json;
 use testkit::process::{ServerProcess, ask, wait_for};
 
 use crate::relay::relay;
 use crate::token::{printed, said, token};
+use crate::web_callers::{self, SECRET, in_an_hour, web_token};
 
 const TIDINGS: &str = env!("CARGO_BIN_EXE_tidings");
 const DOCUMENT: &str = "/v1/documents/private/deep/a.md";
@@ -256,4 +258,36 @@ fn an_unreadable_lost_and_found_directory_is_ignored() {
         output.status.success() && data.join("a.md").is_symlink(),
         "{output:?}"
     );
+}
+
+#[test]
+fn a_valid_jwt_is_not_called_invalid_where_documents_need_a_token() {
+    let dir = tempfile::tempdir().unwrap();
+    let data = dir.path().join("data");
+    add_token(&data, "admin", "/**");
+    let server = web_callers::start(&dir, &format!("auth.jwt_secret = {SECRET:?}\n"));
+    let jwt = web_token(SECRET, &json!({ "sub": "ada", "exp": in_an_hour() }));
+    for (method, path) in [("GET", DOCUMENT), ("PUT", DOCUMENT), ("GET", "/v1/search")] {
+        let (status, body) = server.web(method, path, &jwt, "").unwrap();
+        assert!(status == 403 && body.contains("a JWT or a login"), "{body}");
+        assert_eq!(server.web(method, path, "", "").unwrap().0, 401);
+    }
+    let frames = web_callers::subscribe(&server, &jwt, "doc:/private/");
+    assert!(frames.contains("a JWT or a login"), "{frames}");
+}
+
+#[test]
+fn a_search_of_a_protected_root_names_the_cause_and_the_fix() {
+    let dir = tempfile::tempdir().unwrap();
+    let data = dir.path().join("data");
+    add_token(&data, "admin", "/**");
+    let tenant = add_token(&data, "tenant", "/private/**");
+    let server = ServerProcess::start(TIDINGS, &data, &[]);
+    server.web("PUT", DOCUMENT, &tenant, "tea").unwrap();
+    for path in ["/v1/search?q=tea", "/v1/lookup", "/v1/documents/"] {
+        let (status, body) = server.web("GET", path, &tenant, "").unwrap();
+        assert!(status == 403 && body.contains("such as `/**`"), "{body}");
+    }
+    let own = server.web("GET", "/v1/search?q=tea&in=/private/", &tenant, "");
+    assert_eq!(own.unwrap().0, 200);
 }

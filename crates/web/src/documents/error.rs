@@ -3,9 +3,36 @@
 use documents::{DraftError, MetadataError, ReadError, ServiceError, WriteError};
 use idempotency::KeyError;
 use source::{Code, Fault, RETRY_SOON};
+use tidings_http::answer::Answer;
+
+use crate::app::Call;
 
 const NEEDS_TOKEN: &str = "outside development mode (`--dev`), documents need a token from \
     `tidings token add`; `documents.public` lists the paths that anyone can read";
+
+const DIRECTORY_DENIED: &str = "the token's `--read` does not cover this directory; name one \
+    that it covers, as in `in=/tenants/acme/`. A directory above those can be listed and searched \
+    only while no token's `--read`, such as `/**`, protects it";
+
+/// Like [`fault`], for a listing or a search.
+pub(super) fn directory_fault(error: ServiceError) -> Fault {
+    match error {
+        ServiceError::Denied(auth::Denied::NotPermitted) => {
+            Fault::detailed(Code::NotPermitted, DIRECTORY_DENIED)
+        }
+        error => fault(error),
+    }
+}
+
+/// Runs `handler`, whose errors do not know whether the caller is a signed-in user.
+pub(super) async fn handle<F>(call: Call, handler: impl FnOnce(Call) -> F) -> Result<Answer, Fault>
+where
+    F: Future<Output = Result<Answer, Fault>>,
+{
+    let principal = call.principal.clone();
+    let result = handler(call).await;
+    result.map_err(|fault| documents::denial(fault, &principal))
+}
 
 pub(crate) fn fault(error: ServiceError) -> Fault {
     use ServiceError::{Contended, Denied, Idempotency, InvalidETag, Precondition, Read, Write};

@@ -35,7 +35,7 @@ pub(crate) const ROUTES: &[Route] = &[Route {
         headers: &["Tidings-Cursor"],
     }],
     errors: SEARCH_ERRORS,
-    handler: |call| Box::pin(links(call)),
+    handler: |call| Box::pin(super::handle(call, links)),
     ..Route::BLANK
 }];
 

@@ -10,7 +10,7 @@ use tidings_http::answer::{self, Body};
 use wire::attachment::is_attachment;
 use wire::{Cursor, DocPath, ListCursor, limits};
 
-use super::error::fault;
+use super::error::{directory_fault, fault};
 use super::json;
 use super::read::CURSOR;
 use crate::app::Call;
@@ -22,7 +22,9 @@ pub(super) fn directory(
     cursor: &Cursor,
 ) -> Result<Response<Body>, Fault> {
     let (service, caller) = (&call.app.documents, &call.principal.caller);
-    service.check_directory(caller, path).map_err(fault)?;
+    service
+        .check_directory(caller, path)
+        .map_err(directory_fault)?;
     let include_archived = call.query.flag("archived")?;
     let after = call
         .query

@@ -6,7 +6,7 @@ use tidings_http::answer::Answer;
 use tidings_http::blocking;
 use wire::limits;
 
-use super::error::fault;
+use super::error::directory_fault;
 use super::listing::at;
 use super::{json, parse_target};
 use crate::app::Call;
@@ -38,7 +38,7 @@ pub(super) async fn lookup(call: Call) -> Result<Answer, Fault> {
         };
         Ok(at(&body.cursor, &body))
     });
-    Ok(searching.await?.map_err(fault)?.into())
+    Ok(searching.await?.map_err(directory_fault)?.into())
 }
 
 /// Combines `terms` with the filter and the limit of the request.

@@ -22,6 +22,7 @@ use wire::{PathError, Target, limits};
 use crate::app::{Call, Route};
 
 pub(crate) use error::fault;
+use error::handle;
 pub(crate) use read::read_attachment;
 pub(crate) use write::render_written;
 
@@ -167,7 +168,7 @@ pub(crate) const ROUTES: &[Route] = &[
             Code::NotPermitted,
             Code::StoreUnavailable,
         ],
-        handler: |call| Box::pin(read::read(call)),
+        handler: |call| Box::pin(handle(call, read::read)),
         ..Route::BLANK
     },
     Route {
@@ -182,7 +183,7 @@ pub(crate) const ROUTES: &[Route] = &[
         body: Some(Content::text("text/markdown")),
         answers: &[CREATED, UNCHANGED],
         errors: WRITE_ERRORS,
-        handler: |call| Box::pin(write::write(call, Action::Publish)),
+        handler: |call| Box::pin(handle(call, |call| write::write(call, Action::Publish))),
         ..Route::BLANK
     },
     Route {
@@ -206,7 +207,7 @@ pub(crate) const ROUTES: &[Route] = &[
         body: Some(Content::text("text/markdown")),
         answers: &[CREATED, UNCHANGED],
         errors: WRITE_ERRORS,
-        handler: |call| Box::pin(write::change(call)),
+        handler: |call| Box::pin(handle(call, write::change)),
         ..Route::BLANK
     },
     Route {
@@ -218,7 +219,7 @@ pub(crate) const ROUTES: &[Route] = &[
         parameters: &[PATH, EXPECT, IF_MATCH, IF_NONE_MATCH, KEY],
         answers: &[UNCHANGED],
         errors: WRITE_ERRORS,
-        handler: |call| Box::pin(write::write(call, Action::Archive)),
+        handler: |call| Box::pin(handle(call, |call| write::write(call, Action::Archive))),
         ..Route::BLANK
     },
     Route {
@@ -246,7 +247,7 @@ pub(crate) const ROUTES: &[Route] = &[
             headers: &["Tidings-Cursor"],
         }],
         errors: SEARCH_ERRORS,
-        handler: |call| Box::pin(lookup::lookup(call)),
+        handler: |call| Box::pin(handle(call, lookup::lookup)),
         ..Route::BLANK
     },
 ];

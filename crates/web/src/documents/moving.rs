@@ -47,7 +47,7 @@ pub(crate) const ROUTES: &[Route] = &[Route {
         headers: &["Tidings-Cursor"],
     }],
     errors: WRITE_ERRORS,
-    handler: |call| Box::pin(move_document(call)),
+    handler: |call| Box::pin(super::handle(call, move_document)),
     ..Route::BLANK
 }];
 

@@ -9,9 +9,10 @@ use tidings_http::blocking;
 use tidings_http::route::{Content, Parameter, Reply, Shape};
 use wire::Cursor;
 
+use super::error::directory_fault;
 use super::listing::at;
 use super::lookup::{ANY, question};
-use super::{BELOW, FILTER, LIMIT, SEARCH_ERRORS, WITH_TAG, WITH_TYPE, fault, parse_target};
+use super::{BELOW, FILTER, LIMIT, SEARCH_ERRORS, WITH_TAG, WITH_TYPE, parse_target};
 use crate::app::{Call, Route};
 use crate::schema;
 
@@ -36,7 +37,7 @@ pub(crate) const ROUTES: &[Route] = &[Route {
         headers: &["Tidings-Cursor"],
     }],
     errors: SEARCH_ERRORS,
-    handler: |call| Box::pin(search(call)),
+    handler: |call| Box::pin(super::handle(call, search)),
     ..Route::BLANK
 }];
 
@@ -105,7 +106,7 @@ async fn search(call: Call) -> Result<Answer, Fault> {
         Ok(at(&body.cursor, &body))
     });
     Ok(context
-        .reserve(searching.await?.map_err(fault)?)
+        .reserve(searching.await?.map_err(directory_fault)?)
         .await?
         .into())
 }
