@@ -250,3 +250,14 @@ def test_dev_follows_the_file_and_the_schema(app):
     app.sql("alter table notes add column body text")
     wait_for(lambda: "body" in types.read_text())
     assert app.run("types") == (0, types.read_text())
+
+
+@only("sqlite")
+def test_a_failed_reload_names_the_database_keys_that_it_has_not_used(app):
+    start(app, query("tasks"))
+    app.expected_warnings += ["reload failed", "restart the server to apply"]
+    app.configure(query("tasks", table="missing"))
+    with (app.folder / "tidings.toml").open("a") as file:
+        file.write('settings = { "app.tenant" = "claims.tenant" }\n')
+    code, output = app.run("reload", "--admin", app.admin)
+    assert code == 2 and "does not apply database.settings; restart the server" in output

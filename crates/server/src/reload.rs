@@ -56,6 +56,16 @@ impl ReloadReport {
         (!keys.is_empty()).then(|| format!("restart the server to apply {keys}"))
     }
 
+    /// Adds to each problem the changed keys of `[database]`, which may be meant to fix it, but
+    /// were not used for planning.
+    pub(crate) fn explain_unapplied_keys(&mut self) {
+        let keys = self.needs_restart.iter().map(String::as_str);
+        let keys = Vec::from_iter(keys.filter(|key| key.starts_with("database."))).join(", ");
+        for problem in self.problems.iter_mut().filter(|_| !keys.is_empty()) {
+            *problem += &format!(" (a reload does not apply {keys}; restart the server)");
+        }
+    }
+
     /// What else remains for the operator to do.
     pub(crate) fn warnings(&self) -> Vec<String> {
         let mut warnings = self.declaration_warnings.clone();

@@ -379,7 +379,7 @@ fn unfilled(name: &str) -> String {
     format!(
         "a policy or a function reads the setting `{name}`, which has no value for the caller; in \
          `database.settings`, write \"{name}\" = \"claims.NAME\", or \"{name}\" = \"\" to leave it \
-         unset"
+         unset, and restart the server"
     )
 }
 

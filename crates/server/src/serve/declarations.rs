@@ -104,6 +104,7 @@ impl<'a> Reloader<'a> {
             let mut report = ReloadReport::default();
             if let Err(error) = self.reload(&mut report).await {
                 report.problems = engine::problems(&error);
+                report.explain_unapplied_keys();
             }
             self.status.configuration(report.problems.first().cloned());
             if !is_automatic || !report.changes.is_empty() || report != last {
