@@ -57,7 +57,7 @@ pub(super) async fn run(args: &InitArgs) -> anyhow::Result<()> {
         return Box::pin(site::run(site, &path, &settings, args.json)).await;
     }
     let mut warnings = Vec::new();
-    let database = if settings.uses_database() {
+    let mut database = if settings.uses_database() {
         engine::open(&settings)?
     } else {
         let sqlite_file = find_sqlite()?;
@@ -65,9 +65,14 @@ pub(super) async fn run(args: &InitArgs) -> anyhow::Result<()> {
         settings.use_sqlite(&sqlite_file);
         engine::create(&settings)?
     };
-    let url = settings.database()?;
     let catalog = database.catalog().await?;
-    let mut template = Template::new(url.to_string(), &catalog);
+    let mut template = Template::new(settings.database()?.to_string(), &catalog);
+    if let Some(zone) = template.time_zone {
+        // The warnings must be those for the new file.
+        settings.time_zone = Some(zone.to_owned());
+        database = engine::open(&settings)?;
+    }
+    let url = settings.database()?;
     let config = Settings::of_text(&file, &template.to_string(), &[])?.rows()?;
     let schema = Schema::load(&*database, &config, &settings.query_limits).await?;
     for problem in &schema.problems {
@@ -91,6 +96,11 @@ pub(super) async fn run(args: &InitArgs) -> anyhow::Result<()> {
     for warning in warnings {
         say!("warning: {}", printable(&warning));
     }
+    print_next_steps(&queries, &file);
+    Ok(())
+}
+
+fn print_next_steps(queries: &[&str], file: &str) {
     match queries.first() {
         None => say!("It declares no queries yet; its comments say why, and how to add one."),
         Some(first) => say!(
@@ -105,7 +115,6 @@ pub(super) async fn run(args: &InitArgs) -> anyhow::Result<()> {
             },
         ),
     }
-    Ok(())
 }
 
 /// Says where to put the password, which the file omits.

@@ -14,6 +14,9 @@ const FRAMEWORK_PREFIXES: &str = "_ action_mailbox_ active_storage_ alembic_ ar_
     oban_ schema_migrations sequelize socialaccount_ solid_ spatial_ref_sys";
 const FRAMEWORK_TABLES: [&str; 3] = ["cache", "cache_locks", "migrations"];
 
+/// Only Django and Rails have these tables, and both set their connections to UTC.
+const UTC_FRAMEWORK_TABLES: [&str; 2] = ["ar_internal_metadata", "django_migrations"];
+
 /// These suggest a credential anywhere in a name.
 const SECRET_PARTS: &str = "accesskey apikey backupcode cookie credential encrypted passcode \
     passphrase passw privatekey recoverycode secret session token";
@@ -52,6 +55,8 @@ const RECORDINGS: &str = "
 /// `Display` writes it as TOML.
 pub(super) struct Template {
     url: String,
+    /// The zone of the application's connections, if its framework is recognised.
+    pub(super) time_zone: Option<&'static str>,
     introduction: &'static str,
     queries: BTreeMap<String, Query>,
     /// The tables without a query, each with the reason.
@@ -89,6 +94,7 @@ impl Template {
         }
         Self {
             url,
+            time_zone: time_zone(catalog),
             introduction,
             queries,
             skipped,
@@ -115,10 +121,17 @@ impl fmt::Display for Template {
              # TIDINGS_DATABASE_URL overrides this. Use it for a URL that contains a password.\n\
              url = {}\n\
              # Send arrays, timestamps and computed JSON in their JSON forms.\n\
-             values = \"json\"\n{}",
+             values = \"json\"\n",
             Value::from(&*self.url),
-            self.introduction
         )?;
+        if let Some(zone) = self.time_zone {
+            writeln!(
+                f,
+                "# The zone of your framework's connections. Change it if Django has `USE_TZ = \
+                 False`,\n# or Rails has `default_timezone = :local`.\ntime_zone = \"{zone}\""
+            )?;
+        }
+        f.write_str(self.introduction)?;
         for (name, Query { sql, omitted }) in &self.queries {
             writeln!(f, "\n[queries.{name}]")?;
             if !omitted.is_empty() {
@@ -136,6 +149,15 @@ impl fmt::Display for Template {
         self.skipped
             .iter()
             .try_for_each(|table| writeln!(f, "#   {}", printable(table)))
+    }
+}
+
+fn time_zone(catalog: &Catalog) -> Option<&'static str> {
+    let mut tables = catalog.tables.iter();
+    let uses_utc = tables.any(|table| UTC_FRAMEWORK_TABLES.contains(&table.name.as_str()));
+    match catalog.dialect {
+        Dialect::Postgres => uses_utc.then_some("UTC"),
+        Dialect::Mysql | Dialect::Sqlite => None,
     }
 }
 

@@ -136,6 +136,7 @@ fn readiness_follows_postgres_and_its_password_is_never_shown() {
     project.sql(APPLICATION);
     let mut shown = project.exits(0, "init").concat() + &project.read("tidings.toml");
     assert_contains(&shown, "the password was not saved");
+    assert_contains(&shown, "\ntime_zone = \"UTC\"\n");
     let server = project.serve(&["--dev"]);
     assert_eq!(project.ok("query get order"), "id\tuser\n1\tada\n");
     server.expect_warnings(DATABASE_OUTAGE);
