@@ -148,3 +148,30 @@ fn a_change_that_its_face_withholds_moves_the_position_all_the_same() {
     drop(subscription.next());
     assert_eq!(subscription.position(), cursor(2));
 }
+
+#[test]
+fn a_cursor_among_the_numbers_that_the_source_skipped_is_refused() {
+    #[derive(Debug)]
+    struct Skipping;
+
+    impl feed::Change for Skipping {
+        const SKIP_MIN: Option<u64> = Some(10);
+
+        fn name(&self) -> &str {
+            "/a"
+        }
+    }
+
+    let feed = feed::Feed::new(epoch("e1"), Seq::ZERO, RING_LEN);
+    for seq in [1, 5, 20] {
+        feed.publish_at(Seq::new(seq), Skipping).unwrap();
+    }
+    // A relay learns only the position of a change that it may not read.
+    feed.advance(Seq::new(40));
+    for since in 0..=40 {
+        let resumed = feed.subscribe(prefix("/"), Some(&cursor(since)), &Outlet::new());
+        let is_skipped = (6..19).contains(&since) || (21..39).contains(&since);
+        let reason = resumed.err().map(|refused| refused.reason);
+        assert_eq!(reason, is_skipped.then_some(GapReason::Ahead), "{since}");
+    }
+}

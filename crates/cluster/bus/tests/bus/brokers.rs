@@ -217,6 +217,19 @@ async fn a_journal_of_format_1_is_read_and_another_format_begins_a_new_epoch() {
 }
 
 #[tokio::test]
+async fn a_journal_whose_numbers_are_used_up_begins_a_new_epoch() {
+    let disk = CrashingDisk::new();
+    let (config, epoch) = (journal::Config::new("journal"), Epoch::from_random([1; 6]));
+    let first = Seq::new(u64::MAX / 16);
+    journal::Journal::create(Arc::new(disk.clone()), config, epoch, first).unwrap();
+    let broker = journal(&disk, 2, 1 << 20).unwrap();
+    assert_eq!(Recorder::of(&broker).await.entries(), []);
+    let published = broker.publish("a".into(), None).await.unwrap();
+    let expected = Cursor::new(Epoch::from_random([2; 6]), Seq::new(16));
+    assert_eq!(published.cursor, expected);
+}
+
+#[tokio::test]
 async fn the_jetstream_broker_behaves() {
     testkit::needs!("nats");
     let nats = Nats::shared();

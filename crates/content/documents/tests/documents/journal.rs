@@ -53,6 +53,37 @@ fn a_copy_that_was_put_back_begins_a_new_epoch() {
 }
 
 #[test]
+fn a_disk_that_was_rolled_back_resumes_only_the_cursors_that_it_contains() {
+    let small = Config {
+        checkpoint_every: 5,
+        segment_bytes_max: 1024,
+        ..config(64)
+    };
+    let mut disk = CrashingDisk::new();
+    let store = open_disk(&disk, small.clone()).expect("opens");
+    publish_many(&store, 0..20);
+    let snapshot = disk.kill();
+    publish_many(&store, 20..22);
+    let mut lost = vec![head(&store)];
+    let store = open_disk(&disk.kill(), small.clone()).expect("opens");
+    publish_many(&store, 22..24);
+    lost.push(head(&store));
+
+    disk = snapshot;
+    for count in [30, 40, 50] {
+        let store = open_disk(&disk, small.clone()).expect("opens");
+        publish_many(&store, count..count + 10);
+        let replayed = told(&store, &at(&store, 0)).expect("resumes");
+        assert_eq!(replayed.len(), count);
+        for cursor in &lost {
+            let gap = told(&store, cursor).expect_err("resyncs");
+            assert_eq!(gap.reason, GapReason::Ahead);
+        }
+        disk = disk.kill();
+    }
+}
+
+#[test]
 fn a_cursor_above_the_head_is_told_at_once() {
     let disk = CrashingDisk::new();
     let store = open_disk(&disk, config(4096)).expect("opens");

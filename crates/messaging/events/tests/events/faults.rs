@@ -3,10 +3,12 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command as Process;
+use std::sync::Arc;
 
 use events::{Effect, EventLog, LogOptions, OpenError, Recovery, Write};
 use source::{Code, Fault};
 use tempfile::TempDir;
+use testkit::disk::CrashingDisk;
 use wire::Cursor;
 
 use crate::model::{Model, history};
@@ -244,6 +246,39 @@ fn a_new_epoch_accepts_a_journal_that_was_overwritten_with_an_older_one() {
         read_to_end(&log, Some(lost)).unwrap_err().code,
         Code::CursorInvalid
     );
+}
+
+#[test]
+fn a_disk_that_was_rolled_back_accepts_only_the_cursors_that_it_contains() {
+    let open_on = |disk: &CrashingDisk| {
+        let (disk, index) = (Arc::new(disk.clone()), tempfile::tempdir().unwrap());
+        let log = EventLog::open_on(disk, index.path(), &config(), Recovery::Normal, &mut |_| {});
+        (log.unwrap(), index)
+    };
+    let write = |log: &EventLog| append(log, "x/y/z", "1").unwrap();
+    let disk = CrashingDisk::new();
+    let (log, _index) = open_on(&disk);
+    let mut kept = vec![write(&log)];
+    let snapshot = disk.kill();
+    let mut lost = vec![write(&log)];
+    let (log, _index) = open_on(&disk.kill());
+    lost.push(write(&log));
+
+    let mut disk = snapshot;
+    for _ in 0..3 {
+        let (log, _index) = open_on(&disk);
+        assert_eq!(Some(&head(&log)), kept.last());
+        kept.push(write(&log));
+        for cursor in &kept {
+            read_to_end(&log, Some(cursor.clone())).unwrap();
+        }
+        for cursor in &lost {
+            let fault = read_to_end(&log, Some(cursor.clone())).unwrap_err();
+            assert_eq!(fault.members["reason"], "epoch");
+        }
+        log.close();
+        disk = disk.kill();
+    }
 }
 
 #[test]

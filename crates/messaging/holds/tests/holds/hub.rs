@@ -305,6 +305,27 @@ fn open_at(disk: &CrashingDisk, new: u8, seconds: i64) -> Option<Hub> {
 }
 
 #[test]
+fn a_disk_that_was_rolled_back_resumes_only_the_cursors_that_it_contains() {
+    let disk = CrashingDisk::new();
+    let hub = open(&disk, 1).unwrap();
+    let kept = publish(&hub, "a", "kept").seq.get();
+    let snapshot = disk.kill();
+    let same_run = publish(&hub, "a", "lost").seq.get();
+    let next_run = publish(&open(&disk.kill(), 2).unwrap(), "a", "lost");
+
+    let (mut disk, mut later) = (snapshot, Vec::new());
+    for _ in 0..2 {
+        let hub = open(&disk, 3).unwrap();
+        later.extend(["x", "y"].map(|data| publish(&hub, "a", data).seq.get()));
+        assert_eq!(return_to(&hub, &["a"], kept), Ok(later.clone()));
+        for lost in [same_run, next_run.seq.get()] {
+            assert_eq!(return_to(&hub, &["a"], lost), Err(GapReason::Ahead));
+        }
+        disk = disk.kill();
+    }
+}
+
+#[test]
 fn a_publisher_that_asks_again_after_a_crash_is_known_for_a_minute() {
     let disk = CrashingDisk::new();
     let paid = || parse_items(br#"{"items":[{"channel":"a","id":"paid","event":{"data":"1"}}]}"#);
