@@ -29,6 +29,8 @@ enum Origin {
     Parameter,
     /// It is this many joins away from such a read.
     Joins(usize),
+    /// That equality is only a part of a condition, such as a branch of OR.
+    PartlyParameter,
 }
 
 /// A condition on several reads.
@@ -58,10 +60,11 @@ pub(super) fn find(
             .map(|restriction| restriction.origin)
             .min();
         let mut roots = BTreeSet::new();
-        // Of two reads that are only joined, one must be within the other's restriction.
+        // Of two reads that are only joined or partly restricted, one must be within the other's
+        // restriction.
         restrictions.retain(|restriction| match restriction.origin {
             origin if Some(origin) != first => false,
-            Origin::Joins(_) => roots.insert(restriction.root),
+            Origin::Joins(_) | Origin::PartlyParameter => roots.insert(restriction.root),
             Origin::Parameter | Origin::Policy => true,
         });
     }
@@ -74,6 +77,7 @@ impl Restriction {
         let root = path.root.filter(|_| path.is_direct)?;
         let mut conditions = path.policy(root);
         let is_in_policy = conditions.iter().any(|term| term.reads().contains(&read));
+        let mut is_equated = false;
         let mut links = Vec::new();
         for (expr, block) in path.all_conditions() {
             let term = path.term(expr, block);
@@ -83,6 +87,7 @@ impl Restriction {
                 .iter()
                 .any(|part| equates_param(expansion, part, params))
             {
+                is_equated |= reads.contains(&read) && equates_param(expansion, expr, params);
                 conditions.push(term);
             } else if reads.len() > 1 {
                 let term = Some(term);
@@ -93,7 +98,8 @@ impl Restriction {
         add_hidden_links(expansion, read, &tested, &mut links);
         let origin = match distance(read, &tested, &links)? {
             0 if is_in_policy => Origin::Policy,
-            0 => Origin::Parameter,
+            0 if is_equated => Origin::Parameter,
+            0 => Origin::PartlyParameter,
             joins => Origin::Joins(joins),
         };
         remove_dead_ends(&mut links, |other| other == read || tested.contains(&other));

@@ -150,6 +150,9 @@ async fn a_table_is_also_restricted_through_a_join_or_a_parameter() {
     let by_kind = |outer: &str, inner: &str| {
         format!("select {outer}, (select max(title) from {inner}) from notes where kind = :kind")
     };
+    let self_join = |condition: &str| {
+        format!("select b.title from notes n join notes b on {condition} where n.kind = :kind")
+    };
     let kinds = "claims.kinds contains params.kind";
     let member = "params.kind in (select team from members where login = claims.sub)";
     let latest = "select (select max(title) from issues) from issues i \
@@ -171,6 +174,9 @@ async fn a_table_is_also_restricted_through_a_join_or_a_parameter() {
             PROJECT,
             "users",
         ),
+        (self_join("b.kind = :kind or b.id = n.id"), kinds, "notes"),
+        (self_join("not (b.kind = :kind)"), kinds, "notes"),
+        (self_join("b.kind = :kind"), kinds, ""),
         (by_kind("id", "notes"), kinds, "notes"),
         (by_kind("id", "notes where kind = :kind"), kinds, ""),
         (by_kind("id", "notes where kind = :kind"), member, ""),
