@@ -14,11 +14,13 @@
 //! 2. `usage` collects those for one declaration, while it is planned.
 //! 3. [`Tenants`] learns the tenant columns from all declarations, and judges each.
 //! 4. `ties` finds the reads that belong to the caller's tenant.
+//! 5. `parents` checks the foreign keys that lead to tables of tenants.
 //!
 //! Unlike the rest of `escape`, this errs towards accepting. It trusts that a key leads to a row of
 //! the same tenant, and does not judge a statement that the binder has not understood.
 
 mod conditions;
+mod parents;
 mod ties;
 mod usage;
 
@@ -50,6 +52,8 @@ pub struct Tenants<'a> {
     keys: BTreeMap<TableId, Vec<Vec<usize>>>,
     /// The table that each foreign key refers to.
     parents: BTreeMap<(TableId, usize), TableId>,
+    /// True if a declaration equates `claims.sub` with a column that is unique only in a tenant.
+    is_subject_ambiguous: bool,
 }
 
 impl<'a> Tenants<'a> {
@@ -70,6 +74,7 @@ impl<'a> Tenants<'a> {
             restricted: restricting.map(|((table, _), _)| *table).collect(),
             keys: BTreeMap::new(),
             parents: BTreeMap::new(),
+            is_subject_ambiguous: false,
         };
         if found.is_empty() {
             return Ok(tenants);
@@ -86,6 +91,7 @@ impl<'a> Tenants<'a> {
                     .insert(&catalog.tables[table].columns[column].name);
             }
         }
+        tenants.is_subject_ambiguous = uses.iter().any(|usage| tenants.shows_ambiguity(usage));
         Ok(tenants)
     }
 
@@ -98,15 +104,26 @@ impl<'a> Tenants<'a> {
             // A declaration without a role needs `bypass_row_security` for such a table.
             let is_bypassed = self.catalog.tables[read.table].has_row_security && !usage.has_role;
             let is_listed = usage.unfiltered_tables.contains(&read.table);
-            let column = self.tenant_columns(read.table).next();
-            let Some(column) = column.filter(|_| !read.is_secured && !is_bypassed && !is_listed)
-            else {
+            if is_bypassed || is_listed {
                 continue;
-            };
+            }
             let ties = Ties::new(self, usage, &read.conditions);
-            let own_fixes = self.fixes(id, read, column, &ties);
+            for (parent, fix) in self.unchecked_parents(usage, read, &ties) {
+                is_refused |= self.is_open_to_all(usage, read, parent);
+                tables.insert(parent);
+                fixes.push(fix);
+            }
+            let own_fixes = match self.tenant_columns(read.table).next() {
+                Some(_) if read.is_secured => Vec::new(),
+                Some(column) => self.fixes(id, read, column, &ties),
+                None => {
+                    let fix = self.unrestricted_child(usage, id, &ties);
+                    is_refused |= fix.is_some();
+                    Vec::from_iter(fix)
+                }
+            };
             if !own_fixes.is_empty() {
-                is_refused |= self.is_known_leak(usage, id, &ties);
+                is_refused |= self.is_known_leak(usage, id, read.table, &ties);
                 tables.insert(read.table);
                 fixes.extend(own_fixes);
             }
@@ -168,24 +185,34 @@ impl<'a> Tenants<'a> {
         fixes
     }
 
+    fn shows_ambiguity(&self, usage: &TenantUse) -> bool {
+        usage.reads.iter().any(|(&id, read)| {
+            let ties = Ties::new(self, usage, &read.conditions);
+            ties.subject_columns(id).any(|column| {
+                let mut tenant_columns = self.tenant_columns(read.table);
+                !self.is_key(read.table, &[column])
+                    && tenant_columns.any(|tenant| self.is_key(read.table, &[tenant, column]))
+            })
+        })
+    }
+
     /// True if a read that is not tied to the tenant is a mistake, even in a declaration that never
-    /// names the tenant.
-    fn is_known_leak(&self, usage: &TenantUse, id: ReadId, ties: &Ties<'_>) -> bool {
-        let Read {
-            table,
-            conditions,
-            row,
-            ..
-        } = &usage.reads[&id];
-        let has_ambiguous_user = |column: usize| {
-            ties.are_equal(&Operand::Column(id, column), &Operand::Subject)
-                && self
-                    .tenant_columns(*table)
-                    .any(|tenant| self.is_key(*table, &[tenant, column]))
-        };
-        let mut columns = 0..self.catalog.tables[*table].columns.len();
-        *row == Row::Existing && columns.any(has_ambiguous_user)
-            || usage.admits_every_user && self.restricted.contains(table) && !conditions.tests_claim
+    /// names the tenant. `table` is its own, or a parent that has the tenant column.
+    fn is_known_leak(
+        &self,
+        usage: &TenantUse,
+        id: ReadId,
+        table: TableId,
+        ties: &Ties<'_>,
+    ) -> bool {
+        let read = &usage.reads[&id];
+        let finds_user = read.row == Row::Existing && ties.subject_columns(id).next().is_some();
+        finds_user && self.is_subject_ambiguous || self.is_open_to_all(usage, read, table)
+    }
+
+    /// True if no claim restricts `read`, although another declaration restricts `table` by tenant.
+    fn is_open_to_all(&self, usage: &TenantUse, read: &Read, table: TableId) -> bool {
+        usage.admits_every_user && self.restricted.contains(&table) && !read.conditions.tests_claim
     }
 
     fn add_keys(&mut self, id: TableId, keys: &database::Keys) {

@@ -18,6 +18,8 @@ const SCHEMA: &str = "
         author text);
     create table likes (id integer primary key, tenant text, note integer references notes);
     create table labels (note integer, tag integer, primary key (note, tag));
+    create table files (id integer primary key, note integer not null references notes,
+        author text);
     create table tags (id integer primary key, tenant text);
     create table points (tenant text, sub text, total integer, primary key (tenant, sub));
     create view authors as select note, author from comments";
@@ -42,11 +44,15 @@ async fn plan(fixture: &Fixture, sql: &str, policy: &str, unfiltered: &[String])
     plan.expect(sql).tenant_use
 }
 
-/// Each case has the table that is refused, or `""`. The printed line must be enough to accept it.
-/// Other declarations restrict `notes` and `tenants` by the tenant.
 async fn assert_refusals(cases: &[(impl AsRef<str>, &str, &str)]) {
+    assert_refusals_beside("select id from notes n", cases).await;
+}
+
+/// Each case has the table that is refused, or `""`. The printed line must be enough to accept it.
+/// Other declarations restrict `query` and `tenants` by the tenant.
+async fn assert_refusals_beside(query: &str, cases: &[(impl AsRef<str>, &str, &str)]) {
     let fixture = Fixture::new(SCHEMA).await;
-    let notes = plan(&fixture, "select id from notes n", TENANT, &[]).await;
+    let other = plan(&fixture, query, TENANT, &[]).await;
     let own = plan(
         &fixture,
         "select name from tenants",
@@ -56,7 +62,7 @@ async fn assert_refusals(cases: &[(impl AsRef<str>, &str, &str)]) {
     .await;
     let refusal = async |sql: &str, policy: &str, unfiltered: &[String]| {
         let usage = plan(&fixture, sql, policy, unfiltered).await;
-        let uses = [&*notes, &*own, &*usage];
+        let uses = [&*other, &*own, &*usage];
         let tenants = Tenants::find(&fixture.database, &fixture.catalog, "tenant", &uses);
         tenants.await.unwrap().refusal(&usage)
     };
@@ -259,6 +265,52 @@ async fn a_declaration_without_the_claim_is_refused_only_on_evidence() {
         ),
         ("select id from tags", USER, ""),
         ("select id from countries", USER, ""),
+    ])
+    .await;
+}
+
+#[tokio::test]
+async fn a_subject_that_repeats_across_tenants_restricts_no_table() {
+    let profile = "select id from users n where n.sub = claims.sub";
+    let author = "author = claims.sub";
+    let edit = "update comments set note = null where id = :id and author = claims.sub";
+    let cases = [
+        ("select id from comments", author, "comments"),
+        ("select id from files", author, "files"),
+        (edit, USER, "comments"),
+        ("select id from users", "id = claims.sub", ""),
+        ("select id from comments", "claims.role == 'admin'", ""),
+    ];
+    assert_refusals_beside(profile, &cases).await;
+}
+
+#[tokio::test]
+async fn a_foreign_key_must_lead_to_the_tenant() {
+    let comment = "insert into comments (tenant, note) values (claims.tenant, :id)";
+    let file = "insert into files (note) values (:id)";
+    let test = |value| {
+        format!("exists (select 1 from notes p where p.id = {value} and p.tenant = claims.tenant)")
+    };
+    let guard = test("params.id");
+    let optional_guard = format!("params.id is null or {guard}");
+    let own = "update notes set title = '' where id = :id and tenant = claims.tenant";
+    let new = "insert into notes (id, tenant) values (:id, claims.tenant)";
+    let moved = "update comments set note = :id where id = :own and tenant = claims.tenant";
+    let delete = "delete from files where id = :id";
+    assert_refusals(&[
+        (comment.to_owned(), USER, "notes"),
+        (comment.replace(":id", ":other"), &guard, "notes"),
+        (file.to_owned(), USER, "notes"),
+        (moved.to_owned(), USER, "notes"),
+        (delete.to_owned(), USER, "files"),
+        ("select id from files".to_owned(), USER, "files"),
+        (comment.to_owned(), &guard, ""),
+        (comment.to_owned(), &optional_guard, ""),
+        (file.to_owned(), &guard, ""),
+        (file.to_owned(), "claims.role == 'admin'", ""),
+        (format!("{comment}; {own}"), USER, ""),
+        (format!("{new}; {comment}"), USER, ""),
+        (format!("{delete} and {}", test("files.note")), USER, ""),
     ])
     .await;
 }

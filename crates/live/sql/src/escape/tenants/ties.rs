@@ -74,6 +74,14 @@ impl<'a> Ties<'a> {
         self.smallest(first) == self.smallest(second)
     }
 
+    /// The columns of the read `id` that equal `claims.sub`.
+    pub(super) fn subject_columns(&self, id: ReadId) -> impl Iterator<Item = usize> {
+        let table = &self.tenants.catalog.tables[self.usage.reads[&id].table];
+        let columns = 0..table.columns.len();
+        columns
+            .filter(move |column| self.are_equal(&Operand::Column(id, *column), &Operand::Subject))
+    }
+
     /// An author who compares a tenant column with a fixed value, or in a branch of OR, has decided
     /// which tenants' rows count.
     fn add(&mut self, Equality { sides, is_certain }: &Equality) {

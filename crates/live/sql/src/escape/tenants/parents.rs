@@ -1,0 +1,130 @@
+//! Finds the foreign keys through which a declaration reaches another tenant's rows.
+//!
+//! If `comments.note` refers to `notes`, which has a tenant column, both of these need a test of
+//! the note's tenant:
+//!
+//! ```text
+//! insert into comments (note) values (:note)   attaches a row to any tenant's note
+//! delete from comments where id = :id          if `comments` has no tenant column
+//! ```
+
+use database::TableId;
+
+use super::conditions::Operand;
+use super::ties::Ties;
+use super::usage::{Read, Row, TenantUse};
+use super::{Tenants, claim_sql};
+use crate::escape::expansion::ReadId;
+use crate::exposure::identifier;
+
+/// A column that refers to a table of tenants.
+#[derive(Clone, Copy)]
+struct ForeignKey {
+    column: usize,
+    parent: TableId,
+    parent_key: usize,
+    parent_tenant: usize,
+}
+
+impl Tenants<'_> {
+    /// Each parent of which `read` stores a key that the caller has chosen, with the fix.
+    pub(super) fn unchecked_parents(
+        &self,
+        usage: &TenantUse,
+        read: &Read,
+        ties: &Ties<'_>,
+    ) -> Vec<(TableId, String)> {
+        let mut fixes = Vec::new();
+        // Without a tenant column, its row policy can only go through the parent.
+        if read.is_secured && self.tenant_columns(read.table).next().is_none() {
+            return fixes;
+        }
+        for key in self.foreign_keys(read.table) {
+            let stored = read.stored.iter().find(|(column, _)| *column == key.column);
+            if let Some([value @ Operand::Param(name)]) = stored.map(|(_, values)| &values[..])
+                && !usage.unfiltered_tables.contains(&key.parent)
+                && !is_checked(usage, read, ties, key.parent, value)
+            {
+                let test = self.parent_test(key, &format!("params.{name}"));
+                let role = self.role_advice(usage, key);
+                fixes.push((key.parent, format!("require `{test}` in the policy{role}")));
+            }
+        }
+        fixes
+    }
+
+    /// The fix for a known leak of `id`, whose rows have their tenant only through a parent.
+    pub(super) fn unrestricted_child(
+        &self,
+        usage: &TenantUse,
+        id: ReadId,
+        ties: &Ties<'_>,
+    ) -> Option<String> {
+        let read = &usage.reads[&id];
+        if read.row != Row::Existing || read.is_secured || ties.is_tied(id) {
+            return None;
+        }
+        let columns = &self.catalog.tables[read.table].columns;
+        let key = self.foreign_keys(read.table).find(|key| {
+            !columns[key.column].is_nullable && self.is_known_leak(usage, id, key.parent, ties)
+        })?;
+        let column = identifier(&columns[key.column].name);
+        let test = self.parent_test(key, &format!("{}.{column}", identifier(&read.alias)));
+        let role = self.role_advice(usage, key);
+        Some(format!("add the condition `{test}`{role}"))
+    }
+
+    /// A test of a parent with row-level security would be refused without a role.
+    fn role_advice(&self, usage: &TenantUse, key: ForeignKey) -> &'static str {
+        match self.catalog.tables[key.parent].has_row_security && !usage.has_role {
+            true => ", with a role in `row_security`",
+            false => "",
+        }
+    }
+
+    fn foreign_keys(&self, table: TableId) -> impl Iterator<Item = ForeignKey> {
+        let parents = self.parents.range((table, 0)..(table + 1, 0));
+        parents.filter_map(move |(&(_, column), &parent)| {
+            let key = ForeignKey {
+                column,
+                parent,
+                parent_key: *self.catalog.tables[parent].key.first()?,
+                parent_tenant: self.tenant_columns(parent).next()?,
+            };
+            (!self.is_tenant_column(table, column)).then_some(key)
+        })
+    }
+
+    /// A condition that holds if `value` is the key of a parent in the caller's tenant.
+    fn parent_test(&self, key: ForeignKey, value: &str) -> String {
+        let parent = &self.catalog.tables[key.parent];
+        let name = |column: usize| identifier(&parent.columns[column].name);
+        format!(
+            "exists (select 1 from {} p where p.{} = {value} and p.{} = {})",
+            identifier(&parent.name),
+            name(key.parent_key),
+            name(key.parent_tenant),
+            claim_sql(self.claim)
+        )
+    }
+}
+
+/// True if `value` is compared with a column of a tied row of `parent`. A branch of OR counts,
+/// since an optional key is tested in one.
+fn is_checked(
+    usage: &TenantUse,
+    read: &Read,
+    ties: &Ties<'_>,
+    parent: TableId,
+    value: &Operand,
+) -> bool {
+    let is_parent = |operand: &Operand| match operand {
+        Operand::Column(id, _) => ties.is_tied(*id) && usage.reads[id].table == parent,
+        _ => false,
+    };
+    read.conditions.equalities.iter().any(|equality| {
+        let [left, right] = &equality.sides;
+        is_parent(left) && ties.are_equal(right, value)
+            || is_parent(right) && ties.are_equal(left, value)
+    })
+}
