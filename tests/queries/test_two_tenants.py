@@ -15,10 +15,12 @@ ACME = {"sub": "1", "tenant": "acme"}
 GLOBEX = {"sub": "1", "tenant": "globex"}
 SETTINGS = 'connections = 1\nsettings = { "app.tenant" = "claims.tenant" }\n'
 SCHEMA = """
+create table orgs (id text primary key);
+insert into orgs values ('acme'), ('globex');
 create table users (id int primary key, tenant text, sub text, name text, unique (tenant, sub));
 create table notes (id int primary key, tenant text, owner text, title text);
 create table comments (id int primary key, tenant text, note int references notes, author text);
-create table points (tenant text, sub text, total int, primary key (tenant, sub));
+create table points (tenant text references orgs, sub text, total int, primary key (tenant, sub));
 insert into users values (1, 'acme', '1', 'acme'), (2, 'globex', '1', 'globex');
 insert into notes values (1, 'acme', '1', 'acme'), (2, 'globex', '1', 'globex');
 insert into comments values (1, 'acme', 1, '1'), (2, 'globex', 2, '1');
@@ -94,6 +96,47 @@ def test_one_check_demands_every_line(app: App, role: str) -> None:
         ("queries.me", "users.tenant = claims.tenant"),
         ("queries.thread", "c.tenant = claims.tenant"),
     ], output
+
+
+def test_a_topic_or_a_foreign_key_must_stay_within_the_tenant(app: App, role: str) -> None:
+    declarations = """
+        [queries.orgs]
+        sql = "select id from orgs« where id = claims.tenant»"
+        policy = "claims.sub != null"
+        [mutations.award]
+        sql = "update points set total = 1 where tenant = claims.tenant« and sub = :user»"
+        policy = "claims.sub != null"
+        publish = [{ channel = "user?id={user}", event = "awarded" }]
+        [mutations.comment]
+        sql = "insert into comments (id, tenant, note) values (:id, claims.tenant, :note)"
+        policy = '''claims.sub != null« and exists (
+          select 1 from notes p where p.id = params.note and p.tenant = claims.tenant)»'''
+        «row_security = "ROLE"»
+        [channels.user]
+        params = { id = "string" }
+        policy = "claims.sub != null"
+        publish = "claims.sub != null"
+        events = ["awarded"]
+        «shared_by_tenants = true»
+    """.replace("ROLE", role)
+    configure(app, re.sub("(?s)«.*?»", "", declarations))
+    output = app.run("check")[1]
+    assert sorted(re.findall(r"toml:\d+: ([\w.]+): ", output)) == [
+        "channels.user.policy",
+        "channels.user.publish",
+        "mutations.award.publish",
+        "mutations.comment.sql",
+        "queries.orgs.sql",
+    ], output
+    safe = re.sub("[«»]", "", declarations)
+    private = safe.replace("shared_by_tenants = true", "")
+    configure(app, private)
+    assert "mutations.award" not in app.run("check")[1]
+    configure(app, safe)
+    app.start()
+    assert app.rows("orgs", **ACME) == [{"id": "acme"}]
+    assert app.mutate("comment", {"id": 3, "note": 2}, **ACME).status_code == 403
+    assert app.mutate("comment", {"id": 3, "note": 1}, **ACME).is_success
 
 
 def test_no_refusal_hides_another(app: App, role: str) -> None:

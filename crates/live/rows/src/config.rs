@@ -322,6 +322,12 @@ pub struct ChannelSpec {
     /// Who can subscribe, unless a backend decides that.
     #[serde(default)]
     pub policy: Option<String>,
+    /// Who can publish, likewise.
+    #[serde(default)]
+    pub publish: Option<String>,
+    /// True if the users of several tenants are meant to meet in one topic.
+    #[serde(default)]
+    pub shared_by_tenants: bool,
     /// Its policies that query the database, by label.
     #[serde(default)]
     pub policies: BTreeMap<String, String>,

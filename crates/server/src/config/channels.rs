@@ -118,7 +118,8 @@ impl ChannelTables {
     /// What the planner needs to know about each channel.
     pub(super) fn specs(&self) -> Result<BTreeMap<String, rows::ChannelSpec>, ConfigError> {
         let specs = self.0.iter().map(|(name, table)| {
-            let (Spec { params, events, .. }, Extras { records, .. }) = parse(name, table)?;
+            let (Spec { params, events, .. }, extras) = parse(name, table)?;
+            let expression = |key| table.get(key).and_then(Value::as_str).map(str::to_owned);
             let declaration = declare(name, table)?;
             let policies = [Right::Join, Right::Publish]
                 .into_iter()
@@ -131,11 +132,10 @@ impl ChannelTables {
             let spec = rows::ChannelSpec {
                 params: params.into_keys().collect(),
                 events,
-                records,
-                policy: table
-                    .get("policy")
-                    .and_then(Value::as_str)
-                    .map(str::to_owned),
+                records: extras.records,
+                policy: expression("policy"),
+                publish: expression("publish"),
+                shared_by_tenants: extras.shared_by_tenants,
                 policies: policies.collect(),
             };
             Ok((name.clone(), spec))
@@ -203,9 +203,16 @@ struct Extras {
     forward_cookies: Vec<String>,
     forward_token: bool,
     records: Vec<String>,
+    shared_by_tenants: bool,
 }
 
-const EXTRAS: [&str; 4] = ["conflate", "forward_cookies", "forward_token", RECORDS];
+const EXTRAS: [&str; 5] = [
+    "conflate",
+    "forward_cookies",
+    "forward_token",
+    RECORDS,
+    "shared_by_tenants",
+];
 
 fn declare(name: &str, table: &Table) -> Result<Declaration, ConfigError> {
     let (spec, extras) = parse(name, table)?;

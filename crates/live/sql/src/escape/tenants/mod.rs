@@ -91,13 +91,30 @@ impl<'a> Tenants<'a> {
                     .insert(&catalog.tables[table].columns[column].name);
             }
         }
+        tenants.add_tables_of_tenants();
         tenants.is_subject_ambiguous = uses.iter().any(|usage| tenants.shows_ambiguity(usage));
         Ok(tenants)
     }
 
+    /// True if any declaration separates tenants.
+    pub fn exist(&self) -> bool {
+        !self.columns.is_empty()
+    }
+
+    /// True if the policy of `usage` tests the parameter `name`, or that equals a column of a row
+    /// of the caller's tenant.
+    pub fn is_param_tied(&self, usage: &TenantUse, name: &str) -> bool {
+        let param = Operand::Param(name.to_owned());
+        usage.tested_params.contains(name)
+            || usage.reads.values().any(|read| {
+                let ties = Ties::new(self, usage, &read.conditions);
+                ties.tied_reads().any(|id| ties.has_value(id, &param))
+            })
+    }
+
     /// Why `usage` is refused, if it is. The message ends with the line that allows it.
     pub fn refusal(&self, usage: &TenantUse) -> Option<String> {
-        let mut is_refused = !usage.tenant_columns().is_empty();
+        let mut is_refused = usage.separates_tenants();
         let mut tables = BTreeSet::new();
         let mut fixes = Vec::new();
         for (&id, read) in &usage.reads {
@@ -156,9 +173,14 @@ impl<'a> Tenants<'a> {
                     self.catalog.tables[view].name
                 ),
                 None => format!(
-                    "add the condition `{}.{} = {claim}`",
+                    "add the condition `{}.{} = {claim}`{}",
                     identifier(&read.alias),
-                    name(column)
+                    name(column),
+                    if read.is_optional {
+                        " to the ON of its join"
+                    } else {
+                        ""
+                    }
                 ),
             });
         }
@@ -213,6 +235,20 @@ impl<'a> Tenants<'a> {
     /// True if no claim restricts `read`, although another declaration restricts `table` by tenant.
     fn is_open_to_all(&self, usage: &TenantUse, read: &Read, table: TableId) -> bool {
         usage.admits_every_user && self.restricted.contains(&table) && !read.conditions.tests_claim
+    }
+
+    /// The key to which a tenant column refers, such as `tenants.id`, is a tenant column too.
+    fn add_tables_of_tenants(&mut self) {
+        let parents = self.parents.iter();
+        let parents = parents.filter(|((table, column), _)| self.is_tenant_column(*table, *column));
+        for parent in Vec::from_iter(parents.map(|(_, parent)| *parent)) {
+            if let [key] = self.catalog.tables[parent].key[..]
+                && self.tenant_columns(parent).next().is_none()
+            {
+                self.columns.insert((parent, key));
+                self.restricted.insert(parent);
+            }
+        }
     }
 
     fn add_keys(&mut self, id: TableId, keys: &database::Keys) {

@@ -70,6 +70,10 @@ impl<'a> Ties<'a> {
         self.tied.contains_key(&id)
     }
 
+    pub(super) fn tied_reads(&self) -> impl Iterator<Item = ReadId> {
+        self.tied.keys().copied()
+    }
+
     pub(super) fn are_equal(&self, first: &Operand, second: &Operand) -> bool {
         self.smallest(first) == self.smallest(second)
     }
@@ -153,7 +157,7 @@ impl<'a> Ties<'a> {
     }
 
     /// True if a column of the read `id` equals `value`.
-    fn has_value(&self, id: ReadId, value: &Operand) -> bool {
+    pub(super) fn has_value(&self, id: ReadId, value: &Operand) -> bool {
         let table = &self.tenants.catalog.tables[self.usage.reads[&id].table];
         (0..table.columns.len()).any(|column| self.are_equal(&Operand::Column(id, column), value))
     }

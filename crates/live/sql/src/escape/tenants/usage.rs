@@ -27,6 +27,8 @@ pub struct TenantUse {
     /// The columns that its row policies equate with the caller's tenant.
     pub(super) policy_columns: BTreeSet<(TableId, usize)>,
     pub(super) unfiltered_tables: BTreeSet<TableId>,
+    /// The parameters that its policy tests without the database.
+    pub(super) tested_params: BTreeSet<String>,
     pub(super) has_role: bool,
     /// True if its policy tells signed-in users from guests, but not from each other.
     pub(super) admits_every_user: bool,
@@ -39,6 +41,8 @@ pub(super) struct Read {
     pub(super) alias: String,
     /// The view in whose definition it is.
     pub(super) view: Option<TableId>,
+    /// True if an outer join can replace its row with NULLs.
+    pub(super) is_optional: bool,
     pub(super) row: Row,
     /// True if the table's row policies apply.
     pub(super) is_secured: bool,
@@ -55,6 +59,11 @@ pub(super) enum Row {
 }
 
 impl TenantUse {
+    /// True if it compares a column with the tenant claim, or stores that in one.
+    pub fn separates_tenants(&self) -> bool {
+        !self.tenant_columns().is_empty()
+    }
+
     /// The columns that it compares with the tenant claim or stores that in. Each has true if the
     /// claim restricts existing rows.
     pub(super) fn tenant_columns(&self) -> BTreeSet<((TableId, usize), bool)> {
@@ -126,6 +135,7 @@ impl Planner<'_> {
             reads,
             policy_columns: audit.tenant_columns.clone(),
             unfiltered_tables: self.unfiltered_tables()?,
+            tested_params: tested_params.iter().map(ToString::to_string).collect(),
             has_role: self.options.role.is_some(),
             admits_every_user: tested_params.is_empty()
                 && callers.admits(&user, None)
@@ -221,6 +231,7 @@ impl<'a> Statement<'a> {
             table,
             alias: expansion.occurrence(id).alias.clone(),
             view,
+            is_optional: expansion.occurrence(id).is_optional,
             row,
             is_secured: self.planner.options.role.is_some()
                 && expansion.catalog.tables[table].has_row_security

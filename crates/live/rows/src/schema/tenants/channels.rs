@@ -1,0 +1,154 @@
+//! Refuses the channels and the `publish` entries through which events reach another tenant.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use auth::Claims;
+use auth::policy::Expression;
+use serde_json::Map;
+use sql::{TenantUse, Tenants, claim_sql};
+use wire::ChannelScope;
+
+use super::{Declaration, add_problem};
+use crate::config::Config;
+use crate::mutations::claims::parse_reference;
+use crate::schema::Schema;
+
+pub(super) fn refuse(
+    schema: &mut Schema,
+    config: &Config,
+    tenants: &Tenants<'_>,
+    declarations: &[(Declaration, Arc<TenantUse>)],
+) {
+    let mut refused = BTreeSet::new();
+    for (channel, param) in tenant_params(config) {
+        if let Some(message) = open_channel(schema, config, &channel, &param) {
+            add_problem(schema, ("channels", channel.as_str(), "policy"), message);
+            refused.insert(channel);
+        }
+    }
+    // The channels that carry a tenant's events.
+    let mut targets = BTreeSet::new();
+    for (declaration, usage) in declarations {
+        if let Declaration::Mutation(name) = declaration
+            && usage.separates_tenants()
+        {
+            let entries = config.mutations[name].publish.iter();
+            for scope in entries.filter_map(|entry| entry.channel.parse::<ChannelScope>().ok()) {
+                targets.insert(scope.name().to_owned());
+                if let Some(message) = open_topic(config, tenants, usage, &scope) {
+                    schema.mutations.remove(name);
+                    add_problem(schema, ("mutations", name, "publish"), message);
+                }
+            }
+        }
+    }
+    for (name, spec) in &config.channels {
+        let has_tenants = tenants.exist() && !spec.params.is_empty() || targets.contains(name);
+        // The records of a channel are judged like a query.
+        let is_judged = refused.contains(name) || !spec.records.is_empty();
+        let policy = spec.policy.as_ref().filter(|_| !is_judged);
+        for (key, text) in [("policy", policy), ("publish", spec.publish.as_ref())] {
+            if has_tenants
+                && !spec.shared_by_tenants
+                && text.is_some_and(|text| admits_every_user(config, text))
+            {
+                let message = format!(
+                    "it admits the users of every tenant to every topic; give the channel the \
+                     parameter `tenant = \"string\"`, and require `{} == params.tenant`. {}",
+                    claim_sql(config.tenant_claim()),
+                    intent(name)
+                );
+                add_problem(schema, ("channels", name, key), message);
+            }
+        }
+    }
+}
+
+/// The refusal of a mutation's `scope`, if the caller can make it another tenant's topic.
+fn open_topic(
+    config: &Config,
+    tenants: &Tenants<'_>,
+    usage: &TenantUse,
+    scope: &ChannelScope,
+) -> Option<String> {
+    let all = Vec::from_iter(scope.params().flat_map(|(_, value)| placeholders(value)));
+    if config.channels.get(scope.name())?.shared_by_tenants
+        || all.iter().any(|text| is_tenant(config, text))
+    {
+        return None;
+    }
+    let mut params = all.iter().filter(|text| parse_reference(text).is_none());
+    let param = params.find(|name| !tenants.is_param_tied(usage, name))?;
+    Some(format!(
+        "a caller can publish to another tenant's topic, since nothing tests `{{{param}}}`; fill a \
+         parameter of the channel with `{{{}}}`, or compare `:{param}` with a column of the \
+         tenant's row. {}",
+        claim_sql(config.tenant_claim()),
+        intent(scope.name())
+    ))
+}
+
+fn intent(channel: &str) -> String {
+    format!(
+        "Only if tenants share its topics, add `shared_by_tenants = true` to [channels.{channel}]"
+    )
+}
+
+/// True if `policy` tells signed-in users from guests, but not from each other.
+fn admits_every_user(config: &Config, policy: &str) -> bool {
+    let user = ["sub", config.tenant_claim()].map(|name| (name.to_owned(), "a".into()));
+    Expression::parse(policy).is_ok_and(|expression| {
+        let allows = |claims| expression.allows(&Claims::new(claims, None), &Map::new());
+        expression.params().next().is_none() && allows(Map::from_iter(user)) && !allows(Map::new())
+    })
+}
+
+/// The texts in braces.
+fn placeholders(value: &str) -> impl Iterator<Item = &str> {
+    value.split(['{', '}']).skip(1).step_by(2)
+}
+
+fn is_tenant(config: &Config, placeholder: &str) -> bool {
+    parse_reference(placeholder).is_some_and(|path| path == [config.tenant_claim()])
+}
+
+/// Each channel, with each of its parameters that a mutation fills with the tenant claim. It
+/// includes a value that has the claim only as a part, whose own refusal must not hide this one.
+fn tenant_params(config: &Config) -> BTreeSet<(String, String)> {
+    let entries = config.mutations.values().flat_map(|spec| &spec.publish);
+    let scopes = entries.filter_map(|entry| entry.channel.parse::<ChannelScope>().ok());
+    let scopes = Vec::from_iter(scopes);
+    let mut params = BTreeSet::new();
+    for scope in &scopes {
+        for (param, value) in scope.params() {
+            if placeholders(value).any(|text| is_tenant(config, text)) {
+                params.insert((scope.name().to_owned(), param.to_owned()));
+            }
+        }
+    }
+    params
+}
+
+/// The refusal of `channel`, if its policy ignores `param`, which names a tenant.
+fn open_channel(schema: &Schema, config: &Config, channel: &str, param: &str) -> Option<String> {
+    let policy = config.channels.get(channel)?.policy.as_deref()?.trim();
+    let uses_param = match Expression::parse(policy) {
+        Ok(expression) => expression.params().any(|name| name == param),
+        Err(_) => {
+            let query = schema.queries.get(&format!("{channel}#policy"))?;
+            query.plan.inputs.params().any(|used| used.name == param)
+        }
+    };
+    let condition = format!("{} == params.{param}", claim_sql(config.tenant_claim()));
+    let advised = match policy.to_ascii_lowercase().contains(" or ") {
+        true => format!("({policy}) and {condition}"),
+        false => format!("{policy} and {condition}"),
+    };
+    (!uses_param && policy != "true").then(|| {
+        format!(
+            "a mutation publishes each tenant's events under `params.{param}`, but a subscriber \
+             can name any tenant there; write `policy = {advised:?}`"
+        )
+    })
+}
