@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { fitsEarlierVersion } from "../dist/pages/texts/records.js";
+import { describeChange, fitsEarlierVersion } from "../dist/pages/texts/records.js";
 import { Versions } from "../dist/pages/texts/versions.js";
 
 const ANN = { id: 1, name: "Ann" };
@@ -44,4 +44,9 @@ test("a form is current if its record has only moved, or changed in what it does
   assert.equal(isOutdated(TEAM, { before: [TEAM], after: [] }, { after: [TEAM] }), false);
   assert.equal(isOutdated(TEAM, { before: [TEAM, { ...TEAM }], after: [TEAM] }), false);
   assert.equal(isOutdated(TEAM, { before: [TEAM], after: [{ ...TEAM, wins: 2 }] }), false);
+});
+
+test("a development build names the member that has changed", () => {
+  const finding = describeChange(formOf(TEAM), [TEAM], [{ ...TEAM, wins: 2 }]);
+  assert.equal(finding, "may have an old value in [wins]");
 });

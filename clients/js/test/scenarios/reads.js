@@ -283,7 +283,7 @@ export const READS = [
       await tab.keeps({ ...LIVE, heading: "Second" });
       app.change({ title: "New title", expense: { ...expense, cents: 4500 } });
       await (isOutdated ? tab.shows({ isReloaded: true }) : tab.keeps({ ...LIVE, ...NEW }));
-      if (isOutdated) await tab.until(() => tab.log.join().includes("has changed in cents"));
+      if (isOutdated) await tab.until(() => tab.log.join().includes("may have an old value"));
     },
   })),
   {
@@ -654,7 +654,8 @@ export const READS = [
       await tab.elapse(10_000, 250);
       const refetches = app.requests.filter(({ headers }) => headers["tidings-refetch"]);
       assert.deepEqual([...tab.warnings, ...refetches.map(({ url }) => url)], []);
-      await tab.keeps(LIVE);
+      // Nothing follows the responses of `/unrelated`.
+      await tab.keeps({ ...LIVE, state: "partial" });
     },
   },
 ];

@@ -1,6 +1,7 @@
 /** Reports each request to the application whose response nothing keeps current. */
 
 import { isDevelopment } from "./dom.js";
+import { operationType } from "./graphql.js";
 import type { PageRequest } from "./options.js";
 import { pauseMs, watchUse } from "./reader/use.js";
 import { declaresWrite, hasHeader, isLocal, observeRequests } from "./requests.js";
@@ -48,15 +49,18 @@ export function nameEarlierRequests(remedy: string): void {
   }
 }
 
-/** Names a request unless its method or `Tidings-Wrote` marks it as a write. */
+/** Names a request unless its method, its GraphQL or `Tidings-Wrote` marks it as a write. */
 export function noteUnfollowed(
   request: PageRequest,
   { status, header }: Reply,
   remedy: string,
 ): void {
-  const wrote = header?.("Tidings-Wrote");
+  const isWrite =
+    header?.("Tidings-Wrote") === "1" ||
+    declaresWrite(request) ||
+    operationType(request.body) === "mutation";
   const hasContent = status === 200 && CONTENT_TYPE.test(header?.("Content-Type") ?? "");
-  if (!hasContent || wrote === "1" || declaresWrite(request) || !isLocal(request.url)) return;
+  if (!hasContent || isWrite || !isLocal(request.url)) return;
   nameUnfollowed(request, remedy);
   // Once the reader has acted, a `POST` can be a save, even a rejected one that has written nothing.
   if (request.method === "GET" || pauseMs() === -Infinity) reportUnfollowed();
