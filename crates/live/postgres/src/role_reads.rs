@@ -186,7 +186,8 @@ const CONDITIONS: &str = "
     group by 1, 2";
 
 /// See [`Database::restricted_role`](database::Database::restricted_role). `anon` is left out,
-/// because a declaration with that role admits guests.
+/// because a declaration with that role admits guests. A role that can log in is probably a
+/// program's own, so it comes last.
 const RESTRICTED_ROLE: &str = "
     select rolname from pg_roles r, lateral (
         select bool_and((can_read or can_write and $2) and (not relrowsecurity
@@ -201,7 +202,7 @@ const RESTRICTED_ROLE: &str = "
         ) privilege (can_read, can_write)
     ) verdict (qualifies)
     where qualifies and not rolsuper and not rolbypassrls and rolname !~ '^(pg_|anon$)'
-    order by pg_has_role(session_user, r.oid, 'member') desc, rolname limit 1";
+    order by pg_has_role(session_user, r.oid, 'member') desc, rolcanlogin, rolname limit 1";
 
 /// What the role is to do with the tables of the statement.
 #[derive(Clone, Copy, PartialEq, Eq)]
