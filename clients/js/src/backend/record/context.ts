@@ -1,16 +1,9 @@
 /** The request that the running code works for. */
 
-import type { Guard } from "./read-only/guard.js";
-import type { Recording } from "./recording.js";
+import type { Guard, Recording, Scope } from "./recording.js";
 import { currentValue, runWith } from "./runtime.js";
 
-export interface Scope {
-  recording: Recording;
-  /** The call of a batch. A statement without one belongs to every part. */
-  part?: string;
-  /** True within a database driver, whose requests and workers only carry statements. */
-  isDriver?: boolean;
-}
+export type { Scope };
 
 /** The scope whose statements are wanted. It is undefined once the recording is over. */
 export function currentScope(): Scope | undefined {

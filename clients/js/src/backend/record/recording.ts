@@ -1,6 +1,6 @@
 /** What one request has read. It makes no calls. */
 
-import type { Guard } from "./read-only/guard.js";
+import type { Allowance, Write } from "./read-only/allowance.js";
 import type { Affected } from "./rollbacks.js";
 import { Statements } from "./statements.js";
 import { warnOnce } from "./warnings.js";
@@ -17,6 +17,34 @@ export interface SessionChanges {
   /** The keys whose values the request has replaced, with their old strings. */
   replaced: Record<string, string[]>;
   added: string[];
+}
+
+/** The request that the running code works for. */
+export interface Scope {
+  recording: Recording;
+  /** The call of a batch. A statement without one belongs to every part. */
+  part?: string;
+  /** True within a database driver, whose requests and workers only carry statements. */
+  isDriver?: boolean;
+}
+
+/** Keeps one refetch from writing. `read-only/guard.ts` describes how. */
+export interface Guard {
+  /** The recording that reports a stopped write. It may differ from that of the request's scope. */
+  readonly recording: Recording;
+  readonly allowance: Allowance;
+  readonly isExpired: boolean;
+  /** Takes the statements that start once the request's own scope is over. */
+  readonly lateScope: Scope | undefined;
+  /** True once the response must be withheld. */
+  readonly isStopped: boolean;
+  /** True once a transaction was rolled back that the application takes to be open. */
+  hasForcedRollback: boolean;
+  /** Once it has expired, it allows everything, and logs the first write that it would not have. */
+  allows(writes: Write[]): boolean;
+  stop(): void;
+  /** Calls `listener` once, at the first stop, or at once if that has happened. */
+  onStop(listener: () => void): void;
 }
 
 export class Recording {

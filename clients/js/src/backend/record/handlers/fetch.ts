@@ -1,7 +1,8 @@
 /** Records a function that takes a `Request`, or an event with one, and returns a `Response`. */
 
 import { currentGuard, currentScope, isAfterRefetch, runInScope } from "../context.js";
-import { type Guard, WriteStopped } from "../read-only/guard.js";
+import { WriteStopped } from "../read-only/guard.js";
+import type { Guard } from "../recording.js";
 import { shared } from "../runtime.js";
 import { warnOnce } from "../warnings.js";
 import { noteWrittenCookies } from "./cookies.js";

@@ -1,6 +1,7 @@
 /** The rules for headers, which are the same for every kind of handler. */
 
-import type { Setting } from "./routes.js";
+/** As `Tidings-Skipped` names it in every language. */
+export type Setting = "post_reads" | "routes";
 
 export const RECORDING_HEADER = "Tidings-Recording";
 export const WROTE_HEADER = "Tidings-Wrote";

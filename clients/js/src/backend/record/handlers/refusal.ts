@@ -1,6 +1,6 @@
 /** Withholds the response of a refetch whose write was stopped, or whose session token is kept. */
 
-import type { Guard } from "../read-only/guard.js";
+import type { Guard } from "../recording.js";
 import { extend, preventCaching, RECORDING_HEADER, type ResponseHeaders } from "./headers.js";
 import { headersOf, type NodeRequest, type NodeResponse, wrap } from "./node-types.js";
 import { isReload } from "./reload.js";

@@ -2,7 +2,7 @@
 
 import { shared } from "../runtime.js";
 import { listedPaths } from "../settings.js";
-import { hasWritingMethod, header, type RequestHead } from "./headers.js";
+import { hasWritingMethod, header, type RequestHead, type Setting } from "./headers.js";
 
 export interface Paths {
   /** Records only these paths, in which `*` matches any text. By default `TIDINGS_ROUTES`. */
@@ -13,9 +13,6 @@ export interface Paths {
    */
   postReads?: readonly string[] | undefined;
 }
-
-/** As `Tidings-Skipped` names it in every language. */
-export type Setting = "post_reads" | "routes";
 
 /** The requests that a wrapper has left out. The wrappers within it do the same. */
 export function unlistedRequests(): WeakSet<object> {

@@ -3,7 +3,7 @@
 import { noteCached, watchBlindSpots } from "../blind-spots.js";
 import { runInScope, type Scope } from "../context.js";
 import { Allowance } from "../read-only/allowance.js";
-import { Guard } from "../read-only/guard.js";
+import { RefetchGuard } from "../read-only/guard.js";
 import { PLACEHOLDER, Recording, WRITES_ONLY } from "../recording.js";
 import { type Refetch, server, type WaitUntil } from "../server.js";
 import { warnOnce } from "../warnings.js";
@@ -94,7 +94,7 @@ export class Visit {
     // Without `[recordings]`, the owner has no way to allow a lookup's write.
     const isExempt = server().isOff && header(request, "tidings-refetch") !== "1";
     if (isRefetch && !isExempt)
-      recording.guard = new Guard(recording, new Allowance(refetch.lists));
+      recording.guard = new RefetchGuard(recording, new Allowance(refetch.lists));
     const visit = new Visit(recording, isRecorded, waitUntil);
     const isHtmx = header(request, "hx-request") !== "";
     visit.#isHtmxGet = isHtmx && !hasWritingMethod(request);

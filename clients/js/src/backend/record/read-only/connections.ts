@@ -12,10 +12,10 @@
  */
 
 import { runInScope, type Scope } from "../context.js";
+import type { Guard } from "../recording.js";
 import { RULES } from "../rules.js";
 import { shared } from "../runtime.js";
 import { type Dialect, split, wordsOf } from "../sql-text.js";
-import type { Guard } from "./guard.js";
 
 /** How long the application has to release a connection after a stopped write. */
 const RELEASE_WAIT_MS = 1000;

@@ -9,8 +9,7 @@
  *     5 s later       the guard expires
  */
 
-import type { Scope } from "../context.js";
-import { PLACEHOLDER, Recording, WRITES_ONLY } from "../recording.js";
+import { type Guard, PLACEHOLDER, Recording, type Scope, WRITES_ONLY } from "../recording.js";
 import { warnOnce } from "../warnings.js";
 import type { Allowance, Write } from "./allowance.js";
 
@@ -23,14 +22,10 @@ const AFTER_RESPONSE_MS = 5000;
 const LIFE_MAX_MS = 120_000;
 const STOPPED_MESSAGE = "Tidings has stopped a write of a refetch";
 
-export class Guard {
-  /** The recording that reports a stopped write. It may differ from that of the request's scope. */
+export class RefetchGuard implements Guard {
   readonly recording: Recording;
-  /** Takes the statements that start once the request's own scope is over. */
   lateScope: Scope | undefined;
-  /** True once the response must be withheld. */
   isStopped = false;
-  /** True once a transaction was rolled back that the application takes to be open. */
   hasForcedRollback = false;
   readonly allowance: Allowance;
   readonly #startedAt = performance.now();
@@ -51,7 +46,6 @@ export class Guard {
     return performance.now() > Math.min(afterResponse, this.#startedAt + LIFE_MAX_MS);
   }
 
-  /** Once it has expired, it allows everything, and logs the first write that it would not have. */
   allows(writes: Write[]): boolean {
     // The rest of that transaction would be committed without its beginning.
     if (writes.every((write) => !this.hasForcedRollback && this.allowance.allows(write)))
@@ -76,7 +70,6 @@ export class Guard {
     for (const listener of this.#listeners.splice(0)) listener();
   }
 
-  /** Calls `listener` once, at the first stop, or at once if that has happened. */
   onStop(listener: () => void): void {
     if (this.isStopped) listener();
     else this.#listeners.push(listener);

@@ -1,7 +1,8 @@
 /** Stops a write, and contains what its error can do to an application that does not expect one. */
 
+import type { Guard } from "../recording.js";
 import { cleanUpConnections } from "./connections.js";
-import { type Guard, WriteStopped } from "./guard.js";
+import { WriteStopped } from "./guard.js";
 import { ignoreUncaughtStops } from "./uncaught.js";
 
 /** Returns the error to raise in place of the write. */
