@@ -1,5 +1,6 @@
 //! Plans recorded statements on a SQLite schema.
 
+mod posted_times;
 mod single_read;
 
 use std::collections::BTreeSet;
@@ -363,29 +364,6 @@ fn a_reading_of_the_clock_is_recognised_in_any_zone_and_spelling() {
         let sql = format!("select from t where at {literal}");
         let found = moving(&mut MovingBounds::default(), "12:00:03", &sql, &[]);
         assert_eq!(found.len(), 1, "{sql}");
-    }
-}
-
-#[test]
-fn a_posted_time_moves_if_it_can_come_from_the_clock_or_the_calendar() {
-    let now: Timestamp = "2026-01-09T12:00:03Z".parse().unwrap();
-    for (operator, value, is_moving) in [
-        (">", json!("2026-01-02 12:00:01.250"), true),
-        ("<", json!(1_767_960_003), true),
-        (">", json!("2025-12-10"), true),
-        (">=", json!("2026-01-09T00:00:00+09:00"), true),
-        ("=", json!("2026-01-09"), true),
-        ("=", json!("2026-01-08"), true),
-        ("=", json!("2026-01-02"), false),
-        ("=", json!("2026-01-09 12:00:03"), false),
-        (">", json!("2026-01-05 09:41:27"), false),
-        (">", json!("2025-06-01"), false),
-        (">", json!(60), false),
-    ] {
-        let sql = format!("select from t where at {operator} $1");
-        let params = [value];
-        let found = MovingBounds::default().has_moving_time(&sql, Dialect::Postgres, &params, now);
-        assert_eq!(found, is_moving, "{sql} {params:?}");
     }
 }
 
