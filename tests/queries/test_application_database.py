@@ -146,7 +146,7 @@ def test_a_postgres_url_needs_no_editing(app):
             {"package.json": '{"next": "16"}', "prisma/dev.db": None, "Thumbs.db": "other"}
             | {".env": 'DATABASE_URL="file:./dev.db"'},
             "prisma/dev.db",
-            '<Live />',
+            "<Live />",
         ),
     ],
     ids=["django", "flask", "rails", "laravel", "next"],
