@@ -4,7 +4,7 @@ import { noteCached, watchBlindSpots } from "../blind-spots.js";
 import { runInScope, type Scope } from "../context.js";
 import { Allowance } from "../read-only/allowance.js";
 import { RefetchGuard } from "../read-only/guard.js";
-import { PLACEHOLDER, Recording, WRITES_ONLY } from "../recording.js";
+import { type Guard, PLACEHOLDER, Recording, WRITES_ONLY } from "../recording.js";
 import { type Refetch, server, type WaitUntil } from "../server.js";
 import { warnOnce } from "../warnings.js";
 import { cookiesOf, removeRenewals, type SessionRule } from "./cookies.js";
