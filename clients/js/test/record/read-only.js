@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { runInScope } from "../../dist/backend/record/context.js";
 import { Allowance } from "../../dist/backend/record/read-only/allowance.js";
-import { Guard } from "../../dist/backend/record/read-only/guard.js";
+import { RefetchGuard } from "../../dist/backend/record/read-only/guard.js";
 import { Recording } from "../../dist/backend/record/recording.js";
 
 export const INSERT = "insert into counts values (1)";
@@ -13,7 +13,7 @@ export const STOPPED = /stopped a write/;
 /** Runs `work` as a refetch, and returns its error and what a `PUT` would have sent. */
 export async function refetched(work, allowed = []) {
   const recording = new Recording(crypto.randomUUID(), true);
-  recording.guard = new Guard(recording, new Allowance({ allow_writes: allowed }));
+  recording.guard = new RefetchGuard(recording, new Allowance({ allow_writes: allowed }));
   const error = await runInScope({ recording }, async () => void (await work())).catch((e) => e);
   recording.isOver = true;
   return { error, ...JSON.parse(await recording.encode("test", 1)) };
