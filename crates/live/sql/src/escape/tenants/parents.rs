@@ -53,7 +53,7 @@ impl Tenants<'_> {
         fixes
     }
 
-    /// The fix for a known leak of `id`, whose rows have their tenant only through a parent.
+    /// The fix for a leak of `id`, whose rows have their tenant only through a parent.
     pub(super) fn unrestricted_child(
         &self,
         usage: &TenantUse,
@@ -66,7 +66,9 @@ impl Tenants<'_> {
         }
         let columns = &self.catalog.tables[read.table].columns;
         let key = self.foreign_keys(read.table).find(|key| {
-            !columns[key.column].is_nullable && self.is_known_leak(usage, id, key.parent, ties)
+            // An optional key can belong to a table that tenants share, as `countries.added_by`.
+            let is_child = !columns[key.column].is_nullable;
+            is_child && usage.separates_tenants() || self.is_known_leak(usage, id, key.parent, ties)
         })?;
         let column = identifier(&columns[key.column].name);
         let test = self.parent_test(key, &format!("{}.{column}", identifier(&read.alias)));

@@ -20,6 +20,7 @@ const SCHEMA: &str = "
     create table labels (note integer, tag integer, primary key (note, tag));
     create table files (id integer primary key, note integer not null references notes,
         author text);
+    create table links (id integer primary key, note integer references notes);
     create table tags (id integer primary key, tenant text);
     create table points (tenant text, sub text, total integer, primary key (tenant, sub));
     create view authors as select note, author from comments";
@@ -297,6 +298,7 @@ async fn a_foreign_key_must_lead_to_the_tenant() {
     let new = "insert into notes (id, tenant) values (:id, claims.tenant)";
     let moved = "update comments set note = :id where id = :own and tenant = claims.tenant";
     let delete = "delete from files where id = :id";
+    let count = |test| format!("select (select count(*) from files f {test}) from notes n");
     assert_refusals(&[
         (comment.to_owned(), USER, "notes"),
         (comment.replace(":id", ":other"), &guard, "notes"),
@@ -304,6 +306,9 @@ async fn a_foreign_key_must_lead_to_the_tenant() {
         (moved.to_owned(), USER, "notes"),
         (delete.to_owned(), USER, "files"),
         ("select id from files".to_owned(), USER, "files"),
+        ("select id from links".to_owned(), USER, "links"),
+        (count(""), TENANT, "files"),
+        (count("where f.note = n.id"), TENANT, ""),
         (comment.to_owned(), &guard, ""),
         (comment.to_owned(), &optional_guard, ""),
         (file.to_owned(), &guard, ""),
