@@ -139,6 +139,38 @@ def test_a_topic_or_a_foreign_key_must_stay_within_the_tenant(app: App, role: st
     assert app.mutate("comment", {"id": 3, "note": 1}, **ACME).is_success
 
 
+def test_a_public_policy_is_refused_where_tenants_are_separated(app: App, role: str) -> None:
+    declarations = """
+        [queries.users]
+        sql = "select id, name from users"
+        policy = "tenant = claims.tenant"
+        [entities.users]
+        shape = "true"
+        «unfiltered_tables = ["users"]»
+        [mutations.rename]
+        sql = "update users set name = :name where id = :id"
+        policy = "true"
+        «unfiltered_tables = ["users"]»
+        [channels.room]
+        params = { id = "int" }
+        policy = "true"
+        publish = "true"
+        «shared_by_tenants = true»
+        [channels.news]
+        policy = "true"
+    """
+    configure(app, re.sub("«.*?»", "", declarations))
+    output = app.run("check")[1]
+    assert sorted(re.findall(r"toml:\d+: ([\w.]+): ", output)) == [
+        "channels.room.policy",
+        "channels.room.publish",
+        "entities.users.shape",
+        "mutations.rename.sql",
+    ], output
+    configure(app, re.sub("[«»]", "", declarations))
+    assert app.run("check")[0] == 0
+
+
 def test_no_refusal_hides_another(app: App, role: str) -> None:
     declarations = """
         [queries.joined]

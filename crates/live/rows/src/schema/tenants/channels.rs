@@ -95,12 +95,12 @@ fn intent(channel: &str) -> String {
     )
 }
 
-/// True if `policy` tells signed-in users from guests, but not from each other.
+/// True if `policy` admits every signed-in user, with or without the guests.
 fn admits_every_user(config: &Config, policy: &str) -> bool {
     let user = ["sub", config.tenant_claim()].map(|name| (name.to_owned(), "a".into()));
     Expression::parse(policy).is_ok_and(|expression| {
-        let allows = |claims| expression.allows(&Claims::new(claims, None), &Map::new());
-        expression.params().next().is_none() && allows(Map::from_iter(user)) && !allows(Map::new())
+        let claims = Claims::new(Map::from_iter(user), None);
+        expression.params().next().is_none() && expression.allows(&claims, &Map::new())
     })
 }
 
@@ -132,7 +132,8 @@ fn tenant_params(config: &Config) -> BTreeSet<(String, String)> {
 
 /// The refusal of `channel`, if its policy ignores `param`, which names a tenant.
 fn open_channel(schema: &Schema, config: &Config, channel: &str, param: &str) -> Option<String> {
-    let policy = config.channels.get(channel)?.policy.as_deref()?.trim();
+    let spec = config.channels.get(channel)?;
+    let policy = spec.policy.as_deref()?.trim();
     let uses_param = match Expression::parse(policy) {
         Ok(expression) => expression.params().any(|name| name == param),
         Err(_) => {
@@ -141,14 +142,16 @@ fn open_channel(schema: &Schema, config: &Config, channel: &str, param: &str) ->
         }
     };
     let condition = format!("{} == params.{param}", claim_sql(config.tenant_claim()));
-    let advised = match policy.to_ascii_lowercase().contains(" or ") {
-        true => format!("({policy}) and {condition}"),
-        false => format!("{policy} and {condition}"),
+    let advised = match policy {
+        "true" => condition,
+        _ if policy.to_ascii_lowercase().contains(" or ") => format!("({policy}) and {condition}"),
+        _ => format!("{policy} and {condition}"),
     };
-    (!uses_param && policy != "true").then(|| {
+    (!uses_param && !spec.shared_by_tenants).then(|| {
         format!(
             "a mutation publishes each tenant's events under `params.{param}`, but a subscriber \
-             can name any tenant there; write `policy = {advised:?}`"
+             can name any tenant there; write `policy = {advised:?}`. {}",
+            intent(channel)
         )
     })
 }

@@ -30,7 +30,7 @@ pub struct TenantUse {
     /// The parameters that its policy tests without the database.
     pub(super) tested_params: BTreeSet<String>,
     pub(super) has_role: bool,
-    /// True if its policy tells signed-in users from guests, but not from each other.
+    /// True if its policy admits every signed-in user, with or without the guests.
     pub(super) admits_every_user: bool,
 }
 
@@ -130,16 +130,13 @@ impl Planner<'_> {
             reads.insert(id, read);
         }
         let user = Claims::new(members(&[("sub", "a"), (claim, "a")]), None);
-        let guest = Claims::new(Params::new(), None);
         Ok(Arc::new(TenantUse {
             reads,
             policy_columns: audit.tenant_columns.clone(),
             unfiltered_tables: self.unfiltered_tables()?,
             tested_params: tested_params.iter().map(ToString::to_string).collect(),
             has_role: self.options.role.is_some(),
-            admits_every_user: tested_params.is_empty()
-                && callers.admits(&user, None)
-                && !callers.admits(&guest, None),
+            admits_every_user: tested_params.is_empty() && callers.admits(&user, None),
         }))
     }
 
