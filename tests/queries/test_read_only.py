@@ -67,6 +67,19 @@ def test_a_stop_teaches_the_route_but_never_makes_a_page_loop(app: App) -> None:
 
 
 @only("sqlite")
+def test_a_page_learns_of_a_stop_that_has_aborted_its_response(app: App) -> None:
+    recorder = start(app, '["visits in /articles/*"]')
+    # Without `Tidings-Stopped`, each attempt names the same recording.
+    recording = recorder.record(recorder.statement("select * from users"), name="/")
+    page = Page(app, recording)
+    app.sql("insert into users values (1, 1)")
+    page.last_reason()
+    waiting = Page(app, f"failed/{recording}")
+    stop(recorder, start_refetch(recorder, replaces=recording), "/")
+    wait_for(lambda: waiting.mode() == "notify")
+
+
+@only("sqlite")
 def test_effects_need_an_entry_and_routine_writes_do_not(app: App) -> None:
     recorder = start(app, '["$job"]')
     for statements, effects, mode in [

@@ -58,6 +58,13 @@ impl KnownRoutes {
             self.by_key.remove(&oldest);
         }
     }
+
+    /// Gives the recording `key` the routes of the `refetch` that would have replaced it.
+    pub(super) fn inherit(&mut self, key: u64, refetch: u64) {
+        if let Some(routes) = self.by_key.get(&refetch) {
+            self.add(key, routes.to_vec());
+        }
+    }
 }
 
 /// Takes the `PUT` of the recording `key`, and keeps its routes if a refetch will need them.

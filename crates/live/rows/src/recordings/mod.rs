@@ -283,7 +283,7 @@ impl Rows {
                 refetches::announce(&self.0, step);
             }
             if request.stopped {
-                refetches::advise(&self.0, id, request.clone());
+                refetches::report_stop(&self.0, id, request.clone());
             }
             refetches::finish(&self.0, id, request);
         }

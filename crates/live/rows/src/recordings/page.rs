@@ -53,6 +53,8 @@ struct PageState {
     cost: Duration,
     /// Known once the statements have arrived.
     request: Option<Request>,
+    /// The route and the writes of its last refetch that was stopped.
+    stopped: Option<Box<(String, Vec<Write>)>>,
     /// True once they are no longer expected.
     is_forgotten: bool,
     mode: Mode,
@@ -175,6 +177,7 @@ impl Page {
             route: Route::Claimed(route_digest.short),
             cost: id.map_or_else(usual_cost, RecordingId::cost),
             request: None,
+            stopped: None,
             is_forgotten: false,
             mode: Mode::Live,
             mode_changes: 0,
@@ -223,6 +226,11 @@ impl Page {
         self.update_mode(shared);
     }
 
+    pub(super) fn note_stopped(&self, shared: &Shared, route: &str, writes: &[Write]) {
+        lock(&self.state).stopped = Some(Box::new((route.to_owned(), writes.to_vec())));
+        self.update_mode(shared);
+    }
+
     pub(super) fn note_forgotten(&self, shared: &Shared) {
         lock(&self.state).is_forgotten = true;
         self.update_mode(shared);
@@ -250,6 +258,9 @@ impl Page {
             && !config.routes.is_empty()
         {
             mode = config.mode_by_digest(self.route_digest, &shared.recordings.stats.route_names());
+        }
+        if let Some((route, writes)) = state.stopped.as_deref() {
+            mode = mode.max(config.mode(route, writes));
         }
         mode = mode.max(lock(&shared.recordings.tokens).mode(self.key, &config));
         let previous = std::mem::replace(&mut state.mode, mode);

@@ -14,6 +14,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
 use super::id::RouteDigest;
 use crate::config::{Mode, RecordingsConfig, RouteConfig, VerifyAfter};
 use crate::live::tables::{matches_route, split_route};
@@ -47,7 +49,7 @@ const SPECIAL_ENTRIES: [(&str, &str); 6] = [
 ];
 
 /// What a statement writes in one table.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) struct Write {
     pub(super) schema: String,
     pub(super) table: String,
@@ -56,6 +58,7 @@ pub(crate) struct Write {
     /// True if it sets so many columns that it can put old values back.
     pub(super) saves_whole_rows: bool,
     /// What must be ignored so that it changes no other page. It is empty until that is planned.
+    #[serde(skip)]
     pub(super) ignore: Vec<(IgnoreKind, String)>,
 }
 

@@ -1,6 +1,6 @@
 //! Follows a refetch from its signal to its writes. In a cluster, each step can reach another node.
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use matcher::{RequestWrites, StartPosition};
@@ -9,6 +9,8 @@ use serde::{Deserialize, Serialize};
 use source::Fault;
 
 use super::id::RecordingId;
+use super::page::Page;
+use super::policy::Write;
 use super::request::{NewRecording, RecordingRequest};
 use super::tokens::Addition;
 use super::{follow, statements};
@@ -38,6 +40,12 @@ pub(super) enum Step {
     Rotated { key: u64 },
     /// The refetch of this recording needs its routes, of which the first is that of the request.
     Routed { key: u64, routes: Vec<String> },
+    /// The recorder has stopped this refetch. If its response had begun, that cannot name it.
+    Stopped {
+        key: u64,
+        route: String,
+        writes: Vec<Write>,
+    },
     /// The statements of a refetch have arrived.
     Rendered {
         key: u64,
@@ -83,12 +91,9 @@ pub(super) fn apply(shared: &Shared, step: Step) {
         Step::Routed { key, routes } => lock(&recordings.routes).add(key, routes),
         Step::Rotated { key } => {
             lock(&recordings.tokens).note_rotated(key);
-            let pages = lock(&recordings.pages).clone();
-            let open = pages.iter().filter_map(Weak::upgrade);
-            for page in open.filter(|page| page.key == key) {
-                page.update_mode(shared);
-            }
+            open_pages(shared, key).for_each(|page| page.update_mode(shared));
         }
+        Step::Stopped { key, route, writes } => note_stopped(shared, key, &route, &writes),
         Step::Rendered {
             key,
             route,
@@ -117,6 +122,22 @@ pub(super) fn apply(shared: &Shared, step: Step) {
             shared.matcher(|matcher| matcher.finish_refetch(key, writes, now));
         }
     }
+}
+
+/// Lets the page of the stopped `refetch` try again with its route's entries, or makes it `notify`.
+fn note_stopped(shared: &Shared, refetch: u64, route: &str, writes: &[Write]) {
+    let Some(key) = lock(&shared.recordings.pacer).progress.replaced(refetch) else {
+        return;
+    };
+    lock(&shared.recordings.routes).inherit(key, refetch);
+    open_pages(shared, key).for_each(|page| page.note_stopped(shared, route, writes));
+}
+
+/// The pages of the recording `key`.
+fn open_pages(shared: &Shared, key: u64) -> impl Iterator<Item = Arc<Page>> {
+    let pages = lock(&shared.recordings.pages).clone().into_iter();
+    let open = pages.filter_map(|page| page.upgrade());
+    open.filter(move |page| page.key == key)
 }
 
 /// The recording that the refetch `id` names, unless that is of another route.
@@ -189,8 +210,9 @@ pub(super) fn find_occasional_writes(shared: &Shared, id: RecordingId, request: 
     }
 }
 
-/// Logs what would allow a stopped refetch. After a reload or a lookup, nothing subscribes to it.
-pub(super) fn advise(shared: &Arc<Shared>, id: RecordingId, request: Arc<RecordingRequest>) {
+/// Announces what a stopped refetch would have written, and logs what allows that. Nothing may
+/// ever subscribe to it, as after a reload, a lookup or an aborted response.
+pub(super) fn report_stop(shared: &Arc<Shared>, id: RecordingId, request: Arc<RecordingRequest>) {
     let shared = shared.clone();
     tokio::spawn(async move {
         let _room = shared.recordings.reports.try_acquire().ok()?;
@@ -201,8 +223,11 @@ pub(super) fn advise(shared: &Arc<Shared>, id: RecordingId, request: Arc<Recordi
         if let Ok(resolved) = &resolved {
             statements::add_ignore_entries(&shared, resolved, &mut writes);
         }
-        let stats = shared.recordings.stats.route(request.route());
-        Some(stats.record_attempted_writes(request.route(), &writes, &config))
+        let (key, route) = (id.key(), request.route().to_owned());
+        let stats = shared.recordings.stats.route(&route);
+        stats.record_attempted_writes(&route, &writes, &config);
+        announce(&shared, Step::Stopped { key, route, writes });
+        Some(())
     });
 }
 

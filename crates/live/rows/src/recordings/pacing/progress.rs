@@ -232,10 +232,14 @@ impl Progress {
         self.running.get(route).map_or(0, HashMap::len)
     }
 
+    /// The key of the signalled recording that the refetch `key` replaces.
+    pub(crate) fn replaced(&self, key: u64) -> Option<u64> {
+        self.replaced.get(&key).map(|(replaced, _)| *replaced)
+    }
+
     /// How long the request took that the recording `key` has replaced.
     pub(crate) fn previous_duration(&self, key: u64) -> Option<Duration> {
-        let (replaced, _) = self.replaced.get(&key)?;
-        Some(self.signals.get(replaced)?.duration)
+        Some(self.signals.get(&self.replaced(key)?)?.duration)
     }
 
     pub(super) fn sweep(&mut self, now: Instant) {

@@ -168,9 +168,9 @@ impl Totals {
         let digest = Digest::new().string(route).string(advice).finish();
         let mut logged = lock(&self.logged_advice);
         if logged.len() < LOGGED_STATEMENTS_MAX && logged.insert(digest) {
-            // The log would escape line breaks, and TOML needs one between two settings.
-            for paragraph in advice.split("\n\n") {
-                let line = Vec::from_iter(paragraph.lines().map(str::trim)).join(" ");
+            // The log would escape line breaks. TOML needs them, except within an array.
+            let lines = advice.replace("\n  ", " ").replace("\n]", " ]");
+            for line in lines.lines().filter(|line| !line.is_empty()) {
                 info!("{route}: {line}");
             }
         }

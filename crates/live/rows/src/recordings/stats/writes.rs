@@ -11,10 +11,13 @@ pub(super) fn advice(route: &str, writes: &[Write], config: &RecordingsConfig) -
     if writes.is_empty() || config.mode(route, &[]) != Mode::Live {
         return Vec::new();
     }
-    let (saves, others): (Vec<_>, Vec<_>) = writes
+    let (saves, mut others): (Vec<_>, Vec<_>) = writes
         .iter()
         .cloned()
         .partition(|write| write.saves_whole_rows);
+    // An entry for the whole table would also allow those saves.
+    let is_saved = |table: &str| saves.iter().any(|save| save.table == table);
+    others.retain(|write| !(write.columns.is_empty() && is_saved(&write.table)));
     let advice = [
         whole_rows(route, &saves, config),
         unlisted(route, &others, config),
