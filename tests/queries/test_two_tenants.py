@@ -150,9 +150,11 @@ def test_a_public_policy_is_refused_where_tenants_are_separated(app: App, role: 
         [mutations.rename]
         sql = "update users set name = :name where id = :id"
         policy = "true"
+        publish = [{ channel = "room?id={id}", event = "renamed" }]
         «unfiltered_tables = ["users"]»
         [channels.room]
         params = { id = "int" }
+        events = ["renamed"]
         policy = "true"
         publish = "true"
         «shared_by_tenants = true»
@@ -165,6 +167,7 @@ def test_a_public_policy_is_refused_where_tenants_are_separated(app: App, role: 
         "channels.room.policy",
         "channels.room.publish",
         "entities.users.shape",
+        "mutations.rename.publish",
         "mutations.rename.sql",
     ], output
     configure(app, re.sub("[«»]", "", declarations))

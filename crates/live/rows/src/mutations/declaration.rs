@@ -1,10 +1,10 @@
 //! A planned mutation, and the parameters that it accepts.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use sql::{BindError, MutationPlan, Params, PlanError};
 
-use crate::config::{ChannelSpec, MutationSpec};
+use crate::config::{Config, MutationSpec};
 use crate::mutations::claims::ClaimPath;
 use crate::mutations::topic::Publication;
 
@@ -27,12 +27,12 @@ impl Mutation {
     pub(crate) fn new(
         spec: &MutationSpec,
         mut plan: MutationPlan,
-        channels: &BTreeMap<String, ChannelSpec>,
+        config: &Config,
     ) -> Result<Self, Vec<PlanError>> {
         let mut errors = Vec::new();
         let mut publish = Vec::new();
         for entry in &spec.publish {
-            match Publication::parse(entry, channels) {
+            match Publication::parse(entry, config) {
                 Ok(publication) => publish.push(publication),
                 Err(message) => errors.push(PlanError::Malformed("publish", message)),
             }

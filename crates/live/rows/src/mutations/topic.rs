@@ -9,8 +9,6 @@
 //!
 //! The template is split before it is filled, so a value cannot add or replace a parameter.
 
-use std::collections::BTreeMap;
-
 use auth::Claims;
 use channels::Hub;
 use serde_json::Value as Json;
@@ -18,7 +16,7 @@ use source::{Code, Fault};
 use sql::Params;
 use wire::ChannelScope;
 
-use crate::config::{ChannelSpec, PublishSpec};
+use crate::config::{Config, PublishSpec};
 use crate::mutations::claims::{self, ClaimPath};
 
 /// An entry of `publish`.
@@ -44,19 +42,24 @@ enum Value {
 impl Publication {
     pub(crate) fn parse(
         PublishSpec { channel, event }: &PublishSpec,
-        declared: &BTreeMap<String, ChannelSpec>,
+        config: &Config,
     ) -> Result<Self, String> {
         let scope: ChannelScope = channel
             .parse()
             .map_err(|_| "write the channel as `board?team_id={team}`")?;
         let name = scope.name();
-        let spec = declared
+        let spec = config
+            .channels
             .get(name)
             .ok_or_else(|| format!("declare [channels.{name}]"))?;
         let is_missing = |param: &&String| scope.param(param).is_none();
         if let Some(param) = spec.params.iter().find(is_missing) {
+            let value = match param == config.tenant_claim() {
+                true => sql::claim_sql(param),
+                false => param.clone(),
+            };
             return Err(format!(
-                "give the channel's parameter, as in `{name}?{param}={{{param}}}`"
+                "give the channel's parameter, as in `{name}?{param}={{{value}}}`"
             ));
         }
         if !spec.events.contains(event) {

@@ -30,7 +30,7 @@ impl Loader<'_> {
         self.check_mutation(name, spec, &plan, policy?).await?;
         let subject = format!("the mutation `{name}`");
         self.add_warnings(&subject, &plan.warnings);
-        match Mutation::new(spec, plan, &self.config.channels) {
+        match Mutation::new(spec, plan, self.config) {
             Ok(mutation) if self.refusals.is_empty() => {
                 let mutations = &mut self.schema.mutations;
                 mutations.insert(name.to_owned(), Arc::new(mutation));

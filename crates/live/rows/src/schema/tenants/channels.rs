@@ -31,11 +31,11 @@ pub(super) fn refuse(
     let mut targets = BTreeSet::new();
     for (declaration, usage) in declarations {
         if let Declaration::Mutation(name) = declaration
-            && usage.separates_tenants()
+            && tenants.exist()
         {
             let entries = config.mutations[name].publish.iter();
             for scope in entries.filter_map(|entry| entry.channel.parse::<ChannelScope>().ok()) {
-                targets.insert(scope.name().to_owned());
+                targets.extend(usage.separates_tenants().then(|| scope.name().to_owned()));
                 if let Some(message) = open_topic(config, tenants, usage, &scope) {
                     schema.mutations.remove(name);
                     add_problem(schema, ("mutations", name, "publish"), message);

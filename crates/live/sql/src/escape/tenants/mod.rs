@@ -52,8 +52,8 @@ pub struct Tenants<'a> {
     keys: BTreeMap<TableId, Vec<Vec<usize>>>,
     /// The table that each foreign key refers to.
     parents: BTreeMap<(TableId, usize), TableId>,
-    /// True if a declaration equates `claims.sub` with a column that is unique only in a tenant.
-    is_subject_ambiguous: bool,
+    /// True if a key shows that no two tenants have the same `claims.sub`.
+    is_subject_unique: bool,
 }
 
 impl<'a> Tenants<'a> {
@@ -74,7 +74,7 @@ impl<'a> Tenants<'a> {
             restricted: restricting.map(|((table, _), _)| *table).collect(),
             keys: BTreeMap::new(),
             parents: BTreeMap::new(),
-            is_subject_ambiguous: false,
+            is_subject_unique: false,
         };
         if found.is_empty() {
             return Ok(tenants);
@@ -92,7 +92,7 @@ impl<'a> Tenants<'a> {
             }
         }
         tenants.add_tables_of_tenants();
-        tenants.is_subject_ambiguous = uses.iter().any(|usage| tenants.shows_ambiguity(usage));
+        tenants.is_subject_unique = uses.iter().any(|usage| tenants.shows_unique_subject(usage));
         Ok(tenants)
     }
 
@@ -207,13 +207,13 @@ impl<'a> Tenants<'a> {
         fixes
     }
 
-    fn shows_ambiguity(&self, usage: &TenantUse) -> bool {
+    /// True if `usage` equates `claims.sub` with a key, or with a foreign key, of one column.
+    fn shows_unique_subject(&self, usage: &TenantUse) -> bool {
         usage.reads.iter().any(|(&id, read)| {
             let ties = Ties::new(self, usage, &read.conditions);
             ties.subject_columns(id).any(|column| {
-                let mut tenant_columns = self.tenant_columns(read.table);
-                !self.is_key(read.table, &[column])
-                    && tenant_columns.any(|tenant| self.is_key(read.table, &[tenant, column]))
+                self.is_key(read.table, &[column])
+                    || self.parents.contains_key(&(read.table, column))
             })
         })
     }
@@ -229,7 +229,7 @@ impl<'a> Tenants<'a> {
     ) -> bool {
         let read = &usage.reads[&id];
         let finds_user = read.row == Row::Existing && ties.subject_columns(id).next().is_some();
-        finds_user && self.is_subject_ambiguous || self.is_open_to_all(usage, read, table)
+        finds_user && !self.is_subject_unique || self.is_open_to_all(usage, read, table)
     }
 
     /// True if no claim restricts `read`, although another declaration restricts `table` by tenant.

@@ -256,15 +256,30 @@ async fn a_declaration_without_the_claim_is_refused_only_on_evidence() {
         ),
         ("insert into notes (tenant) values (:t)", USER, "notes"),
         ("select id from notes", "true", "notes"),
-        ("update notes set title = '' where id = :id", "true", "notes"),
+        (
+            "update notes set title = '' where id = :id",
+            "true",
+            "notes",
+        ),
         ("select id from countries", "true", ""),
         ("select id from notes", "claims.role == 'admin'", ""),
-        ("select id from notes", "owner = claims.sub", ""),
-        ("select id from notes where owner = claims.sub", USER, ""),
+        ("select id from notes", "owner = claims.sub", "notes"),
+        (
+            "select id from notes where owner = claims.sub",
+            USER,
+            "notes",
+        ),
+        ("select id from files", "author = claims.sub", "files"),
+        ("select id from users", "id = claims.sub", ""),
         (
             "select id from notes where id = :id",
             "claims.notes contains params.id",
             "",
+        ),
+        (
+            "update comments set note = null where id = :id and author = claims.sub",
+            USER,
+            "comments",
         ),
         ("select id from tags", USER, ""),
         ("select id from countries", USER, ""),
@@ -273,16 +288,13 @@ async fn a_declaration_without_the_claim_is_refused_only_on_evidence() {
 }
 
 #[tokio::test]
-async fn a_subject_that_repeats_across_tenants_restricts_no_table() {
-    let profile = "select id from users n where n.sub = claims.sub";
-    let author = "author = claims.sub";
+async fn a_subject_that_is_a_key_restricts_a_table_by_itself() {
+    let profile = "select id from users n where n.id = claims.sub";
     let edit = "update comments set note = null where id = :id and author = claims.sub";
     let cases = [
-        ("select id from comments", author, "comments"),
-        ("select id from files", author, "files"),
-        (edit, USER, "comments"),
-        ("select id from users", "id = claims.sub", ""),
-        ("select id from comments", "claims.role == 'admin'", ""),
+        ("select id from comments", "author = claims.sub", ""),
+        ("select id from files", "author = claims.sub", ""),
+        (edit, USER, ""),
     ];
     assert_refusals_beside(profile, &cases).await;
 }
