@@ -365,3 +365,23 @@ def test_a_direct_address_that_cannot_read_is_not_needed_where_a_pooler_will_do(
     assert ids(app.rows("t0", sub="bob", org="b")) == [2]
     assert app.mutate("notify", {}, sub="ann").status_code == 403
     assert app.rows("t0", sub="ann") == []
+
+
+def test_idle_connections_give_way_at_the_limit_of_the_role(app, role):
+    names = [f"request.jwt.claim.{name}" for name in "abc"]
+    tests = [f"coalesce(current_setting('{name}', true) = 'yes', true)" for name in names]
+    login = f"{role}_login"
+    app.sql(f"""create policy own on notes using ({" and ".join(tests)});
+        create role {login} login bypassrls connection limit 6 in role {role}""")
+    app.env["TIDINGS_DATABASE_URL"] = app.database.replace("app@", f"{login}@")
+    app.env["TIDINGS_DATABASE_CAPTURE"] = "poll"
+    warning = "Postgres admits 6 connections of this role"
+    app.expected_warnings.append(warning)
+    settings = ", ".join(f'"{name}" = ""' for name in names)
+    config = f'[queries.notes]\nsql = "{IDS}"\nrow_security = "{role}"\n'
+    app.sql(f"grant create on database {app.db.info.dbname} to {login}")
+    start(app, config, f"settings = {{ {settings} }}")
+    assert warning in app.log()
+    for present in ["abc", "ab", "ac", "bc", "a", "b", "c", ""]:
+        assert ids(app.rows("notes", sub="ann", **dict.fromkeys(present, "yes"))) == [1, 2]
+    wait_for(lambda: app.metric("database_logins_total") >= 8)

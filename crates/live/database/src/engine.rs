@@ -502,6 +502,8 @@ pub struct Health {
     pub waiting_for: Option<String>,
     /// True if this server reads the replication slot of a cluster.
     pub is_leader: bool,
+    /// The connections that were opened to Postgres.
+    pub logins: u64,
     /// The age of the oldest commit that the stream has not delivered.
     pub lag: Duration,
     /// Why tables are [polled](crate::Polled) that should be streamed.

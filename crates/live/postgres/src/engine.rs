@@ -25,7 +25,7 @@ use crate::extend;
 use crate::failure::Failure;
 use crate::flush;
 use crate::monitor::Monitor;
-use crate::pools::{CONTROL_SETTINGS, read_pool};
+use crate::pools::{CONTROL_SETTINGS, limit_warning, read_pool};
 use crate::publication::{self, Coverage};
 use crate::replicas::{ReplicaReport, Replicas};
 use crate::replication::Replication;
@@ -114,6 +114,7 @@ impl Postgres {
         self.replication
             .time_zone
             .clone_from(&self.reads.address.time_zone);
+        self.replication.logins = self.reads.address.logins.clone();
         let direct = read_pool(&self.replication, self.reads.options, &self.control);
         self.reads.spares.push(direct);
         Ok(self)
@@ -170,6 +171,10 @@ impl Postgres {
     async fn check_server(&self) -> Result<(), Error> {
         let own_slot = lock(&self.parked).as_ref().map(|slot| slot.name.clone());
         let mut problems = setup::server_problems(&self.control, own_slot.as_deref()).await?;
+        if problems.iter().any(|problem| problem == setup::STANDBY) {
+            let message = format!("{}, unless it is about to be promoted", setup::STANDBY);
+            return Err(Error::Unavailable(message));
+        }
         if lock(&self.delivery).is_none() {
             problems.extend(self.start_problems().await?);
         }
@@ -467,6 +472,7 @@ impl Database for Postgres {
 
     async fn warnings(&self) -> Result<Vec<String>, Error> {
         let mut warnings = publication::identity_warnings(&self.control).await?;
+        warnings.extend(limit_warning(&self.control, self.reads.options).await?);
         if self.control.options.capture == CaptureMode::Stream {
             warnings.extend(flush::privilege_warning(&self.control).await?);
         }
@@ -574,6 +580,7 @@ impl Database for Postgres {
         let is_leader = |member: &Member| member.log.is_leader();
         Health {
             is_leader: self.member.as_ref().is_some_and(is_leader),
+            logins: self.replication.logins.count(),
             ..lock(&self.health).clone()
         }
     }

@@ -15,7 +15,7 @@ use tokio::time::timeout;
 
 use crate::client::address::Address;
 use crate::client::connection::{Connection, Message};
-use crate::client::handshake::connect;
+use crate::client::hosts::connect;
 use crate::client::tls::Tls;
 use crate::failure::Failure;
 use crate::reader::Reader;

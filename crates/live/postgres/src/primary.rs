@@ -19,6 +19,7 @@ use tokio::time::sleep;
 
 use crate::client::connection::statement;
 use crate::client::handshake::IS_READ_ONLY;
+use crate::client::hosts;
 use crate::client::pool::Pool;
 use crate::failure::Failure;
 use crate::session;
@@ -55,7 +56,9 @@ pub(crate) async fn until_replaced(pool: &Pool, database_id: &str) -> Error {
 }
 
 async fn find_replacement(pool: &Pool, database_id: &str) -> Result<Option<Error>, Failure> {
-    let mut connection = pool.connect().await?;
+    // The last primary can still accept writes after an earlier host has been promoted.
+    let mut connection = hosts::choose(&pool.address, 0, &[]).await?;
+    connection.timeout = pool.wait_limit();
     let queries = [session::OWN, IS_READ_ONLY, "select pg_is_in_recovery()"];
     connection.queue(&queries.map(|sql| statement(sql, &[])))?;
     let mut response = connection.run(usize::MAX).await?;

@@ -12,7 +12,7 @@ use tokio::time::{Interval, MissedTickBehavior, interval, timeout};
 use crate::baseline::Baseline;
 use crate::client::address::Address;
 use crate::client::connection::{Connection, Message};
-use crate::client::handshake::connect;
+use crate::client::hosts::connect;
 use crate::client::pool::{Pool, literal, settings};
 use crate::delivery::Delivery;
 use crate::failure::Failure;

@@ -24,7 +24,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::client::address::Address;
 use crate::client::connection::Connection;
-use crate::client::handshake::connect;
+use crate::client::hosts::connect;
 use crate::failure::Failure;
 use crate::text::Fields;
 

@@ -30,10 +30,12 @@ const SERVER: &str = "
         current_setting('max_wal_senders')::int, (select count(*) from pg_stat_replication
             where pid not in (select active_pid from own where temporary and active))";
 
+pub(crate) const STANDBY: &str = "the server is a standby; set `database.url` to the primary";
+
 /// The problems that the first columns of [`SERVER`] stand for.
 const PROBLEMS: [&str; 4] = [
     "live queries need Postgres 15 or later; upgrade the server",
-    "the server is a standby; set `database.url` to the primary",
+    STANDBY,
     "`wal_level` is not `logical`; set `database.capture = \"poll\"` to do without, or restart \
      Postgres after: ALTER SYSTEM SET wal_level = logical;",
     "`synchronous_standby_names` contains `*`, so Postgres would count Tidings as a synchronous \

@@ -14,7 +14,7 @@ use prometheus_client::registry::Registry;
 use rows::{HandleKey, Rows};
 use sqlite::ResumeFile;
 
-use super::startup::DatabaseState;
+use super::startup::{DatabaseState, Mode};
 use crate::config::{ConfigError, DatabaseUrl, Settings};
 use crate::engine::{self, Checked};
 
@@ -27,22 +27,21 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 const KEY_FILE: &str = "live-secret";
 
 /// Follows the database until the process ends. Fails if the first attempt does, unless the
-/// database was unreachable.
+/// database is unreachable, or has no primary.
 pub(super) async fn start(
     state: DatabaseState,
     settings: &Settings,
     bus: Option<&Bus>,
     registry: &Mutex<Registry>,
 ) -> anyhow::Result<Option<Rows>> {
+    let is_service = matches!(state, DatabaseState::Checked(_, Mode::Service));
+    let is_sqlite = matches!(settings.database(), Ok(DatabaseUrl::Sqlite(_)));
     let checked = match state {
         DatabaseState::Unused => return Ok(None),
-        DatabaseState::Checked(checked) => Some(checked),
+        DatabaseState::Checked(checked, _) => Some(checked),
         DatabaseState::Unreachable => None,
     };
-    if let Some(checked) = &checked {
-        log_findings(checked, settings).await?;
-    }
-    if let DatabaseUrl::Sqlite(_) = settings.database()? {
+    if is_sqlite {
         sqlite::limit_heap(settings.memory_bytes.unwrap_or_default())?;
     }
     let path = settings.private_dir().join(ResumeFile::NAME);
@@ -74,7 +73,14 @@ pub(super) async fn start(
         tokio::spawn(report_until_followed(rows.clone(), settings.clone()));
         return Ok(Some(rows));
     };
-    match tokio::time::timeout(START_WAIT, rows.started()).await {
+    let started = tokio::time::timeout(START_WAIT, rows.started()).await;
+    // The database may be failing over. SQLite reports a damaged file in this way.
+    if is_service && !is_sqlite && matches!(started, Ok(Err(Error::Unavailable(_)))) {
+        tokio::spawn(report_until_followed(rows.clone(), settings.clone()));
+        return Ok(Some(rows));
+    }
+    log_findings(&checked, settings).await?;
+    match started {
         Ok(Ok(()) | Err(Error::SchemaChanged | Error::Locked)) => {}
         // The node that reads the changes may be failing over.
         Ok(Err(error @ (Error::Unavailable(_) | Error::Stalled(_) | Error::StorageFull(_))))

@@ -46,7 +46,8 @@ pub(super) struct Prepared {
 pub(super) enum DatabaseState {
     /// None is configured or needed.
     Unused,
-    Checked(Box<Checked>),
+    /// With how the server was started.
+    Checked(Box<Checked>, Mode),
     /// It is not `required`, so the server starts without it.
     Unreachable,
 }
@@ -90,7 +91,7 @@ pub(super) async fn prepare(
     };
     let database = match planned {
         Ok(None) => DatabaseState::Unused,
-        Ok(Some(checked)) => DatabaseState::Checked(checked.into()),
+        Ok(Some(checked)) => DatabaseState::Checked(checked.into(), mode),
         Err(error) if startup.can_outlast(&error) => DatabaseState::Unreachable,
         Err(error) => return Err(error),
     };

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use percent_encoding::percent_decode_str;
 
+use super::logins::Logins;
 use super::time_zone::TimeZone;
 
 /// The supported parameters, and the environment variables that supply their defaults.
@@ -93,12 +94,13 @@ pub(crate) struct Address {
     pub(crate) time_zone: TimeZone,
     /// True once a pool has connected, which shows that the settings are right. Clones share it.
     pub(crate) has_connected: Arc<AtomicBool>,
+    pub(crate) logins: Arc<Logins>,
     /// Where libpq looks for root certificates if `sslrootcert` is not set.
     default_root: Option<PathBuf>,
     parameters: Parameters,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Host {
     /// A host name, the directory of a Unix socket, or empty for the default socket.
     pub(crate) name: String,
@@ -136,6 +138,7 @@ impl Address {
             hosts: hosts(&parameters)?,
             time_zone: TimeZone::default(),
             has_connected: Arc::default(),
+            logins: Arc::default(),
             default_root: environment("HOME")
                 .map(|home| Path::new(&home).join(".postgresql/root.crt")),
             parameters,

@@ -1,4 +1,4 @@
-//! Opens a connection: host selection, TLS and authentication.
+//! Opens a connection: TLS and authentication.
 
 use std::io;
 use std::path::Path;
@@ -31,43 +31,40 @@ pub(crate) const IS_READ_ONLY: &str = "select true from pg_settings
 
 /// What a server is, from the least to the most preferred.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Standing {
+pub(super) enum Standing {
     Standby,
     ReadOnly,
     Primary,
 }
 
-/// Connects to the first host that is a primary, or else to a read-only one or a standby.
-pub(crate) async fn connect(
+/// Connects to one host of `address`.
+pub(super) async fn log_in(
     address: &Address,
+    host: &Host,
     parameters: &[(&str, &str)],
-) -> Result<Connection, Failure> {
-    let limit = address.connect_timeout();
-    let mut result: Result<(Standing, Connection), Failure> = Err(Malformed.into());
-    for host in &address.hosts {
-        let mut handshake = Handshake {
-            address,
-            host,
-            parameters,
-            is_private: false,
-            standing: Standing::Primary,
-            binding: None,
-        };
-        let attempt = timeout(limit, Box::pin(handshake.negotiate())).await;
-        match attempt.unwrap_or_else(|elapsed| Err(io::Error::from(elapsed).into())) {
-            Ok(connection) if handshake.standing == Standing::Primary => return Ok(connection),
-            Ok(_) if matches!(result, Ok((best, _)) if best > handshake.standing) => {}
-            Ok(connection) => result = Ok((handshake.standing, connection)),
-            Err(mut failure) => {
-                if let Error::Unavailable(message) | Error::Setup(message) = &mut failure.error {
-                    *message += &format!(" (host {:?}, port {})", host.name, host.port);
-                    message.extend(fix_for(&failure.code).map(|fix| format!("; {fix}")));
-                }
-                result = result.or(Err(failure));
+) -> Result<(Standing, Connection), Failure> {
+    let mut handshake = Handshake {
+        address,
+        host,
+        parameters,
+        is_private: false,
+        standing: Standing::Primary,
+        binding: None,
+    };
+    let attempt = timeout(address.connect_timeout(), Box::pin(handshake.negotiate())).await;
+    match attempt.unwrap_or_else(|elapsed| Err(io::Error::from(elapsed).into())) {
+        Ok(connection) => {
+            address.logins.record();
+            Ok((handshake.standing, connection))
+        }
+        Err(mut failure) => {
+            if let Error::Unavailable(message) | Error::Setup(message) = &mut failure.error {
+                *message += &format!(" (host {:?}, port {})", host.name, host.port);
+                message.extend(fix_for(&failure.code).map(|fix| format!("; {fix}")));
             }
+            Err(failure)
         }
     }
-    result.map(|(_, connection)| connection)
 }
 
 /// What to do about a connection that Postgres has refused with this SQLSTATE.

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 use std::ops::{Deref, DerefMut};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use database::{Error, Options, Row, Statement, Value};
@@ -13,7 +13,8 @@ use tokio::time::{Instant, timeout};
 
 use super::address::Address;
 use super::connection::{Connection, Stale, statement};
-use super::handshake::connect;
+use super::hosts::connect;
+use super::logins::Idle;
 use crate::failure::Failure;
 use crate::preempt::{Backend, IDENTIFY, Preemptible, Preemptor};
 use crate::reader::Malformed;
@@ -99,8 +100,7 @@ pub(crate) struct Pool {
     pub(crate) spares: Vec<Self>,
     pub(crate) known_settings: KnownSettings,
     permits: Semaphore,
-    /// The least recently used is first.
-    idle: Mutex<Vec<(Connection, Instant)>>,
+    idle: Arc<Idle>,
 }
 
 impl Pool {
@@ -129,7 +129,7 @@ impl Pool {
             spares: Vec::new(),
             known_settings: KnownSettings::default(),
             permits: Semaphore::new(options.connections.clamp(1, Semaphore::MAX_PERMITS)),
-            idle: Mutex::default(),
+            idle: address.logins.add_pool(),
         }
     }
 
@@ -214,7 +214,7 @@ impl Pool {
         self.begin_labelled(&BTreeSet::new(), begin, &[]).await
     }
 
-    /// Takes an idle connection with `label`, or else makes room for a new one.
+    /// Takes an idle connection with `label`.
     fn take_idle(&self, label: &BTreeSet<String>) -> Option<Connection> {
         let mut idle = lock(&self.idle);
         while let Some(index) = idle.iter().rposition(|entry| entry.0.label == *label) {
@@ -223,12 +223,18 @@ impl Pool {
                 return Some(connection);
             }
         }
+        None
+    }
+
+    /// Makes room for a new connection. Returns true if that has closed another.
+    fn make_room(&self) -> bool {
+        let mut idle = lock(&self.idle);
         let permits = self.options.connections.max(1);
         let in_use = permits.saturating_sub(self.permits.available_permits());
         let idle_max = permits.saturating_mul(OPEN_PER_PERMIT) - in_use;
         let excess = idle.len().saturating_sub(idle_max);
         idle.drain(..excess);
-        None
+        excess > 0
     }
 
     /// Like [`begin`](Self::begin), on a connection that has served only transactions with the same
@@ -253,6 +259,9 @@ impl Pool {
         let generation = self.generation.load(Ordering::Relaxed);
         let reused = self.take_idle(label);
         let is_new = reused.is_none();
+        if is_new && self.make_room() {
+            self.address.logins.pace_replacement().await;
+        }
         let mut connection = match reused {
             Some(connection) => connection,
             None => self.connect_for_pool().await?,

@@ -17,7 +17,7 @@ use tracing::{info, warn};
 use super::record::Assembler;
 use super::{Member, origin, slot};
 use crate::client::connection::Connection;
-use crate::client::handshake::connect;
+use crate::client::hosts::connect;
 use crate::engine::Postgres;
 use crate::failure::Failure;
 use crate::primary;
