@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use auth::Authority;
 use documents::{FileStore, Store};
-use gate::{Certificate, Memory};
+use gate::Certificate;
+use quota::Memory;
 use storage::Lock;
 use tokio::task::JoinSet;
 

@@ -23,11 +23,11 @@ use hyper::header::{AUTHORIZATION, CONTENT_TYPE, COOKIE, HeaderValue};
 use hyper::http::uri::Authority;
 use hyper::{Request, StatusCode, Uri};
 use proxy::{HttpClient, error_chain, http_client};
+use quota::{Account, FairSemaphore};
 use serde_json::{Value, json};
 use source::{BoxFuture, ForwardedCookies, Principal};
 use thiserror::Error;
 use tidings_http::Context;
-use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tracing::{info, warn};
 
@@ -83,6 +83,7 @@ impl Environment for ChannelEnvironment {
         let revision =
             self.context.authority.revision() + self.invalidations.load(Ordering::SeqCst);
         let cookies = principal.cookies.clone();
+        let account = principal.account();
         let (client, credentials) = (
             self.client.clone(),
             Credentials::of(principal, question.topic().declaration()),
@@ -90,7 +91,13 @@ impl Environment for ChannelEnvironment {
         // A task, so that a cancelled request still counts against the back end's limit.
         let task = tokio::spawn(async move {
             client
-                .ask(&question, credentials, cookies.as_deref(), revision)
+                .ask(
+                    &question,
+                    credentials,
+                    cookies.as_deref(),
+                    revision,
+                    account,
+                )
                 .await
         });
         Box::pin(async { task.await.unwrap_or_else(|_| Verdict::Undecided.into()) })
@@ -155,9 +162,9 @@ async fn read_outcome(body: Incoming) -> Result<Outcome, Undecided> {
 struct AuthClient {
     /// Made when it is first needed: the roots of the system are read for it.
     client: OnceLock<HttpClient>,
-    turns: Semaphore,
+    turns: FairSemaphore,
     /// The turns of each back end, by its host and port; declarations bound their number.
-    own_turns: Mutex<HashMap<String, Arc<Semaphore>>>,
+    own_turns: Mutex<HashMap<String, FairSemaphore>>,
     answers: Mutex<HashMap<Asked, (Outcome, Instant)>>,
     /// The URLs that did not decide when they were asked last; declarations bound their number.
     troubled: Mutex<HashSet<String>>,
@@ -198,7 +205,7 @@ impl Default for AuthClient {
     fn default() -> Self {
         Self {
             client: OnceLock::new(),
-            turns: Semaphore::new(QUESTIONS_MAX),
+            turns: FairSemaphore::new(QUESTIONS_MAX),
             own_turns: Mutex::default(),
             answers: Mutex::default(),
             troubled: Mutex::default(),
@@ -215,6 +222,7 @@ impl AuthClient {
         credentials: Credentials,
         cookies: Option<&ForwardedCookies>,
         revision: u64,
+        account: Account,
     ) -> Outcome {
         let asked = Asked {
             topic: question.topic().as_str().to_owned(),
@@ -227,7 +235,7 @@ impl AuthClient {
         }
         let answer = timeout(
             ANSWER_TIMEOUT,
-            self.send(question, &asked.credentials, cookies),
+            self.send(question, &asked.credentials, cookies, account),
         )
         .await;
         let answer = answer.unwrap_or(Err(Undecided::Late));
@@ -269,6 +277,7 @@ impl AuthClient {
         question: &Question,
         credentials: &Credentials,
         cookies: Option<&ForwardedCookies>,
+        account: Account,
     ) -> Result<Outcome, Undecided> {
         let topic = question.topic();
         let body = json!({
@@ -291,10 +300,10 @@ impl AuthClient {
             request.headers_mut().insert(name, value);
         }
         mark_as_lookup(request.headers_mut());
-        // Its own turn first: who waits for that holds none of the others'. Neither is ever closed.
+        // Its own turn first: who waits for that holds none of the others'.
         let own_turns = self.turns_of(request.uri());
-        let _own_turn = own_turns.acquire().await.ok();
-        let _turn = self.turns.acquire().await.ok();
+        let _own_turn = own_turns.acquire(account.clone()).await;
+        let _turn = self.turns.acquire(account).await;
         let response = self
             .client
             .get_or_init(http_client)
@@ -340,13 +349,13 @@ impl AuthClient {
         }
     }
 
-    fn turns_of(&self, url: &Uri) -> Arc<Semaphore> {
+    fn turns_of(&self, url: &Uri) -> FairSemaphore {
         let back_end = url.authority().map_or("", Authority::as_str);
         let mut turns = self
             .own_turns
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
-        let of_new = || Arc::new(Semaphore::new(BACK_END_QUESTIONS_MAX));
+        let of_new = || FairSemaphore::new(BACK_END_QUESTIONS_MAX);
         turns
             .entry(back_end.to_owned())
             .or_insert_with(of_new)

@@ -7,9 +7,10 @@ use std::sync::Arc;
 
 use channels::Hub;
 use events::EventLog;
-use gate::{Certificate, Memory};
+use gate::Certificate;
 use hold_proxy::Front;
 use idempotency::KeysError;
+use quota::Memory;
 use rows::Rows;
 use storage::Storage;
 use thiserror::Error;

@@ -14,7 +14,7 @@ use std::pin::{Pin, pin};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 
-use gate::Network;
+use quota::Network;
 use tidings_http::connection::Client;
 use tidings_http::limits::Limit;
 use tidings_http::semaphore::{Permit, Semaphore};

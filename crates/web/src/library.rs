@@ -182,6 +182,7 @@ async fn page(call: Call) -> Result<Answer, Fault> {
             result => return result,
         }
     }
+    let account = call.principal.account();
     let (turn, context) = (call.turn().await?, call.context.clone());
     let rendering = blocking::run("render a library page", move || {
         let _turn = turn;
@@ -190,7 +191,7 @@ async fn page(call: Call) -> Result<Answer, Fault> {
         let html = Bytes::from(page.html);
         conditional(&call, respond(status, HTML, html.clone()), &html)
     });
-    Ok(context.reserve(rendering.await?).await?.into())
+    Ok(context.reserve(account, rendering.await?).await?.into())
 }
 
 /// Returns the version to serve if the request is for the bytes of an attachment.
@@ -243,6 +244,7 @@ async fn draft(mut call: Call) -> Result<Answer, Fault> {
     permission.map_err(fault)?;
     let base = call.query.number("base", 0..=u64::MAX)?;
     let upload = upload::receive(&mut call, BODY_LEN_MAX).await?;
+    let account = call.principal.account();
     let (turn, context) = (call.turn().await?, call.context.clone());
     let rendering = blocking::run("preview or merge a draft", move || {
         let (_turn, upload, library) = (turn, upload, &call.app.library);
@@ -258,7 +260,7 @@ async fn draft(mut call: Call) -> Result<Answer, Fault> {
         };
         Ok::<_, Fault>(respond(StatusCode::OK, kind, text))
     });
-    Ok(context.reserve(rendering.await??).await?.into())
+    Ok(context.reserve(account, rendering.await??).await?.into())
 }
 
 /// Responds with an embedded file.

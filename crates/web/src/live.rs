@@ -68,12 +68,12 @@ async fn create(mut call: Call) -> Result<Answer, Fault> {
         .map_err(|error| Fault::detailed(Code::BadBody, error.to_string()))?;
     drop(upload);
     let (handle, result) = rows
-        .live(request, &call.principal.caller, &call.context.access())
+        .live(request, &call.principal, &call.context.access())
         .await?;
     let build = || answer::typed(StatusCode::OK, JSON, handle.to_json(&result));
     Ok(call
         .context
-        .reserve_then(result.expected_len(), build)
+        .reserve_then(call.principal.account(), result.expected_len(), build)
         .await?
         .into())
 }

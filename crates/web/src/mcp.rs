@@ -27,7 +27,7 @@ const POST: Route = Route {
 const STREAM: Route = Route {
     method: Method::GET,
     id: "mcpStream",
-    admit: Some(|context, _| context.admit_stream().map(Some)),
+    admit: Some(|context, _, address| context.admit_stream(address).map(Some)),
     has_event_errors: true,
     ..POST
 };

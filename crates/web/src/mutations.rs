@@ -107,7 +107,7 @@ async fn mutate(mut call: Call) -> Result<Answer, Fault> {
     call.app
         .rows()?
         .check_mutation(call.param("name"), &call.principal.claims, &access)?;
-    upload::admit_json(&call.context, &upload.bytes)?;
+    upload::admit_json(&call.context, &call.principal.account(), &upload.bytes)?;
     let Parameters(params) = match upload
         .bytes
         .strip_prefix("\u{feff}".as_bytes())
@@ -124,6 +124,7 @@ async fn mutate(mut call: Call) -> Result<Answer, Fault> {
         name: call.param("name").to_owned(),
         params,
         claims: call.principal.claims.clone(),
+        account: call.principal.account(),
         access,
         key: key.as_ref().map(|key| key.digest().to_string()),
         former_key: key.and_then(|key| Some(key.former_digest()?.to_string())),

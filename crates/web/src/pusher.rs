@@ -6,6 +6,7 @@ use gate::Sender;
 use hyper::{Method, StatusCode};
 use idempotency::ScopedKey;
 use pusher::{BODY_BYTES_MAX, Backend, DATA_BYTES_MAX, Pusher, Refusal, SignedRequest, Trigger};
+use quota::Account;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -145,7 +146,10 @@ fn open_socket(call: &Call) -> Result<Answer, Fault> {
         let session = pusher.connect(call.param("key"), version, client, config)?;
         Ok((session, admitted))
     };
-    let admitted = call.context.admit_stream().map_err(Refusal::from);
+    let admitted = call
+        .context
+        .admit_stream(call.peer.client)
+        .map_err(Refusal::from);
     Ok(match admitted.and_then(connect) {
         Ok((session, admitted)) => fanout.foreign_websocket(session, headers, admitted),
         Err(Refusal(messages)) => accept_and_close(headers, messages),
@@ -230,7 +234,11 @@ async fn list_channels(call: Call) -> Result<Answer, Fault> {
         .list_channels(prefix, call.query.one("info")?)
         .await?;
     let response = answer::json(StatusCode::OK, &channels);
-    Ok(call.context.reserve(response).await?.into())
+    Ok(call
+        .context
+        .reserve(Account::address(call.peer.client), response)
+        .await?
+        .into())
 }
 
 async fn read_channel(call: Call) -> Result<Answer, Fault> {

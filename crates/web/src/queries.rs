@@ -112,23 +112,6 @@ pub(crate) const ROUTES: &[Route] = &[
     },
 ];
 
-#[derive(Debug)]
-pub(crate) struct Budget(pub(crate) gate::Memory);
-
-impl rows::MemoryBudget for Budget {
-    fn is_full(&self) -> bool {
-        self.0.is_over()
-    }
-
-    fn is_full_after(&self, bytes: usize) -> bool {
-        self.0.is_over_after(bytes)
-    }
-
-    fn charge(&self, bytes: usize) {
-        self.0.charge(bytes);
-    }
-}
-
 #[derive(Serialize, JsonSchema)]
 struct Queries {
     queries: Vec<QueryInfo>,
@@ -187,12 +170,12 @@ async fn read(call: Call) -> Result<Answer, Fault> {
     let result = call
         .app
         .rows()?
-        .get(call.param("name"), &params, &call.principal.claims, &access)
+        .get(call.param("name"), &params, &call.principal, &access)
         .await?;
     let build = || compression::json(result.to_json(), call.headers(), &call.context.compressor);
     Ok(call
         .context
-        .reserve_then(result.expected_len(), build)
+        .reserve_then(call.principal.account(), result.expected_len(), build)
         .await?
         .into())
 }
@@ -201,6 +184,6 @@ async fn cursor(call: Call) -> Result<Answer, Fault> {
     let scope = call.query.one("scope")?.unwrap_or_default();
     let access = call.context.access();
     let rows = call.app.rows()?;
-    let cursor = rows.cursor(scope, &call.principal.claims, &access).await?;
+    let cursor = rows.cursor(scope, &call.principal, &access).await?;
     Ok(answer::json(StatusCode::OK, &DatabasePosition { cursor }).into())
 }

@@ -72,7 +72,8 @@ async fn finish(mut call: Call) -> Result<Answer, Fault> {
     let rows = authorize(&call)?;
     let upload = upload::receive(&mut call, RECORDING_BYTES_MAX).await;
     let upload = upload.map_err(advise_on_size)?;
-    upload::admit_json(&call.context, &upload.bytes).map_err(advise_on_size)?;
+    upload::admit_json(&call.context, &call.principal.account(), &upload.bytes)
+        .map_err(advise_on_size)?;
     rows.finish_recording(call.param("id"), &upload.bytes)?;
     Ok(answer::bare(StatusCode::NO_CONTENT, HeaderMap::new()).into())
 }

@@ -17,10 +17,11 @@ use std::{fmt, io};
 use auth::Authority;
 use documents::{FileStore, Store};
 use fanout::Fanout;
-use gate::{Admission, Certificate, CertificateError, Network, Phase, Verdict};
+use gate::{Admission, Certificate, CertificateError, Phase, Verdict};
 use hold_proxy::{HoldProxy, Publisher, serve_front, serve_publish};
 use prometheus_client::registry::Registry;
 use quic::{EndpointError, MarkServer};
+use quota::Network;
 use rustls::ServerConfig;
 use socket2::{Domain, Protocol, Socket, Type};
 use source::Sources;
@@ -39,7 +40,6 @@ use crate::app::App;
 use crate::assemble::assemble;
 use crate::config::{BindError, Config, OptionalSources};
 use crate::handshake_queue::HandshakeQueue;
-use crate::queries;
 use crate::webtransport::{WebTransport, WebTransportConfig};
 
 /// Connections that wait to be accepted. The kernel lowers it to `net.core.somaxconn`.
@@ -133,7 +133,7 @@ impl WebServer {
         deployment: Deployment,
     ) -> Result<Self, BindError> {
         if let Some(rows) = &sources.rows {
-            rows.limit_memory(queries::Budget(config.memory.clone()));
+            rows.limit_memory(config.memory.clone());
         }
         Self::listen(
             assemble(
@@ -396,10 +396,18 @@ impl fmt::Debug for WebServer {
     }
 }
 
+/// An urgent frame waits behind at most this many bytes, and a client that does not read costs
+/// little kernel memory. It does not limit the bytes in flight.
+#[cfg(target_os = "linux")]
+const UNSENT_BYTES_MAX: u32 = 64 << 10;
+
 fn listen(addr: SocketAddr) -> io::Result<TcpListener> {
     let socket = Socket::new(Domain::for_address(addr), Type::STREAM, Some(Protocol::TCP))?;
     socket.set_reuse_address(true)?;
     socket.set_nonblocking(true)?;
+    // Accepted sockets inherit it. socket2 lacks it on macOS, where the send buffer's size applies.
+    #[cfg(target_os = "linux")]
+    socket.set_tcp_notsent_lowat(UNSENT_BYTES_MAX)?;
     socket.bind(&addr.into())?;
     socket.listen(BACKLOG)?;
     TcpListener::from_std(socket.into())

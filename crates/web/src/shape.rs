@@ -97,7 +97,7 @@ pub(crate) const ROUTES: &[Route] = &[
             },
         ],
         errors: ERRORS,
-        admit: Some(|context, _| context.admit_stream().map(Some)),
+        admit: Some(|context, _, address| context.admit_stream(address).map(Some)),
         handler: |call| Box::pin(serve(call)),
         ..Route::BLANK
     },
@@ -136,10 +136,7 @@ async fn serve(mut call: Call) -> Result<Answer, Fault> {
         credential: call.principal.credential(),
     };
     let (shapes, access) = (call.app.shapes()?, call.context.access());
-    let mut reader = match shapes
-        .open(request, &call.principal.claims, &access)
-        .await?
-    {
+    let mut reader = match shapes.open(request, &call.principal, &access).await? {
         Opened::Reader(reader) => reader,
         Opened::Expired(handle) => {
             let response = answer::typed(StatusCode::CONFLICT, JSON, MUST_REFETCH);
@@ -201,7 +198,7 @@ async fn parse(call: &mut Call) -> Result<Request, Fault> {
             .bytes
             .strip_prefix("\u{feff}".as_bytes())
             .unwrap_or(&upload.bytes);
-        upload::admit_json(&call.context, json)?;
+        upload::admit_json(&call.context, &call.principal.account(), json)?;
         let subset = auth::json::from_slice(json);
         request.subset = Some(subset.map_err(|it| Fault::detailed(Code::BadBody, it.to_string()))?);
     }

@@ -1,5 +1,7 @@
 //! The routes that open a connection for the sync protocol (`docs/protocol/sync.md`).
 
+use std::net::IpAddr;
+
 use hyper::StatusCode;
 use hyper::header::{AUTHORIZATION, CACHE_CONTROL, HeaderValue};
 use hyper::http::request::Parts;
@@ -43,11 +45,11 @@ const SOCKET: Route = Route {
         Code::ForeignOrigin,
         Code::UpgradeRequired,
     ],
-    admit: Some(|context, head| {
+    admit: Some(|context, head, address| {
         if any_origin::is_restricted_socket(head) {
-            context.admit_stream().map(Some)
+            context.admit_stream(address).map(Some)
         } else {
-            admit(context, head)
+            admit(context, head, address)
         }
     }),
     serves_channels: true,
@@ -75,13 +77,13 @@ const WEBTRANSPORT: Route = Route {
 };
 
 /// Browsers do not apply CORS to WebSockets, so the origin is checked here.
-fn admit(context: &Context, head: &Parts) -> Result<Option<Admitted>, Fault> {
+fn admit(context: &Context, head: &Parts, address: IpAddr) -> Result<Option<Admitted>, Fault> {
     let host = origin::host(head)?;
     if origin::is_foreign(host.as_ref(), &head.headers, &context.origins) {
         context.metrics.foreign.inc();
         return Err(Code::ForeignOrigin.into());
     }
-    context.admit_stream().map(Some)
+    context.admit_stream(address).map(Some)
 }
 
 fn open(mut call: Call) -> Result<Answer, Fault> {

@@ -87,7 +87,7 @@ pub(crate) const ROUTES: &[Route] = &[Route {
         headers: &[],
     }],
     errors: &[Code::BadParameter, Code::ManyFeeds],
-    admit: Some(|context, _| context.admit_stream().map(Some)),
+    admit: Some(|context, _, address| context.admit_stream(address).map(Some)),
     has_event_errors: true,
     serves_channels: true,
     handler: |call| Box::pin(watch(call)),

@@ -7,19 +7,22 @@
 //!
 //! The records have their own [`Journal`], because a rejected write leaves no record in its source
 //! but must be replayed too. Forgetting a key could repeat a write, so a damaged journal is
-//! refused, and so are new keys at the key limit. Methods block on disk I/O.
+//! refused, and so are new keys beyond a token's share. Methods block on disk I/O.
 
 mod record;
 mod scoped_key;
+mod shares;
 #[cfg(test)]
 mod tests;
 
 use std::collections::VecDeque;
 use std::collections::hash_map::{Entry as Place, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 use journal::{Journal, JournalError, Opened, Unusable};
+use quota::Balances;
 use storage::Storage;
 use thiserror::Error;
 use tracing::{error, warn};
@@ -29,6 +32,7 @@ use record::Record;
 
 pub use record::StoredResponse;
 pub use scoped_key::{KEY_LEN_MAX, ScopedKey};
+pub use shares::{Owner, check_share};
 
 /// How long a key is remembered: as long as a client may sensibly go on repeating.
 const KEPT_FOR: SignedDuration = SignedDuration::from_hours(24);
@@ -68,7 +72,9 @@ struct Inner {
 struct State {
     entries: HashMap<Digest, Entry>,
     /// Every reservation that the journal holds, oldest first. It may be of a key that was freed.
-    reserved: VecDeque<(Timestamp, Seq, Digest)>,
+    reserved: VecDeque<(Timestamp, Seq, Digest, Owner)>,
+    /// Each owner's number of those.
+    shares: Balances<Owner>,
     last: Seq,
 }
 
@@ -99,9 +105,17 @@ pub enum Begun {
 /// Why a request with a key is refused.
 #[derive(Debug, Error)]
 pub enum KeyError {
-    /// The key limit has been reached.
-    #[error("idempotency key limit reached: {0} keys (`limits.web.idempotency_keys`)")]
-    Full(usize),
+    /// The caller has their share of the keys.
+    #[error(
+        "this token has its share of {keys_max} idempotency keys (`limits.web.idempotency_keys`), \
+         which are kept for 24 hours"
+    )]
+    Full {
+        /// The limit of all callers together.
+        keys_max: usize,
+        /// When enough keys will have expired.
+        retry_after: Duration,
+    },
     /// The first request still runs.
     #[error("a request with this idempotency key is in progress")]
     InProgress,
@@ -168,7 +182,7 @@ impl Keys {
     /// Begins a request with the key `id`. When this gives a reservation, it is durable.
     pub fn begin(
         &self,
-        id: Digest,
+        (id, owner): (Digest, Owner),
         input: Digest,
         intent: serde_json::Value,
         now: Timestamp,
@@ -179,19 +193,22 @@ impl Keys {
             if let Some(entry) = state.entries.get(&id) {
                 return entry.answer(input);
             }
-            if state.reserved.len() >= self.0.keys_max {
-                return Err(KeyError::Full(self.0.keys_max));
-            }
+            let expiries = state.reserved.iter().map(|(at, .., owner)| {
+                let remaining = KEPT_FOR - now.duration_since(*at);
+                (remaining.unsigned_abs(), *owner)
+            });
+            check_share(&state.shares, (owner, 1), self.0.keys_max, expiries)?;
             let seq = state.last.next();
             let record = Record::Reserve {
                 id,
                 input,
                 at: now.as_millisecond(),
                 intent,
+                owner,
             };
             let ticket = self.0.journal.append(seq, &record.encode())?;
             state.last = seq;
-            state.reserved.push_back((now, seq, id));
+            state.reserve(now, seq, id, owner);
             let outcome = Outcome::Running;
             state.entries.insert(
                 id,
@@ -214,8 +231,11 @@ impl Keys {
             Err(failure) => {
                 // Otherwise the retries during a full disk would use up the keys for a day.
                 let mut state = self.state();
-                let index = state.reserved.iter().rposition(|(_, own, _)| *own == seq);
-                index.and_then(|index| state.reserved.remove(index));
+                let index = state.reserved.iter().rposition(|(_, own, ..)| *own == seq);
+                if let Some(index) = index {
+                    state.reserved.remove(index);
+                    state.shares.remove(&owner, 1);
+                }
                 drop(state);
                 reservation.release();
                 Err(failure.into())
@@ -234,7 +254,7 @@ impl Keys {
     /// Deletes the segments before the oldest reservation.
     fn delete_segments(&self) {
         let state = self.state();
-        let oldest = state.reserved.front().map(|(_, seq, _)| *seq);
+        let oldest = state.reserved.front().map(|(_, seq, ..)| *seq);
         let oldest = oldest.unwrap_or(state.last);
         drop(state);
         if let Err(error) = self.0.journal.retain_from(oldest) {
@@ -284,13 +304,19 @@ impl Keys {
 }
 
 impl State {
+    fn reserve(&mut self, at: Timestamp, seq: Seq, id: Digest, owner: Owner) {
+        self.reserved.push_back((at, seq, id, owner));
+        self.shares.add(&owner, 1);
+    }
+
     /// Removes the keys that are older than [`KEPT_FOR`]. Returns true if there were any.
     fn expire(&mut self, now: Timestamp) -> bool {
         let count = self.reserved.len();
-        while let Some((at, seq, id)) = self.reserved.front().copied()
+        while let Some((at, seq, id, owner)) = self.reserved.front().copied()
             && now.duration_since(at) >= KEPT_FOR
         {
             self.reserved.pop_front();
+            self.shares.remove(&owner, 1);
             self.remove(id, seq);
         }
         self.reserved.len() < count
@@ -395,7 +421,11 @@ impl Replay {
         let known = self.state.entries.get(&id).map(|entry| entry.seq);
         match record {
             Record::Reserve {
-                input, at, intent, ..
+                input,
+                at,
+                intent,
+                owner,
+                ..
             } => {
                 let outcome = Outcome::Running;
                 let entry = Entry {
@@ -405,7 +435,7 @@ impl Replay {
                 };
                 self.state.entries.insert(id, entry);
                 let at = Timestamp::from_millisecond(at).unwrap_or(Timestamp::MIN);
-                self.state.reserved.push_back((at, seq, id));
+                self.state.reserve(at, seq, id, owner);
                 self.intents.insert(id, intent);
                 return;
             }

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use wire::ContentHash;
 
-use super::Digest;
+use super::{Digest, Owner};
 
 /// A response saved for replay.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,6 +30,8 @@ pub(super) enum Record {
         /// Milliseconds since 1970.
         at: i64,
         intent: serde_json::Value,
+        #[serde(default)]
+        owner: Owner,
     },
     /// The write was answered so.
     Keep {

@@ -41,7 +41,12 @@ fn open(disk: &Arc<CrashingDisk>, now: Timestamp, verdict: &Option<Recovery>) ->
 }
 
 fn begin(keys: &Keys, key: &str, input: &str, now: Timestamp) -> Result<Begun, KeyError> {
-    keys.begin(digest(key), digest(input), json!({"key": key}), now)
+    keys.begin(
+        (digest(key), Owner::default()),
+        digest(input),
+        json!({"key": key}),
+        now,
+    )
 }
 
 fn fresh(keys: &Keys, key: &str, input: &str) -> Reservation {
@@ -160,7 +165,10 @@ fn a_further_key_is_refused_when_there_are_as_many_as_may_be() {
         fresh(&keys, key, "one").complete(kept(key));
     }
     let full = begin(&keys, "e", "one", now());
-    assert!(matches!(full, Err(KeyError::Full(4))), "{full:?}");
+    assert!(
+        matches!(full, Err(KeyError::Full { keys_max: 4, .. })),
+        "{full:?}"
+    );
     assert_eq!(repeat(&keys, "a", "one").body, "a");
     let later = now() + KEPT_FOR;
     assert!(matches!(
@@ -182,4 +190,44 @@ fn a_damaged_journal_is_refused_until_it_is_moved_away() {
     }
     disk.rename_new(dir, std::path::Path::new("moved")).unwrap();
     fresh(&open(&disk, now(), &None), "a", "one").release();
+}
+
+#[test]
+fn a_token_leaves_keys_to_others_also_after_a_restart() {
+    let disk = disk();
+    let open = || Keys::open(disk.clone(), 80, epoch(), now(), &mut |_| None).unwrap();
+    let store = |keys: &Keys, token: &str, minute: i64| {
+        let owner = Owner::of(&auth::Caller::with_token(token));
+        let key = digest(&format!("{token} {minute}"));
+        let time = now() + SignedDuration::from_mins(minute);
+        keys.begin((key, owner), key, json!({}), time).map(drop)
+    };
+    let keys = open();
+    assert_eq!(
+        (0..).position(|minute| store(&keys, "ann", minute).is_err()),
+        Some(70)
+    );
+    drop(keys);
+    let keys = open();
+    store(&keys, "bob", 70).unwrap();
+    let Err(KeyError::Full { retry_after, .. }) = store(&keys, "ann", 70) else {
+        panic!("Ann has her share");
+    };
+    let minute = 70 + retry_after.as_secs() as i64 / 60;
+    assert!(store(&keys, "ann", minute - 1).is_err());
+    store(&keys, "ann", minute).unwrap();
+}
+
+#[test]
+fn a_reservation_is_read_with_and_without_an_owner() {
+    let hex = digest("a").hex();
+    for (member, expected) in [("", 0), (r#","owner":7"#, 7)] {
+        let text = format!(
+            r#"{{"is":"reserve","id":"{hex}","input":"{hex}","at":1,"intent":{{}}{member}}}"#
+        );
+        let Some(Record::Reserve { owner, .. }) = Record::decode(text.as_bytes()) else {
+            panic!("{text}");
+        };
+        assert_eq!(json!(owner), expected);
+    }
 }

@@ -186,6 +186,9 @@ codes! {
     ManyFeeds "many-feeds" BAD_REQUEST
         "one stream cannot watch scopes from different feeds"
         "open one stream per feed, or use the WebSocket at /v1/socket";
+    MemoryLimit "memory-limit" SERVICE_UNAVAILABLE
+        "the server has reached `limits.memory_bytes`, and this caller's results were the largest"
+        "subscribe to fewer or smaller results, or raise `limits.memory_bytes`";
     MethodNotAllowed "method-not-allowed" METHOD_NOT_ALLOWED
         "method not allowed on this route"
         "use a method listed in the Allow header";

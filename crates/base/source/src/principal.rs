@@ -8,6 +8,7 @@ use std::sync::{Arc, LazyLock};
 
 use auth::{Caller, Claims, Grants};
 use jiff::Timestamp;
+use quota::Account;
 
 use crate::login::Login;
 
@@ -52,6 +53,11 @@ impl Principal {
             login: None,
             address: None,
         }
+    }
+
+    /// Whose share of the server its requests use.
+    pub fn account(&self) -> Account {
+        Account::of(&self.claims, self.address)
     }
 
     /// The `Cookie` header value that the claims come from.

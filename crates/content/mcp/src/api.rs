@@ -1,5 +1,6 @@
 //! The server as one caller sees it.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -7,6 +8,7 @@ use http_body_util::BodyExt;
 use hyper::header::{CONTENT_TYPE, HeaderValue};
 use hyper::http::request::Builder;
 use hyper::{Request, Response};
+use quota::FairSemaphore;
 use rows::{MutationInfo, QueryInfo, Rows};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
@@ -16,7 +18,6 @@ use tidings_http::answer::Answer;
 use tidings_http::call::Call;
 use tidings_http::route::Answering;
 use tidings_http::router::{self, Routed};
-use tokio::sync::Semaphore;
 
 use crate::metrics::Metrics;
 
@@ -29,7 +30,7 @@ pub(crate) struct Server {
     pub(crate) rows: Option<Rows>,
     pub(crate) sources: Sources,
     /// One permit for each resource that may be subscribed to.
-    pub(crate) subscriptions: Arc<Semaphore>,
+    pub(crate) subscriptions: FairSemaphore,
 }
 
 /// Calls the HTTP API in the caller's name.
@@ -37,6 +38,7 @@ pub(crate) struct Server {
 pub(crate) struct Api {
     pub(crate) server: Arc<Server>,
     pub(crate) principal: Principal,
+    pub(crate) address: IpAddr,
     route: Arc<dyn Fn(Principal, Request<Bytes>) -> Answering + Send + Sync>,
 }
 
@@ -46,6 +48,7 @@ impl Api {
         Self {
             server,
             principal: call.principal.clone(),
+            address: peer.client,
             route: Arc::new(move |principal, request| {
                 Box::pin(router::subrequest(app.clone(), peer, principal, request))
             }),

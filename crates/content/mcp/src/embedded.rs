@@ -61,7 +61,7 @@ impl Embedded {
     async fn open(&self, scope: &DocumentScope) -> Result<Waiting, Fault> {
         let context = &self.api.server.context;
         let held = context.held.token();
-        let mut admitted = context.admit_stream()?;
+        let mut admitted = context.admit_stream(self.api.address)?;
         let resource = Resource::parse(&uri::of_path(&scope.to_string()))?;
         let watch = Watch::open(&self.api, &Subject::Resource(resource)).await?;
         admitted.begin();

@@ -12,6 +12,7 @@ use hyper::header::{
 use hyper::http::request::Parts;
 use hyper::{Method, Request, Response, StatusCode};
 use prometheus_client::registry::Registry;
+use quota::FairSemaphore;
 use rmcp::ErrorData;
 use rmcp::model::{ProtocolVersion, RequestId, ServerJsonRpcMessage, SubscriptionFilter};
 use rmcp::transport::streamable_http_server::session::never::NeverSessionManager;
@@ -25,7 +26,6 @@ use tidings_http::answer::{self, Answer, Body};
 use tidings_http::call::Call;
 use tidings_http::router::Routed;
 use tidings_http::{Context, oauth, origin, upload};
-use tokio::sync::Semaphore;
 
 use crate::api::{Api, Server};
 use crate::error::resource_error;
@@ -84,7 +84,7 @@ impl Endpoint {
                 metrics: Metrics::register(registry),
                 rows,
                 sources,
-                subscriptions: Arc::new(Semaphore::new(SUBSCRIPTIONS_MAX)),
+                subscriptions: FairSemaphore::new(SUBSCRIPTIONS_MAX),
             }),
         }
     }
@@ -102,7 +102,7 @@ impl Endpoint {
         let mut response = match call.head.method {
             Method::POST => {
                 let upload = upload::receive(&mut call, MESSAGE_BYTES_MAX).await?;
-                upload::admit_json(context, &upload.bytes)?;
+                upload::admit_json(context, &call.principal.account(), &upload.bytes)?;
                 self.post_boxed(api, call.head, upload.bytes).await?
             }
             _ => self.manage_session(api, &call.head, call.admitted)?,
@@ -157,6 +157,7 @@ impl Endpoint {
                 }
                 let is_anonymous = handler.api.principal.credential().is_none();
                 let is_denied = handler.is_denied.clone();
+                let account = handler.api.principal.account();
                 let response = dispatch(handler, request).await;
                 // Hosts start their sign-in only after status 401.
                 let can_sign_in = is_anonymous && oauth::issuer(context).is_some();
@@ -166,7 +167,7 @@ impl Endpoint {
                 // `busy` would make the client repeat a write that was already committed.
                 match envelope.is_some_and(|it| it.is_write()) {
                     true => Ok(response),
-                    false => context.reserve(response).await,
+                    false => context.reserve(account, response).await,
                 }
             }
         }
@@ -178,7 +179,7 @@ impl Endpoint {
         request: Request<Bytes>,
     ) -> Result<Response<Body>, Fault> {
         // A session holds memory, so it is refused whenever a stream would be.
-        drop(self.server.context.admit_stream()?);
+        drop(self.server.context.admit_stream(handler.api.address)?);
         let api = handler.api.clone();
         let mut response = dispatch(handler, request).await;
         if response.status() == StatusCode::OK {
@@ -226,7 +227,7 @@ async fn listen(
 ) -> Result<Response<Body>, Fault> {
     let (api, mut filter) = (&handler.api, envelope.params.notifications);
     let (context, subscriptions) = (api.server.context.clone(), Arc::<Subscriptions>::default());
-    let admitted = context.admit_stream()?;
+    let admitted = context.admit_stream(api.address)?;
     let (uris, mut refusal) = (filter.resource_subscriptions.take(), None);
     let max = context.limits.streams.watches_per_socket;
     for (index, uri) in uris.into_iter().flatten().enumerate() {

@@ -68,8 +68,8 @@ impl Subscriptions {
             Fault::detailed(Code::SubscriptionLimit, detail)
         };
         let subject = Subject::Resource(Resource::parse(uri)?);
-        let permit = server.subscriptions.clone().try_acquire_owned();
-        let permit = permit.map_err(|_| refuse(format!("{SUBSCRIPTIONS_MAX} per server")))?;
+        let permit = server.subscriptions.try_acquire(api.principal.account());
+        let permit = permit.ok_or_else(|| refuse(format!("{SUBSCRIPTIONS_MAX} per server")))?;
         let watch = Watch::open(api, &subject).await?;
         let task = self.follow(api.clone(), topic.clone(), subject, Ok(watch));
         let (mut topics, max) = (

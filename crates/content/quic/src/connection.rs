@@ -15,8 +15,9 @@
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use gate::{Network, Phase, Seat, jittered};
+use gate::{Phase, Seat, jittered};
 use quinn::{ConnectionError, VarInt};
+use quota::Network;
 use tokio::sync::{Notify, Semaphore, mpsc};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{Instrument, debug, debug_span};

@@ -7,7 +7,8 @@ use std::time::Instant;
 use auth::Authority;
 use documents::{Change, Service, Store};
 use feed::Feed;
-use gate::{Admission, Memory, Phase, Rate, RateLimiter, Window};
+use gate::{Admission, Phase, Rate, RateLimiter, Window};
+use quota::Memory;
 use tokio::sync::{Semaphore, watch};
 use tokio_util::task::TaskTracker;
 

@@ -12,9 +12,10 @@ use std::time::Duration;
 
 use auth::Authority;
 use documents::{FileStore, Store};
-use gate::{Certificate, CertificateError, Memory, Network, Phase, Seat, Verdict};
+use gate::{Certificate, CertificateError, Phase, Seat, Verdict};
 use prometheus_client::registry::Registry;
 use quinn::{Incoming, VarInt};
+use quota::{Memory, Network};
 use thiserror::Error;
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;

@@ -6,7 +6,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
-use gate::Network;
+use quota::Network;
 use tokio::sync::Semaphore;
 
 /// Below this many networks nobody looks for those that have left.

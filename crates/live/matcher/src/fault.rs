@@ -21,7 +21,7 @@ pub fn busy() -> Fault {
 
 /// There is no memory for another result; the client retries soon.
 pub(crate) fn out_of_memory() -> Fault {
-    let detail = "the server has no memory for a new result (`limits.memory_bytes`)";
+    let detail = "the server has no memory for a new result of this caller (`limits.memory_bytes`)";
     Fault::detailed(Code::Busy, detail).retry_after(RETRY_SOON)
 }
 

@@ -32,7 +32,7 @@ mod scheduling;
 #[cfg(test)]
 mod simulator;
 
-pub use self::limits::{Limits, MemoryBudget};
+pub use self::limits::Limits;
 pub use self::matcher::{
     ERROR_GRACE, Grant, Matcher, RESTART_WAIT, Unsaved, WIDE_RESULTS_MIN, Work, resume_id,
 };
@@ -51,4 +51,4 @@ pub use self::results::reader::OutputReader;
 pub use self::results::record::{KeySecret, Record, key_parts, text, write_json, write_row};
 pub use self::results::window::Window;
 pub use self::routing::{FILTERED_ROWS_MAX, Id, Unlisted};
-pub use self::scheduling::{Caller, Logged, Round};
+pub use self::scheduling::{Logged, Round};

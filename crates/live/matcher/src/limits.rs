@@ -1,4 +1,4 @@
-//! The limits of live queries, and the memory that they can use.
+//! The limits of live queries.
 
 use std::time::Duration;
 
@@ -60,20 +60,6 @@ impl Default for Limits {
             database: database::Options::default(),
         }
     }
-}
-
-/// The memory of the whole server.
-pub trait MemoryBudget: std::fmt::Debug + Send {
-    /// True while no further result should be read.
-    fn is_full(&self) -> bool;
-
-    /// Like [`is_full`](Self::is_full), once `bytes` more are allocated.
-    fn is_full_after(&self, _bytes: usize) -> bool {
-        self.is_full()
-    }
-
-    /// Reports that a read has allocated about `bytes`.
-    fn charge(&self, _bytes: usize) {}
 }
 
 /// A threshold that is lower in this crate's tests, so that the simulator's few rows reach it.

@@ -10,6 +10,7 @@ mod instance;
 mod interruption;
 mod lag;
 mod locks;
+mod memory;
 mod polling;
 mod publish;
 mod recordings;
@@ -20,6 +21,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 use database::{Change, Commit, ResumeId, Row, identity};
+use quota::{Account, Balances, Memory};
 use source::{Code, Fault};
 use wire::ContentHash;
 
@@ -31,9 +33,10 @@ pub use self::failure::{ERROR_GRACE, RESTART_WAIT};
 use self::gate::Gates;
 use self::instance::{Effect, Instance, State};
 use self::lag::POLL_BUDGET;
+use self::memory::Footprint;
 use self::polling::Polls;
 use crate::fault;
-use crate::limits::{Limits, MemoryBudget};
+use crate::limits::Limits;
 use crate::observer::{Event, Observer, Role};
 use crate::query::Query;
 use crate::recordings::{CommitLog, Echoes, Reason, Signal, Trigger, Watches};
@@ -41,13 +44,10 @@ use crate::results::guard::{OutputGuard, Unguarded};
 use crate::results::history::History;
 use crate::results::output::Output;
 use crate::routing::{HOT_RESULTS_MIN, Id, Index, Term};
-use crate::scheduling::{Budget, Caller, Checks, Queue, Recent};
+use crate::scheduling::{Budget, Checks, Queue, Recent};
 
 /// Larger results are read alone, and not kept without subscribers.
 const SMALL_BYTES_MAX: usize = 256 << 10;
-
-/// A result is in memory as rows, with their keys and index, and as a snapshot.
-const COPIES_PER_RESULT: usize = 3;
 
 /// A running stream.
 #[derive(Debug)]
@@ -72,10 +72,10 @@ pub struct Matcher {
     paused_since: Option<Instant>,
     head: Arc<AtomicU64>,
     instances: Instances,
-    /// The number of instances with [`Role::Direct`], apart from the recorded ones.
-    direct_count: usize,
+    /// Each caller's number of instances with [`Role::Direct`], apart from the recorded ones.
+    direct_counts: Balances,
     /// Recordings have no user, so their results have a quota of their own.
-    recorded_count: usize,
+    recorded_counts: Balances,
     ids: HashMap<ResumeId, Id>,
     next_id: Id,
     unguarded: Unguarded,
@@ -109,7 +109,9 @@ pub struct Matcher {
     unsent: Vec<Id>,
     /// How often a read has changed the rows of a result.
     published_changes: u64,
-    memory: Option<Box<dyn MemoryBudget>>,
+    memory: Memory,
+    /// How much the results have grown since the largest holders were last looked for.
+    grown_bytes: usize,
     unsaved: Unsaved,
     stream_number: u64,
     commit_log: CommitLog,
@@ -135,8 +137,8 @@ impl Matcher {
             unplanned: BTreeMap::new(),
             head: Arc::default(),
             instances: Instances::default(),
-            direct_count: 0,
-            recorded_count: 0,
+            direct_counts: Balances::default(),
+            recorded_counts: Balances::default(),
             ids: HashMap::new(),
             next_id: 0,
             unguarded: Unguarded::default(),
@@ -153,7 +155,8 @@ impl Matcher {
             restored: HashMap::new(),
             unsent: Vec::new(),
             published_changes: 0,
-            memory: None,
+            memory: Memory::default(),
+            grown_bytes: 0,
             unsaved: HashMap::new(),
             stream_number: 0,
             commit_log: CommitLog::default(),
@@ -161,11 +164,6 @@ impl Matcher {
             watches: Watches::default(),
             slow_statements: BTreeMap::new(),
         }
-    }
-
-    /// Rejects new results while `budget` is full.
-    pub fn limit_memory(&mut self, budget: Box<dyn MemoryBudget>) {
-        self.memory = Some(budget);
     }
 
     /// The position of the last commit, for readers without the matcher's lock.
@@ -212,7 +210,7 @@ impl Matcher {
         query: &Arc<Query>,
         inputs: Vec<Row>,
         resume_id: ResumeId,
-        caller: Caller,
+        caller: &Account,
         observer: impl FnOnce() -> Arc<dyn Observer>,
     ) -> Result<(OutputGuard, bool), Fault> {
         if let Some(id) = self.ids.get(&resume_id) {
@@ -222,16 +220,18 @@ impl Matcher {
                 return Err(fault::unavailable());
             }
             instance.unused_since = None;
+            instance.footprint.share_with(caller);
             return Ok((OutputGuard::new(&instance.output), false));
         }
-        if *self.count_of(query) >= self.limits.results {
+        let results_max = self.limits.results as u64;
+        if !self.counts_of(query).admits(caller, 1, results_max) {
             let detail = format!(
-                "at most {} distinct results (`limits.queries.results`)",
-                self.limits.results
+                "at most {results_max} distinct results (`limits.queries.results`), of which each \
+                 caller has a share"
             );
             return Err(Fault::detailed(Code::SubscriptionLimit, detail));
         }
-        if self.memory.as_ref().is_some_and(|memory| memory.is_full()) {
+        if !self.memory.admits(caller, 0) {
             return Err(fault::out_of_memory());
         }
         let instance = self.insert(query, inputs, resume_id, caller, Role::Direct, observer());
@@ -252,6 +252,7 @@ impl Matcher {
             being_read.extend((instance.state == State::Reading).then_some(id));
             let effect = instance.settle(&self.limits, &mut self.index);
             if let (Effect::Changed(_), Some(window)) = (effect, &mut instance.window) {
+                self.grown_bytes += instance.footprint.resize_window(window);
                 let output = &instance.output;
                 if let Some(edits) = window.take_edits() {
                     output.append(edits, &commit);
@@ -279,6 +280,7 @@ impl Matcher {
         self.commit_log.push(before, &commit, now);
         let bytes_max = self.limits.database.transaction_bytes;
         self.recent.push(before, commit, being_read, now, bytes_max);
+        self.shed_after_growth();
     }
 
     /// The query of each result that a subscriber or a request uses.
@@ -300,9 +302,11 @@ impl Matcher {
         self.end_long_pause(now);
         self.sweep_recordings(now);
         self.sweep_lags();
+        self.shed();
         let exists = |id: &Id| self.instances.contains_key(id);
         self.index.hot_rows.sweep(exists);
-        let other_count = self.instances.len() - self.recorded_count;
+        let recorded_count = self.recorded_counts.total() as usize;
+        let other_count = self.instances.len() - recorded_count;
         let expired = self.unguarded.take().into_iter().filter_map(|id| {
             let instance = self.instances.get_mut(&id);
             let instance = instance.filter(|instance| !instance.output.is_guarded())?;
@@ -314,7 +318,7 @@ impl Matcher {
             }
             let is_old = now - *instance.unused_since.get_or_insert(now) >= self.limits.linger;
             let count = match instance.recorded {
-                Some(_) => self.recorded_count,
+                Some(_) => recorded_count,
                 None => other_count,
             };
             let is_crowded = count > self.limits.results / 2;
@@ -359,12 +363,12 @@ impl Matcher {
         self.head.load(Ordering::Acquire)
     }
 
-    /// The number of results in the quota of `query`.
-    const fn count_of(&mut self, query: &Query) -> &mut usize {
+    /// Each caller's number of results in the quota of `query`.
+    const fn counts_of(&mut self, query: &Query) -> &mut Balances {
         if query.is_recorded() {
-            &mut self.recorded_count
+            &mut self.recorded_counts
         } else {
-            &mut self.direct_count
+            &mut self.direct_counts
         }
     }
 
@@ -374,13 +378,14 @@ impl Matcher {
         query: &Arc<Query>,
         inputs: Vec<Row>,
         resume_id: ResumeId,
-        caller: Caller,
+        caller: &Account,
         role: Role,
         observer: Arc<dyn Observer>,
     ) -> &Instance {
         self.next_id += 1;
         let id = self.next_id;
-        *self.count_of(query) += usize::from(role == Role::Direct);
+        self.counts_of(query)
+            .add(caller, (role == Role::Direct).into());
         observer.observe(Event::Added(role));
         self.unguarded.insert(id);
         let unguarded = self.unguarded.clone();
@@ -391,7 +396,8 @@ impl Matcher {
             unguarded,
             observer,
         ));
-        let instance = Instance::new(resume_id, query.clone(), inputs, caller, role, output);
+        let footprint = Footprint::new(&self.memory, caller);
+        let instance = Instance::new(resume_id, query.clone(), inputs, footprint, role, output);
         self.instances.insert(id, Box::new(instance));
         self.ids.insert(resume_id, id);
         self.mark_stale(id);
@@ -423,7 +429,9 @@ impl Matcher {
             .output
             .observer
             .observe(Event::Removed(instance.role));
-        *self.count_of(&instance.query) -= usize::from(instance.role == Role::Direct);
+        let count = (instance.role == Role::Direct).into();
+        self.counts_of(&instance.query)
+            .remove(instance.footprint.caller(), count);
         if instance.recorded.is_some() {
             let signal = Signal::new(Reason::Expired, Trigger::Failure);
             self.watches.expire(id, &signal.of_query(&instance.query));
@@ -447,6 +455,7 @@ impl Matcher {
             }
         }
         let mut found = Vec::new();
+        let mut grown_bytes = 0;
         for change in &commit.changes {
             self.find_affected(change, &mut found);
             for &id in &found {
@@ -455,7 +464,17 @@ impl Matcher {
                     continue;
                 };
                 let was_untouched = instance.effect == Effect::None;
+                let bytes_before = instance.window_bytes();
                 instance.apply(change, commit.seq, &mut self.index);
+                let growth = instance.window_bytes().saturating_sub(bytes_before);
+                grown_bytes += growth;
+                if growth > 0
+                    && grown_bytes > SMALL_BYTES_MAX
+                    && !instance.footprint.can_grow(growth, &self.memory)
+                {
+                    // Reads grow one result at a time, so its caller is stopped between two.
+                    instance.effect = Effect::Stale;
+                }
                 touched.extend((was_untouched && instance.effect != Effect::None).then_some(id));
             }
         }

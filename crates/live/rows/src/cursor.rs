@@ -1,7 +1,6 @@
 //! The database's current position, for a page that has written through its own application.
 
-use auth::Claims;
-use source::{Access, Fault};
+use source::{Access, Fault, Principal};
 
 use crate::live::subscribe::{self as live, PREFIX};
 use crate::scope::QueryScope;
@@ -13,14 +12,14 @@ impl Rows {
     pub async fn cursor(
         &self,
         scope: &str,
-        claims: &Claims,
+        caller: &Principal,
         access: &Access,
     ) -> Result<String, Fault> {
-        let _permit = self.0.count_read(claims)?;
+        let _permit = self.0.count_read(&caller.claims)?;
         if scope.starts_with(PREFIX) {
-            live::open(self, scope, claims, access)?;
+            live::open(self, scope, &caller.claims, access)?;
         } else {
-            self.acquire(&QueryScope::parse(scope)?, claims, access)?;
+            self.acquire(&QueryScope::parse(scope)?, caller, access)?;
         }
         let seq = self.0.sync_in_task().await?;
         Ok(format!("{}:{seq}", self.0.stream()?.database))

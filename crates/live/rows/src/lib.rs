@@ -15,6 +15,7 @@
 mod capture;
 mod channels;
 mod config;
+mod counters;
 mod cursor;
 mod diagnosis;
 mod fault;
@@ -26,7 +27,6 @@ mod metrics;
 mod migration;
 mod mutations;
 mod plans;
-mod quota;
 mod recordings;
 mod refresh;
 mod reload;
@@ -52,8 +52,7 @@ pub use live::handle::{HandleKey, LIVE_REQUEST_BYTES_MAX};
 pub use live::post::{LiveHandle, LiveRequest};
 pub use manifest::{ColumnInfo, Manifest, MutationInfo, ParamInfo, QueryInfo, params_schema};
 pub use matcher::{
-    ChangeLog, KeySecret, Limits, Mark, MemoryBudget, Record, RecordOrigin, RowChange, Transaction,
-    text,
+    ChangeLog, KeySecret, Limits, Mark, Record, RecordOrigin, RowChange, Transaction, text,
 };
 pub use mutations::{Action, KeyedRow, Mutated, MutationRequest};
 pub use recordings::Peers;

@@ -18,6 +18,7 @@ pub(crate) struct Metrics {
     pub(crate) gaps: Counter,
     pub(crate) interruptions: Counter,
     pub(crate) leader: Gauge,
+    pub(crate) logins: Counter,
     pub(crate) mutations: Counter,
     pub(crate) overflows: Counter,
     pub(crate) reads: Counter,
@@ -47,6 +48,7 @@ impl Metrics {
         );
         let help = "1 on the node that reads a cluster's replication slot or binary log";
         database.register("leader", help, it.leader);
+        database.register("logins", "Connections opened to Postgres", it.logins);
         database.register("mutations", "Mutations applied", it.mutations);
         database.register(
             "retained_wal_bytes",

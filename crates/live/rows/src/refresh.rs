@@ -86,6 +86,8 @@ fn sweep(shared: &Shared, polling_cause: &mut Option<String>) {
         .metrics
         .retained_wal
         .set(health.retained_wal_bytes.cast_signed());
+    let logins = &shared.metrics.logins;
+    logins.inc_by(health.logins - logins.get());
     shared.metrics.leader.set(health.is_leader.into());
     lag::report(shared, &health, polling_cause);
 }

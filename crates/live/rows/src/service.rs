@@ -9,9 +9,10 @@ use std::time::{Duration, Instant};
 use auth::Claims;
 use bytes::Bytes;
 use database::{Capture, Database, Error, ResumeStore};
-use matcher::{Caller, Limits, Matcher, MemoryBudget, OutputGuard, Query, QueryKind};
+use matcher::{Limits, Matcher, OutputGuard, Query, QueryKind};
 use prometheus_client::registry::Registry;
-use source::{Access, Code, Fault};
+use quota::Memory;
+use source::{Access, Code, Fault, Principal};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 use tracing::{error, info, warn};
@@ -63,10 +64,9 @@ impl Rows {
         )))
     }
 
-    /// Rejects new results while `budget` is full.
-    pub fn limit_memory(&self, budget: impl MemoryBudget + 'static) {
-        self.0
-            .matcher(|matcher| matcher.limit_memory(Box::new(budget)));
+    /// Charges results to their callers, and keeps to the budget of `memory`.
+    pub fn limit_memory(&self, memory: Memory) {
+        self.0.matcher(|matcher| matcher.limit_memory(memory));
     }
 
     /// Sets the key of handles and of hidden primary keys, for as long as the configuration has
@@ -204,13 +204,13 @@ impl Rows {
         &self,
         name: &str,
         params: &[(&str, &str)],
-        claims: &Claims,
+        caller: &Principal,
         access: &Access,
     ) -> Result<QueryResult, Fault> {
-        let _permit = self.0.count_read(claims)?;
+        let _permit = self.0.count_read(&caller.claims)?;
         let acquired = self.acquire(
             &QueryScope::new(name, params.iter().copied())?,
-            claims,
+            caller,
             access,
         )?;
         Ok(QueryResult(self.current(acquired).await?))
@@ -220,9 +220,10 @@ impl Rows {
     pub(crate) fn acquire(
         &self,
         scope: &QueryScope,
-        claims: &Claims,
+        caller: &Principal,
         access: &Access,
     ) -> Result<(OutputGuard, bool), Fault> {
+        let claims = &caller.claims;
         let schema = &self.0.stream()?.schema;
         let query = match schema.queries.get(&scope.name) {
             Some(query) if query.is_usable(claims, access) => query,
@@ -240,7 +241,7 @@ impl Rows {
             _ => return Err(Code::NotPermitted.into()),
         };
         let bound = scope.bind(query, claims)?;
-        self.0.acquire(query, bound, Caller::of(claims))
+        self.0.acquire(query, bound, &caller.account())
     }
 
     /// Waits until an acquired result includes every earlier commit.

@@ -9,13 +9,14 @@ use std::time::Instant;
 
 use auth::Claims;
 use database::{Catalog, Database, Dialect, Row, Table, TableId, Visibility, identity, quote};
-use matcher::{Caller, ChangeLog, Limits, OutputGuard, Query, QueryKind, RESTART_WAIT, Waiter};
-use source::{Access, Code, Fault};
+use matcher::{ChangeLog, Limits, OutputGuard, Query, QueryKind, RESTART_WAIT, Waiter};
+use quota::Account;
+use source::{Access, Code, Fault, Principal};
 use sql::{Options, Params, PlanError, Planner, QueryPlan};
 use wire::ContentHash;
 
+use crate::counters::Permit;
 use crate::fault;
-use crate::quota::Permit;
 use crate::schema::Schema;
 use crate::service::Rows;
 use crate::shared::Stream;
@@ -124,6 +125,7 @@ pub struct ShapeTable {
     entity: Arc<ShapeEntity>,
     stream: Arc<Stream>,
     claims: Arc<Claims>,
+    caller: Account,
 }
 
 impl ShapeTable {
@@ -209,9 +211,10 @@ impl Rows {
     pub fn shape_table(
         &self,
         name: &str,
-        claims: &Arc<Claims>,
+        caller: &Principal,
         access: &Access,
     ) -> Result<ShapeTable, Fault> {
+        let claims = &caller.claims;
         self.0.check_serves_rows()?;
         let (stream, name) = (self.0.stream()?, name.replace('"', ""));
         let shapes = &stream.schema.shapes;
@@ -245,6 +248,7 @@ impl Rows {
             entity,
             stream,
             claims: claims.clone(),
+            caller: caller.account(),
         })
     }
 
@@ -276,10 +280,7 @@ impl Rows {
         };
         Ok(LiveRows {
             rows: self.clone(),
-            output: self
-                .0
-                .acquire(&Arc::new(query), inputs, Caller::of(&table.claims))?
-                .0,
+            output: self.0.acquire(&Arc::new(query), inputs, &table.caller)?.0,
             _permits: permits,
         })
     }
@@ -300,7 +301,7 @@ impl Rows {
             .min(entity.limits.shape_rows as u64);
         let offset = offset.min(u32::MAX.into());
         statement.sql = format!("{} LIMIT {limit} OFFSET {offset}", statement.sql).into();
-        let _turn = self.0.turn(&entity.lane, Caller::of(&table.claims)).await?;
+        let _turn = self.0.turn(&entity.lane, &table.caller).await?;
         let began = Instant::now();
         let session = plan.inputs.session(&inputs);
         let read = self
@@ -336,6 +337,7 @@ impl Rows {
             entity,
             stream,
             claims,
+            caller,
             ..
         }: &ShapeTable,
         select: &Select,
@@ -346,7 +348,7 @@ impl Rows {
             ..Options::default()
         };
         let planner = Planner::new(database, catalog, entity.limits.shape_rows).with(options);
-        let _turn = self.0.turn(&entity.lane, Caller::of(claims)).await?;
+        let _turn = self.0.turn(&entity.lane, caller).await?;
         let plan = match planner.query(&select.sql, &entity.policy, None).await {
             Ok(plan) => plan,
             // The message may name hidden columns. A running migration is not the client's fault.

@@ -7,15 +7,17 @@ use std::time::{Duration, Instant};
 
 use auth::Claims;
 use database::{Capture, Catalog, Database, Dialect, Error, ResumeId, ResumeStore, Row};
-use matcher::{Caller, Grant, Limits, Matcher, OutputGuard, Query, RESTART_WAIT, resume_id};
+use matcher::{Grant, Limits, Matcher, OutputGuard, Query, RESTART_WAIT, resume_id};
 use mutex::lock;
 use prometheus_client::registry::Registry;
+use quota::{Account, FairSemaphore};
 use source::{Code, Fault};
 use sql::MovingBounds;
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
 use crate::config::Config;
+use crate::counters::{Permit, Quota};
 use crate::diagnosis::stats::Stats;
 use crate::fault;
 use crate::live::handle::HandleKey;
@@ -25,7 +27,6 @@ use crate::metrics::Metrics;
 use crate::mutations::full::FullDatabase;
 use crate::mutations::outbox::Outbox;
 use crate::plans::Plans;
-use crate::quota::{Permit, Quota};
 use crate::recordings::Recordings;
 use crate::schema::Schema;
 use crate::sleep::Sleep;
@@ -97,6 +98,8 @@ pub(crate) struct Shared {
     pub(crate) is_closed: AtomicBool,
     /// Subscriptions by user and tenant, and running actions by idempotency key.
     pub(crate) quota: Quota,
+    /// The connections for mutations. The engine's own pool is first come, first served.
+    pub(crate) writes: FairSemaphore,
     pub(crate) outbox: Outbox,
     pub(crate) full: FullDatabase,
     pub(crate) locks: Locks,
@@ -131,12 +134,13 @@ impl Shared {
             capture: tokio::sync::Mutex::default(),
             lent_capture: watch::Sender::default(),
             planning: Turns::new(limits.database.connections),
+            writes: FairSemaphore::new(limits.database.connections),
             moving_bounds: Mutex::default(),
             restart: Notify::new(),
             default_key: OnceLock::new(),
             sleep: Sleep::new(limits.sleep_after),
             stats: Stats::register(registry, metrics.clone(), limits.slow_read),
-            recordings: Recordings::new(registry),
+            recordings: Recordings::new(limits.recordings, registry),
             limits,
             metrics,
             status: watch::Sender::default(),
@@ -197,7 +201,7 @@ impl Shared {
         &self,
         query: &Arc<Query>,
         inputs: Vec<Row>,
-        caller: Caller,
+        caller: &Account,
     ) -> Result<(OutputGuard, bool), Fault> {
         let _awake = self.sleep.start_waking();
         let resume_id = resume_id(&query.name, &inputs);
@@ -230,7 +234,7 @@ impl Shared {
     }
 
     /// Waits for the caller's turn to run a statement of its own.
-    pub(crate) async fn turn(&self, lane: &Arc<str>, caller: Caller) -> Result<Grant, Fault> {
+    pub(crate) async fn turn(&self, lane: &Arc<str>, caller: &Account) -> Result<Grant, Fault> {
         let grant = self.matcher(|matcher| matcher.request(lane, caller));
         let grant = timeout(self.limits.request_timeout, grant).await;
         grant.ok().and_then(Result::ok).ok_or_else(|| self.refuse())

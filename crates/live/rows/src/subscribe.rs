@@ -13,8 +13,8 @@ use source::{
 };
 use wire::{Cursor, Epoch, Seq};
 
+use crate::counters::Permit;
 use crate::live::subscribe as live;
-use crate::quota::Permit;
 use crate::recordings::subscribe as recording;
 use crate::scope::QueryScope;
 use crate::service::Rows;
@@ -42,14 +42,15 @@ impl Source for Rows {
             return Err(Fault::detailed(Code::ManyFeeds, "one query per stream"));
         };
         if scope.starts_with(live::PREFIX) {
-            return live::authorize(self, scope, &client.principal.claims, access);
+            return live::authorize(self, scope, &client.principal, access);
         }
         if scope.starts_with(recording::PREFIX) {
-            return recording::authorize(self, scope, access);
+            return recording::authorize(self, scope, &client.principal.account(), access);
         }
-        let (scope, claims) = (QueryScope::parse(scope)?, &client.principal.claims);
-        let permits = permits(&self.0, claims, &[])?;
-        let (acquired, rows) = (self.acquire(&scope, claims, access)?, self.clone());
+        let scope = QueryScope::parse(scope)?;
+        let permits = permits(&self.0, &client.principal.claims, &[])?;
+        let acquired = self.acquire(&scope, &client.principal, access)?;
+        let rows = self.clone();
         Ok(Box::pin(async move {
             let (output, scope) = (rows.current(acquired).await?, scope.to_string().into());
             Ok(Arc::new(QuerySubscription::new(rows, scope, output, permits)) as _)
@@ -139,7 +140,7 @@ impl Subscription for QuerySubscription {
     fn change_principal(&self, principal: &Principal, access: &Access) -> Replacement {
         let (rows, scope) = (self.rows.clone(), self.scope.clone());
         let permits = permits(&rows.0, &principal.claims, &self.permits)?;
-        let (output, _) = rows.acquire(&QueryScope::parse(&scope)?, &principal.claims, access)?;
+        let (output, _) = rows.acquire(&QueryScope::parse(&scope)?, principal, access)?;
         Ok(Some(Arc::new(Self::new(rows, scope, output, permits))))
     }
 }

@@ -5,14 +5,13 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
-use auth::Claims;
 use database::identity;
 use mutex::lock;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use rows::{LiveRows, Rows, Select, ShapeTable};
-use source::{Access, Code, Fault, RETRY_SOON};
+use source::{Access, Code, Fault, Principal, RETRY_SOON};
 use tokio::sync::OnceCell;
 use wire::ContentHash;
 
@@ -110,14 +109,14 @@ impl Shapes {
     pub async fn open(
         &self,
         request: Request,
-        claims: &Arc<Claims>,
+        caller: &Principal,
         access: &Access,
     ) -> Result<Opened, Fault> {
-        let mut table = self.0.rows.shape_table(&request.table, claims, access)?;
+        let mut table = self.0.rows.shape_table(&request.table, caller, access)?;
         if self.0.rows.is_asleep() {
             // The table may have been altered meanwhile.
             self.0.rows.wake().await?;
-            table = self.0.rows.shape_table(&request.table, claims, access)?;
+            table = self.0.rows.shape_table(&request.table, caller, access)?;
         }
         let definition = Definition::new(&request, table)?;
         let server = (!definition.table.is_clustered()).then_some(&*self.0.server_id);

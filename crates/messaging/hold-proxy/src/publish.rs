@@ -14,6 +14,7 @@ use hyper::header::{ACCEPT, ALLOW, CONNECTION, HeaderValue};
 use hyper::http::request::Parts;
 use hyper::{Method, Request, Response, StatusCode};
 use journal::JournalError;
+use quota::Account;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::json;
@@ -170,7 +171,7 @@ async fn take(
     }
     let body = read(context, body).await?;
     *is_read = true;
-    tidings_http::upload::admit_json(context, &body)?;
+    tidings_http::upload::admit_json(context, &Account::address(peer), &body)?;
     let items =
         parse_items(&body).map_err(|error| Fault::detailed(Code::BadBody, error.to_string()))?;
     let outcomes = execute(context, hub, Command::Publish(items)).await?;

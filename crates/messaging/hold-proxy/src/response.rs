@@ -47,7 +47,7 @@ pub(super) async fn hold(
     hold: Hold,
     hinted: &mut Option<Hinted>,
 ) -> Result<Option<Answer>, Fault> {
-    let mut admitted = state.context.admit_stream()?;
+    let mut admitted = state.context.admit_stream(asked.address)?;
     let own = words.collect().await?;
     let hub = state.hub().await?;
     let outlet = Outlet::new();

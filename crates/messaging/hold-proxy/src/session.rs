@@ -78,7 +78,7 @@ pub(super) async fn hold(
         tracing::warn!(path = asked.uri.path(), link = ?next.uri, "{detail}");
         return Err(Fault::detailed(Code::BadInstruction, detail));
     }
-    let mut admitted = state.context.admit_stream()?;
+    let mut admitted = state.context.admit_stream(asked.address)?;
     let (words, is_sse) = begun(&mut head.headers, words, Dialect::Grip).await?;
     let hub = state.hub().await?;
     let outlet = Outlet::new();

@@ -42,7 +42,7 @@ pub(super) async fn open(
         }
         _ => return Err(Fault::new(Code::MethodNotAllowed).header(ALLOW, METHODS)),
     }
-    let admitted = state.context.admit_stream()?;
+    let admitted = state.context.admit_stream(asked.address)?;
     let query = Query::parse(asked.uri.query().unwrap_or_default())?;
     let sessions = cookie::values(&asked.headers, &urls.cookie);
     let (grant, now) = (query.one(GRANT)?.unwrap_or_default(), state.context.now());

@@ -51,7 +51,7 @@ pub(super) async fn hold(
         return Err(upgrade_required());
     }
     let handshake = accept(&asked.headers)?;
-    let admitted = state.context.admit_stream()?;
+    let admitted = state.context.admit_stream(asked.address)?;
     let hub = state.hub().await?;
     let outlet = Outlet::new();
     let channels: Vec<Channel> = hold.channels.into_iter().map(|it| it.channel).collect();
@@ -90,7 +90,7 @@ pub(super) fn is_over_http(front: &Front, asked: &Asked) -> bool {
 /// Asks a back end that speaks WebSocket-over-HTTP whether a socket may be opened, and holds it.
 pub(super) async fn open_over_http(state: &Arc<HoldProxy>, asked: &Asked) -> Result<Answer, Fault> {
     let handshake = accept(&asked.headers)?;
-    let admitted = state.context.admit_stream()?;
+    let admitted = state.context.admit_stream(asked.address)?;
     let hub = state.hub().await?;
     let outlet = Outlet::new();
     let client = state.context.client(Principal::anonymous());

@@ -50,7 +50,7 @@ pub(super) async fn hold(
     words: Words,
     hold: Hold,
 ) -> Result<Answer, Fault> {
-    let admitted = state.context.admit_stream()?;
+    let admitted = state.context.admit_stream(asked.address)?;
     let (words, is_sse) = begun(&mut head.headers, words, hold.dialect).await?;
     let stream = subscribe(state, asked, hold, is_sse).await?;
     let response = Response::from_parts(head, words);

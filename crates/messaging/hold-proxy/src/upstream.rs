@@ -1,5 +1,6 @@
 //! A request that was forwarded to a back end, and the body of its response.
 
+use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -30,6 +31,8 @@ pub(super) struct Asked {
     pub(super) uri: Uri,
     pub(super) headers: HeaderMap,
     pub(super) client: proxy::Client,
+    /// The client's address for limits, which a trusted proxy can have reported.
+    pub(super) address: IpAddr,
     pub(super) upgrade: Option<OnUpgrade>,
     /// The socket can be taken out of HTTP: the request is HTTP/1.1 and has no body.
     pub(super) can_be_held: bool,
@@ -51,6 +54,7 @@ impl Asked {
             method: request.method().clone(),
             uri: request.uri().clone(),
             headers: request.headers().clone(),
+            address: peer.client,
             client: proxy::Client {
                 addr: peer.addr,
                 is_tls: !peer.is_plain,

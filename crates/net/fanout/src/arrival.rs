@@ -118,5 +118,5 @@ pub(crate) struct Permits {
     /// The connection limits, unless the HTTP server still owns the socket.
     pub(crate) _connection: Option<Box<(Place, Seat)>>,
     pub(crate) _drain: TaskTrackerToken,
-    pub(crate) _stream: Admitted,
+    pub(crate) stream: Admitted,
 }

@@ -34,7 +34,7 @@ pub(crate) struct Peer {
     pub(crate) unvalidated_ms: u64,
     pub(crate) is_deferred: bool,
     pub(crate) alarm: Alarm,
-    pub(crate) _permits: Permits,
+    pub(crate) permits: Permits,
 }
 
 impl Peer {

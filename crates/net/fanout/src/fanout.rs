@@ -289,7 +289,7 @@ impl Fanout {
         Permits {
             _connection: None,
             _drain: self.shared.context.held.token(),
-            _stream: admitted,
+            stream: admitted,
         }
     }
 

@@ -41,7 +41,7 @@ impl Io {
             Socket::Right(stream) => Self::Tls(stream),
         };
         #[cfg(target_os = "linux")]
-        io.socket().inspect(limit_kernel_queue);
+        io.socket().inspect(limit_retransmission);
         io
     }
 
@@ -115,18 +115,12 @@ impl Io {
     }
 }
 
-/// Bounds how long and how much the kernel queues for a peer. socket2 has neither option on macOS,
-/// where the system's retransmission timeout and send buffer size apply.
+/// Bounds how long the kernel queues for a peer. socket2 lacks that option on macOS, where the
+/// system's retransmission timeout applies.
 #[cfg(target_os = "linux")]
-fn limit_kernel_queue(socket: &BorrowedFd<'_>) {
+fn limit_retransmission(socket: &BorrowedFd<'_>) {
     /// With a heartbeat of 15 s, an unreachable peer is disconnected within a minute.
     const UNACKNOWLEDGED_MAX: std::time::Duration = std::time::Duration::from_secs(40);
 
-    /// An urgent frame waits behind at most this many bytes, and a client that does not read costs
-    /// little kernel memory.
-    const UNSENT_MAX: u32 = 64 << 10;
-
-    let socket = SockRef::from(socket);
-    let _ = socket.set_tcp_user_timeout(Some(UNACKNOWLEDGED_MAX));
-    let _ = socket.set_tcp_notsent_lowat(UNSENT_MAX);
+    let _ = SockRef::from(socket).set_tcp_user_timeout(Some(UNACKNOWLEDGED_MAX));
 }

@@ -7,7 +7,7 @@
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
-use gate::Memory;
+use quota::{Account, Memory};
 
 /// Smaller frames usually fit the socket's buffer.
 pub(crate) const LARGE_FRAME_BYTES: usize = 256 << 10;
@@ -37,7 +37,7 @@ impl LargeFrames {
             .filter_map(Weak::upgrade)
             .find(|frame| **frame == bytes);
         let frame = existing.unwrap_or_else(|| {
-            memory.charge(bytes.len());
+            memory.charge_briefly(&Account::Server, bytes.len());
             let frame = Arc::new(bytes.to_vec());
             self.0.push(Arc::downgrade(&frame));
             frame

@@ -57,9 +57,10 @@ impl Subscriber<'_> {
             .watches
             .create(self.key, subscription, reader, format, self.shared);
         let key = self.watches.slab.insert_with(|_| watch);
-        let keys = &mut self.connection.state_mut().watches;
-        keys.reserve_exact(1);
-        keys.push(key);
+        let peer = self.connection.state_mut();
+        peer.watches.reserve_exact(1);
+        peer.watches.push(key);
+        peer.permits.stream.set_subscriptions(peer.watches.len());
         self.shared.metrics.watches.inc();
         (key, start)
     }
@@ -70,6 +71,7 @@ impl Subscriber<'_> {
             self.shared.metrics.watches.dec();
             let peer = self.connection.state_mut();
             peer.watches.retain(|own| *own != key);
+            peer.permits.stream.set_subscriptions(peer.watches.len());
             peer.revalidations.retain(|(own, _)| *own != key);
         }
     }

@@ -92,6 +92,11 @@ impl Transport for Subscriber<'_> {
         close(code, reason, self);
     }
 
+    fn admit_subscription(&self) -> Result<(), Fault> {
+        let stream = &self.connection.state().permits.stream;
+        self.shared.context.admit_memory(stream.account())
+    }
+
     fn open(&mut self, subscription: Arc<dyn Subscription>, since: &Since) -> (Key, Start) {
         let format = self.connection.state().format.clone();
         self.add(subscription, format, since)

@@ -216,7 +216,7 @@ impl Worker {
             unvalidated_ms: 0,
             is_deferred: false,
             alarm: Alarm::default(),
-            _permits: arrival.permits,
+            permits: arrival.permits,
         };
         shared.metrics.opened(peer.format.name());
         let connect = |key| Connection::new(arrival.io, connections.wakes.waker(key), peer);

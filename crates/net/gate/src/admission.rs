@@ -13,7 +13,8 @@ use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
-use crate::network::Network;
+use quota::{Network, is_within_share};
+
 use crate::rate::{Bucket, Rate};
 
 /// How many may come.
@@ -119,7 +120,10 @@ impl Admission {
         if counts.connections >= counts.bounds.connections {
             return Verdict::Refuse(Over::Connections);
         }
-        if theirs.connections >= counts.bounds.connections_per_address {
+        let free = counts.bounds.connections - counts.connections - 1;
+        if theirs.connections >= counts.bounds.connections_per_address
+            || !is_within_share(theirs.connections as u64 + 1, free as u64)
+        {
             return Verdict::Refuse(Over::ConnectionsPerAddress);
         }
         let is_over_share = theirs.handshakes >= counts.bounds.handshakes_per_network();

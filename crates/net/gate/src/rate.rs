@@ -4,11 +4,11 @@
 //! when room is needed. When every bucket is in use, the networks that find no room share one:
 //! a flood from many addresses then slows its own kind and costs no more memory.
 
+use quota::Network;
+
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
-
-use crate::network::Network;
 
 /// A bucket of `burst` tokens that gains `per_second`.
 #[derive(Clone, Copy, Debug)]

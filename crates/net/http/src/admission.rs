@@ -7,29 +7,36 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
 use gate::{Bucket, Rate};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use quota::{Account, Charge, FairSemaphore, Memory, Permit};
 
 use crate::limits::StreamLimits;
 use crate::refusal::Refusal;
+
+/// What a stream and each subscription of a WebSocket are charged: the measurements in
+/// `bench/results`, with room for buffers.
+const STREAM_BYTES: usize = 4 << 10;
+const SUBSCRIPTION_BYTES: usize = 2 << 10;
 
 /// The budget and the places of streams.
 #[derive(Debug)]
 pub(crate) struct Admission {
     bucket: Arc<Mutex<Bucket>>,
     rate: Rate,
-    places: Arc<Semaphore>,
+    places: FairSemaphore,
+    memory: Memory,
 }
 
 /// The place of a stream. Dropped before the stream began, it gives its part of the budget back.
 #[derive(Debug)]
 pub struct Admitted {
-    _place: OwnedSemaphorePermit,
+    _place: Permit,
+    charge: Charge,
     /// Boxed, because a stream keeps this struct long after the budget is settled.
     budget: Option<Box<(Arc<Mutex<Bucket>>, Rate)>>,
 }
 
 impl Admission {
-    pub(crate) fn new(limits: &StreamLimits, now: Instant) -> Self {
+    pub(crate) fn new(limits: &StreamLimits, memory: Memory, now: Instant) -> Self {
         let rate = Rate {
             per_second: limits.accepts_per_second,
             burst: limits.accepts_burst,
@@ -37,25 +44,41 @@ impl Admission {
         Self {
             bucket: Arc::new(Mutex::new(Bucket::new(rate, now))),
             rate,
-            places: Arc::new(Semaphore::new(limits.streams)),
+            places: FairSemaphore::new(limits.streams),
+            memory,
         }
     }
 
-    pub(crate) fn admit(&self, now: Instant) -> Result<Admitted, Refusal> {
-        let place = self.places.clone().try_acquire_owned();
-        let place = place.map_err(|_| Refusal::Streams)?;
+    pub(crate) fn admit(&self, account: Account, now: Instant) -> Result<Admitted, Refusal> {
+        if !self.memory.admits(&account, 0) {
+            return Err(Refusal::Memory);
+        }
+        let place = self.places.try_acquire(account.clone());
+        let place = place.ok_or(Refusal::Streams)?;
         let mut bucket = self.bucket.lock().unwrap_or_else(PoisonError::into_inner);
         if !bucket.take(self.rate, now) {
             return Err(Refusal::StreamAccepts);
         }
         Ok(Admitted {
             _place: place,
+            charge: self.memory.charge(account, STREAM_BYTES),
             budget: Some(Box::new((self.bucket.clone(), self.rate))),
         })
     }
 }
 
 impl Admitted {
+    /// Whose stream it is.
+    pub const fn account(&self) -> &Account {
+        self.charge.account()
+    }
+
+    /// Charges it for `count` subscriptions, of which the first is included.
+    pub fn set_subscriptions(&mut self, count: usize) {
+        let further_bytes = count.saturating_sub(1) * SUBSCRIPTION_BYTES;
+        self.charge.set(STREAM_BYTES + further_bytes);
+    }
+
     /// The stream began: its part of the budget is used.
     pub fn begin(&mut self) {
         self.budget = None;
@@ -89,14 +112,20 @@ mod tests {
             streams: 2,
             ..StreamLimits::default()
         };
-        let admission = Admission::new(&limits, now);
+        let admission = Admission::new(&limits, Memory::default(), now);
         for _ in 0..5 {
-            drop(admission.admit(now).unwrap());
+            drop(admission.admit(Account::Server, now).unwrap());
         }
-        let mut first = admission.admit(now).unwrap();
+        let mut first = admission.admit(Account::Server, now).unwrap();
         first.begin();
-        assert_eq!(admission.admit(now).unwrap_err(), Refusal::StreamAccepts);
+        assert_eq!(
+            admission.admit(Account::Server, now).unwrap_err(),
+            Refusal::StreamAccepts
+        );
         drop(first);
-        assert_eq!(admission.admit(now).unwrap_err(), Refusal::StreamAccepts);
+        assert_eq!(
+            admission.admit(Account::Server, now).unwrap_err(),
+            Refusal::StreamAccepts
+        );
     }
 }

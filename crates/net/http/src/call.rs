@@ -7,9 +7,8 @@ use gate::Sender;
 use hyper::header::HeaderMap;
 use hyper::http::request::Parts;
 use hyper::{Method, Version};
+use quota::Permit;
 use source::{Fault, Principal};
-use tokio::sync::OwnedSemaphorePermit;
-use tokio::time::timeout;
 
 use crate::admission::Admitted;
 use crate::context::Context;
@@ -99,11 +98,8 @@ impl<S> Call<S> {
     /// Waits for a turn among the requests that are worked on.
     ///
     /// Cancel-safe.
-    pub async fn turn(&self) -> Result<OwnedSemaphorePermit, Fault> {
-        let turn = self.context.requests.clone().acquire_owned();
-        match timeout(self.context.limits.request_timeout, turn).await {
-            Ok(Ok(turn)) => Ok(turn),
-            _ => Err(self.context.refuse(Refusal::Requests)),
-        }
+    pub async fn turn(&self) -> Result<Permit, Fault> {
+        let turn = self.context.requests.acquire(self.principal.account());
+        self.context.wait(turn, Refusal::Requests).await
     }
 }

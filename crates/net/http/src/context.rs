@@ -11,13 +11,14 @@ use std::time::{Duration, Instant};
 
 use auth::Authority;
 use auth::jwt::Verifier;
-use gate::{Memory, Network, Phase, Rate, RateLimiter, Sender, Window, spread};
+use gate::{Phase, Rate, RateLimiter, Sender, Window, spread};
 use hyper::Response;
 use hyper::body::Body as _;
 use jiff::Timestamp;
 use prometheus_client::registry::Registry;
+use quota::{Account, FairSemaphore, Memory, Network, Permit};
 use source::{Access, Client, Code, Fault, Principal, RETRY_SOON};
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -78,9 +79,9 @@ pub struct Signal {
 #[derive(Debug)]
 pub struct Context {
     /// Bytes of responses that may wait for their readers.
-    answers: Arc<Semaphore>,
+    answers: FairSemaphore,
     /// The same for attachments, including those that are being read.
-    attachments: Arc<Semaphore>,
+    attachments: FairSemaphore,
     /// Tokens and protected paths.
     pub authority: Authority,
     /// Compresses large frames and responses.
@@ -111,9 +112,9 @@ pub struct Context {
     pub stopping: CancellationToken,
     /// The memory budget of the process.
     pub memory: Memory,
-    pub(crate) requests: Arc<Semaphore>,
+    pub(crate) requests: FairSemaphore,
     pub(crate) tokens: TokenSettings,
-    pub(crate) uploads: Arc<Semaphore>,
+    pub(crate) uploads: FairSemaphore,
     pub(crate) rates: RateLimiter,
     pub(crate) refused_origins: RefusalLog,
     /// Set before `stopping` is cancelled.
@@ -146,8 +147,8 @@ impl Context {
         }
         let (grants, phase) = (authority.revision(), Phase::Serving);
         let context = Arc::new(Self {
-            answers: Arc::new(Semaphore::new(limits.answer_bytes)),
-            attachments: Arc::new(Semaphore::new(ATTACHMENT_BYTES_MAX)),
+            answers: FairSemaphore::new(limits.answer_bytes),
+            attachments: FairSemaphore::new(ATTACHMENT_BYTES_MAX),
             authority,
             compressor: Arc::default(),
             connections: TaskTracker::new(),
@@ -162,11 +163,11 @@ impl Context {
             started: now,
             stopping: CancellationToken::new(),
             is_stopping: AtomicBool::new(false),
-            memory,
-            requests: Arc::new(Semaphore::new(limits.requests)),
+            requests: FairSemaphore::new(limits.requests),
             tokens,
-            uploads: Arc::new(Semaphore::new(limits.uploads)),
-            streams: Admission::new(&limits.streams, now),
+            uploads: FairSemaphore::new(limits.uploads),
+            streams: Admission::new(&limits.streams, memory.clone(), now),
+            memory,
             rates,
             refused_origins: RefusalLog::default(),
             tickets: AtomicU64::new(0),
@@ -186,25 +187,24 @@ impl Context {
     }
 
     /// Admits a long-lived response, unless the server is draining or overloaded.
-    pub fn admit_stream(&self) -> Result<Admitted, Fault> {
+    pub fn admit_stream(&self, address: IpAddr) -> Result<Admitted, Fault> {
         if let Phase::Closing(window) = self.phase() {
             self.metrics.refused(Limit::Draining);
             let after = window.returns_after(self.ticket());
             return Err(Fault::new(Code::Draining).retry_after(after));
         }
-        self.admit_finite_stream()
+        self.admit_finite_stream(address)
     }
 
     /// Admits a response that ends by itself. A drain admits it too, because the backend has
     /// already begun the work.
-    pub fn admit_finite_stream(&self) -> Result<Admitted, Fault> {
+    pub fn admit_finite_stream(&self, address: IpAddr) -> Result<Admitted, Fault> {
         let spare = SPARE_CONNECTIONS_MAX.min(self.limits.connections / SPARE_CONNECTIONS_DIVISOR);
-        let admitted = if self.memory.is_over() {
-            Err(Refusal::Memory)
-        } else if self.connection_slots.available_permits() < spare {
+        let admitted = if self.connection_slots.available_permits() < spare {
             Err(Refusal::Connections)
         } else {
-            self.streams.admit(Instant::now())
+            self.streams
+                .admit(Account::address(address), Instant::now())
         };
         admitted.map_err(|refusal| {
             let after = RETRY_SOON + spread(self.ticket(), OVERLOAD_SPREAD);
@@ -212,12 +212,24 @@ impl Context {
         })
     }
 
+    /// Fails unless `account` may take more memory.
+    pub fn admit_memory(&self, account: &Account) -> Result<(), Fault> {
+        match self.memory.admits(account, 0) {
+            true => Ok(()),
+            false => Err(self.refuse(Refusal::Memory)),
+        }
+    }
+
     /// Waits until `response` fits the memory budget of responses. It counts until it is sent.
     ///
     /// Cancel-safe.
-    pub async fn reserve(&self, response: Response<Body>) -> Result<Response<Body>, Fault> {
+    pub async fn reserve(
+        &self,
+        account: Account,
+        response: Response<Body>,
+    ) -> Result<Response<Body>, Fault> {
         let permit = self
-            .answer_permit(response.body().size_hint().lower())
+            .answer_permit(account, response.body().size_hint().lower())
             .await?;
         self.hold_until_sent(response, permit).await
     }
@@ -227,14 +239,15 @@ impl Context {
     /// Cancel-safe.
     pub async fn reserve_then(
         &self,
+        account: Account,
         expected_len: u64,
         build: impl FnOnce() -> Response<Body>,
     ) -> Result<Response<Body>, Fault> {
-        let permit = self.answer_permit(expected_len).await?;
+        let permit = self.answer_permit(account.clone(), expected_len).await?;
         let response = build();
         if response.body().size_hint().lower() > 2 * expected_len {
             drop(permit);
-            return self.reserve(response).await;
+            return self.reserve(account, response).await;
         }
         self.hold_until_sent(response, permit).await
     }
@@ -243,15 +256,15 @@ impl Context {
     /// counts until it is sent.
     pub async fn reserve_attachment(
         &self,
+        account: Account,
         read: impl Future<Output = Result<Response<Body>, Fault>>,
     ) -> Result<Response<Body>, Fault> {
-        let mut permit = self
-            .permit(&self.attachments, ATTACHMENT_LEN_MAX as u64)
-            .await
-            .ok_or_else(|| self.refuse(Refusal::AttachmentBytes))?;
+        let permit = self
+            .attachments
+            .acquire_many(account, ATTACHMENT_LEN_MAX as u64);
+        let mut permit = self.wait(permit, Refusal::AttachmentBytes).await?;
         let response = read.await?;
-        let len = response.body().size_hint().lower() as usize;
-        drop(permit.split(ATTACHMENT_LEN_MAX.saturating_sub(len)));
+        permit.shrink_to(response.body().size_hint().lower());
         self.hold_until_sent(response, permit).await
     }
 
@@ -275,24 +288,25 @@ impl Context {
         }
     }
 
-    async fn answer_permit(&self, len: u64) -> Result<OwnedSemaphorePermit, Fault> {
-        self.permit(&self.answers, len.min(self.limits.answer_bytes as u64))
-            .await
-            .ok_or_else(|| self.refuse(Refusal::AnswerBytes))
+    async fn answer_permit(&self, account: Account, len: u64) -> Result<Permit, Fault> {
+        let permit = self.answers.acquire_many(account, len);
+        self.wait(permit, Refusal::AnswerBytes).await
     }
 
-    async fn permit(&self, budget: &Arc<Semaphore>, bytes: u64) -> Option<OwnedSemaphorePermit> {
-        let permit = budget.clone().acquire_many_owned(bytes as u32);
-        timeout(self.limits.request_timeout, permit)
-            .await
-            .ok()?
-            .ok()
+    /// Waits for `permit` for as long as a request can take.
+    pub(crate) async fn wait(
+        &self,
+        permit: impl Future<Output = Permit>,
+        refusal: Refusal,
+    ) -> Result<Permit, Fault> {
+        let permit = timeout(self.limits.request_timeout, permit).await;
+        permit.map_err(|_| self.refuse(refusal))
     }
 
     async fn hold_until_sent(
         &self,
         response: Response<Body>,
-        permit: OwnedSemaphorePermit,
+        permit: Permit,
     ) -> Result<Response<Body>, Fault> {
         let (head, body) = response.into_parts();
         let body = reserved::body(body, permit, self.limits.write_stall).await?;

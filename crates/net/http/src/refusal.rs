@@ -1,6 +1,7 @@
 //! The error for each limit of the HTTP listeners, with the limit's value and setting.
 
-use gate::{Memory, RateLimiter, Sender};
+use gate::{RateLimiter, Sender};
+use quota::Memory;
 use source::Code;
 
 use crate::limits::{ATTACHMENT_BYTES_MAX, Limit, Limits};
@@ -68,7 +69,8 @@ impl Refusal {
                 limits.head_fields
             ),
             Self::Memory => format!(
-                "the server has reached {} bytes of memory (`limits.memory_bytes`)",
+                "the server has no room for this caller in {} bytes of memory \
+                 (`limits.memory_bytes`)",
                 memory.budget_bytes()
             ),
             Self::Rate(sender) => rates.describe(sender, "limits.web"),

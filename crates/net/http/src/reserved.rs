@@ -17,8 +17,8 @@ use bytes::{Buf, Bytes};
 use http_body_util::BodyExt;
 use hyper::body::{Body as _, Frame, SizeHint};
 use mutex::lock;
+use quota::Permit;
 use source::{Code, Fault};
-use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::answer::{self, Body, Cut};
@@ -28,7 +28,7 @@ const UNSPLIT_BYTES_MAX: u64 = 64 << 10;
 const CHUNK_BYTES: usize = 32 << 10;
 
 /// The unsent bytes and their permit, or `None` once the response is aborted.
-type Unsent = Mutex<Option<(Bytes, OwnedSemaphorePermit)>>;
+type Unsent = Mutex<Option<(Bytes, Permit)>>;
 
 struct Reserved {
     unsent: Arc<Unsent>,
@@ -37,11 +37,7 @@ struct Reserved {
 }
 
 /// Ties `permit` to `body`. The client may pause for at least `stall`.
-pub(crate) async fn body(
-    body: Body,
-    permit: OwnedSemaphorePermit,
-    stall: Duration,
-) -> Result<Body, Fault> {
+pub(crate) async fn body(body: Body, permit: Permit, stall: Duration) -> Result<Body, Fault> {
     let len = body.size_hint().exact();
     if len.is_none_or(|len| len <= UNSPLIT_BYTES_MAX) {
         return Ok(answer::keeping(body, permit));
@@ -63,8 +59,7 @@ async fn abort_if_stalled(unsent: Arc<Unsent>, mut previous_len: usize, stall: D
         tokio::time::sleep(stall).await;
         lock(&unsent).take_if(|(bytes, permit)| {
             let is_stalled = std::mem::replace(&mut previous_len, bytes.len()) == bytes.len();
-            // A waiting response takes all free permits, even if they are too few for it.
-            is_stalled && permit.semaphore().available_permits() == 0
+            is_stalled && permit.is_contended()
         });
     }
 }

@@ -4,6 +4,7 @@
 //! disagree: a parameter that isn't in the row is refused.
 
 use std::fmt;
+use std::net::IpAddr;
 use std::pin::Pin;
 
 use hyper::Method;
@@ -20,7 +21,7 @@ use crate::context::Context;
 pub type Answering = Pin<Box<dyn Future<Output = Result<Answer, Fault>> + Send>>;
 
 /// Whether a stream may begin at all, and its place.
-pub type Admit = fn(&Context, &Parts) -> Result<Option<Admitted>, Fault>;
+pub type Admit = fn(&Context, &Parts, IpAddr) -> Result<Option<Admitted>, Fault>;
 
 /// A row of the table.
 pub struct Route<S> {

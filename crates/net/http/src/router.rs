@@ -186,7 +186,7 @@ async fn answer<S: Routed>(
     check_rate(&context, route, &head, peer)?;
     // Before it is looked at who asks, so that a flood of strangers is cheap.
     let admitted = match route.admit {
-        Some(admit) => admit(&context, &head)?,
+        Some(admit) => admit(&context, &head, peer.client)?,
         None => None,
     };
     let in_query = query.one("token")?.filter(|_| route.admit.is_some());

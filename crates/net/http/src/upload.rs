@@ -9,8 +9,8 @@ use http_body_util::BodyExt;
 use hyper::Version;
 use hyper::body::{Body as _, Incoming};
 use hyper::header::{CONNECTION, HeaderValue};
+use quota::{Account, Permit};
 use source::{Code, Fault};
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, timeout_at};
 
 use crate::call::Call;
@@ -32,7 +32,7 @@ pub struct Upload {
     /// The body.
     pub bytes: Bytes,
     /// Counts a large body against the upload limit.
-    pub place: Option<OwnedSemaphorePermit>,
+    pub place: Option<Permit>,
 }
 
 /// Reads the body of `call`, which must be at most `len_max` bytes long. Fails if the caller's
@@ -52,7 +52,7 @@ pub async fn receive<S>(call: &mut Call<S>, len_max: usize) -> Result<Upload, Fa
 }
 
 /// Checks that there is memory for all values of `json`. Call it before parsing them.
-pub fn admit_json(context: &Context, json: &[u8]) -> Result<(), Fault> {
+pub fn admit_json(context: &Context, account: &Account, json: &[u8]) -> Result<(), Fault> {
     if json.len() <= SMALL_BODY_BYTES {
         return Ok(());
     }
@@ -66,10 +66,8 @@ pub fn admit_json(context: &Context, json: &[u8]) -> Result<(), Fault> {
         );
         return Err(Fault::detailed(Code::TooLarge, detail));
     }
-    if context.memory.is_over() {
-        return Err(context.refuse(Refusal::Memory));
-    }
-    context.memory.charge(tree_bytes);
+    context.admit_memory(account)?;
+    context.memory.charge_briefly(account, tree_bytes);
     Ok(())
 }
 
@@ -98,11 +96,10 @@ async fn read<S>(call: &mut Call<S>, len_max: usize) -> Result<Upload, Fault> {
         if place.is_none()
             && bytes.len() as u64 + body.size_hint().lower() > SMALL_BODY_BYTES as u64
         {
-            if context.memory.is_over() {
-                return Err(context.refuse(Refusal::Memory));
-            }
-            let taken = timeout_at(deadline, context.uploads.clone().acquire_owned()).await;
-            place = taken.map_err(|_| context.refuse(Refusal::Uploads))?.ok();
+            let account = call.principal.account();
+            context.admit_memory(&account)?;
+            let taken = timeout_at(deadline, context.uploads.acquire(account)).await;
+            place = Some(taken.map_err(|_| context.refuse(Refusal::Uploads))?);
         }
         let read = timeout_at(deadline, next(&mut body)).await;
         match read.map_err(|_| context.refuse(Refusal::RequestTimeout))?? {

@@ -58,7 +58,7 @@ impl Config {
     pub fn check_subscriptions(&self, count: usize, io: &dyn Transport) -> Result<(), Fault> {
         let max = self.subscriptions;
         if count < max {
-            return Ok(());
+            return io.admit_subscription();
         }
         io.count_exceeded(Exceeded::Subscriptions);
         let detail = format!("at most {max} per connection (`limits.web.watches_per_socket`)");

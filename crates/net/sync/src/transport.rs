@@ -20,6 +20,9 @@ pub trait Transport {
     /// Closes the connection after the queued frames.
     fn close(&mut self, close: Close, reason: &str);
 
+    /// Fails if the server has no memory for another subscription of this connection.
+    fn admit_subscription(&self) -> Result<(), Fault>;
+
     /// Opens a subscription without sending anything yet.
     fn open(&mut self, subscription: Arc<dyn Subscription>, since: &Since) -> (Key, Start);
 

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use auth::Authority;
 use auth::jwt::Verifier;
 use documents::{Progress, Store};
-use gate::Memory;
+use quota::Memory;
 use serde_json::{Value, json};
 use tokio::sync::{mpsc, oneshot};
 use web::{Readiness, WebServer};
@@ -207,7 +207,7 @@ impl Status {
         })
     }
 
-    /// The whole server. Tokens, keys or a certificate that can't be taken, and memory or disk
+    /// The whole server. Tokens, keys or a certificate that can't be taken, and disk
     /// space that runs short, show here and don't count: what was in force still is, those who are
     /// here are served, and a node that left for it would help nobody. A store counts if the
     /// configuration requires it.
@@ -221,6 +221,10 @@ impl Status {
         let bus = state.bus();
         let channels = state.channels();
         let ready = state.phase == Phase::Serving
+            && !state
+                .parts
+                .as_ref()
+                .is_some_and(|parts| parts.memory.is_over())
             && bus.ready
             && channels.ready
             && events.ready
@@ -340,10 +344,15 @@ impl State {
     fn memory(&self) -> Value {
         let memory = self.parts.as_ref().map(|parts| &parts.memory);
         memory.map_or(Value::Null, |memory| {
+            let holders = memory.largest_holders().into_iter();
+            let holders = holders
+                .map(|(account, bytes)| json!({"name": account.to_string(), "bytes": bytes}));
             json!({
                 "over": memory.is_over(),
                 "resident_bytes": memory.resident_bytes(),
                 "budget_bytes": memory.budget_bytes(),
+                "ended_results": memory.ended_count(),
+                "holders": Vec::from_iter(holders),
             })
         })
     }

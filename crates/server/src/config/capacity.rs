@@ -16,6 +16,12 @@ const TOPIC_BYTES: u64 = 8 << 10;
 /// The memory budget where the system does not report its memory.
 const ASSUMED_MEMORY_BYTES: u64 = 2 << 30;
 
+/// The default sizes of buffers and caches are for this budget. They shrink with a smaller one.
+const FULL_BUFFERS_MEMORY_BYTES: u64 = 2 << 30;
+
+/// The least that the settings accept for the buffers of responses.
+const BUFFER_BYTES_MIN: usize = 4 << 20;
+
 /// The range of a limit that is derived from memory.
 const DERIVED_MIN: u64 = 1 << 10;
 const DERIVED_MAX: u64 = 1 << 30;
@@ -56,9 +62,35 @@ impl Capacity {
 }
 
 impl Settings {
+    fn shrink_buffers(&mut self, capacity: Capacity) {
+        let budget = capacity.memory_bytes;
+        if !(1..FULL_BUFFERS_MEMORY_BYTES).contains(&budget) {
+            return;
+        }
+        let channels = &mut self.channel_limits;
+        for (key, bytes) in [
+            ("holds.finite_bytes", &mut self.holds.finite.finite_bytes),
+            ("holds.replay_bytes", &mut self.holds.limits.replay_bytes),
+            ("limits.channels.history_bytes", &mut channels.history_bytes),
+            (
+                "limits.channels.overflow_bytes",
+                &mut channels.overflow_bytes,
+            ),
+            ("limits.mark.answer_bytes", &mut self.limits.answer_bytes),
+            ("limits.web.answer_bytes", &mut self.web_limits.answer_bytes),
+            ("relay.cache_bytes", &mut self.relay.cache_bytes),
+        ] {
+            if !self.configured.contains(key) {
+                let shrunk = *bytes as u64 * budget / FULL_BUFFERS_MEMORY_BYTES;
+                *bytes = (shrunk as usize).max(BUFFER_BYTES_MIN);
+            }
+        }
+    }
+
     /// Derives the limits that are not configured. Returns a warning if a configured number of
     /// connections had to be lowered.
     pub(crate) fn fit_to(&mut self, capacity: Capacity) -> Option<String> {
+        self.shrink_buffers(capacity);
         let derive = |key: &str, limit: &mut usize, value: usize| {
             if !self.configured.contains(key) {
                 *limit = value;

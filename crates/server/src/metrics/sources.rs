@@ -7,11 +7,11 @@ use std::time::Duration;
 use auth::Authority;
 use documents::{Change, FileStore, Store};
 use feed::Feed;
-use gate::Memory;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
+use quota::Memory;
 use wire::GapReason;
 
 /// Writes one metric after the other.
@@ -240,6 +240,20 @@ impl Collector for MemoryMetrics {
             "budget_bytes",
             "The value of `limits.memory_bytes`; 0 is unlimited.",
             memory.budget_bytes(),
+        )?;
+        to.gauge(
+            "largest_holder_bytes",
+            "What is charged to the caller who holds the most, if that is 1 MiB or more. The \
+             console names that caller.",
+            memory
+                .largest_holders()
+                .first()
+                .map_or(0, |(_, bytes)| *bytes),
+        )?;
+        to.counter(
+            "ended_results",
+            "Results that were ended because their caller held too much memory.",
+            memory.ended_count(),
         )?;
         to.gauge(
             "over",

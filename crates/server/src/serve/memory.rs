@@ -7,13 +7,19 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use gate::{Crossing, Memory};
+use quota::{Crossing, Memory};
+use tokio::task::spawn_blocking;
 use tokio::time::{MissedTickBehavior, interval};
 
 /// A flood fills some tens of MiB a second; a look costs a read of one small file.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
+
+/// While there is room, freed memory is returned every ten seconds.
+const SAMPLES_PER_COLLECTION: u64 = 40;
+
+const REPORT_INTERVAL: Duration = Duration::from_mins(1);
 
 /// Of what the machine has, three in four parts.
 const SHARE: (u64, u64) = (3, 4);
@@ -28,11 +34,17 @@ pub(super) fn budget_bytes(configured: Option<u64>) -> u64 {
 pub(super) async fn sample(memory: Memory) {
     let mut ticks = interval(SAMPLE_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    loop {
+    let mut reported = Report::default();
+    for number in 1_u64.. {
         ticks.tick().await;
+        if memory.is_short() || number.is_multiple_of(SAMPLES_PER_COLLECTION) {
+            // mimalloc returns freed pages only while it is in use, and a refusal uses it little.
+            _ = spawn_blocking(|| mimalloc::collect(true)).await;
+        }
         let Some(resident) = resident_bytes() else {
             return;
         };
+        reported.update(&memory);
         let budget = memory.budget_bytes();
         match memory.sample(resident) {
             Crossing::Below => {
@@ -45,6 +57,37 @@ pub(super) async fn sample(memory: Memory) {
                 "limits.memory_bytes exceeded; refusing new connections, watches and large uploads"
             ),
         }
+    }
+}
+
+/// The results whose end has been logged.
+#[derive(Default)]
+struct Report {
+    ended_count: u64,
+    logged_at: Option<Instant>,
+}
+
+impl Report {
+    fn update(&mut self, memory: &Memory) {
+        let count = memory.ended_count() - self.ended_count;
+        if count == 0
+            || self
+                .logged_at
+                .is_some_and(|time| time.elapsed() < REPORT_INTERVAL)
+        {
+            return;
+        }
+        self.ended_count += count;
+        self.logged_at = Some(Instant::now());
+        let largest = memory
+            .largest_holders()
+            .first()
+            .map(|(account, _)| account.to_string());
+        tracing::warn!(
+            count,
+            largest_holder = largest,
+            "limits.memory_bytes is nearly reached; ending the results of the largest holder"
+        );
     }
 }
 

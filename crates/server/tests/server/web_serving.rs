@@ -163,13 +163,27 @@ fn a_history_continues_its_epoch_with_new_numbers() {
 }
 
 #[test]
+#[cfg_attr(
+    not(debug_assertions),
+    ignore = "only a debug build accepts a memory reading"
+)]
 fn over_the_memory_budget_nothing_that_lasts_begins() {
     let dir = tempfile::tempdir().unwrap();
-    let server = server(&dir, "[limits]\nmemory_bytes = 1\n", &["--dev"]);
+    let [statm, next] = ["statm", "next"].map(|name| dir.path().join(name));
+    fs::write(&statm, "0 0 0").unwrap();
+    let environment = [
+        ("TIDINGS_LIMITS_MEMORY_BYTES".to_owned(), "1GiB".to_owned()),
+        ("TIDINGS_TEST_STATM".to_owned(), statm.display().to_string()),
+    ];
+    let data = dir.path().join("data");
+    let server = ServerProcess::start_with_env(TIDINGS, &data, &["--dev"], &environment);
+    fs::write(&next, "0 1000000 0").unwrap();
+    fs::rename(next, statm).unwrap();
     server.expect_warnings(&["limits.memory_bytes exceeded"]);
-    wait_for("the first sample", || {
+    wait_for("the next sample", || {
         server.log().contains("limits.memory_bytes exceeded")
     });
+    assert_eq!(server.web("GET", "/readyz", "", "").unwrap().0, 503);
     let (status, body) = server.web("GET", "/v1/watch?scope=/", "", "").unwrap();
     assert_eq!(status, 503, "{body}");
     let put = |text: &str| {

@@ -32,9 +32,18 @@
  */
 
 /**
+ * @typedef {object} Memory
+ * @property {boolean} over
+ * @property {number} resident_bytes
+ * @property {number} budget_bytes
+ * @property {number} ended_results
+ * @property {{ name: string, bytes: number }[]} holders
+ */
+
+/**
  * @typedef {object} Health
  * @property {string} phase
- * @property {{ over: boolean, resident_bytes: number, budget_bytes: number } | null} memory
+ * @property {Memory | null} memory
  * @property {Record<string, { problem?: string | null, asleep?: boolean }>} sources
  * @property {Record<string, string | null>} warnings
  */

@@ -93,6 +93,7 @@ const problems = element("div", "stack");
 const pages = element("div", "stack");
 const queries = element("div", "stack");
 const pusher = element("div", "stack");
+const holders = element("div", "stack");
 const webhooks = element("div", "stack");
 const cards = element("div", { id: "cards", className: "stack" });
 const changes = element("div");
@@ -229,7 +230,8 @@ async function followSamples() {
     if (name !== "sample") continue;
     if (!about.isConnected) {
       const charts = element("div", "grid", ...traffic.map(({ chart }) => chart.element));
-      view.replaceChildren(about, problems, pages, cards, pusher, webhooks, queries, charts, news);
+      const reports = [pages, cards, pusher, webhooks, queries, holders];
+      view.replaceChildren(about, problems, ...reports, charts, news);
     }
     showState("live");
     showAbout(sample);
@@ -272,6 +274,7 @@ function showActivity(activity) {
     ...activity.webhooks.map(webhookNotice),
   );
   update(webhooks, webhookCard(activity.webhooks));
+  update(holders, memoryCard(activity.health?.memory));
   update(pusher, activity.pusher.length > 0 && pusherCard(activity.pusher));
   showPages(activity.routes);
   const all = link(urlOf("console/queries"), "All queries");
@@ -284,6 +287,16 @@ function showActivity(activity) {
         queryTable(activity.queries, QUERIES_SHOWN),
       ),
   );
+}
+
+/** @param {import("./api.js").Memory | null | undefined} memory */
+function memoryCard(memory) {
+  if (!memory?.holders.length) return false;
+  const rows = memory.holders.map((holder) => [holder.name, bytes(holder.bytes)]);
+  const list = recordTable([["Caller"], ["Memory", "number"]], rows);
+  const ended = `${count(memory.ended_results)} results were ended to stay within the budget.`;
+  const note = memory.ended_results > 0 && prose(ended, "soft");
+  return card("Who holds the most memory", "on this node", list, note);
 }
 
 /** @param {import("./api.js").PusherApp[]} apps */

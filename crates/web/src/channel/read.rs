@@ -181,7 +181,10 @@ async fn history(call: Call) -> Result<Answer, Fault> {
     let body = [head.as_bytes(), &objects.join(&b","[..]), b"]}"].concat();
     Ok(call
         .context
-        .reserve(answer::typed(StatusCode::OK, JSON, body))
+        .reserve(
+            call.principal.account(),
+            answer::typed(StatusCode::OK, JSON, body),
+        )
         .await?
         .into())
 }
@@ -207,7 +210,7 @@ async fn roster(call: Call) -> Result<Answer, Fault> {
 async fn records(call: Call) -> Result<Answer, Fault> {
     let (_, topic) = authorize(&call, Grant::None).await?;
     let source = call.app.record_channels.as_ref().ok_or(Code::NotFound)?;
-    let records = source.read(&topic, &call.principal.claims).await?;
+    let records = source.read(&topic, &call.principal).await?;
     Ok(answer::json(StatusCode::OK, &records).into())
 }
 

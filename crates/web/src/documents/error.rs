@@ -45,7 +45,9 @@ pub(crate) fn fault(error: ServiceError) -> Fault {
         }
         Denied(auth::Denied::Unauthorized) => Fault::detailed(Code::Unauthorized, NEEDS_TOKEN),
         Denied(denied) => Fault::from(denied),
-        Idempotency(KeyError::Full(_)) => detailed(Code::Busy).retry_after(RETRY_SOON),
+        Idempotency(KeyError::Full { retry_after, .. }) => {
+            detailed(Code::Busy).retry_after(retry_after.max(RETRY_SOON))
+        }
         Idempotency(KeyError::InProgress) => retry(Code::IdempotencyKeyInProgress),
         Idempotency(KeyError::Journal(error)) if error.is_storage_full() => {
             Code::StorageFull.into()

@@ -70,6 +70,7 @@ async fn links(call: Call) -> Result<Answer, Fault> {
             .authorize(&call.principal.caller, Operation::Read, &source)
             .map_err(fault)?;
     }
+    let account = call.principal.account();
     let turn = call.turn().await?;
     let context = call.context.clone();
     let listing = blocking::run("list the links of a document", move || {
@@ -93,7 +94,7 @@ async fn links(call: Call) -> Result<Answer, Fault> {
         };
         Ok(at(&body.cursor, &body))
     });
-    Ok(context.reserve(listing.await??).await?.into())
+    Ok(context.reserve(account, listing.await??).await?.into())
 }
 
 fn neighbours(documents: Vec<(DocPath, String)>) -> Vec<Neighbour> {

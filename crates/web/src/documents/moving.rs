@@ -74,6 +74,7 @@ async fn move_document(call: Call) -> Result<Answer, Fault> {
     }
     let expected = call.query.number("expect", 1..=u64::MAX)?;
     let key = idempotency_key::read_with_request(&call, &[]);
+    let account = call.principal.account();
     let turn = call.turn().await?;
     let context = call.context.clone();
     let moving = blocking::run("move a document", move || {
@@ -92,14 +93,23 @@ async fn move_document(call: Call) -> Result<Answer, Fault> {
             })
         };
         match key {
-            Some(key) => service.move_once(&call.app.keys, key, run, render_replay),
+            Some(key) => service.move_once(
+                &call.principal.caller,
+                &call.app.keys,
+                key,
+                run,
+                render_replay,
+            ),
             None => run().map(|(_, response)| (response, false)),
         }
     });
     let result = moving.await?;
     report_key_use(&context, &result);
     let (response, is_replay) = result.map_err(fault)?;
-    Ok(context.reserve(reply(response, is_replay)).await?.into())
+    Ok(context
+        .reserve(account, reply(response, is_replay))
+        .await?
+        .into())
 }
 
 /// Returns the stored spelling of `to`, and the response.

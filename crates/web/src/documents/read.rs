@@ -48,6 +48,7 @@ pub(super) async fn read(call: Call) -> Result<Answer, Fault> {
     {
         return read_attachment(Arc::new(call), target.path, which).await;
     }
+    let account = call.principal.account();
     let turn = call.turn().await?;
     let reading = blocking::run("read a document", move || {
         let _turn = turn;
@@ -62,7 +63,7 @@ pub(super) async fn read(call: Call) -> Result<Answer, Fault> {
         }
     });
     let reply = reading.await??;
-    Ok(context.reserve(reply).await?.into())
+    Ok(context.reserve(account, reply).await?.into())
 }
 
 /// Responds with the bytes of an attachment.
@@ -71,6 +72,7 @@ pub(crate) async fn read_attachment(
     path: DocPath,
     which: Which,
 ) -> Result<Answer, Fault> {
+    let account = call.principal.account();
     let context = call.context.clone();
     let reading = async move {
         let turn = call.turn().await?;
@@ -81,7 +83,7 @@ pub(crate) async fn read_attachment(
         };
         blocking::run("read an attachment", read).await?
     };
-    Ok(context.reserve_attachment(reading).await?.into())
+    Ok(context.reserve_attachment(account, reading).await?.into())
 }
 
 fn wish(call: &Call, trailing_slash: bool) -> Result<Wish, Fault> {

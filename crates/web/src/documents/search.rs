@@ -76,6 +76,7 @@ async fn search(call: Call) -> Result<Answer, Fault> {
     let query = SearchQuery::parse(call.query.one("q")?.unwrap_or(ANY))
         .map_err(|error| Fault::detailed(Code::BadParameter, format!("`q`: {error}")))?;
     let lookup = question(&call, ANY)?;
+    let account = call.principal.account();
     let turn = call.turn().await?;
     let context = call.context.clone();
     let searching = blocking::run("search the text of documents", move || {
@@ -106,7 +107,7 @@ async fn search(call: Call) -> Result<Answer, Fault> {
         Ok(at(&body.cursor, &body))
     });
     Ok(context
-        .reserve(searching.await?.map_err(directory_fault)?)
+        .reserve(account, searching.await?.map_err(directory_fault)?)
         .await?
         .into())
 }

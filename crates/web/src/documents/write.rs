@@ -2,6 +2,8 @@
 //!
 //! A write that has started runs to completion even if the client disconnects.
 
+use std::sync::atomic::{AtomicU64, Ordering};
+
 use auth::Operation;
 use documents::{
     Action, DraftError, Outcome, Precondition, ServiceError, WriteError, WriteRequest, Written,
@@ -100,8 +102,14 @@ pub(super) fn report_key_use(
 ) {
     match result {
         Ok((_, true)) => _ = context.metrics.replayed.inc(),
-        Err(ServiceError::Idempotency(KeyError::Full(_))) => {
+        Err(ServiceError::Idempotency(error @ KeyError::Full { .. })) => {
+            static REFUSALS: AtomicU64 = AtomicU64::new(1);
             context.metrics.refused(Limit::IdempotencyKeys);
+            let count = REFUSALS.fetch_add(1, Ordering::Relaxed);
+            // A client that retries must not fill the log.
+            if count.is_power_of_two() {
+                warn!(count, "a write was refused: {error}");
+            }
         }
         Err(ServiceError::Idempotency(error @ KeyError::Journal(_))) => warn!("{error}"),
         _ => {}

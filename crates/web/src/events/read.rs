@@ -99,7 +99,10 @@ async fn respond<T: Serialize>(
     let body = blocking::run("read events", encode).await??;
     Ok(call
         .context
-        .reserve(answer::typed(StatusCode::OK, JSON, body))
+        .reserve(
+            call.principal.account(),
+            answer::typed(StatusCode::OK, JSON, body),
+        )
         .await?
         .into())
 }

@@ -12,7 +12,6 @@ use hyper::{Method, StatusCode};
 use source::{Code, Fault};
 use tidings_http::answer::{self, Answer};
 use tidings_http::limits::PUBLICATION_BYTES_MAX;
-use tidings_http::refusal::Refusal;
 use tidings_http::route::{Content, Parameter, Reply, Shape};
 use tidings_http::upload;
 use wire::Cursor;
@@ -174,11 +173,10 @@ async fn create(mut call: Call) -> Result<Answer, Fault> {
     let upload = upload::receive(&mut call, OPTIONS_BYTES_MAX).await?;
     let timeouts = FiniteStreamOptions::parse(&upload.bytes)?;
     if !hub.is_finite(&channel).await? {
-        if call.context.memory.is_over() {
-            return Err(call.context.refuse(Refusal::Memory));
-        }
+        let account = call.principal.account();
+        call.context.admit_memory(&account)?;
         hub.check_can_become_finite(&channel)?;
-        hub.finite()?.create(&channel, timeouts).await?;
+        hub.finite()?.create(&channel, timeouts, account).await?;
     }
     Ok(answer::json(StatusCode::OK, &HoldPublished::status(&hub, &channel)).into())
 }

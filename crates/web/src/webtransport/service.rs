@@ -4,7 +4,7 @@
 //! WebSocket framing, so from there on the client is served exactly like a WebSocket.
 
 use std::error::Error;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -72,7 +72,7 @@ impl WebTransport {
     ) -> Result<(), Box<dyn Error + Send + Sync>> {
         let deadline = Instant::now() + self.context.limits.streams.hello_timeout;
         let request = timeout_at(deadline, Request::accept(connection.clone())).await??;
-        let (admitted, query) = match self.admit(&request) {
+        let (admitted, query) = match self.admit(&request, remote.ip()) {
             Ok(admitted) => admitted,
             Err(fault) => {
                 let status = answer::refusal(&fault).status();
@@ -93,7 +93,7 @@ impl WebTransport {
     }
 
     /// Applies the checks of a WebSocket handshake. The token follows in `hello`.
-    fn admit(&self, request: &ConnectRequest) -> Result<(Admitted, Query), Fault> {
+    fn admit(&self, request: &ConnectRequest, address: IpAddr) -> Result<(Admitted, Query), Fault> {
         let context = &self.context;
         let host = request.url.authority().parse().map_err(|_| Code::BadHost)?;
         context.authority.refresh();
@@ -113,7 +113,7 @@ impl WebTransport {
         if let Some(name) = query.names().find(|name| *name != "build") {
             return Err(Fault::detailed(Code::UnknownParameter, name));
         }
-        Ok((context.admit_stream()?, query))
+        Ok((context.admit_stream(address)?, query))
     }
 }
 

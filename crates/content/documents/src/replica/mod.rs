@@ -19,7 +19,9 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use feed::Feed;
+use idempotency::Owner;
 use jiff::Timestamp;
+use quota::Balances;
 use source::retention::Survey;
 use wire::{ContentHash, Cursor, DocPath, Epoch, Seq};
 
@@ -65,6 +67,8 @@ struct History {
     keys: HashMap<ContentHash, KeyRecord>,
     /// Every key in `keys`, once, with its expiry.
     expiries: VecDeque<(Instant, ContentHash)>,
+    /// Each owner's number of keys.
+    key_shares: Balances<Owner>,
     /// The number of versions in the index.
     versions: usize,
     /// The documents whose titles and tags were read by the rules of an earlier release.
@@ -321,8 +325,10 @@ impl History {
 
     fn insert_key(&mut self, key: KeyRecord, expiry: Instant) {
         let id = key.id.0;
+        self.key_shares.add(&key.owner, 1);
         // The key had expired on the node that reused it, but not yet here.
-        if self.keys.insert(id, key).is_some() {
+        if let Some(earlier) = self.keys.insert(id, key) {
+            self.key_shares.remove(&earlier.owner, 1);
             self.expiries.retain(|(_, other)| *other != id);
         }
         self.expiries.push_back((expiry, id));
@@ -330,7 +336,9 @@ impl History {
 
     fn expire_keys(&mut self, now: Instant) {
         while let Some((_, id)) = self.expiries.pop_front_if(|(expiry, _)| *expiry <= now) {
-            self.keys.remove(&id);
+            if let Some(key) = self.keys.remove(&id) {
+                self.key_shares.remove(&key.owner, 1);
+            }
         }
     }
 }

@@ -5,7 +5,7 @@ use std::io;
 use std::time::Instant;
 
 use bytes::Bytes;
-use idempotency::{Digest, KeyError};
+use idempotency::{Digest, KeyError, Owner, check_share};
 use jiff::Timestamp;
 use wire::{Cursor, DocPath};
 
@@ -32,8 +32,8 @@ pub trait Sequencer {
 #[derive(Clone, Debug)]
 pub struct Submission {
     task: Task,
-    /// The digests of the idempotency key and of the request.
-    key: Option<(Digest, Digest)>,
+    /// The digests of the idempotency key and of the request, and the key's owner.
+    key: Option<(Digest, Digest, Owner)>,
 }
 
 /// What to do unless the submission's key is known.
@@ -59,25 +59,25 @@ impl Submission {
     }
 
     /// Looks up the result of a request that takes several writes.
-    pub(crate) const fn find_key(key: Digest) -> Self {
+    pub(crate) const fn find_key(key: Digest, owner: Owner) -> Self {
         Self {
             task: Task::FindKey,
-            key: Some((key, key)),
+            key: Some((key, key, owner)),
         }
     }
 
     /// Records that such a request has finished, with its result at `path`.
-    pub(crate) const fn store_key(key: Digest, path: DocPath) -> Self {
+    pub(crate) const fn store_key(key: Digest, owner: Owner, path: DocPath) -> Self {
         Self {
             task: Task::StoreKey(path),
-            key: Some((key, key)),
+            key: Some((key, key, owner)),
         }
     }
 
     pub(crate) fn new(
         request: &WriteRequest,
         target: &WriteTarget,
-        key: Option<(Digest, Digest)>,
+        key: Option<(Digest, Digest, Owner)>,
     ) -> Result<Self, ServiceError> {
         let op = match request.draft(target)? {
             None => WriteOp::Archive(target.path.clone(), None),
@@ -165,6 +165,7 @@ impl Catalog {
             keys_max: self.bounds.keys_max,
             retention,
             modified,
+            now,
             cursor: Cursor::new(history.epoch.clone(), history.seq()),
             bodies,
             documents: HashMap::new(),
@@ -188,6 +189,7 @@ struct Planner<'a> {
     keys_max: usize,
     retention: &'a Retention,
     modified: Timestamp,
+    now: Instant,
     cursor: Cursor,
     bodies: HashMap<DocPath, Bytes>,
     documents: HashMap<DocPath, Before>,
@@ -200,7 +202,7 @@ struct Planner<'a> {
 
 impl Planner<'_> {
     fn submit(&mut self, submission: &Submission) -> Reply {
-        let Some((id, request)) = submission.key else {
+        let Some((id, request, owner)) = submission.key else {
             return self.run(&submission.task).into();
         };
         match self.keys.get(&id).or_else(|| self.history.keys.get(&id)) {
@@ -211,8 +213,8 @@ impl Planner<'_> {
                 };
             }
             Some(_) => return Err(ServiceError::from(KeyError::Reused)).into(),
-            None if self.history.keys.len() + self.keys.len() >= self.keys_max => {
-                return Err(ServiceError::from(KeyError::Full(self.keys_max))).into();
+            None if let Err(error) = self.check_key_share(owner) => {
+                return Err(ServiceError::from(error)).into();
             }
             None => {}
         }
@@ -222,11 +224,23 @@ impl Planner<'_> {
                 id: Text(id),
                 request: Text(request),
                 result,
+                owner,
             };
             self.plan.records.push(Record(Entry::Key(key.clone())));
             self.keys.insert(id, key);
         }
         result.into()
+    }
+
+    /// The keys of this group count as the caller's own.
+    fn check_key_share(&self, owner: Owner) -> Result<(), KeyError> {
+        let history = self.history;
+        let expiries = history.expiries.iter().map(|(expiry, id)| {
+            let remaining = expiry.saturating_duration_since(self.now);
+            (remaining, history.keys[id].owner)
+        });
+        let wanted = (owner, self.keys.len() as u64 + 1);
+        check_share(&history.key_shares, wanted, self.keys_max, expiries)
     }
 
     fn run(&mut self, task: &Task) -> Result<Written, ServiceError> {

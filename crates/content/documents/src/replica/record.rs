@@ -2,6 +2,7 @@
 
 use std::fmt::Display;
 
+use idempotency::Owner;
 use jiff::Timestamp;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use storage::{Stamp, UnixNanos};
@@ -143,6 +144,8 @@ pub(super) struct KeyRecord {
     /// The digest of the request.
     pub(super) request: Text<ContentHash>,
     pub(super) result: StoredResult,
+    #[serde(default)]
+    pub(super) owner: Owner,
 }
 
 /// A success or a permanent rejection.

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use feed::{Feed, Next, Outlet, Scope};
 use jiff::Timestamp;
+use quota::Balances;
 use serde::{Deserialize, Serialize};
 use wire::{ContentHash, Cursor, DocPath, Epoch, Seq};
 
@@ -114,6 +115,7 @@ impl Catalog {
             recent: VecDeque::new(),
             keys: HashMap::new(),
             expiries: VecDeque::new(),
+            key_shares: Balances::default(),
             versions: 0,
             outdated: HashSet::new(),
         };

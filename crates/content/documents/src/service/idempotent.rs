@@ -4,7 +4,7 @@
 //! idempotency records. They must not follow changes to type names or error messages.
 
 use auth::Caller;
-use idempotency::{Begun, Digest, Keys, Recovery, StoredResponse};
+use idempotency::{Begun, Digest, Keys, Owner, Recovery, StoredResponse};
 use jiff::Timestamp;
 use serde_json::{Value, json};
 use wire::{ContentHash, DocPath};
@@ -32,9 +32,10 @@ impl Service {
         render: impl FnOnce(Result<Written>) -> StoredResponse,
     ) -> Result<(StoredResponse, bool)> {
         self.authorize(caller, auth::Operation::Publish, &request.path)?;
+        let owner = Owner::of(caller);
         if let Some(sequencer) = self.store.sequencer() {
             // A shared store commits the key together with the write, so `keys` is not used.
-            let key = Some((key, digest(request)));
+            let key = Some((key, digest(request), owner));
             let reply = self.with_target(caller, &request.path, |target| {
                 let reply = sequencer.submit(Submission::new(request, &target, key)?);
                 match reply.result {
@@ -50,10 +51,11 @@ impl Service {
             };
         }
         let intent = self.intent(request);
-        let reservation = match keys.begin(key, digest(request), intent, Timestamp::now())? {
-            Begun::Fresh(reservation) => reservation,
-            Begun::Repeat(response) => return Ok(((*response).clone(), true)),
-        };
+        let reservation =
+            match keys.begin((key, owner), digest(request), intent, Timestamp::now())? {
+                Begun::Fresh(reservation) => reservation,
+                Begun::Repeat(response) => return Ok(((*response).clone(), true)),
+            };
         match self.write(caller, request) {
             // After a failed sync the outcome is unknown, so the key stays reserved for recovery.
             Err(error @ ServiceError::Write(WriteError::Poisoned(_))) => Err(error),
@@ -77,24 +79,29 @@ impl Service {
     /// the response, and `render` makes one from that.
     pub fn move_once(
         &self,
+        caller: &Caller,
         keys: &Keys,
         key: Digest,
         run: impl FnOnce() -> Result<(DocPath, StoredResponse)>,
         render: impl FnOnce(Written) -> StoredResponse,
     ) -> Result<(StoredResponse, bool)> {
+        let owner = Owner::of(caller);
         if let Some(sequencer) = self.store.sequencer() {
-            match sequencer.submit(Submission::find_key(key)).result {
+            match sequencer.submit(Submission::find_key(key, owner)).result {
                 Err(ServiceError::Read(ReadError::NotFound)) => {}
                 found => return Ok((render(found?), true)),
             }
             let (path, response) = run()?;
-            sequencer.submit(Submission::store_key(key, path)).result?;
+            sequencer
+                .submit(Submission::store_key(key, owner, path))
+                .result?;
             return Ok((response, false));
         }
-        let reservation = match keys.begin(key, key, json!({ "verb": MOVE }), Timestamp::now())? {
-            Begun::Fresh(reservation) => reservation,
-            Begun::Repeat(response) => return Ok(((*response).clone(), true)),
-        };
+        let reservation =
+            match keys.begin((key, owner), key, json!({ "verb": MOVE }), Timestamp::now())? {
+                Begun::Fresh(reservation) => reservation,
+                Begun::Repeat(response) => return Ok(((*response).clone(), true)),
+            };
         match run() {
             Ok((_, response)) => {
                 reservation.complete(response.clone());

@@ -153,11 +153,18 @@ fn a_move_that_a_crash_interrupted_runs_again_under_its_key() {
         crashed = Some(disk.kill());
         Err(ServiceError::Contended)
     };
-    let interrupted = service.move_once(&keys, key, interrupt, |_| unreachable!());
+    let interrupted = service.move_once(
+        &Caller::anonymous(),
+        &keys,
+        key,
+        interrupt,
+        |_| unreachable!(),
+    );
     interrupted.unwrap_err();
     let (_store, service, keys) = open(&crashed.unwrap());
     for is_replay in [false, true] {
-        let result = service.move_once(&keys, key, finish, |_| unreachable!());
+        let result =
+            service.move_once(&Caller::anonymous(), &keys, key, finish, |_| unreachable!());
         assert_eq!(result.unwrap(), (response.clone(), is_replay));
     }
 }

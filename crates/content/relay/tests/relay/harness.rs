@@ -70,7 +70,7 @@ impl Listener {
                 heartbeat,
                 ..Limits::default()
             },
-            memory: gate::Memory::default(),
+            memory: quota::Memory::default(),
         };
         let (mut registry, mut server) = (Registry::default(), None);
         until(|| {

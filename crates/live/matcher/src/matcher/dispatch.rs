@@ -5,13 +5,14 @@ use std::time::{Duration, Instant};
 
 use database::{Error, Polled};
 use futures_channel::oneshot;
+use quota::Account;
 
 use super::instance::State;
-use super::{COPIES_PER_RESULT, Matcher, SMALL_BYTES_MAX, get};
+use super::{Matcher, SMALL_BYTES_MAX, get};
 use crate::fault;
 use crate::query::Query;
 use crate::routing::Id;
-use crate::scheduling::{Caller, Purpose, Read, Round, Speed, Tracing, phase};
+use crate::scheduling::{Purpose, Read, Round, Speed, Tracing, phase};
 
 /// The right to use one connection, until it is dropped.
 pub type Grant = oneshot::Sender<()>;
@@ -129,7 +130,7 @@ impl Matcher {
     }
 
     /// Queues a request for a connection.
-    pub fn request(&mut self, lane: &Arc<str>, caller: Caller) -> oneshot::Receiver<Grant> {
+    pub fn request(&mut self, lane: &Arc<str>, caller: &Account) -> oneshot::Receiver<Grant> {
         let (reply, grant) = oneshot::channel();
         self.queue.push(lane, caller, Job::Request(reply), true);
         self.has_work = true;
@@ -165,8 +166,12 @@ impl Matcher {
         let runs_alone =
             instance.bytes > SMALL_BYTES_MAX || instance.query.is_shape() || instance.runs_alone;
         let lane = instance.lane();
-        self.queue
-            .push(&lane, instance.caller, Job::Read(id), runs_alone);
+        self.queue.push(
+            &lane,
+            instance.footprint.caller(),
+            Job::Read(id),
+            runs_alone,
+        );
         if matches!(instance.speed, Speed::Moderate | Speed::Slow) {
             self.queue.fix_speed(&lane, instance.speed);
         }
@@ -219,14 +224,18 @@ impl Matcher {
         current_plan: impl FnOnce(&Arc<Query>) -> Result<Option<Arc<Query>>, Error>,
         now: Instant,
     ) -> Option<Read> {
-        let is_full = self.is_memory_full();
+        let unsent_bytes = self.unsent_bytes();
         let instance = self.instances.get(&id)?;
         let is_budgeted = self.is_budgeted(id);
         let is_checked = self.checked == Some(id);
         let is_check_due = instance.check_due.is_some_and(|due| due <= now);
         if !self.is_wanted(id) {
             self.remove(id);
-        } else if instance.is_new && is_full {
+        } else if instance.is_new
+            && !self
+                .memory
+                .admits(instance.footprint.caller(), unsent_bytes)
+        {
             // Clients can queue any number of large results while there is still memory.
             self.fail(id, &fault::out_of_memory());
         } else if instance.query.is_shape() && !instance.output.is_awaited() && !is_checked {
@@ -287,18 +296,5 @@ impl Matcher {
         Ok(Arc::ptr_eq(&previous, query)
             || previous.declaration == query.declaration
                 && previous.plan.inputs == query.plan.inputs)
-    }
-
-    /// Reads can outpace the encoding of their snapshots, so those still to come count too.
-    fn is_memory_full(&mut self) -> bool {
-        let instances = &self.instances;
-        self.unsent.retain(|id| {
-            instances
-                .get(id)
-                .is_some_and(|instance| !instance.output.is_sent())
-        });
-        let bytes: usize = self.unsent.iter().map(|id| instances[id].bytes).sum();
-        let memory = self.memory.as_ref();
-        memory.is_some_and(|memory| memory.is_full_after((COPIES_PER_RESULT - 1) * bytes))
     }
 }

@@ -49,22 +49,19 @@ impl Matcher {
     pub(super) fn follow(&mut self, id: Id) {
         let instance = &self.instances[&id];
         let query = instance.query.clone();
+        let caller = instance.footprint.caller().clone();
         let gate = query.plan.gate.as_ref().expect("only a gate can be open");
         let inputs = gate.shared_inputs(&instance.inputs);
         // No declared name has a space.
         let identity = resume_id(&format!("shared {}", query.name), &inputs);
         if !self.ids.contains_key(&identity) {
             let observer = instance.output.observer.clone();
-            self.insert(
-                &query,
-                inputs,
-                identity,
-                instance.caller,
-                Role::Shared,
-                observer,
-            );
+            self.insert(&query, inputs, identity, &caller, Role::Shared, observer);
         }
         let shared = self.ids[&identity];
+        get(&mut self.instances, shared)
+            .footprint
+            .share_with(&caller);
         let seq = self.position();
         self.gates.pairs.insert((shared, id));
         self.gates.open.insert(id, (shared, seq));

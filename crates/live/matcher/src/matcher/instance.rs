@@ -8,6 +8,7 @@ use sql::Bindings;
 
 use super::cost::Cause;
 use super::locks::locked_lane;
+use super::memory::Footprint;
 use super::polling::Polling;
 use crate::limits::{Limits, lowered_in_tests};
 use crate::observer::{Event, Lag, Role};
@@ -17,7 +18,7 @@ use crate::results::merge::Rows;
 use crate::results::output::Output;
 use crate::results::window::Window;
 use crate::routing::{Index, ReadSet, Term, Unlisted};
-use crate::scheduling::{Caller, Contents, Read, Speed, Target, Tracing};
+use crate::scheduling::{Contents, Read, Speed, Target, Tracing};
 
 /// Beyond this many changes to a window in one commit, a read is cheaper.
 const CHANGES_MAX: u32 = lowered_in_tests(2_000, 4) as u32;
@@ -56,8 +57,7 @@ pub(super) struct Instance {
     pub(super) resume_id: ResumeId,
     pub(super) query: Arc<Query>,
     pub(super) inputs: Arc<[Row]>,
-    /// The first to ask for it, whose turns its reads take.
-    pub(super) caller: Caller,
+    pub(super) footprint: Footprint,
     pub(super) output: Arc<Output>,
     pub(super) window: Option<Window>,
     pub(super) contents: Option<Box<Contents>>,
@@ -105,7 +105,7 @@ impl Instance {
         resume_id: ResumeId,
         query: Arc<Query>,
         inputs: Vec<Row>,
-        caller: Caller,
+        footprint: Footprint,
         role: Role,
         output: Arc<Output>,
     ) -> Self {
@@ -114,7 +114,7 @@ impl Instance {
             recorded: query.is_recorded().then(Box::default),
             query,
             inputs: inputs.into(),
-            caller,
+            footprint,
             output,
             window: None,
             contents: None,
@@ -151,6 +151,10 @@ impl Instance {
     /// True if it has, or is reading, something that only later changes keep valid.
     pub(super) fn relies_on_stream(&self) -> bool {
         self.state == State::Reading || self.contents.is_some() || self.window.is_some()
+    }
+
+    pub(super) fn window_bytes(&self) -> usize {
+        self.window.as_ref().map_or(0, Window::bytes)
     }
 
     /// Its place in the queue. The slow results of a query must not delay its fast ones.

@@ -9,7 +9,7 @@ use database::{Error, Visibility};
 use super::failure::is_outage;
 use super::instance::{Effect, OUTDATED_VERDICTS_MAX};
 use super::recordings::SnapshotExtent;
-use super::{COPIES_PER_RESULT, Matcher, SMALL_BYTES_MAX, get};
+use super::{Matcher, SMALL_BYTES_MAX, get};
 use crate::observer::{Event, Role};
 use crate::results::output::Loaded;
 use crate::results::record::Record;
@@ -101,6 +101,7 @@ impl Matcher {
             }
         }
         self.confirm_visible(extent.complete_to);
+        self.shed_after_growth();
     }
 
     /// Follows a read that has taken `duration`, and has left its result at `version`.
@@ -216,17 +217,7 @@ impl Matcher {
         if read.purpose == Purpose::Repair {
             observer.observe(Event::Repaired(&read.query));
         }
-        if let Some(memory) = &self.memory {
-            let traced = if instance.is_new {
-                read.contents.read_set.bytes()
-            } else {
-                0
-            };
-            memory.charge(
-                traced
-                    + COPIES_PER_RESULT * read.contents.rows.bytes.saturating_sub(instance.bytes),
-            );
-        }
+        self.grown_bytes += instance.footprint.resize_read(read, &self.memory);
         if let Some(interval) = read.query.refresh.filter(|_| instance.is_new) {
             self.schedule(read.id, interval, now);
         }

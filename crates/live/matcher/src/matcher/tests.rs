@@ -53,7 +53,7 @@ fn acquire(matcher: &mut Matcher, query: Query, id: ResumeId) -> OutputGuard {
         &query.into(),
         vec![row(&[1])],
         id,
-        Caller::default(),
+        &Account::Server,
         observer,
     );
     acquired.unwrap().0
@@ -332,15 +332,6 @@ fn a_cluster_does_not_publish_rows_that_match_no_position() {
 
 #[test]
 fn a_queued_shape_is_not_read_once_memory_is_full() {
-    #[derive(Debug)]
-    struct Full;
-
-    impl MemoryBudget for Full {
-        fn is_full(&self) -> bool {
-            true
-        }
-    }
-
     let (mut matcher, _output, _round) = reading(WINDOW);
     let query = &matcher.instances[&1].query;
     let shape = Query {
@@ -349,7 +340,8 @@ fn a_queued_shape_is_not_read_once_memory_is_full() {
         ..Query::clone(query)
     };
     let output = acquire(&mut matcher, shape, [1; 16]);
-    matcher.memory = Some(Box::new(Full));
+    matcher.memory = Memory::new(1);
+    matcher.memory.sample(2);
     assert!(next_work(&mut matcher).is_none());
     assert_eq!(output.read_log(|_, _| ()).unwrap_err().code, Code::Busy);
 }

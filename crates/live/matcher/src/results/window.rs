@@ -106,6 +106,11 @@ impl Window {
         self.shape.as_mut().map(|it| std::mem::take(&mut it.edits))
     }
 
+    /// The size of its rows, including the spare ones.
+    pub(crate) const fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     pub(crate) fn visible(&self) -> &[Arc<Record>] {
         &self.records[..self.limit.min(self.records.len())]
     }

@@ -8,7 +8,6 @@ mod round;
 
 pub(crate) use self::budget::Budget;
 pub(crate) use self::checks::{Checks, phase};
-pub use self::queue::Caller;
 pub(crate) use self::queue::{Queue, Speed};
 pub(crate) use self::read::{Contents, Purpose, Read, Target, Tracing};
 pub use self::round::{Logged, Round};

@@ -17,8 +17,7 @@ use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use auth::{Claims, Identity};
-use database::identity::Digest;
+use quota::Account;
 
 const BATCH_LEN_MAX: usize = 64;
 
@@ -30,25 +29,6 @@ const SLOW_READ: Duration = Duration::from_millis(500);
 
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
-
-/// A user. Everyone of a tenant without `claims.sub` counts as one.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Caller(u64);
-
-impl Caller {
-    /// The user with these claims.
-    pub fn of(claims: &Claims) -> Self {
-        Self::user(&claims.identity())
-    }
-
-    /// The user with this identity.
-    pub fn user(identity: &Identity) -> Self {
-        if *identity == Identity::default() {
-            return Self::default();
-        }
-        Self(Digest::new().string(&identity.to_string()).finish())
-    }
-}
 
 #[derive(Debug)]
 pub(crate) struct Queue<T> {
@@ -63,8 +43,8 @@ pub(crate) struct Queue<T> {
 #[derive(Debug)]
 struct Lane<T> {
     /// Each job, and whether it must run alone.
-    jobs: HashMap<Caller, VecDeque<(T, bool)>>,
-    turns: VecDeque<Caller>,
+    jobs: HashMap<Account, VecDeque<(T, bool)>>,
+    turns: VecDeque<Account>,
     running: usize,
     batch_len: usize,
     speed: Speed,
@@ -119,7 +99,7 @@ impl<T> Queue<T> {
         self.running.is_empty() || self.running.len() + 1 < self.connections
     }
 
-    pub(crate) fn push(&mut self, name: &Arc<str>, caller: Caller, job: T, runs_alone: bool) {
+    pub(crate) fn push(&mut self, name: &Arc<str>, caller: &Account, job: T, runs_alone: bool) {
         let lane = self.lanes.entry(name.clone()).or_insert_with(|| Lane {
             jobs: HashMap::new(),
             turns: VecDeque::new(),
@@ -133,9 +113,9 @@ impl<T> Queue<T> {
         if lane.turns.is_empty() {
             self.turns.push_back(name.clone());
         }
-        let jobs = lane.jobs.entry(caller).or_default();
+        let jobs = lane.jobs.entry(caller.clone()).or_default();
         if jobs.is_empty() {
-            lane.turns.push_back(caller);
+            lane.turns.push_back(caller.clone());
         }
         jobs.push_back((job, runs_alone));
     }
@@ -262,14 +242,14 @@ impl<T> Queue<T> {
 impl<T> Lane<T> {
     fn take_batch(&mut self) -> Vec<T> {
         let mut batch = Vec::new();
-        while let Some(&caller) = self.turns.front()
-            && let Some(jobs) = self.jobs.get_mut(&caller)
+        while let Some(caller) = self.turns.front()
+            && let Some(jobs) = self.jobs.get_mut(caller)
             && let Some((job, runs_alone)) =
                 jobs.pop_front_if(|(_, runs_alone)| batch.is_empty() || !*runs_alone)
         {
             batch.push(job);
             if jobs.is_empty() {
-                self.jobs.remove(&caller);
+                self.jobs.remove(caller);
                 self.turns.pop_front();
             } else {
                 self.turns.rotate_left(1);
@@ -296,13 +276,13 @@ mod tests {
         let now = Instant::now();
         let mut queue = Queue::new(4);
         for job in 0..9 {
-            queue.push(&"search".into(), Caller(1), job, job == 3);
-            queue.push(&"report".into(), Caller(1), 10 + job, false);
+            queue.push(&"search".into(), &Account::Server, job, job == 3);
+            queue.push(&"report".into(), &Account::Server, 10 + job, false);
         }
-        queue.push(&"search".into(), Caller(2), 20, false);
+        queue.push(&"search".into(), &Account::Token("b".into()), 20, false);
         assert_eq!(start_all(&mut queue, now), [[0], [10], [20]]);
-        queue.push(&"board".into(), Caller(1), 30, false);
-        queue.push(&"thread".into(), Caller(1), 40, false);
+        queue.push(&"board".into(), &Account::Server, 30, false);
+        queue.push(&"thread".into(), &Account::Server, 40, false);
         assert_eq!(start_all(&mut queue, now), [[30]]);
 
         assert_eq!(queue.pause("report", now).count(), 8);
@@ -319,7 +299,7 @@ mod tests {
         let now = Instant::now();
         let mut queue = Queue::new(4);
         let run_board = |queue: &mut Queue<u32>, duration| {
-            queue.push(&"board".into(), Caller(1), 99, false);
+            queue.push(&"board".into(), &Account::Server, 99, false);
             assert_eq!(start_all(queue, now), [[99]]);
             queue.record("board", 1, duration, BATCH_DURATION);
             queue.release("board");
@@ -327,7 +307,7 @@ mod tests {
         run_board(&mut queue, MODERATE_READ / 50);
         let reports = Vec::from_iter((0..6).map(|number| Arc::from(format!("report {number}"))));
         for job in 0..60 {
-            queue.push(&reports[job as usize % 6], Caller(1), job, false);
+            queue.push(&reports[job as usize % 6], &Account::Server, job, false);
         }
         let mut counts = Vec::new();
         for round in 0..6 {
@@ -350,7 +330,7 @@ mod tests {
     fn moderate_reads_pass_slow_ones_and_leave_a_connection() {
         let now = Instant::now();
         let mut queue = Queue::new(4);
-        queue.push(&"board".into(), Caller(1), 0, false);
+        queue.push(&"board".into(), &Account::Server, 0, false);
         assert_eq!(start_all(&mut queue, now), [[0]]);
         queue.record("board", 1, MODERATE_READ / 50, BATCH_DURATION);
         queue.release("board");
@@ -361,7 +341,7 @@ mod tests {
             ("count", Speed::Moderate, 4),
             ("sum", Speed::Moderate, 5),
         ] {
-            queue.push(&lane.into(), Caller(1), job, false);
+            queue.push(&lane.into(), &Account::Server, job, false);
             queue.fix_speed(lane, speed);
         }
         assert_eq!(start_all(&mut queue, now), [[1], [2], [4]]);

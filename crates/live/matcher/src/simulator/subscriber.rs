@@ -7,6 +7,7 @@ use std::task::{Context, Poll, Waker};
 use auth::Claims;
 use database::{Row, Value};
 use feed::Outlet;
+use quota::Account;
 use serde::Deserialize;
 use serde_json::{Map, Value as Json, json};
 use source::{Batch, Code, ReadStatus, Reader, Since};
@@ -15,7 +16,7 @@ use wire::{Cursor, GapReason};
 use super::database::{Database, Sqlite, from_json};
 use super::posted;
 use super::workload::PLANNED;
-use crate::{Caller, Matcher, Observer, OutputGuard, OutputReader, Query, resume_id};
+use crate::{Matcher, Observer, OutputGuard, OutputReader, Query, resume_id};
 
 pub(super) struct Subscriber {
     query: Arc<Query>,
@@ -89,7 +90,10 @@ impl Subscriber {
         };
         let inputs = self.query.plan.inputs.bind(&claims, &params).unwrap();
         let id = resume_id(&self.query.name, &inputs);
-        let acquired = matcher.acquire(&self.query, inputs, id, Caller::of(&claims), || observer);
+        let acquired =
+            matcher.acquire(&self.query, inputs, id, &Account::of(&claims, None), || {
+                observer
+            });
         self.output = Some(acquired.unwrap().0);
     }
 

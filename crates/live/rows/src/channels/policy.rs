@@ -20,7 +20,8 @@ use std::sync::{Arc, Weak};
 use auth::Claims;
 use channels::{PolicyQueries, Question, Refusal, Right, Topic, Verdict};
 use feed::{Notifier, Outlet, Token};
-use matcher::{Caller, OutputGuard, OutputReader};
+use matcher::{OutputGuard, OutputReader};
+use quota::Account;
 use source::{Access, Batch, BoxFuture, Code, Fault, ReadStatus, Reader, ShareKey, Since};
 use wire::Cursor;
 
@@ -105,7 +106,7 @@ pub(crate) fn acquire(
     let bound = inputs
         .bind(claims, &params)
         .map_err(|_| Refusal::NotPermitted)?;
-    shared.acquire(query, bound, Caller::of(claims))
+    shared.acquire(query, bound, &Account::of(claims, None))
 }
 
 /// Fails unless an acquired policy grants access after every earlier commit.

@@ -14,8 +14,9 @@ use std::time::Duration;
 use auth::Claims;
 use channels::{ChannelSource, Refusal, Right, Topic};
 use feed::Outlet;
-use matcher::{Caller, OutputGuard, OutputReader};
+use matcher::{OutputGuard, OutputReader};
 use mutex::lock;
+use quota::Account;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use source::{
@@ -96,7 +97,7 @@ impl RecordChannels {
     }
 
     /// Reads the records of a topic, for a caller who may join it.
-    pub async fn read(&self, topic: &Topic, claims: &Claims) -> Result<TopicRecords, Fault> {
+    pub async fn read(&self, topic: &Topic, caller: &Principal) -> Result<TopicRecords, Fault> {
         #[derive(Deserialize)]
         struct Reset {
             r#type: String,
@@ -104,7 +105,7 @@ impl RecordChannels {
             adopt: Vec<KeyedRow>,
         }
         let mut all = TopicRecords::default();
-        for output in self.outputs(topic).await? {
+        for output in self.outputs(topic, &caller.account()).await? {
             let reset: Reset =
                 serde_json::from_slice(&output.snapshot()).map_err(|_| Code::Internal)?;
             all.versions.insert(reset.r#type.clone(), reset.version);
@@ -112,7 +113,7 @@ impl RecordChannels {
         }
         // The records may include a commit that has revoked the caller's permission.
         if topic.has_policy_query(Right::Join) {
-            let acquired = policy::acquire(&self.rows.0, Right::Join, topic, claims)?;
+            let acquired = policy::acquire(&self.rows.0, Right::Join, topic, &caller.claims)?;
             policy::require(&self.rows, acquired).await?;
         }
         Ok(all)
@@ -136,7 +137,7 @@ impl RecordChannels {
             .unwrap_or_default()
     }
 
-    async fn outputs(&self, topic: &Topic) -> Result<Vec<OutputGuard>, Fault> {
+    async fn outputs(&self, topic: &Topic, caller: &Account) -> Result<Vec<OutputGuard>, Fault> {
         let (channel, stream) = (topic.declaration().name(), self.rows.0.stream()?);
         let mut outputs = Vec::new();
         for entity in self.entities(channel) {
@@ -153,7 +154,7 @@ impl RecordChannels {
                 .inputs
                 .bind(&Claims::anonymous(), topic.params())
                 .map_err(fault::unbound)?;
-            let acquired = self.rows.0.acquire(query, bound, Caller::default())?;
+            let acquired = self.rows.0.acquire(query, bound, caller)?;
             outputs.push(self.rows.current(acquired).await?);
         }
         // A reload replaces the queries first, and the old policy must not admit to the new ones.
@@ -163,8 +164,8 @@ impl RecordChannels {
         Ok(outputs)
     }
 
-    async fn forwarder(&self, topic: Topic) -> Result<Arc<Forwarder>, Fault> {
-        let outputs = self.outputs(&topic).await?;
+    async fn forwarder(&self, topic: Topic, caller: &Account) -> Result<Arc<Forwarder>, Fault> {
+        let outputs = self.outputs(&topic, caller).await?;
         let mut forwarders = lock(&self.forwarders);
         let forwarder = forwarders.entry(key(&topic)).or_insert_with(|| {
             let outlet = Outlet::new();
@@ -260,13 +261,14 @@ impl Source for RecordChannels {
         let scope_count = scopes.len();
         let this = self.clone();
         let claims = client.principal.claims.clone();
+        let caller = client.principal.account();
         Ok(Box::pin(async move {
             let inner = decision.await?;
             let permissions = Permissions::new(&this.rows.0, &this.barrier, &topics, &claims)?;
             let mut forwarders = Vec::new();
             for (index, topic) in &topics {
                 if this.has_records(topic) {
-                    forwarders.push((*index, this.forwarder(topic.clone()).await?));
+                    forwarders.push((*index, this.forwarder(topic.clone(), &caller).await?));
                 }
             }
             Ok(Arc::new(Membership {

@@ -8,7 +8,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use database::{Dialect, Error, Row, Statement, Value};
-use matcher::{Caller, Query, Window};
+use matcher::{Query, Window};
+use quota::Account;
 use serde::Serialize;
 use source::{Code, Fault};
 
@@ -128,7 +129,7 @@ impl Rows {
         let query = &example.query;
         let session = query.plan.inputs.session(&example.inputs).map(Arc::new);
         let statements = vec![(session, self.explain_statement(&example))];
-        let _turn = self.0.turn(&query.lane, Caller::default()).await?;
+        let _turn = self.0.turn(&query.lane, &Account::Server).await?;
         let read = async {
             let mut transaction = self.0.database.begin_read().await?;
             let results = transaction.run_as(statements, PLAN_BYTES).await?;

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use auth::Claims;
-use matcher::{Caller, OutputGuard};
+use matcher::OutputGuard;
+use quota::Account;
 use serde_json::Value as Json;
 use source::{Code, Fault};
 use sql::{Form, by_name};
@@ -60,11 +61,13 @@ pub(super) async fn planned(
 }
 
 impl Filled {
-    /// Returns the result that `grant` stands for, and true if it is new.
+    /// Returns the result that `grant` stands for, and true if it is new. It counts against the
+    /// user of the grant, or else against `caller`.
     pub(super) fn acquire(
         &self,
         shared: &Shared,
         grant: &Grant,
+        caller: Account,
     ) -> Result<(OutputGuard, bool), Fault> {
         let query = &self.planned.query;
         let is_replaced = |tables| !plan::keeps_resolution(query, Some(tables));
@@ -75,8 +78,8 @@ impl Filled {
         let settings = grant.settings.clone().unwrap_or_default();
         let inputs = &query.plan.inputs;
         let bound = inputs.bind_with(&claims, &by_name(&self.params), &settings);
-        let caller = Caller::user(&grant.audience());
-        let acquired = shared.acquire(query, bound.map_err(fault::unbound)?, caller)?;
+        let caller = Account::user(grant.audience()).unwrap_or(caller);
+        let acquired = shared.acquire(query, bound.map_err(fault::unbound)?, &caller)?;
         if let Some(name) = &grant.name {
             shared.stats.label(query, name);
         }

@@ -9,7 +9,7 @@ use matcher::write_json;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json, json};
-use source::{Access, Code, Fault};
+use source::{Access, Code, Fault, Principal};
 use sql::{Form, ParamClass};
 
 use super::connection::Connection;
@@ -142,9 +142,10 @@ impl Rows {
     pub async fn live(
         &self,
         request: LiveRequest,
-        caller: &Caller,
+        principal: &Principal,
         access: &Access,
     ) -> Result<(LiveHandle, QueryResult), Fault> {
+        let caller = &principal.caller;
         self.authorize_live(caller, access)?;
         request
             .validate()
@@ -165,7 +166,7 @@ impl Rows {
         }
         let key = &self.0.handle_keys()?[0];
         let handle = seal(key, &statement, &grant, &filled)?;
-        let acquired = filled.acquire(&self.0, &grant)?;
+        let acquired = filled.acquire(&self.0, &grant, principal.account())?;
         let output = match self.current(acquired).await {
             Ok(output) => output,
             // If a literal is invalid, or a migration has outdated the plan, this gives the reason.

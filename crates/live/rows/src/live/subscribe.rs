@@ -59,9 +59,11 @@ pub(crate) fn open(
 pub(crate) fn authorize(
     rows: &Rows,
     scope: &str,
-    claims: &Claims,
+    principal: &Principal,
     access: &Access,
 ) -> Decision<Arc<dyn Subscription>> {
+    let claims = &principal.claims;
+    let caller = principal.account();
     let (statement, grant, validity) = open(rows, scope, claims, access)?;
     let permits = permits(&rows.0, claims, &[])?;
     let rows = rows.clone();
@@ -69,7 +71,7 @@ pub(crate) fn authorize(
     Ok(Box::pin(async move {
         let result = async {
             let filled = form::planned(&rows.0, &statement, &grant.params).await?;
-            rows.current(filled.acquire(&rows.0, &grant)?).await
+            rows.current(filled.acquire(&rows.0, &grant, caller)?).await
         };
         let output = result.await.map_err(for_page)?;
         let inner = QuerySubscription::new(rows, scope, output, permits);

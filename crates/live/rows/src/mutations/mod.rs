@@ -17,11 +17,13 @@ use auth::Claims;
 use channels::{ChannelSource, Payload};
 use database::{Dialect, Error, Mutations, Render, Row, Session, Statement, Write, Written};
 use matcher::{key_parts, write_row};
+use quota::Account;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use source::{Access, BoxFuture, Code, Fault, RETRY_SOON};
 use sql::Params;
+use tokio::time::timeout;
 
 pub(crate) use self::declaration::Mutation;
 use crate::fault;
@@ -53,6 +55,8 @@ pub struct MutationRequest {
     pub params: Params,
     /// The caller.
     pub claims: Arc<Claims>,
+    /// Whose turns it takes.
+    pub account: Account,
     /// The current grants.
     pub access: Access,
     /// The idempotency key, qualified by the caller's subject.
@@ -148,6 +152,7 @@ impl Rows {
         let call = Call {
             shared: &self.0,
             name: &request.name,
+            account: &request.account,
             mutation: &mutation,
             bound,
             key: key.map(|key| (key, fingerprint.request.clone())),
@@ -231,6 +236,7 @@ fn response_of(
 struct Call<'a> {
     shared: &'a Shared,
     name: &'a str,
+    account: &'a Account,
     mutation: &'a Arc<Mutation>,
     bound: Vec<Row>,
     /// The idempotency key and the digest of the request.
@@ -276,6 +282,9 @@ impl Call<'_> {
             outbox: self.outbox.clone(),
             render: Box::new(render),
         };
+        let turn = self.shared.writes.acquire(self.account.clone());
+        let turn = timeout(self.shared.limits.request_timeout, turn).await;
+        let _turn = turn.map_err(|_| self.shared.refuse())?;
         let written = self.mutations()?.write(write).await;
         if matches!(written, Ok(Written::Applied(_))) {
             self.shared.full.clear();
@@ -330,6 +339,8 @@ impl Call<'_> {
             Dialect::Mysql | Dialect::Sqlite => None,
         };
         let bytes_max = self.shared.limits.database.result_bytes;
+        let lane = format!("guard {}", self.name).into();
+        let _turn = self.shared.turn(&lane, self.account).await?;
         let read = self
             .shared
             .database

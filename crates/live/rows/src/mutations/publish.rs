@@ -6,8 +6,8 @@ use channels::{ChannelSource, Hub, NewEvent, Payload, Sender};
 use tokio::time::{Instant, sleep};
 use wire::ChannelScope;
 
+use crate::counters::Quota;
 use crate::mutations::outbox::Claim;
-use crate::quota::Quota;
 
 /// How long events are retried. It is well within the lifetime of their idempotency key.
 const PUBLISH_RETRY_TIME: Duration = Duration::from_secs(60);

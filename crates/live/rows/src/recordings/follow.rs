@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use auth::Identity;
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
-use matcher::{Caller, OutputGuard, OwnWrites, Reason, Signal, Trigger, WatchEvent, resume_id};
+use matcher::{OutputGuard, OwnWrites, Reason, Signal, Trigger, WatchEvent, resume_id};
 use mutex::lock;
+use quota::{Account, Permit};
 use source::{Code, Fault, RETRY_SOON};
 use tokio::task::AbortHandle;
 
@@ -40,10 +40,16 @@ pub(super) struct Following {
     /// Its statements, for [`later`] subscriptions.
     pub(super) body: Option<Arc<HeldBody>>,
     task: AbortHandle,
+    /// Counts it against its first subscriber.
+    _permit: Permit,
 }
 
 /// Adds a subscriber to a recording, and follows that if nobody does yet.
-pub(super) fn subscribe(shared: &Arc<Shared>, scope: &Arc<str>) -> Result<Arc<Subscriber>, Fault> {
+pub(super) fn subscribe(
+    shared: &Arc<Shared>,
+    scope: &Arc<str>,
+    caller: &Account,
+) -> Result<Arc<Subscriber>, Fault> {
     let recordings = &shared.recordings;
     let (id_text, part) = parse(scope)?;
     let Some(id) = RecordingId::parse(id_text) else {
@@ -52,7 +58,7 @@ pub(super) fn subscribe(shared: &Arc<Shared>, scope: &Arc<str>) -> Result<Arc<Su
         return Ok(page.subscribe(recordings));
     };
     let prefix = format!("{PREFIX}{id_text}/");
-    join(shared, scope, &prefix, id, || {
+    join(shared, scope, &prefix, id, caller, || {
         Page::new(shared, Some(&id), part)
     })
 }
@@ -64,21 +70,27 @@ pub(super) fn join(
     scope: &Arc<str>,
     prefix: &str,
     id: RecordingId,
+    caller: &Account,
     new_page: impl FnOnce() -> Arc<Page>,
 ) -> Result<Arc<Subscriber>, Fault> {
     let recordings = &shared.recordings;
-    let limit = shared.limits.recordings;
-    if lock(&recordings.following).len() >= limit {
+    let acquire = || recordings.places.try_acquire(caller.clone());
+    let permit = acquire().or_else(|| {
         evict_idle(shared);
-    }
+        acquire()
+    });
     let mut following = lock(&recordings.following);
     if let Some(known) = following.get(scope) {
         return Ok(known.page.subscribe(recordings));
     }
-    if following.len() >= limit {
-        let detail = format!("at most {limit} recordings (`limits.queries.recordings`)");
+    let Some(permit) = permit else {
+        let limit = shared.limits.recordings;
+        let detail = format!(
+            "at most {limit} recordings (`limits.queries.recordings`), of which each caller has a \
+             share"
+        );
         return Err(Fault::detailed(Code::SubscriptionLimit, detail).retry_after(RETRY_SOON));
-    }
+    };
     let later = following.range(Arc::from(prefix)..);
     let mut parts = later.take_while(|(scope, _)| scope.starts_with(prefix));
     if parts.nth(PARTS_MAX - 1).is_some() {
@@ -94,6 +106,7 @@ pub(super) fn join(
             page,
             body: None,
             task,
+            _permit: permit,
         },
     );
     Ok(subscriber)
@@ -211,10 +224,7 @@ async fn start(follower: &mut Follower<'_>, body: Body) -> Result<Started, Stop>
     let request = RecordingRequest::parse(&body.json)?;
     let route = request.route_of(part);
     let stats = describe(follower, &config, &request, part, body.delay)?;
-    let caller = Caller::user(&Identity {
-        subject: Some(route.to_owned()),
-        tenant: None,
-    });
+    let caller = &Account::Route(route.into());
     let _awake = follower.run(shared.sleep.wake()).await??;
     let attempt = async || {
         let stream_number = shared.matcher(|matcher| matcher.stream_number());
@@ -339,7 +349,7 @@ fn watch(
     id: RecordingId,
     resolved: &Resolved,
     writes: &OwnWrites,
-    caller: Caller,
+    caller: &Account,
     stream_number: u64,
 ) -> Result<(Vec<OutputGuard>, BoxStream<'static, WatchEvent>), Fault> {
     let results = resolved.results.iter();

@@ -14,11 +14,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
-use auth::Identity;
 use bytes::Bytes;
 use futures_util::StreamExt;
-use matcher::{Caller, OwnWrites, Reason, Signal, Trigger, WatchEvent, WatchEvents};
+use matcher::{OwnWrites, Reason, Signal, Trigger, WatchEvent, WatchEvents};
 use mutex::lock;
+use quota::Account;
 use source::Fault;
 
 use super::follower::{Follower, Stop};
@@ -33,7 +33,11 @@ use crate::shared::Shared;
 
 pub(super) const PREFIX: &str = "recording:later/";
 
-pub(super) fn subscribe(shared: &Arc<Shared>, scope: &str) -> Result<Arc<Subscriber>, Fault> {
+pub(super) fn subscribe(
+    shared: &Arc<Shared>,
+    scope: &str,
+    caller: &Account,
+) -> Result<Arc<Subscriber>, Fault> {
     static NEXT_NUMBER: AtomicU64 = AtomicU64::new(0);
 
     let original_scope = Arc::<str>::from(scope.replacen(PREFIX, subscribe::PREFIX, 1));
@@ -55,7 +59,7 @@ pub(super) fn subscribe(shared: &Arc<Shared>, scope: &str) -> Result<Arc<Subscri
     // No client can name this scope.
     let prefix = format!("later:{id_text}/");
     let task_scope = format!("{prefix}{}", NEXT_NUMBER.fetch_add(1, Ordering::Relaxed));
-    follow::join(shared, &task_scope.into(), &prefix, id, || page)
+    follow::join(shared, &task_scope.into(), &prefix, id, caller, || page)
 }
 
 /// Follows the recording `scope` from now on, and returns the signal that ends the subscription.
@@ -98,10 +102,7 @@ async fn start(follower: &mut Follower<'_>, scope: &str) -> Result<WatchEvents, 
         .acquire_many(json.len() as u32);
     let _room = follower.run(room).await?;
     let request = RecordingRequest::parse(&json)?;
-    let caller = Caller::user(&Identity {
-        subject: Some(request.route_of(part).to_owned()),
-        tenant: None,
-    });
+    let caller = &Account::Route(request.route_of(part).into());
     let _awake = follower.run(shared.sleep.wake()).await??;
     let attempt = async || {
         let stream_number = shared.matcher(|matcher| matcher.stream_number());

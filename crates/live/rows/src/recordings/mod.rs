@@ -52,6 +52,7 @@ use bytes::Bytes;
 use jiff::Timestamp;
 use mutex::lock;
 use prometheus_client::registry::Registry;
+use quota::FairSemaphore;
 use source::{Code, Fault};
 use tokio::sync::{Notify, Semaphore};
 
@@ -113,6 +114,8 @@ pub(crate) struct Recordings {
     replicas: Replicas,
     /// By scope.
     following: Mutex<BTreeMap<Arc<str>, Following>>,
+    /// One permit for each of those.
+    places: FairSemaphore,
     planning_bytes: Semaphore,
     pacer: Mutex<Pacer<Delivery>>,
     has_deliveries: Notify,
@@ -122,7 +125,7 @@ pub(crate) struct Recordings {
 }
 
 impl Recordings {
-    pub(crate) fn new(registry: &mut Registry) -> Self {
+    pub(crate) fn new(recordings_max: usize, registry: &mut Registry) -> Self {
         Self {
             stats: RecordingStats::register(registry),
             has_unconfirmed: Notify::new(),
@@ -137,6 +140,7 @@ impl Recordings {
             reports: Semaphore::new(REPORTS_MAX),
             replicas: Replicas::default(),
             following: Mutex::default(),
+            places: FairSemaphore::new(recordings_max),
             planning_bytes: Semaphore::new(follow::PLANNING_BYTES_MAX),
             pacer: Mutex::new(Pacer::new(Instant::now())),
             has_deliveries: Notify::new(),

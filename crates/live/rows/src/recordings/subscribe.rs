@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use feed::{Notifier, Outlet, Token};
 use matcher::Reason;
+use quota::Account;
 use serde_json::json;
 use source::{
     Access, Batch, Code, Decision, Fault, Item, Kind, Opened, Principal, ReadStatus, Reader,
@@ -84,6 +85,7 @@ pub(crate) fn parse(scope: &str) -> Result<(&str, Option<&str>), Fault> {
 pub(crate) fn authorize(
     rows: &Rows,
     scope: &str,
+    caller: &Account,
     access: &Access,
 ) -> Decision<Arc<dyn Subscription>> {
     static NEXT_NUMBER: AtomicU64 = AtomicU64::new(0);
@@ -92,8 +94,8 @@ pub(crate) fn authorize(
     let scope = Arc::<str>::from(scope);
     let subscriber = match parse_report(&scope) {
         Some((report, target)) => follow::report(&rows.0, report, target),
-        None if scope.starts_with(later::PREFIX) => later::subscribe(&rows.0, &scope)?,
-        None => follow::subscribe(&rows.0, &scope)?,
+        None if scope.starts_with(later::PREFIX) => later::subscribe(&rows.0, &scope, caller)?,
+        None => follow::subscribe(&rows.0, &scope, caller)?,
     };
     let is_dev = access.grants.is_dev();
     Ok(Box::pin(async move {

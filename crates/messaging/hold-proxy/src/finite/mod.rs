@@ -37,7 +37,7 @@ pub(super) async fn hold(
     body: Words,
     hold: Hold,
 ) -> Result<Answer, Fault> {
-    let admitted = state.context.admit_finite_stream()?;
+    let admitted = state.context.admit_finite_stream(request.address)?;
     let (preface, _) = stream::begun(&mut head.headers, body, Dialect::M0).await?;
     let hub = state.hub().await?;
     let name = hold.channels[0].channel.clone();
@@ -64,7 +64,7 @@ pub(super) async fn produce(
     if request.method == Method::HEAD {
         return Ok(request.pass(response.head, response.body));
     }
-    let admitted = state.context.admit_finite_stream()?;
+    let admitted = state.context.admit_finite_stream(request.address)?;
     let hub = state.hub().await?;
     let streams = hub.finite()?;
     let name = hold.channels[0].channel.clone();
@@ -79,7 +79,9 @@ pub(super) async fn produce(
     hub.check_can_become_finite(&name)?;
     let mut head = match is_resuming {
         true => response.head,
-        false => Producer::start(&state.context, streams, &name, response).await?,
+        false => {
+            Producer::start(&state.context, streams, &name, response, admitted.account()).await?
+        }
     };
     stream::set_fields(&mut head.headers, Dialect::M0);
     let reader = streams.read(&name, since.cursor(), hold.session);

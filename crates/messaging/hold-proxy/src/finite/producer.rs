@@ -19,6 +19,7 @@ use http_body_util::BodyExt;
 use hyper::body::Frame;
 use hyper::http::response::Parts;
 use proxy::Cut;
+use quota::Account;
 use source::{Code, Fault};
 use tidings_http::Context;
 use tokio::sync::oneshot;
@@ -76,6 +77,7 @@ impl Producer {
         streams: &Streams,
         name: &Channel,
         response: Streamed,
+        owner: &Account,
     ) -> Result<Parts, Fault> {
         let parser = EventParser::new(streams.limits().finite_stream_bytes);
         let producer = Self {
@@ -88,18 +90,23 @@ impl Producer {
         };
         let (created, result) = oneshot::channel();
         // A drain first lets it finish, and then waits until it has stored its failure.
-        let run = context.finite.track_future(producer.run(created));
+        let run = context
+            .finite
+            .track_future(producer.run(owner.clone(), created));
         context.connections.spawn(run);
         result.await.map_err(|_| Code::Internal)??;
         Ok(response.head)
     }
 
-    async fn run(mut self, created: oneshot::Sender<Result<(), Fault>>) {
+    async fn run(mut self, owner: Account, created: oneshot::Sender<Result<(), Fault>>) {
         let timeouts = Timeouts {
             idle_ms: IDLE_MS,
             ..Timeouts::default()
         };
-        let key = self.streams.create_proxied(&self.name, timeouts).await;
+        let key = self
+            .streams
+            .create_proxied(&self.name, timeouts, owner)
+            .await;
         let _ = created.send(key.clone().map(drop));
         let Ok(key) = key else { return };
         if let Err(cause) = self.publish_response(key).await {

@@ -247,10 +247,14 @@ impl Stream {
     }
 
     pub(super) fn is_expired(&self, time: Timestamp) -> bool {
-        let keep_ms = self.settings.keep_ms;
-        let expiry = |ending: &Ending| ending.unix_ms.saturating_add_unsigned(keep_ms);
-        let expiry_ms = self.ending.as_ref().map(expiry);
-        expiry_ms.is_some_and(|expiry_ms| expiry_ms <= time.as_millisecond())
+        self.ending.is_some() && self.least_lifetime(time).is_zero()
+    }
+
+    /// It does not expire sooner after `time`.
+    pub(super) fn least_lifetime(&self, time: Timestamp) -> Duration {
+        let age_ms = |ending: &Ending| time.as_millisecond().saturating_sub(ending.unix_ms).max(0);
+        let age_ms = self.ending.as_ref().map_or(0, age_ms).cast_unsigned();
+        Duration::from_millis(self.settings.keep_ms.saturating_sub(age_ms))
     }
 
     pub(super) const fn is_proxied(&self) -> bool {

@@ -8,6 +8,7 @@ use std::time::Duration;
 use broker::{Broker, BrokerError, Pending, Published, Sink};
 use jiff::Timestamp;
 use mutex::lock;
+use quota::Account;
 use source::{Code, Fault, RETRY_SOON};
 use wire::{Cursor, Epoch, Seq};
 
@@ -18,6 +19,11 @@ use super::table::{Table, Task};
 use crate::channel::Channel;
 use crate::item::Meta;
 
+/// A caller gets no new stream while they hold this many times what is free, and nobody does while
+/// less than one part in so many is. A caller who is alone thus stops at three quarters.
+const HELD_PER_FREE_MAX: u64 = 3;
+const FREE_PART_MIN: u64 = 16;
+
 /// The bounds that a configuration may change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
@@ -25,8 +31,7 @@ pub struct Limits {
     pub finite_streams: usize,
     /// The size of one stream's events.
     pub finite_stream_bytes: usize,
-    /// The size of all streams. New ones are refused from three quarters of it, so that the open
-    /// ones can finish.
+    /// The size of all streams. New ones are refused before that, so that the open ones can finish.
     pub finite_bytes: usize,
 }
 
@@ -181,15 +186,26 @@ impl Streams {
     }
 
     /// Creates a stream, unless it exists.
-    pub async fn create(&self, name: &Channel, timeouts: Timeouts) -> Result<(), Fault> {
-        self.write_creation(name, timeouts, None).await
+    pub async fn create(
+        &self,
+        name: &Channel,
+        timeouts: Timeouts,
+        owner: Account,
+    ) -> Result<(), Fault> {
+        self.write_creation(name, timeouts, owner, None).await
     }
 
     /// Creates a stream for a backend's response, or takes one to which nothing was published.
     /// Returns its producer. On a single server, the stream fails if the process ends first.
-    pub async fn create_proxied(&self, name: &Channel, timeouts: Timeouts) -> Result<Key, Fault> {
+    pub async fn create_proxied(
+        &self,
+        name: &Channel,
+        timeouts: Timeouts,
+        owner: Account,
+    ) -> Result<Key, Fault> {
         let producer = Key::of(random::<16>()?);
-        self.write_creation(name, timeouts, Some(producer)).await?;
+        self.write_creation(name, timeouts, owner, Some(producer))
+            .await?;
         Ok(producer)
     }
 
@@ -200,13 +216,7 @@ impl Streams {
         publication: Publication,
     ) -> Result<Vec<Option<Cursor>>, Fault> {
         let bytes: usize = publication.events().map(|event| event.data.len()).sum();
-        let limit = self.0.limits.finite_bytes;
-        if bytes > 0 && self.table().memory_bytes() + bytes > limit {
-            lock(&self.0.refusals).refused_bytes += 1;
-            return Err(busy(&format!(
-                "hold at most {limit} bytes (`holds.finite_bytes`)"
-            )));
-        }
+        self.admit_bytes(name, bytes as u64)?;
         let published = self.write(name, Operation::Publish(publication)).await;
         if matches!(&published, Err(fault) if fault.code == Code::TooLarge) {
             lock(&self.0.refusals).refused_stream_bytes += 1;
@@ -260,7 +270,7 @@ impl Streams {
     pub fn stats(&self) -> Stats {
         let mut stats = *lock(&self.0.refusals);
         let table = self.table();
-        stats.bytes = table.memory_bytes() as u64;
+        stats.bytes = table.bytes.total();
         for (_, watched) in table.iter() {
             match lock(watched).stream.state() {
                 State::Open => stats.open += 1,
@@ -275,10 +285,12 @@ impl Streams {
         &self,
         name: &Channel,
         timeouts: Timeouts,
+        owner: Account,
         proxy: Option<Key>,
     ) -> Result<(), Fault> {
-        if !self.contains(name) {
-            self.admit_stream()?;
+        let is_new = !self.contains(name);
+        if is_new {
+            self.admit_stream(&owner)?;
         }
         let settings = Settings {
             id: random()?,
@@ -287,23 +299,40 @@ impl Streams {
             keep_ms: timeouts.keep_ms,
             bytes_max: self.0.limits.finite_stream_bytes as u64,
         };
-        let created = self.write(name, Operation::Create(settings, proxy)).await;
-        created.map(drop)
+        self.write(name, Operation::Create(settings, proxy)).await?;
+        if is_new {
+            self.table().set_owner(name, owner);
+        }
+        Ok(())
     }
 
-    fn admit_stream(&self) -> Result<(), Fault> {
-        let streams = self.0.limits.finite_streams;
-        let bytes = self.0.limits.finite_bytes;
-        if self.table().iter().len() >= streams {
-            lock(&self.0.refusals).refused_streams += 1;
-            return Err(busy(&format!(
-                "are limited to {streams} (`holds.finite_streams`)"
-            )));
-        }
-        if self.table().memory_bytes() >= bytes / 4 * 3 {
+    fn admit_stream(&self, owner: &Account) -> Result<(), Fault> {
+        let table = self.table();
+        let streams = self.0.limits.finite_streams as u64;
+        let bytes = self.0.limits.finite_bytes as u64;
+        let free = bytes.saturating_sub(table.bytes.total());
+        let mut refusals = lock(&self.0.refusals);
+        let limit = if !table.counts.admits(owner, 1, streams) {
+            refusals.refused_streams += 1;
+            format!("{streams} finite streams (`holds.finite_streams`)")
+        } else if free < bytes / FREE_PART_MIN || table.bytes.of(owner) >= HELD_PER_FREE_MAX * free
+        {
+            refusals.refused_bytes += 1;
+            format!("{bytes} bytes of finite streams (`holds.finite_bytes`)")
+        } else {
+            return Ok(());
+        };
+        Err(busy(&limit, &table))
+    }
+
+    fn admit_bytes(&self, name: &Channel, bytes: u64) -> Result<(), Fault> {
+        let table = self.table();
+        let limit = self.0.limits.finite_bytes as u64;
+        let is_refused = |owner| bytes > 0 && !table.bytes.admits(owner, bytes, limit);
+        if table.owner(name).is_some_and(is_refused) {
             lock(&self.0.refusals).refused_bytes += 1;
-            let limit = format!("fill three quarters of {bytes} bytes (`holds.finite_bytes`)");
-            return Err(busy(&limit));
+            let limit = format!("{limit} bytes of finite streams (`holds.finite_bytes`)");
+            return Err(busy(&limit, &table));
         }
         Ok(())
     }
@@ -391,9 +420,9 @@ impl Drop for TicketGuard<'_> {
     }
 }
 
-fn busy(limit: &str) -> Fault {
-    let detail = format!("finite streams {limit}; raise that, or lower their `keep_ms`");
-    Fault::detailed(Code::Busy, detail).retry_after(RETRY_SOON)
+fn busy(limit: &str, table: &Table) -> Fault {
+    let detail = format!("this caller has its share of {limit}; raise that, or lower `keep_ms`");
+    Fault::detailed(Code::Busy, detail).retry_after(table.next_expiry.max(RETRY_SOON))
 }
 
 fn random<const N: usize>() -> Result<[u8; N], Fault> {

@@ -24,6 +24,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use mutex::lock;
+use quota::{Account, Balances};
 use source::{Code, Fault};
 use wire::{Cursor, Epoch, Seq};
 
@@ -50,12 +51,18 @@ pub(super) struct Table {
     position: Cursor,
     /// The size of all entries that this node has applied.
     log_bytes: u64,
-    memory_bytes: usize,
+    /// The size and the number of each owner's streams.
+    pub(super) bytes: Balances,
+    pub(super) counts: Balances,
+    /// When the next stream expires, as of the last round of maintenance.
+    pub(super) next_expiry: Duration,
 }
 
 #[derive(Debug)]
 struct Slot {
     watched: Arc<Mutex<Watched>>,
+    /// Who has created it, if that was on this node since its start.
+    owner: Account,
     origin: Origin,
     /// The last entry that named the stream, with or without an effect.
     last_entry: Seq,
@@ -77,7 +84,9 @@ impl Table {
             slots: HashMap::new(),
             position,
             log_bytes: 0,
-            memory_bytes: 0,
+            bytes: Balances::default(),
+            counts: Balances::default(),
+            next_expiry: Duration::ZERO,
         }
     }
 
@@ -97,9 +106,12 @@ impl Table {
                     Operation::Maintain(_, Maintenance::Copy(stream)) => *stream,
                     _ => return Err(Code::NotFinite.into()),
                 };
-                self.memory_bytes += stream.memory_bytes();
+                self.bytes
+                    .add(&Account::Server, stream.memory_bytes() as u64);
+                self.counts.add(&Account::Server, 1);
                 vacant.insert(Slot {
                     watched: Watched::new(stream),
+                    owner: Account::Server,
                     origin,
                     last_entry: entry.cursor.seq,
                     idle_since: None,
@@ -112,13 +124,13 @@ impl Table {
                 if matches!(operation, Operation::Maintain(seen, _) if seen < previous.get()) {
                     return Ok(Receipt::new());
                 }
-                self.memory_bytes -= slot.memory_bytes();
+                self.bytes.remove(&slot.owner, slot.memory_bytes());
                 if let Operation::Maintain(_, Maintenance::Expire) = operation {
-                    occupied.remove();
+                    self.counts.remove(&occupied.remove().owner, 1);
                     return Ok(Receipt::new());
                 }
                 let receipt = slot.apply(operation, origin, entry.time);
-                self.memory_bytes += slot.memory_bytes();
+                self.bytes.add(&slot.owner, slot.memory_bytes());
                 receipt
             }
         }
@@ -130,7 +142,10 @@ impl Table {
             self.slots.shrink_to(2 * self.slots.len());
         }
         let seen = self.position.seq.get();
-        let wanted_bytes = 2 * self.memory_bytes as u64 + LOG_SLACK_BYTES;
+        let wanted_bytes = 2 * self.bytes.total() + LOG_SLACK_BYTES;
+        let streams = self.slots.values().map(|slot| lock(&slot.watched));
+        let lifetimes = streams.map(|watched| watched.stream.least_lifetime(time));
+        self.next_expiry = lifetimes.min().unwrap_or_default();
         let mut tasks = Vec::new();
         let mut too_old = Vec::new();
         for (name, slot) in &mut self.slots {
@@ -217,8 +232,22 @@ impl Table {
         &self.position.epoch
     }
 
-    pub(super) const fn memory_bytes(&self) -> usize {
-        self.memory_bytes
+    pub(super) fn owner(&self, name: &Channel) -> Option<&Account> {
+        self.slots.get(name).map(|slot| &slot.owner)
+    }
+
+    pub(super) fn set_owner(&mut self, name: &Channel, owner: Account) {
+        let Some(slot) = self.slots.get_mut(name) else {
+            return;
+        };
+        for (balances, amount) in [
+            (&mut self.bytes, slot.memory_bytes()),
+            (&mut self.counts, 1),
+        ] {
+            balances.remove(&slot.owner, amount);
+            balances.add(&owner, amount);
+        }
+        slot.owner = owner;
     }
 }
 
@@ -281,7 +310,7 @@ impl Slot {
         }
     }
 
-    fn memory_bytes(&self) -> usize {
-        lock(&self.watched).stream.memory_bytes()
+    fn memory_bytes(&self) -> u64 {
+        lock(&self.watched).stream.memory_bytes() as u64
     }
 }

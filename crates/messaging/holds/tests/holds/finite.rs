@@ -10,6 +10,7 @@ use bytes::Bytes;
 use holds::finite::{End, Key, Limits, Next, Part, Publication, Reader, State, Streams, Timeouts};
 use holds::{Channel, Event, Meta};
 use proptest::prelude::*;
+use quota::Account;
 use source::Code;
 use wire::Cursor;
 
@@ -44,7 +45,10 @@ impl Node {
     }
 
     fn create(&self, name: &str) -> Result<(), Code> {
-        now(self.streams.create(&channel(name), TIMEOUTS)).map_err(|fault| fault.code)
+        now(self
+            .streams
+            .create(&channel(name), TIMEOUTS, Account::Server))
+        .map_err(|fault| fault.code)
     }
 
     /// Returns how many parts were new. See [`publication`].
@@ -313,7 +317,11 @@ fn only_a_single_server_knows_at_its_start_that_its_proxy_has_died() {
     let node = Node::new(Limits::default());
     node.create("api").unwrap();
     node.create("proxied").unwrap();
-    let claim = || now(node.streams.create_proxied(&channel("proxied"), TIMEOUTS));
+    let claim = || {
+        now(node
+            .streams
+            .create_proxied(&channel("proxied"), TIMEOUTS, Account::Server))
+    };
     claim().unwrap();
     assert_eq!(claim().unwrap_err().code, Code::StreamTaken);
     for (is_clustered, expected) in [(true, State::Open), (false, State::Failed)] {

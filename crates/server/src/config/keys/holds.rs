@@ -223,7 +223,8 @@ pub(super) const KEYS: &[Key] = &[
         "holds",
         "finite_bytes",
         Kind::Count(1 << 20, BYTES_MAX, |s| &mut s.holds.finite.finite_bytes),
-        "Maximum total size of the finite streams, which are kept in memory. New streams get 503 \
-         from three quarters of it, and publications at the limit.",
+        "Maximum total size of the finite streams, which are kept in memory. A caller who is alone \
+         gets 503 for new streams from three quarters of it, and for publications from seven \
+         eighths.",
     ),
 ];

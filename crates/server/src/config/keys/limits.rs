@@ -20,9 +20,9 @@ pub(super) const KEYS: &[Key] = &[
         "limits",
         "memory_bytes",
         Kind::OptionalCount(0, MEMORY_MAX, |s| &mut s.memory_bytes),
-        "Resident memory above which new connections, streams, watches, results, shapes and large \
-         uploads are refused, until a sixteenth is free. 0 disables the limit. If unset, 75 % of \
-         the machine's or cgroup's memory.",
+        "The [memory budget](reference/server.md#memory). Near it, the caller who holds the most \
+         is refused, and loses results. Above it, everyone is refused, and the server is not \
+         ready. 0 disables the limit. If unset, 75 % of the machine's or cgroup's memory.",
     ),
     key(
         "limits.mark",

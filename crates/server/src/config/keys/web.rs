@@ -129,7 +129,8 @@ pub(super) const KEYS: &[Key] = &[
         "limits.web",
         "idempotency_keys",
         Kind::Count(1, MANY, |s| &mut s.web_limits.idempotency_keys),
-        "Stored idempotency keys, above which a new key gets `busy`. Keys expire after 24 hours.",
+        "Stored idempotency keys of documents. Beyond its [share](limits.md#shares), a token's new \
+         key gets `busy`. Keys expire after 24 hours.",
     ),
     key(
         "limits.web",

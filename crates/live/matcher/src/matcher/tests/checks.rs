@@ -43,8 +43,7 @@ impl Server {
         let acquire = |number: u16| {
             let id = u128::from(number).to_le_bytes();
             let observer = || repairs.clone() as _;
-            let acquired =
-                matcher.acquire(&query, vec![row(&[1])], id, Caller::default(), observer);
+            let acquired = matcher.acquire(&query, vec![row(&[1])], id, &Account::Server, observer);
             acquired.unwrap().0
         };
         let outputs = Vec::from_iter((0..count).map(acquire));
@@ -205,7 +204,7 @@ fn one_check_runs_at_a_time_and_leaves_a_connection_free() {
     let matcher = &mut server.matcher;
     let busy = (1..matcher.limits.database.connections).map(|number| number.to_string());
     for lane in busy {
-        drop(matcher.request(&lane.into(), Caller::default()));
+        drop(matcher.request(&lane.into(), &Account::Server));
         assert!(next_work(matcher).is_some());
     }
     assert!(matcher.start_check(server.now) > Some(server.now));

@@ -444,7 +444,7 @@ fn recordings_and_other_queries_have_separate_quotas() {
         id += 1;
         let observer = || Arc::new(Unobserved) as _;
         let inputs = vec![row(&[id.into()])];
-        let acquired = matcher.acquire(query, inputs, [id; 16], Caller::default(), observer);
+        let acquired = matcher.acquire(query, inputs, [id; 16], &Account::Server, observer);
         acquired.is_ok()
     });
     assert_eq!(accepted, [true, false, true, false]);

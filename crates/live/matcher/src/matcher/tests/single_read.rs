@@ -56,7 +56,7 @@ impl Followed {
         for team in teams {
             let observer = || Arc::new(Unobserved) as _;
             let inputs = vec![row(&[team.into()])];
-            let caller = Caller::default();
+            let caller = &Account::Server;
             let matcher = &mut self.matcher;
             let acquired = matcher.acquire(&self.query, inputs, [team; 16], caller, observer);
             self.outputs.push(acquired.unwrap().0);

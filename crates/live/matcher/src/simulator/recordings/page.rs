@@ -6,14 +6,15 @@ use std::time::Instant;
 
 use auth::Claims;
 use database::{TableId, Value};
+use quota::Account;
 use serde_json::{Map, json};
 
 use super::statements::{STATEMENTS, Statement};
 use crate::simulator::Tally;
 use crate::simulator::database::{Database, Sqlite, State};
 use crate::{
-    Caller, Matcher, Observer, OutputGuard, OwnWrites, Reason, Signal, StartPosition, Trigger,
-    WatchEvent, WatchEvents, resume_id,
+    Matcher, Observer, OutputGuard, OwnWrites, Reason, Signal, StartPosition, Trigger, WatchEvent,
+    WatchEvents, resume_id,
 };
 
 /// What a test counts, to show that its schedules have reached it.
@@ -126,7 +127,7 @@ impl Page {
             let inputs = query.plan.inputs.bind(&claims, &params).unwrap();
             let id = resume_id(&query.name, &inputs);
             let acquired =
-                matcher.acquire(query, inputs, id, Caller::default(), || observer.clone());
+                matcher.acquire(query, inputs, id, &Account::Server, || observer.clone());
             acquired.unwrap().0
         };
         let results = Vec::from_iter(self.statements.iter().map(acquire));

@@ -30,8 +30,9 @@ use std::time::{Duration, Instant};
 
 use database::{CaptureMode, Catalog, Dialect, Row};
 use futures_util::{StreamExt, TryStreamExt, stream};
-use matcher::{Caller, OutputGuard, Query, RequestWrites, resume_id};
+use matcher::{OutputGuard, Query, RequestWrites, resume_id};
 use mutex::lock;
+use quota::Account;
 use source::Fault;
 use sql::{Advice, MovingBounds};
 use tokio::time::{sleep, timeout};
@@ -259,7 +260,7 @@ impl Resolved {
     pub(super) async fn read_and_sync(
         &self,
         shared: &Arc<Shared>,
-        caller: Caller,
+        caller: &Account,
     ) -> Result<Vec<OutputGuard>, Fault> {
         let asked = Some(Instant::now());
         let results = self.results.iter();

@@ -322,10 +322,9 @@ fn a_log_that_has_filled_its_disk_can_be_emptied() {
             batch(&data),
         )
     };
-    let appends = (0..).map_while(|number| log.execute_blocking(cart(number)).ok());
-    let stored = appends.count();
+    let refusal = |number| Some((number, log.execute_blocking(cart(number)).err()?));
+    let (stored, fault) = (0..1_000).find_map(refusal).unwrap();
     assert!(stored > 150, "{stored}");
-    let fault = log.execute_blocking(cart(stored)).unwrap_err();
     assert_eq!(fault.code, Code::StorageFull);
     assert!(log.execute_blocking(cart(0)).unwrap().is_replayed);
 

@@ -1,12 +1,12 @@
 //! Counts what is in use under each name, up to a limit.
 
-use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
 use mutex::lock;
+use quota::Balances;
 
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Quota(Arc<Mutex<HashMap<String, usize>>>);
+pub(crate) struct Quota(Arc<Mutex<Balances<String>>>);
 
 /// Counts until it is dropped.
 #[derive(Debug)]
@@ -16,12 +16,10 @@ pub(crate) struct Permit {
 }
 
 impl Quota {
-    /// `max` is at least 1.
     pub(crate) fn acquire(&self, name: String, max: usize) -> Option<Permit> {
         let mut counts = lock(&self.0);
-        let count = counts.entry(name.clone()).or_default();
-        (*count < max).then(|| {
-            *count += 1;
+        (counts.of(&name) < max as u64).then(|| {
+            counts.add(&name, 1);
             Permit {
                 quota: self.clone(),
                 name,
@@ -32,10 +30,6 @@ impl Quota {
 
 impl Drop for Permit {
     fn drop(&mut self) {
-        let mut counts = lock(&self.quota.0);
-        match counts.get_mut(&self.name) {
-            Some(count @ 2..) => *count -= 1,
-            _ => _ = counts.remove(&self.name),
-        }
+        lock(&self.quota.0).remove(&self.name, 1);
     }
 }

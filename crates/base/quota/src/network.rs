@@ -1,5 +1,6 @@
 //! Who counts as one client: an IPv4 address, or an IPv6 network of 64 bits.
 
+use std::fmt;
 use std::net::{IpAddr, Ipv6Addr};
 
 /// The part of an address that its owner can't vary at will.
@@ -19,6 +20,12 @@ impl Network {
                 Self(Ipv6Addr::from_bits(network).into())
             }
         }
+    }
+}
+
+impl fmt::Display for Network {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
     }
 }
 
