@@ -1,4 +1,4 @@
-//! The parts that the Python scripts in `bench/browsing` and `bench/recorders` measure.
+//! The parts that the Python scripts in `bench/browsing`, `limits` and `recorders` measure.
 
 use std::path::{self, Path};
 use std::process::Command;
@@ -38,6 +38,15 @@ pub(crate) fn recorders(arguments: &Arguments) -> anyhow::Result<Section> {
         title: "A recorded request in each language, with a plain one as the floor",
         file: "recorders",
         figures: script::figures(&mut python).context("bench/recorders/main.py")?,
+    })
+}
+
+pub(crate) fn limits(arguments: &Arguments) -> anyhow::Result<Section> {
+    let mut python = python(&["bench/limits/main.py"], arguments)?;
+    Ok(Section {
+        title: "A greedy caller beside an ordinary one, and a failover",
+        file: "limits",
+        figures: script::figures(&mut python).context("bench/limits/main.py")?,
     })
 }
 

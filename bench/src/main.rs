@@ -179,6 +179,8 @@ enum Part {
     Client,
     /// Restoring 10,000 stored rows in a browser.
     Restore,
+    /// The greediest caller of each source beside an ordinary one, and a failover of Postgres.
+    Limits,
     /// The time that a recorder adds to a request, in Django, Express, Rails and Laravel.
     Recorders,
     /// `restart-memory`, `retention`, `webhook-failover` and `damaged-replica`.
@@ -268,7 +270,7 @@ impl Part {
         events-append query-restart events-watch latency cluster-latency cluster-failover \
         cluster-append query-matcher comeback proxy throughput library restore client live-page \
         query-replication query-moves peers events-embedded cluster-channels fan-out relay \
-        webhook answers pusher herd recovery";
+        webhook answers pusher herd recovery limits";
 
     /// The parts that its name selects.
     fn members(self) -> Vec<Self> {
@@ -441,6 +443,7 @@ async fn measure(part: Part, arguments: &Arguments) -> anyhow::Result<Section> {
         Part::QueryReplication => queries::replication::measure(binary, is_quick).await?,
         Part::QueryRestart => queries::restart::measure(binary, is_quick).await?,
         Part::QueryTransaction => queries::transaction::measure(binary, is_quick).await?,
+        Part::Limits => browsing::limits(arguments)?,
         Part::Recorders => browsing::recorders(arguments)?,
         Part::Refetches => browsing::refetches(arguments)?,
         Part::RestartMemory => recovery::restart_memory::measure(binary, is_quick).await?,
