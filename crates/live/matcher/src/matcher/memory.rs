@@ -58,10 +58,14 @@ impl Footprint {
         self.resize(self.bytes);
     }
 
-    /// Counts `bytes` that a large commit adds. Returns false if the caller has no room for more.
+    /// Counts `bytes` that a large commit adds, unless the caller has no room for them. They are
+    /// then never copied, so they must not make the server look full to others.
     pub(super) fn can_grow(&self, bytes: usize, memory: &Memory) -> bool {
-        memory.charge_briefly(self.caller(), BRIEF_COPIES * bytes);
-        memory.admits(self.caller(), 0)
+        let has_room = memory.admits(self.caller(), BRIEF_COPIES * bytes);
+        if has_room {
+            memory.charge_briefly(self.caller(), BRIEF_COPIES * bytes);
+        }
+        has_room
     }
 
     /// Returns by how much it has grown.
