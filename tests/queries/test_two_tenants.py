@@ -174,6 +174,21 @@ def test_a_public_policy_is_refused_where_tenants_are_separated(app: App, role: 
     assert app.run("check")[0] == 0
 
 
+def test_advice_for_publishers_uses_the_tenant_parameter(app: App, role: str) -> None:
+    declarations = """
+        [queries.users]
+        sql = "select id, name from users"
+        policy = "tenant = claims.tenant"
+        [channels.desk]
+        params = { org = "string" }
+        events = ["message"]
+        policy = "claims.tenant == params.org"
+        publish = "claims.sub != null"
+    """
+    configure(app, declarations)
+    assert 'write `publish = "claims.tenant == params.org"`' in app.run("check")[1]
+
+
 def test_no_refusal_hides_another(app: App, role: str) -> None:
     declarations = """
         [queries.joined]

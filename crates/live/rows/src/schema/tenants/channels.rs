@@ -10,7 +10,7 @@ use sql::{TenantUse, Tenants, claim_sql};
 use wire::ChannelScope;
 
 use super::{Declaration, add_problem};
-use crate::config::Config;
+use crate::config::{ChannelSpec, Config};
 use crate::mutations::claims::parse_reference;
 use crate::schema::Schema;
 
@@ -54,14 +54,26 @@ pub(super) fn refuse(
                 && text.is_some_and(|text| admits_every_user(config, text))
             {
                 let message = format!(
-                    "it admits the users of every tenant to every topic; give the channel the \
-                     parameter `tenant = \"string\"`, and require `{} == params.tenant`. {}",
-                    claim_sql(config.tenant_claim()),
+                    "it admits the users of every tenant to every topic; {}. {}",
+                    restriction(config, spec, key),
                     intent(name)
                 );
                 add_problem(schema, ("channels", name, key), message);
             }
         }
+    }
+}
+
+/// How `key` of a channel can separate tenants. A second parameter for the tenant would let
+/// `policy` and `publish` disagree about a topic.
+fn restriction(config: &Config, spec: &ChannelSpec, key: &str) -> String {
+    match &spec.policy {
+        Some(policy) if !admits_every_user(config, policy) => format!("write `{key} = {policy:?}`"),
+        _ => format!(
+            "give the channel the parameter `tenant = \"string\"`, and require `{} == \
+             params.tenant`",
+            claim_sql(config.tenant_claim())
+        ),
     }
 }
 

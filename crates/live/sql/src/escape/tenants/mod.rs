@@ -46,8 +46,6 @@ pub struct Tenants<'a> {
     columns: BTreeSet<(TableId, usize)>,
     /// Their names, except those of keys: `tenants.id` makes no other `id` a tenant column.
     names: BTreeSet<&'a str>,
-    /// The tables whose rows a declaration restricts by such a column.
-    restricted: BTreeSet<TableId>,
     /// The unique sets of columns of each table in use.
     keys: BTreeMap<TableId, Vec<Vec<usize>>>,
     /// The table that each foreign key refers to.
@@ -65,13 +63,11 @@ impl<'a> Tenants<'a> {
         uses: &[&TenantUse],
     ) -> Result<Self, Error> {
         let found = Vec::from_iter(uses.iter().flat_map(|usage| usage.tenant_columns()));
-        let restricting = found.iter().filter(|(_, restricts)| *restricts);
         let mut tenants = Self {
             catalog,
             claim,
-            columns: found.iter().map(|(column, _)| *column).collect(),
+            columns: found.iter().copied().collect(),
             names: BTreeSet::new(),
-            restricted: restricting.map(|((table, _), _)| *table).collect(),
             keys: BTreeMap::new(),
             parents: BTreeMap::new(),
             is_subject_unique: false,
@@ -84,7 +80,7 @@ impl<'a> Tenants<'a> {
         for table in tables {
             tenants.add_keys(table, &database.keys(&catalog.tables[table]).await?);
         }
-        for ((table, column), _) in found {
+        for (table, column) in found {
             if !tenants.is_key(table, &[column]) {
                 tenants
                     .names
@@ -126,7 +122,7 @@ impl<'a> Tenants<'a> {
             }
             let ties = Ties::new(self, usage, &read.conditions);
             for (parent, fix) in self.unchecked_parents(usage, read, &ties) {
-                is_refused |= self.is_open_to_all(usage, read, parent);
+                is_refused |= usage.is_open_to_all(read);
                 tables.insert(parent);
                 fixes.push(fix);
             }
@@ -135,12 +131,13 @@ impl<'a> Tenants<'a> {
                 Some(column) => self.fixes(id, read, column, &ties),
                 None => {
                     let fix = self.unrestricted_child(usage, id, &ties);
+                    let fix = fix.or_else(|| self.unlinked_table(usage, id, &ties));
                     is_refused |= fix.is_some();
                     Vec::from_iter(fix)
                 }
             };
             if !own_fixes.is_empty() {
-                is_refused |= self.is_known_leak(usage, id, read.table, &ties);
+                is_refused |= self.is_known_leak(usage, id, &ties);
                 tables.insert(read.table);
                 fixes.extend(own_fixes);
             }
@@ -219,22 +216,11 @@ impl<'a> Tenants<'a> {
     }
 
     /// True if a read that is not tied to the tenant is a mistake, even in a declaration that never
-    /// names the tenant. `table` is its own, or a parent that has the tenant column.
-    fn is_known_leak(
-        &self,
-        usage: &TenantUse,
-        id: ReadId,
-        table: TableId,
-        ties: &Ties<'_>,
-    ) -> bool {
+    /// names the tenant.
+    fn is_known_leak(&self, usage: &TenantUse, id: ReadId, ties: &Ties<'_>) -> bool {
         let read = &usage.reads[&id];
         let finds_user = read.row == Row::Existing && ties.subject_columns(id).next().is_some();
-        finds_user && !self.is_subject_unique || self.is_open_to_all(usage, read, table)
-    }
-
-    /// True if no claim restricts `read`, although another declaration restricts `table` by tenant.
-    fn is_open_to_all(&self, usage: &TenantUse, read: &Read, table: TableId) -> bool {
-        usage.admits_every_user && self.restricted.contains(&table) && !read.conditions.tests_claim
+        finds_user && !self.is_subject_unique || usage.is_open_to_all(read)
     }
 
     /// The key to which a tenant column refers, such as `tenants.id`, is a tenant column too.
@@ -246,7 +232,6 @@ impl<'a> Tenants<'a> {
                 && self.tenant_columns(parent).next().is_none()
             {
                 self.columns.insert((parent, key));
-                self.restricted.insert(parent);
             }
         }
     }

@@ -68,12 +68,33 @@ impl Tenants<'_> {
         let key = self.foreign_keys(read.table).find(|key| {
             // An optional key can belong to a table that tenants share, as `countries.added_by`.
             let is_child = !columns[key.column].is_nullable;
-            is_child && usage.separates_tenants() || self.is_known_leak(usage, id, key.parent, ties)
+            is_child && usage.separates_tenants() || self.is_known_leak(usage, id, ties)
         })?;
         let column = identifier(&columns[key.column].name);
         let test = self.parent_test(key, &format!("{}.{column}", identifier(&read.alias)));
         let role = self.role_advice(usage, key);
         Some(format!("add the condition `{test}`{role}"))
+    }
+
+    /// The fix for a leak of `id`, if its table shows no tenant at all. Its rows can still belong
+    /// to one, through an ID that is no foreign key, or through a parent's parent.
+    pub(super) fn unlinked_table(
+        &self,
+        usage: &TenantUse,
+        id: ReadId,
+        ties: &Ties<'_>,
+    ) -> Option<String> {
+        let read = &usage.reads[&id];
+        let is_unlinked = self.exist() && self.foreign_keys(read.table).next().is_none();
+        let is_restricted = read.is_secured || ties.is_tied(id);
+        (is_unlinked && !is_restricted && self.is_known_leak(usage, id, ties)).then(|| {
+            format!(
+                "require that the row of `{}` has a parent whose tenant is `{}`, with `exists`, \
+                 or give its table a tenant column",
+                identifier(&read.alias),
+                claim_sql(self.claim)
+            )
+        })
     }
 
     /// A test of a parent with row-level security would be refused without a role.

@@ -240,7 +240,7 @@ async fn each_write_must_be_tied_to_the_tenant() {
 }
 
 #[tokio::test]
-async fn a_declaration_without_the_claim_is_refused_only_on_evidence() {
+async fn a_declaration_without_the_claim_needs_another_restriction() {
     assert_refusals(&[
         ("select id from users", "sub = claims.sub", "users"),
         (
@@ -261,7 +261,7 @@ async fn a_declaration_without_the_claim_is_refused_only_on_evidence() {
             "true",
             "notes",
         ),
-        ("select id from countries", "true", ""),
+        ("select id from countries", "true", "countries"),
         ("select id from notes", "claims.role == 'admin'", ""),
         ("select id from notes", "owner = claims.sub", "notes"),
         (
@@ -281,8 +281,26 @@ async fn a_declaration_without_the_claim_is_refused_only_on_evidence() {
             USER,
             "comments",
         ),
-        ("select id from tags", USER, ""),
-        ("select id from countries", USER, ""),
+        ("select id from tags", USER, "tags"),
+    ])
+    .await;
+}
+
+#[tokio::test]
+async fn a_table_that_shows_no_tenant_is_not_open_to_every_user() {
+    let guard = "exists (select 1 from notes p where p.id = labels.note and p.tenant = \
+                 claims.tenant)";
+    let update = "update labels set tag = 1 where note = :id";
+    let joined = "select n.id from notes n join countries c on c.id = n.editor";
+    assert_refusals(&[
+        ("select count(*) from labels", USER, "labels"),
+        ("select note from labels", "tag = claims.sub", "labels"),
+        ("insert into labels values (:id, 1)", USER, "labels"),
+        (update, USER, "labels"),
+        (&format!("{update} and {guard}"), USER, ""),
+        ("select count(*) from labels", guard, ""),
+        ("select note from labels", "claims.role == 'admin'", ""),
+        (joined, TENANT, ""),
     ])
     .await;
 }

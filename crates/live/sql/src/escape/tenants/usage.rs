@@ -31,7 +31,7 @@ pub struct TenantUse {
     pub(super) tested_params: BTreeSet<String>,
     pub(super) has_role: bool,
     /// True if its policy admits every signed-in user, with or without the guests.
-    pub(super) admits_every_user: bool,
+    admits_every_user: bool,
 }
 
 /// One place where a declaration reads or writes a table.
@@ -64,25 +64,28 @@ impl TenantUse {
         !self.tenant_columns().is_empty()
     }
 
-    /// The columns that it compares with the tenant claim or stores that in. Each has true if the
-    /// claim restricts existing rows.
-    pub(super) fn tenant_columns(&self) -> BTreeSet<((TableId, usize), bool)> {
-        let mut columns =
-            BTreeSet::from_iter(self.policy_columns.iter().map(|column| (*column, true)));
+    /// True if every signed-in user reaches `read`, and no claim restricts it.
+    pub(super) const fn is_open_to_all(&self, read: &Read) -> bool {
+        self.admits_every_user && !read.conditions.tests_claim
+    }
+
+    /// The columns that it compares with the tenant claim or stores that in.
+    pub(super) fn tenant_columns(&self) -> BTreeSet<(TableId, usize)> {
+        let mut columns = self.policy_columns.clone();
         for read in self.reads.values() {
             for equality in &read.conditions.equalities {
                 if let [Operand::Column(id, column), Operand::Tenant]
                 | [Operand::Tenant, Operand::Column(id, column)] = &equality.sides
                     && let Some(compared) = self.reads.get(id)
                 {
-                    columns.insert(((compared.table, *column), compared.row == Row::Existing));
+                    columns.insert((compared.table, *column));
                 }
             }
             let stored = read
                 .stored
                 .iter()
                 .filter(|(_, values)| values.contains(&Operand::Tenant));
-            columns.extend(stored.map(|(column, _)| ((read.table, *column), false)));
+            columns.extend(stored.map(|(column, _)| (read.table, *column)));
         }
         columns
     }
