@@ -20,6 +20,7 @@ topics_per_user = 1
 [queries.items]
 sql = "select org, owner, item from carts order by org, owner, item"
 policy = "true"
+unfiltered_tables = ["carts"]
 [mutations.add]
 sql = "insert into carts values (claims.org, claims.sub, :item) returning org, owner, item"
 policy = "claims.sub != null"
@@ -30,6 +31,7 @@ policy = "true"
 params = {{ id = "int" }}
 policy = "true"
 publish = "true"
+shared_by_tenants = true
 events = ["ping"]
 history = 10
 [events.policy]
