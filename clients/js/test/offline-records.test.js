@@ -34,10 +34,10 @@ policy = "tenant = claims.tenant"
 sql = "insert into tasks values (:id, claims.tenant, :title, 0)"
 policy = "true"
 [mutations.rename]
-sql = "update tasks set title = :title where id = :id"
+sql = "update tasks set title = :title where id = :id and tenant = claims.tenant"
 policy = "true"
 [mutations.remove]
-sql = "delete from tasks where id = :id"
+sql = "delete from tasks where id = :id and tenant = claims.tenant"
 policy = "true"
 [mutations.assign]
 action = "${actionUrl}"

@@ -21,6 +21,7 @@ events = ["message", "typing"]
 publish = "true"
 history = 100
 presence = true
+shared_by_tenants = true
 `;
 
 /** Why the tests against a real server are skipped; false if they are not. */
