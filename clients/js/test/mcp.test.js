@@ -224,11 +224,11 @@ test("a committed write is not reported as busy", options, async (t) => {
   const config = "[limits.web]\nanswer_bytes = 4194304\nrequest_timeout_ms = 2000\n";
   const server = await startServer(t, { config });
   await server.write("/log.md", "# Log");
-  await server.write("/big.md", "x".repeat(2 ** 20));
-  // With a window of zero, these responses stay in the server and use up its budget.
+  await server.write("/big.md", "x".repeat(2 ** 19));
+  // With a window of zero, these responses stay in the server and use up the caller's share.
   const stalled = connect(server.url, { settings: { initialWindowSize: 0 } }).on("error", () => {});
   t.after(() => stalled.destroy());
-  for (const _ of [1, 2, 3, 4]) {
+  for (let eighths = 0; eighths < 7; eighths++) {
     const request = stalled.request({ ":path": "/v1/documents/big.md" }).on("error", () => {});
     await once(request, "response");
   }
