@@ -114,13 +114,18 @@ def test_waiting_mutations_leave_a_connection_to_another_tenant(app: App) -> Non
 
 @only("postgres")
 def test_guests_take_turns_by_address(app: App) -> None:
-    app.sql(f"{PAUSE}; create table items (id int primary key); insert into items values (1)")
+    # Each read takes longer than a batch should, so no two share one.
+    app.sql(f"""{PAUSE};
+        create function slow(task integer) returns integer immutable strict language plpgsql as $$
+            begin perform pg_sleep(0.03); return pause(task); end $$;
+        create table items (id int primary key);
+        insert into items values (1)""")
     app.env["TIDINGS_DATABASE_CONNECTIONS"] = "1"
     app.env["TIDINGS_DATABASE_TIMEOUT_MS"] = app.env["TIDINGS_LIMITS_WEB_REQUEST_TIMEOUT_MS"] = (
         "600000"
     )
     app.start("""[queries.search]
-        sql = "select pause(id + :n) as id from items"
+        sql = "select slow(id + :n) as id from items"
         policy = "true"
     """)
     transport = httpx.HTTPTransport(local_address="127.0.0.2", verify=TLS)

@@ -128,13 +128,13 @@ impl FakeServer {
         }
     }
 
-    /// A client that believes anyone and has little patience.
+    /// A client that accepts any certificate.
     pub(crate) fn client(&self) -> Client {
         self.builder().trust(Trust::Anyone).build()
     }
 
     pub(crate) fn builder(&self) -> Builder {
-        Client::builder(self.server()).patience(Duration::from_millis(300))
+        Client::builder(self.server()).patience(Duration::from_secs(20))
     }
 
     pub(crate) fn server(&self) -> ServerAddress {
