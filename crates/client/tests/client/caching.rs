@@ -123,7 +123,7 @@ async fn a_slow_answer_does_not_put_an_old_version_back() {
     let dir = tempfile::tempdir().unwrap();
     let cache = Cache::new(dir.path());
     let builder = server.builder().trust(Trust::Anyone).cache(cache);
-    let client = builder.patience(std::time::Duration::from_secs(10)).build();
+    let client = builder.build();
     let late = tokio::spawn({
         let client = client.clone();
         async move { fetched(&client).await }

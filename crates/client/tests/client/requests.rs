@@ -101,11 +101,7 @@ async fn a_server_that_closes_at_once_is_told_after_five_tries() {
 #[tokio::test]
 async fn an_answer_that_never_ends_is_cut_at_its_bound() {
     let server = FakeServer::start(|_| vec!["---\nstatus: ok\n---\n".into(), Part::Endless]);
-    let client = server
-        .builder()
-        .trust(Trust::Anyone)
-        .patience(Duration::from_secs(10))
-        .build();
+    let client = server.client();
     let error = fetch_tea(&client).await;
     assert!(matches!(
         error,
@@ -123,7 +119,7 @@ async fn an_answer_that_never_comes_ends_with_the_patience_and_keeps_the_connect
         1 => vec![Part::Hang],
         _ => vec![document(1, "tea")],
     });
-    let client = server.client();
+    let client = server.impatient_client();
     fetch_tea(&client).await.unwrap();
     assert_eq!(server.connections(), 1);
 }

@@ -151,7 +151,7 @@ async fn a_publish_that_expected_a_version_is_done_once_however_its_answer_is_lo
             let store = store(&["one"]);
             let server = losing(&store, loss, how);
             let written = server
-                .client()
+                .impatient_client()
                 .publish(&tea(), &draft("two", Some(1)))
                 .await;
             assert_eq!(written.unwrap(), created(2), "{loss:?}");
@@ -166,7 +166,7 @@ async fn a_publish_that_was_overtaken_is_a_conflict_however_its_answer_is_lost()
         let store = store(&["one"]);
         let server = losing(&store, Loss::Overtaken, how);
         let error = server
-            .client()
+            .impatient_client()
             .publish(&tea(), &draft("two", Some(1)))
             .await;
         assert!(matches!(
@@ -248,7 +248,7 @@ async fn an_append_is_done_once_however_its_answer_is_lost() {
                 let store = store(&["one"]);
                 let server = losing(&store, loss, how);
                 let written = server
-                    .client()
+                    .impatient_client()
                     .append(&tea(), &draft("two", expected))
                     .await;
                 assert_eq!(written.unwrap(), created(2), "{loss:?} {expected:?}");

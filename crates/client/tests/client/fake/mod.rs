@@ -133,6 +133,12 @@ impl FakeServer {
         self.builder().trust(Trust::Anyone).build()
     }
 
+    /// The same for a test in which a response never comes.
+    pub(crate) fn impatient_client(&self) -> Client {
+        let builder = self.builder().trust(Trust::Anyone);
+        builder.patience(Duration::from_secs(1)).build()
+    }
+
     pub(crate) fn builder(&self) -> Builder {
         Client::builder(self.server()).patience(Duration::from_secs(20))
     }
