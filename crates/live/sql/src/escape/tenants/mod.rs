@@ -50,6 +50,8 @@ pub struct Tenants<'a> {
     keys: BTreeMap<TableId, Vec<Vec<usize>>>,
     /// The table that each foreign key refers to.
     parents: BTreeMap<(TableId, usize), TableId>,
+    /// For a table without a tenant column, the required foreign key that leads to one soonest.
+    owners: BTreeMap<TableId, (usize, TableId)>,
     /// True if a key shows that no two tenants have the same `claims.sub`.
     is_subject_unique: bool,
 }
@@ -70,15 +72,18 @@ impl<'a> Tenants<'a> {
             names: BTreeSet::new(),
             keys: BTreeMap::new(),
             parents: BTreeMap::new(),
+            owners: BTreeMap::new(),
             is_subject_unique: false,
         };
         if found.is_empty() {
             return Ok(tenants);
         }
         let reads = uses.iter().flat_map(|usage| usage.reads.values());
-        let tables = BTreeSet::from_iter(reads.map(|read| read.table));
-        for table in tables {
+        let mut tables = BTreeSet::from_iter(reads.map(|read| read.table));
+        while let Some(table) = tables.pop_first() {
             tenants.add_keys(table, &database.keys(&catalog.tables[table]).await?);
+            let parents = tenants.parents_of(table).map(|(_, parent)| parent);
+            tables.extend(parents.filter(|parent| !tenants.keys.contains_key(parent)));
         }
         for (table, column) in found {
             if !tenants.is_key(table, &[column]) {
@@ -88,6 +93,7 @@ impl<'a> Tenants<'a> {
             }
         }
         tenants.add_tables_of_tenants();
+        tenants.add_owners();
         tenants.is_subject_unique = uses.iter().any(|usage| tenants.shows_unique_subject(usage));
         Ok(tenants)
     }
@@ -147,12 +153,20 @@ impl<'a> Tenants<'a> {
         }
         fixes.dedup();
         let name = |table: &TableId| listed_name(&self.catalog.tables[*table]);
-        let listed = Vec::from_iter(usage.unfiltered_tables.union(&tables).map(name));
+        let names =
+            |tables: &BTreeSet<TableId>| Vec::from_iter(tables.iter().map(name)).join("` and `");
+        // The line for a table that tenants may share must not open their own tables with it.
+        let mut shared = tables.clone();
+        if !tables.iter().all(|table| self.has_tenant(*table)) {
+            shared.retain(|table| !self.has_tenant(*table));
+        }
+        let listed = Vec::from_iter(usage.unfiltered_tables.union(&shared).map(name));
         Some(format!(
             "a caller can reach other tenants' rows of `{}`; {}. Only if every caller may reach \
-             them, add `unfiltered_tables = {listed:?}`",
-            Vec::from_iter(tables.iter().map(name)).join("` and `"),
-            fixes.join(", and ")
+             all rows of `{}`, add `unfiltered_tables = {listed:?}`",
+            names(&tables),
+            fixes.join(", and "),
+            names(&shared)
         ))
     }
 
@@ -234,6 +248,34 @@ impl<'a> Tenants<'a> {
                 self.columns.insert((parent, key));
             }
         }
+    }
+
+    /// Follows required foreign keys down from the tables with a tenant column, a level at a time.
+    fn add_owners(&mut self) {
+        loop {
+            let links = self.parents.iter().filter(|&(&(table, column), &parent)| {
+                !self.catalog.tables[table].columns[column].is_nullable
+                    && !self.has_tenant(table)
+                    && self.has_tenant(parent)
+            });
+            let owner = |(&(table, column), &parent)| (table, (column, parent));
+            let mut found = BTreeMap::from_iter(links.rev().map(owner));
+            if found.is_empty() {
+                return;
+            }
+            self.owners.append(&mut found);
+        }
+    }
+
+    /// True if each row of `table` belongs to a tenant, by a column of its own or of an ancestor.
+    fn has_tenant(&self, table: TableId) -> bool {
+        self.owners.contains_key(&table) || self.tenant_columns(table).next().is_some()
+    }
+
+    /// Each foreign key of `table`, with the table that it refers to.
+    fn parents_of(&self, table: TableId) -> impl Iterator<Item = (usize, TableId)> {
+        let parents = self.parents.range((table, 0)..(table + 1, 0));
+        parents.map(|(&(_, column), &parent)| (column, parent))
     }
 
     fn add_keys(&mut self, id: TableId, keys: &database::Keys) {

@@ -1,7 +1,7 @@
 //! Finds the foreign keys through which a declaration reaches another tenant's rows.
 //!
-//! If `comments.note` refers to `notes`, which has a tenant column, both of these need a test of
-//! the note's tenant:
+//! If `comments.note` refers to `notes`, which has a tenant column or a required parent with a
+//! tenant, both of these need a test of the note's tenant:
 //!
 //! ```text
 //! insert into comments (note) values (:note)   attaches a row to any tenant's note
@@ -22,8 +22,6 @@ use crate::exposure::identifier;
 struct ForeignKey {
     column: usize,
     parent: TableId,
-    parent_key: usize,
-    parent_tenant: usize,
 }
 
 impl Tenants<'_> {
@@ -77,7 +75,7 @@ impl Tenants<'_> {
     }
 
     /// The fix for a leak of `id`, if its table shows no tenant at all. Its rows can still belong
-    /// to one, through an ID that is no foreign key, or through a parent's parent.
+    /// to one, through an ID that is no foreign key.
     pub(super) fn unlinked_table(
         &self,
         usage: &TenantUse,
@@ -106,27 +104,37 @@ impl Tenants<'_> {
     }
 
     fn foreign_keys(&self, table: TableId) -> impl Iterator<Item = ForeignKey> {
-        let parents = self.parents.range((table, 0)..(table + 1, 0));
-        parents.filter_map(move |(&(_, column), &parent)| {
-            let key = ForeignKey {
-                column,
-                parent,
-                parent_key: *self.catalog.tables[parent].key.first()?,
-                parent_tenant: self.tenant_columns(parent).next()?,
-            };
-            (!self.is_tenant_column(table, column)).then_some(key)
+        let parents = self.parents_of(table);
+        parents.filter_map(move |(column, parent)| {
+            let has_key = !self.catalog.tables[parent].key.is_empty();
+            (has_key && self.has_tenant(parent) && !self.is_tenant_column(table, column))
+                .then_some(ForeignKey { column, parent })
         })
     }
 
     /// A condition that holds if `value` is the key of a parent in the caller's tenant.
     fn parent_test(&self, key: ForeignKey, value: &str) -> String {
-        let parent = &self.catalog.tables[key.parent];
-        let name = |column: usize| identifier(&parent.columns[column].name);
+        let tables = &self.catalog.tables;
+        let name = |table: TableId, column: usize| identifier(&tables[table].columns[column].name);
+        let key_of = |table: TableId| name(table, tables[table].key.first().copied().unwrap_or(0));
+        let mut table = key.parent;
+        let mut alias = "p".to_owned();
+        let mut from = format!("{} p", identifier(&tables[table].name));
+        while let Some(&(column, owner)) = self.owners.get(&table) {
+            let reference = format!("{alias}.{}", name(table, column));
+            alias.push('p');
+            table = owner;
+            let owner = identifier(&tables[table].name);
+            from += &format!(
+                " join {owner} {alias} on {alias}.{} = {reference}",
+                key_of(table)
+            );
+        }
+        let tenant = self.tenant_columns(table).next();
         format!(
-            "exists (select 1 from {} p where p.{} = {value} and p.{} = {})",
-            identifier(&parent.name),
-            name(key.parent_key),
-            name(key.parent_tenant),
+            "exists (select 1 from {from} where p.{} = {value} and {alias}.{} = {})",
+            key_of(key.parent),
+            name(table, tenant.expect("the owners lead to a tenant column")),
             claim_sql(self.claim)
         )
     }

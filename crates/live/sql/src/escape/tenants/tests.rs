@@ -20,6 +20,8 @@ const SCHEMA: &str = "
     create table labels (note integer, tag integer, primary key (note, tag));
     create table files (id integer primary key, note integer not null references notes,
         author text);
+    create table pages (id integer primary key, file integer not null references files);
+    create table marks (id integer primary key, tenant text, page integer references pages);
     create table links (id integer primary key, note integer references notes);
     create table tags (id integer primary key, tenant text);
     create table points (tenant text, sub text, total integer, primary key (tenant, sub));
@@ -350,4 +352,42 @@ async fn a_foreign_key_must_lead_to_the_tenant() {
         (format!("{delete} and {}", test("files.note")), USER, ""),
     ])
     .await;
+}
+
+#[tokio::test]
+async fn a_tenant_is_found_through_any_number_of_required_parents() {
+    let mark = "insert into marks (tenant, page) values (claims.tenant, :id)";
+    let guard = "exists (select 1 from pages p join files pp on pp.id = p.file join notes ppp on \
+                 ppp.id = pp.note where p.id = params.id and ppp.tenant = claims.tenant)";
+    let join = |join: &str| format!("select n.id from marks n join pages p on {join}");
+    assert_refusals(&[
+        (mark.to_owned(), USER, "pages"),
+        (mark.to_owned(), guard, ""),
+        (join("p.id = :id"), TENANT, "pages"),
+        (join("p.id = n.page"), TENANT, ""),
+        (
+            join("p.id = n.page join pages o on o.file = p.file"),
+            TENANT,
+            "",
+        ),
+    ])
+    .await;
+    let message = refusal_of(mark, USER).await;
+    assert!(message.contains(guard), "{message}");
+}
+
+#[tokio::test]
+async fn the_line_for_a_shared_table_opens_no_table_of_tenants() {
+    let sql = "select (select count(*) from notes n where n.country = c.id) from countries c";
+    let message = refusal_of(sql, USER).await;
+    assert!(message.ends_with(r#"= ["countries"]`"#), "{message}");
+}
+
+async fn refusal_of(sql: &str, policy: &str) -> String {
+    let fixture = Fixture::new(SCHEMA).await;
+    let other = plan(&fixture, "select id from notes n", TENANT, &[]).await;
+    let usage = plan(&fixture, sql, policy, &[]).await;
+    let uses = [&*other, &*usage];
+    let tenants = Tenants::find(&fixture.database, &fixture.catalog, "tenant", &uses);
+    tenants.await.unwrap().refusal(&usage).unwrap()
 }

@@ -4,11 +4,11 @@
 //! |---|---|
 //! | has a column that equals the tenant, or is under row security | owned |
 //! | has columns that equal a key of an owned row | owned |
-//! | shares a foreign key with a tied row, and their parent has a tenant column | owned |
+//! | shares a foreign key with a tied row, and their parent has a tenant | owned |
 //! | has a key that equals columns of tied rows, or `claims.sub` | referenced |
 //!
-//! A referenced row is owned if it has a tenant column. Otherwise tenants may share it, as they do
-//! a country, so the other rows that refer to it are not tied.
+//! A referenced row is owned if it or an ancestor has a tenant column. Otherwise tenants may share
+//! it, as they do a country, so the other rows that refer to it are not tied.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -113,14 +113,13 @@ impl<'a> Ties<'a> {
     /// The tie of a read, if it is stronger than the one that is known.
     fn stronger_tie(&self, id: ReadId) -> Option<Tie> {
         let read = self.usage.reads.get(&id)?;
-        let has_tenant_column = self.tenants.tenant_columns(read.table).next().is_some();
         let tie = match read.row {
             Row::Proposed => return None,
             _ if read.is_secured || self.has_value(id, &Operand::Tenant) => Tie::Owned,
             Row::Inserted => return None,
             Row::Existing if self.has_owned_parent(id) => Tie::Owned,
             Row::Existing if !self.is_referenced(id, read) => return None,
-            Row::Existing if has_tenant_column => Tie::Owned,
+            Row::Existing if self.tenants.has_tenant(read.table) => Tie::Owned,
             Row::Existing => Tie::Referenced,
         };
         (Some(&tie) > self.tied.get(&id)).then_some(tie)
@@ -132,11 +131,11 @@ impl<'a> Ties<'a> {
             let Read { table, row, .. } = self.usage.reads[&other];
             let is_shared = |column: &usize| self.has_value(id, &Operand::Column(other, *column));
             let mut keys = self.tenants.keys(table).iter();
-            let mut parents = self.tenants.parents.range((table, 0)..(table + 1, 0));
+            let mut parents = self.tenants.parents_of(table);
             tie == Tie::Owned && keys.any(|key| key.iter().all(is_shared))
                 || row == Row::Existing
-                    && parents.any(|((_, column), parent)| {
-                        is_shared(column) && self.tenants.tenant_columns(*parent).next().is_some()
+                    && parents.any(|(column, parent)| {
+                        is_shared(&column) && self.tenants.has_tenant(parent)
                     })
         })
     }
