@@ -230,7 +230,7 @@ def test_values_reach_the_client_with_their_types(app, node):
 
 def test_messages_and_options(tasks):
     plain, full = Log(tasks, ANN), Log(tasks, ANN, replica="full", columns='"id",title')
-    later = [Log(tasks, ANN, offset="now"), Log(tasks, ANN, log="changes_only")]
+    later = [Log(tasks, ANN, offset="now"), Log(tasks, ANN, log="changes_only", offset="now")]
     assert [it.ids() for it in [plain, full, *later]] == [[1, 2, 4], [1, 2, 4], [], []]
     headers = plain.response.headers
     assert "no-store" in headers["cache-control"] and "electric-cursor" not in headers
@@ -265,7 +265,7 @@ def test_messages_and_options(tasks):
 def test_a_subset_is_kept_up_to_date_or_refetched(tasks):
     log = Log(tasks, ANN, log="changes_only", offset="now")
     page = {"subset__order_by": "rank desc", "subset__limit": 2, "subset__offset": 1}
-    assert (log.ids(**page), log.changes(), log.ids(**page)) == ([4, 1], ["must-refetch"], [4, 1])
+    assert (log.ids(**page), log.changes(), log.ids(**page)) == ([4, 1], [], [4, 1])
     tasks.sql("insert into tasks (id, team) values (5, 1)")
     assert log.ids(subset__where="id > $1", subset__params='{"1":"4"}') == [5]
     before = dict(log.params)
@@ -276,6 +276,58 @@ def test_a_subset_is_kept_up_to_date_or_refetched(tasks):
     tasks.start()
     log.params = before
     assert log.changes() == ["must-refetch"]
+
+
+def test_first_subsets_that_overlap_miss_no_change_between_them(tasks):
+    first, second = (Log(tasks, ANN, log="changes_only", offset="now") for _ in range(2))
+    assert first.ids(subset__where="id = 1") == [1]
+    tasks.sql("update tasks set title = 'between' where id = 1")
+    assert second.ids(subset__where="id = 2") == [2]
+    assert second.changes() == ["update 1"]
+
+
+@pytest.mark.parametrize("has_subset", [False, True])
+def test_a_client_that_starts_again_with_its_rows_is_told_to_drop_them(tasks, has_subset):
+    log = Log(tasks, ANN, log="changes_only")
+    if has_subset:
+        log.read(subset__where="id = 1")
+    assert log.changes() == ["must-refetch"]
+    log.params["offset"] = "-1"
+    assert log.changes() == [], "after a 409, it has a handle and no rows"
+
+
+def test_an_on_demand_list_receives_only_its_rows(tasks, node):
+    tasks.sql("""with recursive n(i) as (select 10 union all select i + 1 from n where i < 20000)
+        insert into tasks (id, team, title, rank, done) select i, 1, 'a task', i, false from n""")
+    node.call("servers", tasks.url)
+    options = {"params": {"table": "tasks"}, "token": token(**ANN), "syncMode": "on-demand"}
+    node.call("collection", "list", options | {"query": "top"})
+    for title in ["loaded", "followed"]:
+        tasks.sql(f"update tasks set title = '{title}' where id = 20000")
+        node.expect("list", visible(tasks, "id > 19995"))
+    assert node.call("received_bytes") < 20_000
+
+
+def test_quick_lookups_keep_the_first_row_current(tasks, node):
+    node.call("servers", tasks.url)
+    options = {"params": {"table": "tasks"}, "token": token(**ANN), "syncMode": "on-demand"}
+    node.call("collection", "first", options | {"query": "first"})
+    node.expect("first", visible(tasks, "id = 1"))
+    tasks.sql("update tasks set title = 'later' where id = 1")
+    node.call("look_up", "first", list(range(2, 14)))
+    node.expect("first", visible(tasks, "id = 1"))
+    assert tasks.metric("shapes_refetches_total") == 0
+
+
+@pytest.mark.parametrize("app", ["postgres"], indirect=True)
+def test_an_array_with_another_delimiter_stays_text(app, node):
+    boxes = "{(2,2),(0,0);(9,9),(5,5)}"
+    app.sql("create table plans (id int primary key, rooms box[])")
+    app.sql(f"insert into plans values (1, '{boxes}')")
+    app.start('[entities.plan]\ntable = "plans"\ncolumns = ["id", "rooms"]\nshape = "true"')
+    node.call("servers", app.url)
+    node.call("shape", "plans", {"params": {"table": "plans"}})
+    node.expect("plans", [{"id": 1, "rooms": boxes}])
 
 
 @pytest.mark.parametrize("is_concurrent", [False, True])

@@ -14,12 +14,20 @@ let servers = [];
 let turn = 0;
 const clients = new Map();
 const statuses = [];
+let receivedBytes = 0;
 
 async function fetchClient(input, init) {
   const { pathname, search } = new URL(input);
   const response = await fetch(servers[turn++ % servers.length] + pathname + search, init);
   if (!response.ok) statuses.push(response.status);
-  return response;
+  if (!response.body) return response;
+  const counter = new TransformStream({
+    transform(chunk, controller) {
+      receivedBytes += chunk.length;
+      controller.enqueue(chunk);
+    },
+  });
+  return new Response(response.body.pipeThrough(counter), response);
 }
 
 function shapeOptions({ token, ...options }) {
@@ -36,6 +44,7 @@ function shapeOptions({ token, ...options }) {
 
 const QUERIES = {
   all: (rows) => rows,
+  first: (rows) => rows.where(({ t }) => db.eq(t.id, 1)),
   top: (rows) =>
     rows
       .where(({ t }) => db.and(db.eq(t.done, false), db.inArray(t.team, [1, 2])))
@@ -70,6 +79,16 @@ const commands = {
     clients.set(name, { collection, rows: () => live.toArray });
   },
 
+  /** Queries each ID as soon as the previous query is ready. */
+  async look_up(name, ids) {
+    const { collection } = clients.get(name);
+    for (const id of ids) {
+      const query = (q) => q.from({ t: collection }).where(({ t }) => db.eq(t.id, id));
+      await db.createLiveQueryCollection(query).preload();
+    }
+  },
+
+  received_bytes: () => receivedBytes,
   rows: (name) => clients.get(name).rows(),
   awaitTxId: (name, txid) => clients.get(name).collection.utils.awaitTxId(txid, 50_000),
   statuses: () => statuses,

@@ -14,6 +14,7 @@
 //! client that loads subsets also names its server (`handle`).
 
 mod clause;
+mod first_subsets;
 mod handle;
 mod horizon;
 pub mod limits;

@@ -3,7 +3,7 @@
 //! An offset is `LSN_COUNT`, or `LSN_COUNT_LOG` after a subset. An LSN is a [`Mark`] as one decimal
 //! number, with the stream's position in its upper 64 bits, so LSNs compare as positions do. The
 //! digest must be in that number, because an SSE client builds its next offset as
-//! `global_last_seen_lsn` + `_0`.
+//! `global_last_seen_lsn` + `_0`. The lowest byte of `LOG` counts subsets.
 
 use std::fmt;
 
@@ -28,6 +28,9 @@ pub(crate) struct Offset {
     /// Set if the client has taken subsets since `mark`, and so may have rows of any later state:
     /// the ID of the log that served them all, or 0 if there may be several.
     pub(crate) subset_log: Option<u64>,
+    /// Changes with each subset. Electric's client takes five requests at one offset for a loop,
+    /// and starts again.
+    pub(crate) subset_count: u8,
 }
 
 impl Offset {
@@ -36,7 +39,16 @@ impl Offset {
         mark: Mark { seq: 0, digest: 1 },
         completed: 0,
         subset_log: None,
+        subset_count: 0,
     };
+
+    pub(crate) const fn at(mark: Mark, completed: u64) -> Self {
+        Self {
+            mark,
+            completed,
+            ..Self::REFETCH
+        }
+    }
 }
 
 impl Start {
@@ -45,7 +57,7 @@ impl Start {
             ["-1"] => return Some(Self::Beginning),
             ["now"] => return Some(Self::Now),
             [lsn, completed] => (lsn, completed, None),
-            [lsn, completed, log] => (lsn, completed, Some(log.parse().ok()?)),
+            [lsn, completed, log] => (lsn, completed, Some(log.parse::<u64>().ok()?)),
             _ => return None,
         };
         let lsn: u128 = lsn.parse().ok()?;
@@ -53,7 +65,8 @@ impl Start {
         Some(Self::At(Offset {
             mark: Mark { seq, digest },
             completed: completed.parse().ok()?,
-            subset_log,
+            subset_log: subset_log.map(|log| log & !0xff),
+            subset_count: subset_log.unwrap_or(0) as u8,
         }))
     }
 }
@@ -65,7 +78,8 @@ impl fmt::Display for Start {
             Self::Now => f.write_str("now"),
             Self::At(offset) => {
                 write!(f, "{}_{}", lsn(offset.mark), offset.completed)?;
-                offset.subset_log.map_or(Ok(()), |it| write!(f, "_{it}"))
+                let write_log = |log| write!(f, "_{}", log | u64::from(offset.subset_count));
+                offset.subset_log.map_or(Ok(()), write_log)
             }
         }
     }

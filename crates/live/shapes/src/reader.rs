@@ -80,10 +80,10 @@ impl Reader {
             start => start == Start::Now,
         };
         if is_from_now {
-            self.position = Start::At(Offset {
-                mark: self.mark()?,
-                completed: horizon.as_ref().map_or(0, Horizon::completed),
-                subset_log: None,
+            let completed = horizon.as_ref().map_or(0, Horizon::completed);
+            self.position = Start::At(match self.may_have_rows() {
+                true => Offset::REFETCH,
+                false => Offset::at(self.mark()?, completed),
             });
         }
         // An offset with subsets is harder to resume, so it is replaced at once.
@@ -193,11 +193,7 @@ impl Reader {
         }
         batch.rows = rows;
         if has_rows || is_sent {
-            self.position = Start::At(Offset {
-                mark,
-                completed,
-                subset_log: None,
-            });
+            self.position = Start::At(Offset::at(mark, completed));
         }
         Ok((batch, has_rows))
     }
@@ -205,11 +201,12 @@ impl Reader {
     /// The database chooses the keys. The values come from the log, so that the subset is part of
     /// a state that the log passes through, and replaying the log onto it is harmless.
     async fn subset(&mut self, subset: &Subset) -> Result<Batch, Fault> {
+        let position = self.position_after_subset()?;
         let (rows, horizon) = match self.subset_by_keys(subset).await? {
             Some(found) => found,
             None => self.subset_by_comparison(subset).await?,
         };
-        self.position = self.position_after_subset();
+        self.position = position;
         let (mut batch, mut metadata) = (self.idle(), horizon.to_json());
         // Until this LSN, the client would skip changes that the snapshot includes. It needs all.
         metadata["database_lsn"] = "0".into();
@@ -296,19 +293,30 @@ impl Reader {
 
     /// A client may request several subsets at once, and keeps only the offset of the response that
     /// arrives last. That offset must therefore be safe for subsets that this server never saw.
-    fn position_after_subset(&self) -> Start {
-        match self.position {
-            Start::At(mut offset) => {
-                let own = self.shape.log_id;
-                let is_only =
-                    self.handle.is_exclusive() && offset.subset_log.is_none_or(|it| it == own);
-                offset.subset_log = Some(if is_only { own } else { 0 });
-                Start::At(offset)
-            }
-            Start::Beginning if !self.request.is_changes_only => Start::Beginning,
+    /// Call it before the subset is read.
+    fn position_after_subset(&self) -> Result<Start, Fault> {
+        let mut offset = match self.position {
+            Start::At(offset) => offset,
+            Start::Beginning if !self.request.is_changes_only => return Ok(Start::Beginning),
             // No offset is known to precede all of the client's subsets.
-            Start::Beginning | Start::Now => Start::At(Offset::REFETCH),
-        }
+            _ if self.may_have_rows() || !self.handle.is_exclusive() => Offset::REFETCH,
+            Start::Beginning | Start::Now => {
+                let mark = self.mark()?;
+                let mut first_subsets = lock(&self.shape.first_subsets);
+                Offset::at(first_subsets.begin(mark, Instant::now()), 0)
+            }
+        };
+        let own = self.shape.log_id;
+        let is_only = self.handle.is_exclusive() && offset.subset_log.is_none_or(|it| it == own);
+        offset.subset_log = Some(if is_only { own } else { 0 });
+        offset.subset_count = offset.subset_count.wrapping_add(1);
+        Ok(Start::At(offset))
+    }
+
+    /// Electric's client can return to the beginning, without a handle, and keep its rows. After a
+    /// 409 it drops them, and has a handle.
+    fn may_have_rows(&self) -> bool {
+        self.position == Start::Beginning && self.request.handle.is_none()
     }
 
     /// True if a row with one of `keys` may have changed since `mark`.

@@ -16,6 +16,7 @@ use tokio::sync::OnceCell;
 use wire::ContentHash;
 
 use crate::clause::Name;
+use crate::first_subsets::FirstSubsets;
 use crate::handle::Handle;
 use crate::horizon::Horizons;
 use crate::limits::SHAPE_LINGER;
@@ -53,8 +54,9 @@ pub(crate) struct Shared {
 #[derive(Debug)]
 pub(crate) struct Shape {
     live: OnceCell<Arc<LiveRows>>,
-    /// Identifies this log among those of all servers and runs. Never 0.
+    /// Identifies this log among those of all servers and runs. Its lowest byte is 0, but not the next.
     pub(crate) log_id: u64,
+    pub(crate) first_subsets: Mutex<FirstSubsets>,
     pub(crate) layout: Arc<Layout>,
     pub(crate) used_at: Mutex<Instant>,
 }
@@ -185,7 +187,8 @@ impl Shared {
             }
             let shape = Arc::new(Shape {
                 live: OnceCell::new(),
-                log_id: RandomState::new().hash_one(()) | 1,
+                log_id: RandomState::new().hash_one(()) << 9 | 0x100,
+                first_subsets: Mutex::default(),
                 layout: Arc::new(Layout::new(definition.table.table(), &definition.columns)),
                 used_at: Mutex::new(Instant::now()),
             });

@@ -6,13 +6,16 @@ use database::{Column, Dialect, Table, Type, Value};
 use serde::de::IgnoredAny;
 use serde_json::{Map, json};
 
+/// Their arrays have another delimiter than the comma at which clients split, and so stay text.
+const TYPES_WITHOUT_COMMAS: [&str; 3] = ["box", "geography", "geometry"];
+
 /// The `electric-schema` header: JSON in ASCII.
 pub(crate) fn schema(table: &Table, columns: &[usize], dialect: Dialect) -> String {
     let describe = |index: &usize| {
         let column = &table.columns[*index];
         let mut info = json!({"type": type_name(column, dialect)});
         let is_dynamic_bigint = dialect.has_dynamic_types() && is_bigint(column);
-        if column.kind == Type::Array {
+        if column.kind == Type::Array && !TYPES_WITHOUT_COMMAS.contains(&&*column.type_name) {
             info["dims"] = 1.into();
         } else if !column.is_nullable && !is_dynamic_bigint {
             // The client would apply it to the elements of an array too.
