@@ -316,6 +316,26 @@ def test_a_protected_note_gets_no_public_conflict_copy(tmp_path: Path, transport
         assert found["matches"] == []
 
 
+def test_a_switch_of_branches_makes_no_conflict_copy(node: Node) -> None:
+    mirror = Mirror(node, "branches", "--write-back")
+    write_files(mirror.folder, {"tea.md": b"Start"})
+
+    def git(arguments: str) -> None:
+        identity = ["-c", "user.name=test", "-c", "user.email=test@localhost"]
+        command = ["git", *identity, *arguments.split()]
+        subprocess.run(command, cwd=mirror.folder, check=True, capture_output=True)
+
+    for arguments in ["init -b main", "add .", "commit -m start", "switch -c agent"]:
+        git(arguments)
+    with mirror.running():
+        assert mirror.append("tea.md", "oolong")
+        mirror.expect("written\t/branches/tea.md")
+        git("commit -am append")
+        git("switch main")
+        mirror.expect("updated\t/branches/tea.md")
+    assert mirror.documents() == {"tea.md": "Start"}
+
+
 def test_a_file_is_not_replaced_if_retention_keeps_one_version(tmp_path: Path) -> None:
     node = Node(tmp_path)
     (tmp_path / "tidings.toml").write_text('[[documents.retention]]\npath = "/"\nmax_versions = 1')

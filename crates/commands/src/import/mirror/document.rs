@@ -9,12 +9,14 @@ use std::path::{Path, PathBuf};
 
 use client::{Client, Document, Draft, Error, Which};
 use tokio::sync::Mutex;
+use tokio::task::spawn_blocking;
 use wire::attachment::is_attachment;
 use wire::limits::BODY_LEN_MAX;
 use wire::{ContentHash, DocPath, Metadata, Status};
 
 use super::conflict::{Action, Ancestry, Policy, copy_path};
 use super::folder::mount_depth;
+use super::git;
 use super::marker::{Marker, ShortHash};
 use super::plan::{Job, Remote, Synced};
 use super::stale::undoes_change;
@@ -317,7 +319,8 @@ impl Syncer {
         Ok(false)
     }
 
-    /// Publishes `document` as a conflict copy. Returns an outcome if it must not be copied.
+    /// Publishes `document` as a conflict copy. Git's own copy is enough. Returns an outcome if it
+    /// must not be copied.
     async fn keep_copy(&self, job: &Job, document: &Document) -> Result<Option<Outcome>, Error> {
         let refuse = |cause: &str| {
             Ok(Some(Outcome::Refused(format!(
@@ -326,6 +329,11 @@ impl Syncer {
                  it again"
             ))))
         };
+        let (file, text) = (job.file.clone(), document.body.clone());
+        let is_committed = spawn_blocking(move || git::is_committed(&file, &text));
+        if is_committed.await.unwrap_or(false) {
+            return Ok(None);
+        }
         let Some(path) = copy_path(&job.path, document) else {
             return refuse("its path would be too long");
         };
@@ -381,7 +389,7 @@ impl Syncer {
         let root = self.root.clone();
         let file = job.file.clone();
         let body = document.body.clone();
-        let written = tokio::task::spawn_blocking(move || match replaced {
+        let written = spawn_blocking(move || match replaced {
             Some(hash) => write_back::replace(&file, hash, &body),
             None => write_back::create(&root, &file, &body),
         });

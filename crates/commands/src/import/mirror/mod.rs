@@ -13,6 +13,7 @@ mod conflict;
 mod document;
 mod events;
 mod folder;
+mod git;
 mod marker;
 mod plan;
 mod stale;
