@@ -95,6 +95,8 @@ class Tab:
 class Application(ThreadingHTTPServer):
     """Signs at `/BACKEND/USER/channel` and `/BACKEND/USER/user`, and takes webhooks at `/hook`."""
 
+    request_queue_size = 128
+
     def __init__(self, node_driver: Driver) -> None:
         super().__init__(("127.0.0.1", 0), Handler)
         self.url = f"http://127.0.0.1:{self.server_port}"
@@ -116,6 +118,8 @@ class Application(ThreadingHTTPServer):
         if subject == "user":
             return backend.authenticate_user(form["socket_id"], {"id": user})
         channel = form["channel_name"]
+        if channel == "private-forged":
+            channel = "private-other"
         member = {"user_id": user, "user_info": {"name": user}}
         is_presence = channel.startswith("presence-")
         return backend.authenticate(channel, form["socket_id"], member if is_presence else None)
@@ -135,6 +139,9 @@ class Application(ThreadingHTTPServer):
         if any(event["channel"] == self.failing_channel for event in message["events"]):
             self.failures += 1
             return 503
+        # As PHP's library does with an encryption key.
+        if any(event["channel"].startswith("private-encrypted-php") for event in message["events"]):
+            return 500
         self.accepted.setdefault(headers["webhook-id"], message["events"])
         return 200
 

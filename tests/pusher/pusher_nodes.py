@@ -48,7 +48,7 @@ class Node(App):
             "pusher.blog": BLOG._asdict() | {"client_events": True, "client_events_per_second": 1},
             "channels.news": {"policy": "true", "publish": "true", "events": ["said"]},
             "limits.web": {"rate_per_second": 0, "frames_per_second": 0},
-            "serve": {"path_prefix": "/realtime"},
+            "serve": {"path_prefix": "/apps/realtime"},
             "bus": bus or {},
         }
 
@@ -152,7 +152,10 @@ class Socket:
         elif channel.startswith(("private-", "presence-")):
             data["auth"] = self.auth(channel)
         self.send("pusher:subscribe", data | (changes or {}))
-        return self.receive()
+        reply = self.receive()
+        if reply["event"] == "pusher:subscription_error":
+            assert self.receive()["event"] == "pusher:error"
+        return reply
 
     def subscribe(self, channel: str, user: str | None = None) -> Socket:
         reply = self.try_subscribe(channel, user and json.dumps({"user_id": user}))

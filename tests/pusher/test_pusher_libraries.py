@@ -164,3 +164,36 @@ def test_a_backend_reads_the_state_of_all_nodes(nodes, backend, connect, name):
 
     backend.trigger(cached, SHIPPED, ORDER)
     assert json.loads(backend.channel_info(cached, ["cache"])["cache"]["data"]) == ORDER
+
+
+@every_library
+def test_a_refused_subscription_reaches_the_error_handler(node, open_tab):
+    with node.refusing("signature"):
+        tab = open_tab(node)
+        tab.call("subscribe", "private-forged")
+        [error] = tab.until(lambda view: view["errors"])
+    assert "private-forged" in error and "pusher.shop.secret" in error
+    tab.subscribe("private-orders")
+
+
+@pytest.mark.parametrize(("client_library", "server_library"), [("java", "python")])
+def test_a_mobile_client_has_more_than_64_channels(node, open_tab):
+    tab = open_tab(node)
+    for number in range(70):
+        tab.call("subscribe", f"row-{number}")
+    tab.until(lambda view: len(view["subscribed"]) == 70)
+
+
+@pytest.mark.parametrize(("client_library", "server_library"), [("pusher-js", "python")])
+def test_paging_through_rows_keeps_exactly_their_channels(running, open_tab):
+    pages = [[f"private-row-{page}-{row}" for row in range(60)] for page in range(12)]
+    with running(tables={"limits.web": {}}) as (node, _):
+        tab = open_tab(node)
+        for previous, page in zip([[], *pages], pages, strict=False):
+            for channel in previous:
+                tab.call("unsubscribe", channel)
+            for channel in page:
+                tab.call("subscribe", channel)
+            tab.until(lambda view, page=page: view["subscribed"].keys() >= set(page))
+        assert node.request("/channels").json()["channels"].keys() == set(pages[-1])
+        assert tab.call("view")["errors"] == []

@@ -1,9 +1,12 @@
 """What the server refuses and keeps apart, as a client without a library sees it."""
 
 import json
+from contextlib import suppress
 
 import pytest
 from pusher_nodes import BLOG, REFUSED, SHOP, SUBSCRIBED
+from waiting import wait_for
+from websockets.exceptions import ConnectionClosed
 
 FORGED = SHOP._replace(secret="a guess")
 EVENT = {"name": "said", "channel": "orders", "data": "refused"}
@@ -22,7 +25,6 @@ def table(columns, rows):
         "version is no number": (SHOP, "protocol=seven", 4006, "version"),
         "old version": (SHOP, "protocol=4", 4007, "version"),
         "future version": (SHOP, "protocol=8", 4007, "version"),
-        "no version": (SHOP, "client=js", 4008, "version"),
     },
 )
 def test_a_refused_connection_gets_an_error_and_a_close(node, connect, app, query, code, cause):
@@ -32,9 +34,9 @@ def test_a_refused_connection_gets_an_error_and_a_close(node, connect, app, quer
         assert socket.until_closed() == ([], code)
 
 
-@pytest.mark.parametrize("version", [5, 6, 7])
-def test_a_page_of_any_origin_connects(node, connect, version):
-    socket = connect(node, query=f"protocol={version}", origin="https://elsewhere.example")
+@pytest.mark.parametrize("query", ["protocol=5", "protocol=6", "protocol=7", ""])
+def test_a_page_of_any_origin_connects(node, connect, query):
+    socket = connect(node, query=query, origin="https://elsewhere.example")
     assert json.loads(socket.greeting["data"]) == {"socket_id": socket.id, "activity_timeout": 30}
     socket.subscribe("private-orders").subscribe("n" * 200)
 
@@ -92,10 +94,10 @@ def test_a_signature_is_valid_for_one_socket_of_one_application(node, connect):
         assert json.loads(reply["data"])["status"] == 401
 
 
-def test_a_socket_has_at_most_64_channels(node, connect):
+def test_a_socket_has_at_most_1000_channels(node, connect):
     socket = connect(node)
-    for number in range(64):
-        socket.subscribe(f"channel-{number}")
+    for number in range(1000):
+        socket.subscribe(f"private-{number}")
     with node.refusing("limit"):
         assert json.loads(socket.try_subscribe("another")["data"])["status"] == 429
 
@@ -162,6 +164,88 @@ def test_client_events_above_the_rate_get_4301(node, connect):
         socket.send("client-a", {}, channel="private-a")
     assert socket.receive()["data"]["code"] == 4301
     node.until_logged("rate")
+
+
+SLOW_FRAMES = {"limits.web": {"frames_per_second": 20, "frames_burst": 2}}
+
+
+def test_frames_above_the_rate_wait_for_their_turn(running, connect):
+    with running(tables=SLOW_FRAMES) as (node, _):
+        socket = connect(node)
+        for number in range(40):
+            socket.send("pusher:subscribe", {"channel": f"row-{number}"})
+            socket.send("pusher:unsubscribe", {"channel": f"row-{number - 1}"})
+        socket.send("pusher:ping", {})
+        replies = [socket.receive() for _ in range(41)]
+        assert [reply["event"] for reply in replies] == [SUBSCRIBED] * 40 + ["pusher:pong"]
+        assert node.request("/channels").json() == {"channels": {"row-39": {}}}
+
+
+def test_a_socket_is_closed_in_place_of_losing_a_frame(running, connect):
+    with running(tables=SLOW_FRAMES) as (node, _):
+        node.expected_warnings.append(REFUSED)
+        socket = connect(node)
+        with suppress(ConnectionClosed):
+            for _ in range(100):
+                socket.send("pusher:unsubscribe", {"channel": "a", "padding": "x" * 50_000})
+        assert socket.until_closed() == ([], 4100)
+
+
+def test_terminating_a_user_closes_their_presence_sockets(nodes, connect, name):
+    channel = f"presence-{name}"
+    ada = connect(nodes[1]).subscribe(f"private-{name}").subscribe(channel, name)
+    namesake = connect(nodes[1], BLOG).subscribe(channel, name)
+    nodes[0].request(f"/users/{name}/terminate_connections", {}).raise_for_status()
+    nodes[0].trigger(f"private-{name}", "too late")
+    events, code = ada.until_closed()
+    assert code == 4009 and "too late" not in str(events)
+    namesake.assert_open()
+
+
+@pytest.mark.parametrize("is_same_socket", [True, False])
+def test_a_user_who_returns_with_other_info_leaves_and_joins(nodes, connect, name, is_same_socket):
+    channel = f"presence-{name}"
+    bob = connect(nodes[1]).subscribe(channel, "bob")
+    wait_for(lambda: nodes[0].users(channel) == ["bob"])
+    ada, other = connect(nodes[0]), connect(nodes[0])
+    ada.try_subscribe(channel, member(user_info="old"))
+    assert bob.receive()["event"] == "pusher_internal:member_added"
+    ada.send("pusher:unsubscribe", {"channel": channel})
+    ada.send("pusher:ping", {})
+    while ada.receive()["event"] != "pusher:pong":
+        pass
+    (ada if is_same_socket else other).try_subscribe(channel, member(user_info="new"))
+    assert bob.receive()["event"] == "pusher_internal:member_removed"
+    assert json.loads(bob.receive()["data"]) == {"user_id": "ada", "user_info": "new"}
+
+
+def test_a_member_is_announced_before_their_first_event(nodes, connect, name):
+    channel = f"presence-{name}"
+    bob = connect(nodes[1]).subscribe(channel, "bob")
+    for number in range(5):
+        connect(nodes[0]).subscribe(channel, str(number)).send("client-hi", {}, channel=channel)
+        events = [bob.receive()["event"], bob.receive()["event"]]
+        assert events == ["pusher_internal:member_added", "client-hi"]
+
+
+def test_a_client_event_can_end_in_half_an_emoji(nodes, connect, name):
+    sender, listener = (connect(node).subscribe(f"private-{name}") for node in nodes)
+    sender.send("client-typing", {"text": "a\ud83c"}, channel=f"private-{name}")
+    assert listener.receive()["data"] == {"text": "a\ud83c"}
+
+
+def test_data_bytes_alone_limits_an_event(running, is_cluster, connect, monkeypatch):
+    monkeypatch.setenv("TIDINGS_PUSHER_SHOP_DATA_BYTES", "1MiB")
+    data = "é" * (1 << 19)
+    with running(is_cluster) as (near, far):
+        for channel in ["orders", "cache-orders"]:
+            socket = connect(far, max_size=None).subscribe(channel)
+            near.trigger(channel, data)
+            while (event := socket.receive())["event"] != "said":
+                pass
+            assert event["data"] == data
+        with near.refusing("size"):
+            assert near.request("/events", EVENT | {"data": data + "x"}).status_code == 413
 
 
 def batch(*events):
@@ -261,7 +345,7 @@ def test_php_escapes_the_commas_that_it_signed_plainly(node):
 
 def test_php_does_not_sign_the_prefix_of_its_path(node):
     signed = node.request("/channels", filter_by_prefix="unused").url
-    response = node.http.get(signed.copy_with(path=f"/realtime{signed.path}"))
+    response = node.http.get(signed.copy_with(path=f"/apps/realtime{signed.path}"))
     assert response.json() == {"channels": {}}
 
 

@@ -115,3 +115,16 @@ def test_a_rejected_event_becomes_a_gap(running, application, connect, name, mon
         events = application.webhooks(channel, until="client_event")
     assert [event.get("event") for event in events[:2]] == [None, "client-last"]
     assert [headers["authorization"] for headers in application.gaps] == ["Bearer abc"] * 2
+
+
+def test_an_event_of_an_encrypted_channel_does_not_hold_up_the_others(
+    running, application, connect, name, monkeypatch
+):
+    monkeypatch.setattr(application, "gaps", [])
+    with running() as (node, _):
+        node.expected_warnings += [FAILING, "a gap replaces", LOST_EVENTS]
+        socket = connect(node).subscribe(f"private-{name}").subscribe("private-encrypted-php")
+        socket.subscribe(f"presence-{name}", "ada")
+        application.webhooks(f"private-{name}", until="channel_occupied")
+        application.webhooks(f"presence-{name}", until="member_added")
+        wait_for(lambda: application.gaps)

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use gate::Sender;
 use hyper::{Method, StatusCode};
 use idempotency::ScopedKey;
-use pusher::{BODY_BYTES_MAX, Backend, DATA_BYTES_MAX, Pusher, Refusal, SignedRequest, Trigger};
+use pusher::{Backend, Pusher, Refusal, SignedRequest, Trigger};
 use quota::Account;
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -158,9 +158,16 @@ fn open_socket(call: &Call) -> Result<Answer, Fault> {
 
 /// Verifies the signature before the body is read. Only a valid one gets a backend's rate limit.
 fn authenticate(call: &Call) -> Result<Backend, Fault> {
+    let path = call.head.uri.path();
     let request = SignedRequest {
         method: call.head.method.as_str(),
-        path: call.head.uri.path(),
+        path,
+        unprefixed_path: call
+            .context
+            .deployment
+            .path_prefix
+            .strip(path)
+            .unwrap_or(path),
         app_id: Some(call.param("id")).filter(|id| !id.is_empty()),
         query: &call.query,
     };
@@ -174,7 +181,7 @@ fn authenticate(call: &Call) -> Result<Backend, Fault> {
 
 async fn receive_signed(call: &mut Call) -> Result<(Backend, Bytes), Fault> {
     let backend = authenticate(call)?;
-    let body = upload::receive(call, BODY_BYTES_MAX).await?.bytes;
+    let body = upload::receive(call, backend.body_bytes_max()).await?.bytes;
     backend.verify_body(&body)?;
     Ok((backend, body))
 }
@@ -259,7 +266,9 @@ async fn publish_with_token(mut call: Call) -> Result<Answer, Fault> {
     let access = call.context.access();
     let backend =
         pusher(&call)?.authorize_publisher(call.param("app"), &call.principal, &access)?;
-    let body = upload::receive(&mut call, 2 * DATA_BYTES_MAX).await?.bytes;
+    let body = upload::receive(&mut call, backend.body_bytes_max())
+        .await?
+        .bytes;
     let request: PusherEvent = parse_body(&body)?;
     let data = request.data.as_deref().unwrap_or(RawValue::NULL);
     let triggers = [backend.json_trigger(call.param("channel"), &request.event, data)?];

@@ -4,6 +4,7 @@ import com.google.gson.*;
 import com.pusher.client.Pusher;
 import com.pusher.client.PusherOptions;
 import com.pusher.client.channel.*;
+import com.pusher.client.connection.*;
 import com.pusher.client.util.*;
 import java.util.*;
 import java.util.concurrent.*;
@@ -44,7 +45,10 @@ public class Driver {
   }
 }
 
-class Tab implements PresenceChannelEventListener, PrivateEncryptedChannelEventListener {
+class Tab
+    implements ConnectionEventListener,
+        PresenceChannelEventListener,
+        PrivateEncryptedChannelEventListener {
   static final String[] EVENTS = {
     "App\\Events\\OrderShipped", "client-typing", "pusher:cache_miss"
   };
@@ -52,6 +56,7 @@ class Tab implements PresenceChannelEventListener, PrivateEncryptedChannelEventL
   final Pusher pusher;
   final Map<String, List<JsonElement>> subscribed = new ConcurrentHashMap<>();
   final List<List<Object>> events = new CopyOnWriteArrayList<>();
+  final List<String> errors = new CopyOnWriteArrayList<>();
 
   Tab(String key, int port, String backendUrl) {
     var options = new PusherOptions().setHost("127.0.0.1").setWsPort(port).setUseTLS(false);
@@ -59,7 +64,7 @@ class Tab implements PresenceChannelEventListener, PrivateEncryptedChannelEventL
     options.setUserAuthenticator(new HttpUserAuthenticator(backendUrl + "/user"));
     pusher = new Pusher(key, options);
     pusher.user().bindGlobal(event -> see("user", event.getEventName(), event.getData()));
-    pusher.connect();
+    pusher.connect(this, ConnectionState.ALL);
   }
 
   void subscribe(String channel) {
@@ -82,6 +87,7 @@ class Tab implements PresenceChannelEventListener, PrivateEncryptedChannelEventL
 
   Map<String, Object> view() {
     var view = new HashMap<String, Object>(Map.of("subscribed", subscribed, "events", events));
+    view.put("errors", errors);
     view.put("socket_id", pusher.getConnection().getSocketId());
     view.put("state", pusher.getConnection().getState().name().toLowerCase(Locale.ROOT));
     view.put("user", pusher.user().userId());
@@ -90,6 +96,12 @@ class Tab implements PresenceChannelEventListener, PrivateEncryptedChannelEventL
 
   void see(String channel, String event, String data) {
     events.add(List.of(channel, event, JsonParser.parseString(data)));
+  }
+
+  public void onConnectionStateChange(ConnectionStateChange change) {}
+
+  public void onError(String message, String code, Exception cause) {
+    errors.add(message);
   }
 
   public void onEvent(PusherEvent event) {

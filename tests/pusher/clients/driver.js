@@ -94,7 +94,8 @@ const commands = {
       channelAuthorization: { endpoint: `${backendUrl}/channel` },
       userAuthentication: { endpoint: `${backendUrl}/user`, headers: {} },
     });
-    const tab = { ...client, subscribed: {}, events: [] };
+    const tab = { ...client, subscribed: {}, events: [], errors: [] };
+    tab.pusher.connection.bind("error", ({ data }) => tab.errors.push(data?.message));
     tab.pusher.user.bind_global((event, data) => tab.events.push(["user", event, data]));
     return tabs.push(tab) - 1;
   },
@@ -111,9 +112,9 @@ const commands = {
   sign_in: (index) => tabs[index].pusher.signin(),
   disconnect: (index) => tabs[index].pusher.disconnect(),
   view(index) {
-    const { pusher, subscribed, events } = tabs[index];
+    const { pusher, subscribed, events, errors } = tabs[index];
     const { socket_id, state } = pusher.connection;
-    return { socket_id, state, user: pusher.user.user_data?.id, subscribed, events };
+    return { socket_id, state, user: pusher.user.user_data?.id, subscribed, events, errors };
   },
   async backend(options, method, parameters) {
     const backend = new Backend({ ...options, host: "127.0.0.1", useTLS: false });

@@ -42,6 +42,8 @@ pub struct Authorized {
     pub client_id: Arc<str>,
     /// Its user, if it has one.
     pub user: Option<Arc<str>>,
+    /// The tenant in which a disconnect finds that user.
+    pub tenant: Option<Arc<str>>,
     /// What the roster shows about it.
     pub meta: Option<Payload>,
     /// True to count it against the topic limit of its user, or else of its address. Only then does
@@ -65,7 +67,7 @@ impl ChannelSource {
         let topic = reservation.topic().clone();
         let registration = request
             .is_registered
-            .then(|| Registration::unowned(&connection, &topic));
+            .then(|| Registration::unowned(&connection, &topic).in_tenant(request.tenant));
         if let Some(registration) = &registration {
             registration.update(request.user.clone(), access)?;
         }

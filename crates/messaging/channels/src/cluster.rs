@@ -130,8 +130,15 @@ impl Cluster {
     }
 
     /// Broadcasts `events`. The request gets a reply when they have come back to this node.
-    pub(crate) fn publish(&self, events: Vec<NewEvent>) -> Result<Replies, Fault> {
+    pub(crate) fn publish(&self, hub: &Hub, events: Vec<NewEvent>) -> Result<Replies, Fault> {
         let mut state = self.lock();
+        // A client looks up the sender of an event among the members.
+        if events
+            .iter()
+            .any(|event| event.topic.declaration().has_incremental_presence())
+        {
+            self.send_members(&mut state, hub);
+        }
         let (request, replies) = state.request([self.node.clone()].into(), NODE_REQUEST_TIMEOUT);
         let events = events.into_iter().map(EventJson::new);
         let mut chunks = chunks(events, EventJson::size).into_iter().peekable();

@@ -5,7 +5,6 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::value::RawValue;
 
@@ -172,7 +171,7 @@ struct MemberState {
     subscriptions: Option<usize>,
 }
 
-/// A payload that is embedded unchanged, and validated when it is decoded.
+/// A payload that is embedded unchanged. The node that published it has checked its bounds.
 struct Data(Payload);
 
 pub(crate) fn encode(
@@ -320,7 +319,6 @@ impl Serialize for Data {
 impl<'de> Deserialize<'de> for Data {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let json = <&RawValue>::deserialize(deserializer)?;
-        let payload = Payload::parse(json.get().as_bytes());
-        payload.map(Self).map_err(D::Error::custom)
+        Ok(Self(Payload::unchecked(json)))
     }
 }

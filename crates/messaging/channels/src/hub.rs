@@ -11,6 +11,7 @@ use std::fmt;
 use std::slice;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
+use std::time::Duration;
 
 use auth::Claims;
 use feed::{Feed, Outlet};
@@ -380,7 +381,11 @@ impl Hub {
 
     /// Announces the news of `topic`, if it is time.
     pub(crate) fn announce(&self, rooms: &mut Rooms, topic: &Topic, now: Now) {
-        rooms.announce(topic, now.elapsed, |delta: Delta| {
+        self.announce_at(rooms, topic, now.elapsed);
+    }
+
+    pub(crate) fn announce_at(&self, rooms: &mut Rooms, topic: &Topic, elapsed: Duration) {
+        rooms.announce(topic, elapsed, |delta: Delta| {
             self.counters().deltas.add(1);
             let (cursor, _) = self.timeline().publish(topic, Content::Presence(delta));
             cursor.seq

@@ -10,6 +10,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use serde::de::{DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
+use serde_json::value::RawValue;
 use thiserror::Error;
 
 use crate::limits::{META_LEN_MAX, PAYLOAD_DEPTH_MAX, PAYLOAD_LEN_MAX, PAYLOAD_VALUES_MAX};
@@ -41,6 +42,11 @@ impl Payload {
             (Err(_), Some(bound)) => Err(bound),
             (Err(_), None) => Err(PayloadError::Malformed),
         }
+    }
+
+    /// Takes `json` without the bounds, for a protocol that has its own.
+    pub fn unchecked(json: &RawValue) -> Self {
+        Self(without_space(json.get()))
     }
 
     /// Takes `json` if it is a value that a member may say about itself.

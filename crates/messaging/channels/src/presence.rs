@@ -136,12 +136,25 @@ impl Presence {
     }
 
     /// Announces the news: each delta is given to `publish`, which says where it was published.
-    pub(crate) fn announce(&mut self, elapsed: Duration, mut publish: impl FnMut(Delta) -> Seq) {
+    /// If `is_incremental`, a user who has returned with another `meta` leaves and joins.
+    pub(crate) fn announce(
+        &mut self,
+        elapsed: Duration,
+        is_incremental: bool,
+        mut publish: impl FnMut(Delta) -> Seq,
+    ) {
         let mut transitions = self.settle_all();
+        let mut steps = Vec::new();
+        if is_incremental {
+            steps.push((Movement::Leave, self.users.split_returns(&mut transitions)));
+        }
         // Joins come first, so that a user who changes sockets never appears to be away.
         for movement in [Movement::Join, Movement::Update, Movement::Leave] {
             let alike = transitions.extract_if(.., |change| change.movement() == movement);
-            for chunk in Vec::from_iter(alike).chunks(DELTA_MEMBERS_MAX) {
+            steps.push((movement, alike.collect()));
+        }
+        for (movement, alike) in steps {
+            for chunk in alike.chunks(DELTA_MEMBERS_MAX) {
                 self.as_of = publish(Delta {
                     movement,
                     members: chunk.iter().filter_map(Transition::latest).collect(),

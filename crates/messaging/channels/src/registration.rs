@@ -15,6 +15,8 @@ pub(crate) struct Registration {
     connection: Arc<Connection>,
     topic: Topic,
     client: Option<Arc<str>>,
+    /// Takes the place of the principal's.
+    tenant: Option<Arc<str>>,
     owner: Mutex<Option<Owner>>,
 }
 
@@ -25,8 +27,14 @@ impl Registration {
             connection: connection.clone(),
             topic: topic.clone(),
             client: None,
+            tenant: None,
             owner: Mutex::new(None),
         }
+    }
+
+    pub(crate) fn in_tenant(mut self, tenant: Option<Arc<str>>) -> Self {
+        self.tenant = tenant;
+        self
     }
 
     pub(crate) fn new(
@@ -61,9 +69,10 @@ impl Registration {
     pub(crate) fn update(&self, named: Option<Arc<str>>, access: &Access) -> Result<(), Fault> {
         let (hub, principal) = (&self.connection.source.hub, self.connection.principal());
         let grant = Grant::of_token(&principal, self.topic.declaration().name(), access);
+        let own_tenant = || principal.claims.identity().tenant.map(Arc::from);
         let owner = match hub.user(&principal.claims).or(named) {
             _ if grant > Grant::None => Owner::Backend,
-            Some(user) => Owner::User(user, principal.claims.identity().tenant.map(Arc::from)),
+            Some(user) => Owner::User(user, self.tenant.clone().or_else(own_tenant)),
             None => Owner::address(principal.address),
         };
         let mut current = self.owner.lock().unwrap_or_else(PoisonError::into_inner);

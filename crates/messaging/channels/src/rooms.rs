@@ -341,7 +341,7 @@ impl Rooms {
             Some(room) if room.holders == 0 && !is_observed => room.presence.announce_silently(),
             Some(room) if channel.has_stand_ins() => room.presence.announce_silently(),
             Some(room) if is_batched && !room.presence.may_announce(now) => return,
-            Some(room) => room.presence.announce(now, publish),
+            Some(room) => room.presence.announce(now, !is_batched, publish),
             None => {}
         }
         if self.news.remove(topic) {

@@ -8,7 +8,7 @@ use quota::Network;
 
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// A bucket of `burst` tokens that gains `per_second`.
 #[derive(Clone, Copy, Debug)]
@@ -37,15 +37,21 @@ impl Bucket {
 
     /// Takes one token if there is one.
     pub fn take(&mut self, rate: Rate, now: Instant) -> bool {
+        self.take_amount(rate, now, 1.0).is_ok()
+    }
+
+    /// Takes `amount` tokens, or returns how long it is until there are as many.
+    pub fn take_amount(&mut self, rate: Rate, now: Instant, amount: f64) -> Result<(), Duration> {
         if rate.per_second == 0 {
-            return true;
+            return Ok(());
         }
         self.fill(rate, now);
-        let taken = self.tokens >= 1.0;
-        if taken {
-            self.tokens -= 1.0;
+        if self.tokens < amount {
+            let seconds = (amount - self.tokens) / f64::from(rate.per_second);
+            return Err(Duration::from_secs_f64(seconds));
         }
-        taken
+        self.tokens -= amount;
+        Ok(())
     }
 
     /// Puts back a token that was taken and not used.

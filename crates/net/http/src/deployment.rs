@@ -65,7 +65,7 @@ impl PathPrefix {
     }
 
     /// The rest of `path`, if it is below the prefix.
-    pub(crate) fn strip<'a>(&self, path: &'a str) -> Option<&'a str> {
+    pub fn strip<'a>(&self, path: &'a str) -> Option<&'a str> {
         let rest = path.strip_prefix(self.get()?)?;
         (rest.is_empty() || rest.starts_with('/')).then_some(rest)
     }

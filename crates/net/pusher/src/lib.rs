@@ -30,7 +30,7 @@ mod webhook;
 pub use api::{Backend, SignedRequest};
 pub use app::AppConfig;
 pub use frames::client::{ClientFrame, Member};
-pub use limits::{APP_NAME_BYTES_MAX, BODY_BYTES_MAX, DATA_BYTES_MAX};
+pub use limits::{APP_NAME_BYTES_MAX, CHANNELS_PER_SOCKET, DATA_BYTES_MAX};
 pub use names::ChannelName;
 pub use pusher::Pusher;
 pub use rejection::Rejection;

@@ -23,10 +23,23 @@ pub(crate) const BATCH_EVENTS_MAX: usize = 10;
 pub(crate) const DATA_BYTES_DEFAULT: usize = 10 << 10;
 
 /// The most that an application can allow for an event's data.
-pub const DATA_BYTES_MAX: usize = channels::limits::PAYLOAD_LEN_MAX;
+pub const DATA_BYTES_MAX: usize = 1 << 20;
 
-/// A request's body: a full batch of the largest events, and their names.
-pub const BODY_BYTES_MAX: usize = (BATCH_EVENTS_MAX + 1) * DATA_BYTES_MAX;
+/// A request's body can have this much, and more for its events' data.
+pub(crate) const BODY_BYTES_MIN: usize = 704 << 10;
+
+/// The frames of one request, for all its channels. The journal takes 8 MiB at once.
+pub(crate) const FRAMES_BYTES_MAX: usize = 7 << 20;
+
+/// Reverb's limit. `limits.channels.topics_per_socket` can raise it.
+pub const CHANNELS_PER_SOCKET: usize = 1_000;
+
+/// The part of a frame that a subscription or its end counts as. A page of a list changes a
+/// channel for each of its rows.
+pub(crate) const SUBSCRIPTION_COST: f64 = 1.0 / 8.0;
+
+/// The frames of a socket that wait for the rate limit: a subscription to each of its channels.
+pub(crate) const WAITING_BYTES_MAX: usize = 256 << 10;
 
 /// The default for each connection.
 pub(crate) const CLIENT_EVENTS_PER_SECOND_DEFAULT: u32 = 10;
@@ -43,5 +56,8 @@ pub(crate) const ACTIVITY_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a webhook waits for a user to return before it reports the departure.
 pub(crate) const DEPARTURE_DELAY: Duration = Duration::from_secs(3);
 
-/// How long a webhook's events wait for its receiver. Pusher gives up after five minutes.
+/// How long a request is repeated that the application's handler rejects.
+pub(crate) const WEBHOOK_REJECTION_TIME: Duration = Duration::from_mins(5);
+
+/// How long a webhook's events wait for a receiver that is down. Pusher's wait for five minutes.
 pub(crate) const WEBHOOK_EVENT_AGE: Duration = Duration::from_hours(24);

@@ -88,7 +88,7 @@ pub fn declarations() -> Declarations {
     let presence = Class::Presence.declare().incremental_presence();
     let builders = [
         Class::Plain.declare().track_occupancy(),
-        presence.track_occupancy(),
+        presence.track_occupancy().disconnect_socket(),
         Class::User.declare(),
         retaining(Class::Cache, 1, CACHE_AGE),
         Class::SignIn.declare().disconnect_socket(),

@@ -11,7 +11,7 @@ use serde_json::value::{RawValue, to_raw_value};
 use crate::frames::client::text_of;
 use crate::frames::parse_object;
 use crate::frames::server::EventFrame;
-use crate::limits::{BATCH_EVENTS_MAX, TRIGGER_CHANNELS_MAX};
+use crate::limits::{BATCH_EVENTS_MAX, FRAMES_BYTES_MAX, TRIGGER_CHANNELS_MAX};
 use crate::names::{ChannelName, check_event_name, check_socket_id};
 use crate::rejection::{Cause, Rejection};
 
@@ -99,6 +99,7 @@ impl Trigger {
             )));
         }
         let data = as_string(data);
+        check_frames_size(data.get().len() * channels.len())?;
         let mut seen = HashSet::new();
         let mut frames = Vec::with_capacity(channels.len());
         for channel in channels.iter().filter(|channel| seen.insert(*channel)) {
@@ -108,7 +109,7 @@ impl Trigger {
                 data: &data,
                 user_id: None,
             };
-            frames.push((ChannelName::parse(channel)?, frame.to_payload()?));
+            frames.push((ChannelName::parse(channel)?, frame.to_payload()));
         }
         Ok(Self {
             frames,
@@ -116,6 +117,16 @@ impl Trigger {
             info: None,
         })
     }
+}
+
+fn check_frames_size(bytes: usize) -> Result<(), Rejection> {
+    if bytes <= FRAMES_BYTES_MAX {
+        return Ok(());
+    }
+    Err(Cause::Size.because(format!(
+        "the event has {bytes} bytes for all its channels, and the limit is {FRAMES_BYTES_MAX}; \
+         trigger it on fewer channels at a time"
+    )))
 }
 
 fn as_string(json: &RawValue) -> Cow<'_, RawValue> {

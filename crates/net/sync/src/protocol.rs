@@ -28,11 +28,11 @@ pub trait Protocol: Debug + Send {
     /// Keeps an idle connection alive. Called at least once in each heartbeat interval.
     fn handle_heartbeat(&self, now: Instant, io: &mut dyn Transport);
 
-    /// When the session times out unless the client sends something.
+    /// When the session times out unless the client sends something, or has other work to do.
     fn deadline(&self) -> Instant;
 
-    /// Closes the connection if [`deadline`](Self::deadline) has passed.
-    fn handle_timeout(&self, now: Instant, io: &mut dyn Transport);
+    /// Does what is due at [`deadline`](Self::deadline), such as closing the connection.
+    fn handle_timeout(&mut self, now: Instant, io: &mut dyn Transport);
 
     /// Checks the credentials that only the protocol knows, whenever the transport checks its own.
     fn reauthorize(&mut self, _io: &mut dyn Transport) {}

@@ -447,7 +447,7 @@ impl Protocol for Session {
         true
     }
 
-    fn handle_timeout(&self, now: Instant, io: &mut dyn Transport) {
+    fn handle_timeout(&mut self, now: Instant, io: &mut dyn Transport) {
         match self.hello_deadline {
             _ if now < self.deadline() => {}
             Some(_) if self.authenticating.is_none() => io.close(Close::Policy, "no hello"),

@@ -73,6 +73,15 @@ impl Error {
         )
     }
 
+    /// True if the receiver's own code has responded, and has not asked to wait.
+    pub(crate) const fn is_rejection(&self) -> bool {
+        matches!(
+            self,
+            Self::Response { status, retry_after: None, .. }
+                if matches!(status.as_u16(), 400..=403 | 422 | 500)
+        )
+    }
+
     /// True if another node of the cluster may not have this problem.
     pub(crate) const fn is_local(&self) -> bool {
         matches!(self, Self::Source(_) | Self::Disk(_) | Self::NewerFormat(_))

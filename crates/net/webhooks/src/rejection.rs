@@ -17,6 +17,9 @@
 //! After the operator has skipped a query's request, that snapshot is halved in the same way, and
 //! omits the rows that fail as the request did.
 
+use std::time::Duration;
+
+use jiff::Timestamp;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
@@ -34,6 +37,8 @@ const SMALL_BODY_BYTES: usize = 512;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Loss {
     TooLarge,
+    /// The receiver's handler has rejected them for as long as their format allows.
+    Rejected,
     /// The operator has skipped a request that failed with this [cause](Error::cause).
     Skipped(String),
 }
@@ -43,6 +48,7 @@ impl Loss {
     pub(crate) const fn reason(&self) -> &'static str {
         match self {
             Self::TooLarge => "too-large",
+            Self::Rejected => "rejected",
             Self::Skipped(_) => "skipped",
         }
     }
@@ -91,6 +97,28 @@ pub(crate) fn remedy(
         Some(_) => without_row(item).map(Remedy::Shorten),
         None => Some(Remedy::Abandon(Loss::TooLarge)),
     }
+}
+
+/// Isolates and gives up the items that the handler has rejected for their `rejection_time`.
+///
+/// A gap is never given up, so a receiver that rejects everything loses at most one item.
+pub(crate) fn give_up(
+    message: &Message,
+    now: Timestamp,
+    rejection_time: impl Fn(&str) -> Option<Duration>,
+) -> Option<Remedy> {
+    let age_ms = now.as_millisecond().saturating_sub(message.created_ms);
+    let age = Duration::from_millis(age_ms.try_into().unwrap_or(0));
+    let mut items = message.items();
+    let is_overdue = |item: &String| rejection_time(item).is_some_and(|time| age >= time);
+    if !items.iter().any(is_overdue) {
+        return None;
+    }
+    if items.len() == 1 {
+        return Some(Remedy::Abandon(Loss::Rejected));
+    }
+    let second = items.split_off(items.len() / 2);
+    Some(Remedy::Divide([items, second]))
 }
 
 /// The members by which items are told apart.
@@ -151,9 +179,6 @@ fn without_row(item: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
-    use jiff::Timestamp;
     use serde_json::{Value, json};
 
     use super::*;
@@ -168,6 +193,20 @@ mod tests {
 
     fn message(item: &Value) -> Message {
         Message::new("notes", &[item.to_string()], Timestamp::UNIX_EPOCH)
+    }
+
+    #[test]
+    fn a_rejected_item_is_isolated_and_given_up_after_its_time() {
+        let time = |item: &str| item.parse().ok().map(Duration::from_secs);
+        let after = |seconds, items: &[&str]| {
+            let items = Vec::from_iter(items.iter().map(ToString::to_string));
+            let message = Message::new("notes", &items, Timestamp::UNIX_EPOCH);
+            give_up(&message, Timestamp::from_second(seconds).unwrap(), time)
+        };
+        assert_eq!(after(299, &["300"]), None);
+        assert_eq!(after(300, &["300"]), Some(Remedy::Abandon(Loss::Rejected)));
+        assert!(matches!(after(0, &["300", "0"]), Some(Remedy::Divide(_))));
+        assert_eq!(after(999, &["null"]), None);
     }
 
     #[test]

@@ -19,7 +19,7 @@ use crate::checkpoint::{Checkpoint, Message};
 use crate::endpoint::Endpoint;
 use crate::error::Error;
 use crate::probe::Probe;
-use crate::rejection::{Loss, Remedy, is_gap, remedy};
+use crate::rejection::{Loss, Remedy, give_up, is_gap, remedy};
 use crate::status::{FailingRequest, LastError, State, Status};
 use crate::store::{Store, storage_key};
 use crate::subscriber::{Authorized, Selection, Subscriber};
@@ -314,6 +314,13 @@ impl Sender {
             };
             attempts = attempts.saturating_add(1);
             if let Some(remedy) = remedy(message, &error, attempts, self.snapshot_after.as_ref()) {
+                break Outcome::Rejected(remedy);
+            }
+            let rejection_time = |item: &str| endpoint.format.rejection_time(item);
+            if attempts > 1
+                && error.is_rejection()
+                && let Some(remedy) = give_up(message, Timestamp::now(), rejection_time)
+            {
                 break Outcome::Rejected(remedy);
             }
             let request = FailingRequest {

@@ -1,5 +1,7 @@
 //! Turns a stored message into a signed request.
 
+use std::time::Duration;
+
 use base64::Engine;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use base64::prelude::BASE64_STANDARD;
@@ -22,6 +24,11 @@ pub trait RequestFormat: Send + Sync {
     /// Makes one attempt's request for the message `id`, whose `body` has its items in `data`.
     /// Returns `None` if the format can express none of them.
     fn sign(&self, id: &str, body: &Bytes, now: Timestamp) -> Option<SignedRequest>;
+
+    /// How long `item` is repeated while the receiver's handler rejects it. `None` is for ever.
+    fn rejection_time(&self, _item: &str) -> Option<Duration> {
+        None
+    }
 
     /// True if receivers look for header names such as `Content-Type`, and miss them in lower case.
     fn needs_title_case(&self) -> bool {

@@ -273,7 +273,11 @@ mod tests {
             ("", ",", "pusher.shop.secret: missing"),
             ("secrett = 's'", "s", "pusher.shop.secrett: unknown key"),
             ("webhook = 'shop.example'", "s", "webhook: expected an http"),
-            ("data_bytes = 65537", "s", "data_bytes: expected an integer"),
+            (
+                "data_bytes = 1048577",
+                "s",
+                "data_bytes: expected an integer",
+            ),
             ("[pusher.t]\nid = '1.a'", "s", "pusher.t.id: an ID has"),
             (
                 "[pusher.t]\nid = 1\nkey = 't'\nsecret = 't'",

@@ -35,7 +35,15 @@ const DISCOVERY_TIME: Duration = Duration::from_millis(150);
 
 /// The declared channels, with their histories loaded. Not cancel-safe.
 pub(super) async fn open(settings: &Settings, bus: Option<&Bus>) -> anyhow::Result<Hub> {
-    open_hub("channels", settings.channels.declarations()?, settings, bus).await
+    let declarations = settings.channels.declarations()?;
+    open_hub(
+        "channels",
+        declarations,
+        settings.channel_limits,
+        settings,
+        bus,
+    )
+    .await
 }
 
 /// The applications of Pusher's protocol, if there are any. Not cancel-safe.
@@ -48,7 +56,9 @@ pub(super) async fn open_pusher(
     if apps.is_empty() {
         return Ok(None);
     }
-    let hub = open_hub("pusher", pusher::declarations(), settings, bus).await?;
+    let mut limits = settings.channel_limits;
+    limits.topics_per_socket = limits.topics_per_socket.max(pusher::CHANNELS_PER_SOCKET);
+    let hub = open_hub("pusher", pusher::declarations(), limits, settings, bus).await?;
     Ok(Some(Pusher::new(hub, apps, &mut mutex::lock(registry))))
 }
 
@@ -56,10 +66,11 @@ pub(super) async fn open_pusher(
 async fn open_hub(
     name: &str,
     declarations: Declarations,
+    limits: channels::limits::Limits,
     settings: &Settings,
     bus: Option<&Bus>,
 ) -> anyhow::Result<Hub> {
-    let (limits, mut users) = (settings.channel_limits, UserSettings::default());
+    let mut users = UserSettings::default();
     let topics_max = settings.topics_per_user.map(|max| max as usize);
     users.topics_max = topics_max.or_else(|| Some(UserSettings::default_topics_max(&limits)));
     users.claim.clone_from(&settings.user_claim);

@@ -30,6 +30,10 @@ impl Cluster {
             Some(Broadcast::Events { events, request }) => {
                 let events = events.into_iter();
                 for event in events.filter_map(|it| it.into_event(&hub.declarations())) {
+                    if event.topic.declaration().has_incremental_presence() {
+                        let elapsed = self.lock().now;
+                        hub.announce_at(&mut hub.rooms(), &event.topic, elapsed);
+                    }
                     hub.publish_unlogged(event);
                 }
                 if let Some(request) = request.filter(|_| is_own) {

@@ -14,6 +14,9 @@ use crate::format::{Entry, EventJson};
 use crate::keys::Key;
 use crate::limits::BATCH_EVENTS_MAX;
 
+/// A larger event goes through the log, which can split it. A NATS message has 1 MiB by default.
+const BROADCAST_BYTES_MAX: usize = 512 << 10;
+
 /// The result of a publication.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -125,7 +128,9 @@ impl Hub {
             return source::ready(self.publish_local(events, key.as_ref())?);
         };
         // A broadcast can be lost unnoticed, and cannot be deduplicated.
-        let needs_log = key.is_some() || events.iter().any(|it| it.topic.needs_log());
+        let is_large = |event: &NewEvent| event.message.data.as_str().len() > BROADCAST_BYTES_MAX;
+        let needs_log =
+            key.is_some() || events.iter().any(|it| it.topic.needs_log() || is_large(it));
         let Some(cluster) = self.cluster().filter(|_| !needs_log) else {
             return self.publish_logged(log, events, key);
         };
@@ -133,7 +138,7 @@ impl Hub {
             cursors: vec![None; events.len()],
             is_repeated: false,
         };
-        let (echo, hub) = (cluster.publish(events)?, self.clone());
+        let (echo, hub) = (cluster.publish(self, events)?, self.clone());
         Ok(Box::pin(async move {
             match echo.await {
                 Ok(replies) if !replies.is_empty() => Ok(unlogged),

@@ -29,7 +29,7 @@ fn seconds(seconds: u64) -> Duration {
 
 fn announced(presence: &mut Presence, at: u64) -> Vec<Delta> {
     let mut deltas = Vec::new();
-    presence.announce(seconds(at), |delta| {
+    presence.announce(seconds(at), false, |delta| {
         deltas.push(delta);
         Seq::new(deltas.len() as u64)
     });

@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use super::Transition;
 use crate::member::{Member, User};
+use crate::payload::Payload;
 
 /// The number of announced members with each actor.
 #[derive(Default)]
@@ -50,6 +51,37 @@ impl UserCounts {
             });
         }
         changed
+    }
+
+    /// Takes the departures of the users whose members were all replaced by ones with another
+    /// `meta`. Their new members remain in `transitions`, as joins.
+    pub(super) fn split_returns(&self, transitions: &mut Vec<Transition>) -> Vec<Transition> {
+        let mut sides: HashMap<Arc<str>, [Vec<Option<Payload>>; 2]> = HashMap::new();
+        for Transition { before, after } in transitions.iter() {
+            for (side, member) in [before, after].into_iter().enumerate() {
+                if let Some(member) = member
+                    && let Some(actor) = &member.actor
+                {
+                    sides.entry(actor.clone()).or_default()[side].push(member.meta.clone());
+                }
+            }
+        }
+        sides.retain(|actor, [before, after]| {
+            let is_new = |meta| !before.contains(meta);
+            self.0.get(actor) == Some(&before.len()) && after.iter().any(is_new)
+        });
+        let has_returned = |member: &mut Arc<Member>| {
+            (member.actor.as_ref()).is_some_and(|actor| sides.contains_key(actor))
+        };
+        let departures = transitions.iter_mut().filter_map(|transition| {
+            Some(Transition {
+                before: Some(transition.before.take_if(has_returned)?),
+                after: None,
+            })
+        });
+        let departures = departures.collect();
+        transitions.retain(|transition| transition.latest().is_some());
+        departures
     }
 
     /// The users of `members`, in the order of their first member.

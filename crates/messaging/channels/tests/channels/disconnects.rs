@@ -55,6 +55,7 @@ fn read_news_around_disconnect(account: channels::Builder) -> (Vec<Bytes>, ReadS
     let mut client = Client::new("1", Principal::anonymous());
     let [_account, news] = ["account", "news"].map(|channel| {
         let request = Authorized {
+            tenant: None,
             topic: hub.topic(&scope(channel)).unwrap(),
             client_id: "1".into(),
             user: Some("ada".into()),

@@ -12,6 +12,7 @@ use source::{Access, Code, Fault, Principal};
 
 pub use self::request::SignedRequest;
 use crate::app::App;
+use crate::limits::{BATCH_EVENTS_MAX, BODY_BYTES_MIN, FRAMES_BYTES_MAX};
 use crate::names::check_user_id;
 use crate::pusher::Pusher;
 use crate::rejection::{Cause, Rejection, quoted};
@@ -111,6 +112,12 @@ impl Backend {
         &self.app.config.id
     }
 
+    /// The size of the largest request: a full batch, with PHP's escapes and the names.
+    pub fn body_bytes_max(&self) -> usize {
+        let batch = (BATCH_EVENTS_MAX * 3 * self.app.config.data_bytes).min(FRAMES_BYTES_MAX);
+        batch + BODY_BYTES_MIN
+    }
+
     /// Fails unless `body` was signed, with a secret that no reload has removed meanwhile.
     pub fn verify_body(&self, body: &[u8]) -> Result<(), Fault> {
         self.checked(request::check_body(body, self.body_md5.as_deref()))?;
@@ -170,8 +177,8 @@ impl Backend {
         }
     }
 
-    /// Closes the sockets that have signed in as `user_id`, on every node. Returns false, and does
-    /// nothing, if the idempotency `key` was recently used. Cancelling it does not stop it.
+    /// Closes the sockets that have signed in, or are present, as `user_id`, on every node. Returns
+    /// false, and does nothing, if the idempotency `key` was recently used.
     pub async fn terminate(
         &self,
         user_id: &str,
@@ -180,11 +187,19 @@ impl Backend {
     ) -> Result<bool, Fault> {
         self.checked(check_user_id(user_id))?;
         let user = topics::qualified(self.app_id(), user_id);
-        let key = key.map(|key| format!("{key} {user}"));
-        let target = Target::Channels(vec![Class::SignIn.name().to_owned()]);
-        let hub = self.pusher.hub();
-        let count = hub.disconnect(&user, None, target, key.as_deref(), now);
-        Ok(count.await?.is_some())
+        let disconnect = async |class: Class, id: &str, tenant: Option<&str>, suffix: &str| {
+            let key = key.map(|key| format!("{key} {user}{suffix}"));
+            let target = Target::Channels(vec![class.name().to_owned()]);
+            let hub = self.pusher.hub();
+            hub.disconnect(id, tenant, target, key.as_deref(), now)
+                .await
+        };
+        // Both start at the first poll, after which cancelling does not stop them.
+        let (signed_in, present) = tokio::join!(
+            disconnect(Class::SignIn, &user, None, ""),
+            disconnect(Class::Presence, user_id, Some(self.app_id()), " presence"),
+        );
+        Ok(signed_in?.or(present?).is_some())
     }
 
     /// Counts and logs a rejection.

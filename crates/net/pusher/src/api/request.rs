@@ -24,8 +24,10 @@ const SIGNATURE: &str = "auth_signature";
 pub struct SignedRequest<'a> {
     /// In upper case.
     pub method: &'a str,
-    /// As it was sent, perhaps with a proxy's prefix.
+    /// As it was sent.
     pub path: &'a str,
+    /// The same without `serve.path_prefix`.
+    pub unprefixed_path: &'a str,
     /// The application's ID in the path. Without one, `auth_key` names the application.
     pub app_id: Option<&'a str>,
     /// The decoded parameters.
@@ -41,10 +43,10 @@ impl SignedRequest<'_> {
         }
         let signature = self.required(SIGNATURE)?;
         // PHP's library does not sign a prefix. Some libraries sign the path before they escape it.
-        let route_start = self.app_id.map_or("/users/", |_| "/apps/");
-        let path = &self.path[self.path.find(route_start).unwrap_or(0)..];
         let signer = |path: &str| app.signer(&self.signed_text(path), signature);
-        let Some(secret) = signer(path).or_else(|| signer(&decode(path).ok()?)) else {
+        let mut paths = [self.unprefixed_path, self.path].into_iter();
+        let secret = paths.find_map(|path| signer(path).or_else(|| signer(&decode(path).ok()?)));
+        let Some(secret) = secret else {
             return Err(Cause::Signature.because(format!(
                 "`{SIGNATURE}` is not that of this request with `pusher.{name}.secret`"
             )));

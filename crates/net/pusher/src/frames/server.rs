@@ -6,10 +6,9 @@ use std::time::Duration;
 use channels::{Payload, Roster, User};
 use serde::Serialize;
 use serde_json::json;
-use serde_json::value::RawValue;
+use serde_json::value::{RawValue, to_raw_value};
 use wire::websocket::CloseCode;
 
-use crate::limits::DATA_BYTES_MAX;
 use crate::rejection::{Cause, Rejection};
 
 /// The codes of errors and of closed connections. A client's reaction depends on the hundreds: it
@@ -19,7 +18,6 @@ pub(crate) enum ErrorCode {
     UnknownApp = 4001,
     InvalidVersion = 4006,
     UnsupportedVersion = 4007,
-    MissingVersion = 4008,
     Unauthorized = 4009,
     TryLater = 4100,
     Reconnect = 4200,
@@ -45,15 +43,8 @@ pub(crate) struct EventFrame<'a> {
 }
 
 impl EventFrame<'_> {
-    pub(crate) fn to_payload(&self) -> Result<Payload, Rejection> {
-        let json = encode(self);
-        if json.len() > DATA_BYTES_MAX {
-            return Err(Cause::Size.because(format!(
-                "the event's frame has {} bytes, and the limit is {DATA_BYTES_MAX}",
-                json.len()
-            )));
-        }
-        Payload::parse(&json).map_err(|error| Cause::Frame.because(error.to_string()))
+    pub(crate) fn to_payload(&self) -> Payload {
+        Payload::unchecked(&to_raw_value(self).expect("all keys are strings"))
     }
 }
 

@@ -50,7 +50,7 @@ impl Session {
             data: event.data,
             user_id: subscription.user_id.as_deref(),
         };
-        let payload = frame.to_payload()?;
+        let payload = frame.to_payload();
         check_rate(&mut self.event_budget, config, now)?;
 
         let hub = self.pusher.hub();

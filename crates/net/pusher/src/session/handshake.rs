@@ -65,7 +65,8 @@ impl Pusher {
 }
 
 fn check_version(version: Option<&str>) -> Result<(), ErrorCode> {
-    match version.ok_or(ErrorCode::MissingVersion)?.parse::<u32>() {
+    // Reverb needs none, so clients that were written for it may send none.
+    match version.unwrap_or("7").parse::<u32>() {
         Ok(5..=7) => Ok(()),
         Ok(_) => Err(ErrorCode::UnsupportedVersion),
         Err(_) => Err(ErrorCode::InvalidVersion),

@@ -5,6 +5,7 @@
 
 mod client_events;
 mod handshake;
+mod pacing;
 mod subscriptions;
 
 use std::sync::Arc;
@@ -15,9 +16,10 @@ use channels::Receipt;
 use gate::{Bucket, Key};
 use prometheus_client::metrics::gauge::Gauge;
 use source::{BoxFuture, Client, Code, Fault};
-use sync::{Close, Exceeded, Protocol, Transport};
+use sync::{Close, Protocol, Transport};
 
 pub use self::handshake::Refusal;
+use self::pacing::Backlog;
 use self::subscriptions::{SignedIn, Subscription};
 use crate::app::App;
 use crate::frames::client::ClientFrame;
@@ -25,7 +27,7 @@ use crate::frames::server::{self, ErrorCode};
 use crate::limits::ACTIVITY_TIMEOUT;
 use crate::names::new_socket_id;
 use crate::pusher::Pusher;
-use crate::rejection::{Cause, Rejection};
+use crate::rejection::{Cause, Rejection, quoted};
 
 #[derive(Debug)]
 struct Session {
@@ -40,6 +42,7 @@ struct Session {
     user: Option<Box<SignedIn>>,
     unconfirmed: Unconfirmed,
     frame_budget: Bucket,
+    backlog: Option<Box<Backlog>>,
     /// Created with the first client event.
     event_budget: Option<Box<Bucket>>,
     last_frame: Instant,
@@ -73,6 +76,7 @@ impl Session {
             subscriptions: Vec::new(),
             user: None,
             unconfirmed: Unconfirmed::default(),
+            backlog: None,
             event_budget: None,
             last_frame: now,
         }
@@ -102,6 +106,26 @@ impl Session {
         is_authorized
     }
 
+    fn dispatch(
+        &mut self,
+        frame: Result<ClientFrame<'_>, Rejection>,
+        now: Instant,
+        io: &mut dyn Transport,
+    ) {
+        if !self.follow_reload(io) {
+            return;
+        }
+        match frame {
+            Err(rejection) => self.report(rejection.into(), None, io),
+            Ok(frame) => {
+                if let Err(error) = self.process(&frame, now, io) {
+                    self.report(error, Some(&frame), io);
+                }
+            }
+        }
+        self.poll_pending(io);
+    }
+
     fn process(
         &mut self,
         frame: &ClientFrame<'_>,
@@ -128,16 +152,23 @@ impl Session {
         self.app.metrics.rejections.record(&rejection);
         io.count_error(rejection.code());
         let code = match (frame, rejection.cause) {
-            (Some(ClientFrame::Subscribe(request)), _) => {
-                return io.send(&server::subscription_error(&request.channel, &rejection));
-            }
-            (_, Cause::Rate) => Some(ErrorCode::RateLimited),
-            (Some(ClientFrame::SignIn(_)), _) | (_, Cause::Permission) => {
+            (_, Cause::Rate | Cause::Limit) => Some(ErrorCode::RateLimited),
+            (Some(ClientFrame::SignIn(_)), _)
+            | (_, Cause::Key | Cause::Signature | Cause::Permission) => {
                 Some(ErrorCode::Unauthorized)
             }
             _ => None,
         };
-        io.send(&server::error(code, &rejection.message));
+        let mut message = rejection.message.clone();
+        // Only pusher-js knows the first event. The mobile libraries report the second.
+        if let Some(ClientFrame::Subscribe(request)) = frame {
+            io.send(&server::subscription_error(&request.channel, &rejection));
+            message = format!(
+                "cannot subscribe to {}: {message}",
+                quoted(&request.channel)
+            );
+        }
+        io.send(&server::error(code, &message));
     }
 
     fn activity_timeout(&self) -> Duration {
@@ -152,26 +183,7 @@ impl Protocol for Session {
     }
 
     fn handle_frame(&mut self, text: &str, now: Instant, io: &mut dyn Transport) -> bool {
-        let frame = ClientFrame::parse(text);
-        if !self.handle_activity(now) {
-            io.count_exceeded(Exceeded::Frames);
-            let rejection = Cause::Rate.because(self.config.describe_frame_limit());
-            self.report(rejection.into(), frame.ok().as_ref(), io);
-            return false;
-        }
-        if !self.follow_reload(io) {
-            return true;
-        }
-        match frame {
-            Err(rejection) => self.report(rejection.into(), None, io),
-            Ok(frame) => {
-                if let Err(error) = self.process(&frame, now, io) {
-                    self.report(error, Some(&frame), io);
-                }
-            }
-        }
-        self.poll_pending(io);
-        true
+        self.pace(text, now, io)
     }
 
     fn handle_activity(&mut self, now: Instant) -> bool {
@@ -193,11 +205,15 @@ impl Protocol for Session {
     }
 
     fn deadline(&self) -> Instant {
-        self.last_frame + self.config.idle_timeout
+        let idle = self.last_frame + self.config.idle_timeout;
+        self.backlog
+            .as_ref()
+            .map_or(idle, |backlog| backlog.resumes_at)
     }
 
-    fn handle_timeout(&self, now: Instant, io: &mut dyn Transport) {
-        if now >= self.deadline() {
+    fn handle_timeout(&mut self, now: Instant, io: &mut dyn Transport) {
+        self.resume(now, io);
+        if now >= self.last_frame + self.config.idle_timeout {
             close(ErrorCode::NoPong, "no response to a ping", io);
         }
     }

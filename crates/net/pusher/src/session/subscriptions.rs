@@ -68,15 +68,15 @@ impl Session {
             // The socket may have been present as another user.
             self.unsubscribe(&request.channel, io);
         }
-        self.config
-            .check_subscriptions(self.subscriptions.len(), io)?;
+        io.admit_subscription()?;
         let authorized = Authorized {
             topic,
             client_id: self.socket_id.clone(),
             user: user_id.clone(),
             meta: member.and_then(|member| member.user_info),
+            tenant: Some(self.app.config.id.as_str().into()),
             // Anyone can make up names of public channels, so those count against the address.
-            is_registered: channel.kind() == ChannelKind::Public,
+            is_registered: channel.kind() == ChannelKind::Public || user_id.is_some(),
         };
         let (watch, mut start) = self.open(authorized, io)?;
         // On a presence channel, the hub has added this frame with the roster.
@@ -131,6 +131,7 @@ impl Session {
                     topic: Class::SignIn.topic(self.pusher.hub(), app_id, &member.user_id),
                     client_id: self.socket_id.clone(),
                     user: Some(topics::qualified(app_id, &member.user_id).into()),
+                    tenant: None,
                     meta: None,
                     is_registered: true,
                 };

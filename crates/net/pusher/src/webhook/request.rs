@@ -1,5 +1,7 @@
 //! The requests that Pusher's server libraries verify.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -7,6 +9,7 @@ use serde_json::value::RawValue;
 use webhooks::{RequestFormat, SignedRequest};
 
 use crate::frames::server::encode;
+use crate::limits::WEBHOOK_REJECTION_TIME;
 use crate::signature::Secret;
 
 pub(crate) struct PusherRequests {
@@ -59,6 +62,20 @@ impl RequestFormat for PusherRequests {
                 ("x-pusher-signature", self.secret.sign(&body)),
             ],
             body: body.into(),
+        })
+    }
+
+    /// With an encryption key, the libraries for PHP and Go fail on every such event.
+    fn rejection_time(&self, item: &str) -> Option<Duration> {
+        #[derive(Deserialize)]
+        struct Event {
+            channel: String,
+        }
+        let data = serde_json::from_str::<Item<'_>>(item).ok()?.data?;
+        let event: Event = serde_json::from_str(data.get()).ok()?;
+        Some(match event.channel.starts_with("private-encrypted-") {
+            true => Duration::ZERO,
+            false => WEBHOOK_REJECTION_TIME,
         })
     }
 
