@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 
 import { connect } from "@tidings/client";
+import { connectEventLog } from "@tidings/client/events";
 import { createStore } from "@tidings/client/store";
 import { WebSocket } from "ws";
 import { until } from "./support/clock.js";
@@ -20,13 +21,18 @@ const expiring = (name) => tokenOf(name, { exp: Math.ceil(Date.now() / 1_000) + 
 describe("a JWT in a cookie", { skip: noBinary, concurrency: true }, () => {
   let server;
   before(async () => {
-    server = await startNotes("[limits.web]\nheartbeat_ms = 200\n");
+    server = await startNotes(`[limits.web]
+      heartbeat_ms = 200
+      [events.policy]
+      read = "claims.sub == params.org"
+      append = "claims.sub != null"
+    `);
   });
   after(() => server?.stop());
 
   /** A client or a store, whose requests carry `page.cookie`. */
   function open(t, create, transport, cookie) {
-    const page = { cookie, errors: [], greetings: 0 };
+    const page = { cookie, errors: [], greetings: 0, connections: 0 };
     const headers = () => ({ Origin: server.url, Cookie: `session=${page.cookie}` });
     page.client = create({
       url: server.url,
@@ -34,17 +40,20 @@ describe("a JWT in a cookie", { skip: noBinary, concurrency: true }, () => {
       WebSocket: class extends WebSocket {
         constructor(url) {
           super(url, { headers: headers() });
+          page.connections += 1;
         }
       },
-      fetch: (url, init) =>
-        fetch(url, {
+      fetch(url, init) {
+        if (String(url).includes("/v1/watch")) page.connections += 1;
+        return fetch(url, {
           ...init,
           headers: [...new Headers(init.headers), ...Object.entries(headers())],
-        }),
+        });
+      },
       onError: ({ code }) => page.errors.push(code),
       onPhase: (phase) => phase === "live" && page.greetings++,
     });
-    t.after(() => page.client.close());
+    t.after(() => page.client.close?.());
     return page;
   }
 
@@ -74,6 +83,28 @@ describe("a JWT in a cookie", { skip: noBinary, concurrency: true }, () => {
         seen.every((view) => view.split(" ").includes("a")),
         seen.join(),
       );
+    });
+
+    test(`a projection continues with the renewed cookie, but not without (${transport})`, async (t) => {
+      const user = new User(server.url, `projector-${transport}`);
+      const page = open(t, connectEventLog, transport, expiring(user.name));
+      const steps = page.client.project(user.name, { signal: t.signal });
+      await steps.next();
+      const connections = page.connections;
+      page.cookie = tokenOf(user.name, { exp: Math.ceil(Date.now() / 1_000) + 8 - LEEWAY_S });
+      const types = [];
+      const reading = (async () => {
+        for await (const { entries } of steps) {
+          types.push(...entries.flatMap(({ events }) => events.map(({ type }) => type)));
+        }
+      })().catch((error) => types.push(error.code));
+      await until(() => page.connections > connections || types.length > 0);
+      const writer = connectEventLog({ url: server.url, token: user.token });
+      await writer.append(`${user.name}/carts/1`, [{ type: "after" }]);
+      await until(() => types.length > 0);
+      assert.equal(types[0], "after");
+      await reading;
+      assert.match(types[1], /^(signed-out|unauthorized)$/);
     });
 
     for (const fate of ["deleted", "left to expire"]) {

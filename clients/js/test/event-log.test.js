@@ -59,6 +59,15 @@ async function hasNoSubscribers(server) {
 const cursorsOf = (items) => items.map(({ cursor }) => cursor).sort();
 const entriesOf = (steps) => steps.flatMap(({ entries }) => entries);
 
+test("a quiet projection's checkpoint follows the log", { skip }, async (t) => {
+  const { log, signal } = await start(t, "[limits.web]\nheartbeat_ms = 100");
+  const steps = log.project("acme/carts/0", { signal });
+  const { value: first } = await steps.next();
+  const { cursor } = await log.append("acme/carts/4", EVENTS);
+  const { value: step } = await steps.next();
+  assert.deepEqual([step.entries, step.previous, step.checkpoint], [[], first.checkpoint, cursor]);
+});
+
 test("names, payloads and pages make the round trip", { skip }, async (t) => {
   const { log } = await start(t);
   const ids = [0n, 1n, 2n ** 64n, 2n ** 128n - 1n, "é ?#%+&"];

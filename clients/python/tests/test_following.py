@@ -107,6 +107,15 @@ def test_a_step_starts_from_the_last_step_and_not_from_a_page_without_entries(se
         assert next(projection).previous == first.checkpoint
 
 
+def test_a_quiet_projections_checkpoint_follows_the_log(start_server):
+    log = start_server("[limits.web]\nheartbeat_ms = 100").client.events
+    with log.project("acme/carts/7") as projection:
+        first = next(projection)
+        cursor = log.append("acme/carts/8", [EVENT]).cursor
+        step = next(projection)
+    assert (step.entries, step.previous, step.checkpoint) == ([], first.checkpoint, cursor)
+
+
 def test_a_write_right_after_catching_up_is_not_missed(server, intercept):
     log, pending = server.client.events, [EVENT]
 

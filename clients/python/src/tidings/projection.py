@@ -25,7 +25,7 @@ class Step:
 
     An atomic append is never split. `omitted` lists the versions that were trimmed or deleted
     before they could be read. `is_caught_up` is true if no further change is known. A step that
-    only reports one of these has no entries.
+    only reports one of these, or a newer checkpoint, has no entries.
     """
 
     entries: list[LogEntry]
@@ -80,7 +80,7 @@ class AsyncProjection(AsyncSubscription[Step]):
     async def _advance(self) -> Step | None:
         if self._behind:
             return await self._read()
-        shard, item = await self._streams.receive()
+        shard, item = await self._streams.receive(has_positions=True)
         if not covers(self._cursors[shard], item["cursor"]):
             self._behind.append(shard)
         return None
@@ -101,7 +101,9 @@ class AsyncProjection(AsyncSubscription[Step]):
             self._behind = deque(range(len(self._cursors)))
             self._behind.rotate(-shard - 1)
         is_caught_up = not self._behind
-        if not (page.entries or page.omitted or (is_caught_up and not self._has_caught_up)):
+        # A checkpoint that stood still while other scopes change would expire.
+        has_progress = not self._has_caught_up or self.position != self._previous
+        if not (page.entries or page.omitted or (is_caught_up and has_progress)):
             return None
         step = Step(page.entries, self.position, is_caught_up, self._previous, page.omitted)
         self._has_caught_up = is_caught_up

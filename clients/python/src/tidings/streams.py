@@ -13,6 +13,7 @@ from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AsyncExitStack, aclosing
 from dataclasses import dataclass, field
+from itertools import chain
 from time import monotonic
 
 from .errors import ApiError, ConnectionFailed, MultipleShards, TidingsError
@@ -100,8 +101,11 @@ class ShardStreams:
                     readers.append(self._transport.runtime.spawn(reader, streams[shard].response))
             opened.pop_all()
 
-    async def receive(self) -> tuple[int, Json]:
-        """Waits for an item. Returns it with the index of its shard."""
+    async def receive(self, *, has_positions: bool = False) -> tuple[int, Json]:
+        """Waits for an item. Returns it with the index of its shard.
+
+        With `has_positions`, a heartbeat's cursor is an item too.
+        """
         shared = self._shared.get()
         while (item := next(self._current[1], None)) is None:
             with shared.changed:
@@ -112,7 +116,11 @@ class ShardStreams:
                 shared.changed.notify_all()
             if isinstance(frame, Exception):
                 raise frame
-            self._current = (shard, self.subscribers[shard].receive(frame, monotonic()))
+            subscriber = self.subscribers[shard]
+            items = subscriber.receive(frame, monotonic())
+            if has_positions and (cursor := frame.get("cursors", {}).get(subscriber.scope)):
+                items = chain(items, [{"op": "position", "cursor": cursor}])
+            self._current = (shard, items)
         return self._current[0], item
 
     def recover(self, error: Exception) -> None:

@@ -170,6 +170,22 @@ async fn late_writes_spare_a_recreated_aggregate_and_late_readers_learn_what_the
 }
 
 #[tokio::test]
+async fn a_quiet_projections_checkpoint_follows_the_log() {
+    let (_server, log, _dir) = start("[limits.web]\nheartbeat_ms = 100", &["--dev"]);
+    let mut projection = log.project("a/carts/7", Position::default());
+    let first = projection.next().await.unwrap();
+    let events = [Event::json("added", &1).unwrap()];
+    let options = WriteOptions::default();
+    log.append_with("a/carts/8", &events, &options)
+        .await
+        .unwrap();
+    let step = projection.next().await.unwrap();
+    assert!(step.entries.is_empty() && step.is_caught_up);
+    assert_eq!(step.previous, first.checkpoint);
+    assert_ne!(step.checkpoint, first.checkpoint);
+}
+
+#[tokio::test]
 async fn watchers_that_join_a_busy_latency_window_get_each_version_once_and_stay_live() {
     const WATCHERS: u32 = 5;
     let (server, log, _dir) = start("", &["--dev"]);

@@ -63,11 +63,13 @@ export class LogLink extends ClientLink {
     this.#token = http.options.token;
   }
 
-  /** Reconnects with a new token. Returns false if there is no token function. */
+  /** Reconnects with a new token, or the browser's current cookie. False if the token is fixed. */
   renewToken(): boolean {
-    if (typeof this.#token !== "function") return false;
-    this.setToken(this.#token);
+    if (typeof this.#token === "function") this.setToken(this.#token);
+    else if (this.#token || this.phase !== "live") return false;
     this.reconnectNow();
+    // The connection then fails if the cookie was not renewed.
+    if (!this.#token) this.login.handleExpired();
     return true;
   }
 }

@@ -40,7 +40,7 @@ export interface Step<E = AnyEvent> {
   previous: Position;
   /** The position after the step. Store it in the same transaction as the step's effects. */
   checkpoint: Position;
-  /** True if no further change is known. A step that only reports this has no entries. */
+  /** True if no further change is known. A step can have only this, or a newer checkpoint. */
   isCaughtUp: boolean;
 }
 
@@ -99,7 +99,9 @@ export async function* project<E extends AnyEvent>(
         // The watch is not read meanwhile, so the other shards get their turn regardless.
         if (next !== undefined) behind = scopes.map((_, at) => (shard + 1 + at) % scopes.length);
         const isCaughtUp = behind.length === 0;
-        if (entries.length > 0 || omitted.length > 0 || (isCaughtUp && !hasCaughtUp)) {
+        // A checkpoint that stood still while other scopes change would expire.
+        const hasProgress = !hasCaughtUp || cursors.join(",") !== previous;
+        if (entries.length > 0 || omitted.length > 0 || (isCaughtUp && hasProgress)) {
           if (omitted[0]) reportOmitted(omitted[0], options.warnOmitted);
           const step = { entries, omitted, previous, checkpoint: cursors.join(","), isCaughtUp };
           previous = step.checkpoint;

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 use tracing::warn;
+use wire::Cursor;
 use wire::events::{LogEntry, Omitted};
 
 use super::super::api::ApiError;
@@ -54,7 +55,7 @@ pub struct Step {
     pub previous: Position,
     /// The position after the step. Store it in the same transaction as the step's effects.
     pub checkpoint: Position,
-    /// True if no further change is known. A step that only reports this has no entries.
+    /// True if no further change is known. A step can have only this, or a newer checkpoint.
     pub is_caught_up: bool,
 }
 
@@ -123,17 +124,21 @@ impl Projection {
         let Some(&shard) = self.behind.front() else {
             let update = watch.next().await?;
             let checkpoint = self.checkpoint.0[watch.shard].as_ref();
-            match update {
-                WatchUpdate::Change(change)
-                    if checkpoint.is_some_and(|it| {
-                        it.epoch == change.cursor.epoch && it.seq >= change.cursor.seq
-                    }) => {}
-                WatchUpdate::Change(_) | WatchUpdate::Gap { .. } => {
-                    self.behind.push_back(watch.shard)
+            let is_read = |cursor: &Cursor| {
+                checkpoint.is_some_and(|it| it.epoch == cursor.epoch && it.seq >= cursor.seq)
+            };
+            let is_behind = match update {
+                WatchUpdate::Change(change) => !is_read(&change.cursor),
+                WatchUpdate::Gap { .. } => true,
+                WatchUpdate::Heartbeat => {
+                    !watch.position().0[watch.shard].as_ref().is_none_or(is_read)
                 }
-                WatchUpdate::Interrupted(error) => warn!(%error, "reconnecting to the event log"),
-                WatchUpdate::Heartbeat => {}
-            }
+                WatchUpdate::Interrupted(error) => {
+                    warn!(%error, "reconnecting to the event log");
+                    false
+                }
+            };
+            self.behind.extend(is_behind.then_some(watch.shard));
             return Ok(None);
         };
         let scope = &watch.scopes[shard];
@@ -155,7 +160,9 @@ impl Projection {
         }
         let is_caught_up = self.behind.is_empty();
         let is_empty = page.batches.is_empty() && page.omitted.is_empty();
-        if is_empty && (self.has_caught_up || !is_caught_up) {
+        // A checkpoint that stood still while other scopes change would expire.
+        let has_progress = !self.has_caught_up || self.checkpoint != self.previous;
+        if is_empty && !(is_caught_up && has_progress) {
             return Ok(None);
         }
         self.has_caught_up = is_caught_up;
