@@ -16,7 +16,10 @@ fuzz_target!(|bytes: &[u8]| {
         assert_eq!(scope.to_string().parse().ok(), Some(scope));
     }
     if let Ok(key) = text.parse::<Key>() {
-        assert_eq!(format!("events:{key}").parse().ok(), Some(Scope::from(&key)));
+        assert_eq!(
+            format!("events:{key}").parse().ok(),
+            Some(Scope::from(&key))
+        );
         assert_eq!(key.as_str().parse().ok(), Some(key));
     }
 });

@@ -4,8 +4,9 @@ import json
 import os
 import socket
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field
 from pathlib import Path
 from threading import Thread
 from typing import Any
@@ -13,9 +14,57 @@ from typing import Any
 import chromium
 import pytest
 import tools
+from scripted_model import openai_chunk
 from waiting import PATIENCE_S, wait_for
 
 FOLDER = Path(__file__).parent / "sse_clients"
+
+Event = dict[str, str]
+
+
+@dataclass
+class Format:
+    token: Callable[[str], str]
+    ending: list[Event]
+    opening: list[Event] = field(default_factory=list)
+
+
+def ui_chunk(type: str, **members: str) -> str:
+    return json.dumps({"type": type, **members}, ensure_ascii=False)
+
+
+def gemini_chunk(text: str) -> str:
+    return json.dumps({"candidates": [{"content": {"parts": [{"text": text}]}}]})
+
+
+AI_SDK = Format(
+    lambda text: ui_chunk("text-delta", id="1", delta=text),
+    opening=[{"data": ui_chunk("start")}, {"data": ui_chunk("text-start", id="1")}],
+    ending=[{"data": ui_chunk("finish")}, {"data": "[DONE]"}],
+)
+OPENAI = Format(openai_chunk, [{"data": openai_chunk(None, "stop")}, {"data": "[DONE]"}])
+DONE = [{"event": "done", "data": "end"}]
+HTML = Format(lambda text: f"<span>{text}</span>", DONE)
+TEXT = Format(json.dumps, [{"event": "done"}])
+FORMATS = {
+    "ai": AI_SDK,
+    "openai-node": OPENAI,
+    "openai-python": OPENAI,
+    "event-source": Format(json.dumps, DONE),
+    "htmx-2": HTML,
+    "htmx-4": HTML,
+    "event-source-node": TEXT,
+    "fetch-event-source": TEXT,
+    "google-genai": Format(gemini_chunk, []),
+    "handwritten": TEXT,
+    "httpx-sse": TEXT,
+    "langgraph": TEXT,
+    "reconnecting": Format(json.dumps, [], opening=[{"retry": "10"}]),
+    "tanstack-ai": Format(
+        lambda text: ui_chunk("TEXT_MESSAGE_CONTENT", messageId="1", delta=text),
+        [{"data": ui_chunk("RUN_FINISHED", threadId="1", runId="1")}],
+    ),
+}
 
 
 class Reader:

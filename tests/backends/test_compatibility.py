@@ -95,13 +95,13 @@ COMPRESSED = {
         FIRST + ":\n" * 200,
     ),
     "instruct": compressed({"Content-Type": "application/grip-instruct"}, json.dumps(INSTRUCTION)),
-    **{name: f"/encoded/{name}" for name in ["deflate", "x-gzip", "br"]},
+    **{name: f"/encoded/{name}" for name in ["deflate", "x-gzip", "zstd", "compress"]},
 }
 
 
 @pytest.mark.parametrize("view", COMPRESSED)
 def test_a_compressed_first_body_is_held(proxy, view):
-    headers = {"Accept": "*/*", "Accept-Encoding": "gzip, x-gzip, deflate, br"}
+    headers = {"Accept": "*/*", "Accept-Encoding": "gzip, x-gzip, deflate, zstd, compress"}
     with client.stream("GET", proxy.back_end.url + COMPRESSED[view], headers=headers) as direct:
         assert "Content-Encoding" in direct.headers
     with proxy.get(COMPRESSED[view], **headers) as response:
@@ -112,6 +112,7 @@ def test_a_compressed_first_body_is_held(proxy, view):
 
 
 def test_the_size_limit_applies_to_the_decompressed_body(proxy):
+    proxy.expected_warnings.append("cannot decompress")
     response = client.get(proxy.url + compressed(M0 | {"M0-Channel": "a"}, ":\n", 1 << 20))
     assert response.status_code == 502
     assert "exceeds 1048576 bytes" in response.text

@@ -5,51 +5,28 @@ Each test runs for each client, and for both ways to produce a stream. Its URLs 
 Every other request is held.
 """
 
-import json
 import subprocess
 from collections import Counter
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass, field
 from itertools import islice
 from uuid import uuid4
 
 import chromium
 import pytest
 from processes import Tidings, client
-from scripted_model import TOKENS, Completion, Model, openai_chunk, serving
-from sse_readers import FOLDER, NodeReader, PageReader, PythonReader, Reader, node_process
+from scripted_model import TOKENS, Completion, Model, serving
+from sse_readers import (
+    FOLDER,
+    FORMATS,
+    Event,
+    NodeReader,
+    PageReader,
+    PythonReader,
+    Reader,
+    node_process,
+)
 from waiting import wait_for
 
-Event = dict[str, str]
-
-
-@dataclass
-class Format:
-    token: Callable[[str], str]
-    ending: list[Event]
-    opening: list[Event] = field(default_factory=list)
-
-
-def ui_chunk(type: str, **members: str) -> str:
-    return json.dumps({"type": type, **members}, ensure_ascii=False)
-
-
-AI_SDK = Format(
-    lambda text: ui_chunk("text-delta", id="1", delta=text),
-    opening=[{"data": ui_chunk("start")}, {"data": ui_chunk("text-start", id="1")}],
-    ending=[{"data": ui_chunk("finish")}, {"data": "[DONE]"}],
-)
-OPENAI = Format(openai_chunk, [{"data": openai_chunk(None, "stop")}, {"data": "[DONE]"}])
-DONE = [{"event": "done", "data": "end"}]
-HTML = Format(lambda text: f"<span>{text}</span>", DONE)
-FORMATS = {
-    "ai": AI_SDK,
-    "openai-node": OPENAI,
-    "openai-python": OPENAI,
-    "event-source": Format(json.dumps, DONE),
-    "htmx-2": HTML,
-    "htmx-4": HTML,
-}
 PAGES = ["event-source", "htmx-2", "htmx-4"]
 
 request_counts: Counter[str] = Counter()
@@ -149,7 +126,7 @@ def tab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[chromium.Tab]:
         yield chromium.Tab(devtools, "about:blank")
 
 
-@pytest.fixture(params=FORMATS)
+@pytest.fixture(params=["ai", "openai-node", "openai-python", *PAGES])
 def kind(request: pytest.FixtureRequest) -> str:
     return request.param
 
@@ -180,8 +157,8 @@ def assert_done(reader: Reader, tokens: list[str]) -> None:
 def test_an_answer_arrives_live_between_heartbeats_and_its_end_stops_the_reader(answer: Answer):
     answer.send(TOKENS[:2])
     answer.reader.expect(TOKENS[:2])
-    # The first reader has been idle for longer than this one, so it has had heartbeats too.
-    with client.stream("GET", f"{answer.url}/stream") as response:
+    # The first reader has been idle for longer than this one, so it has had any heartbeats too.
+    with client.stream("GET", f"{answer.url}/stream", headers={"Last-Event-ID": ""}) as response:
         heartbeats = (line for line in response.iter_lines() if line == ":")
         assert len(list(islice(heartbeats, 3))) == 3
     answer.send(TOKENS[2:4])
@@ -229,4 +206,5 @@ def test_without_a_named_last_event_a_204_stops_an_event_source(answer: Answer, 
     tab.evaluate("events.onerror = null")
     answer.producer.close()
     assert_done(answer.reader, TOKENS[:3])
-    assert request_counts[answer.name] == 2
+    # The request that has produced a stream does not reach the backend again.
+    assert request_counts[answer.name] == (1 if "/resumable/" in answer.url else 2)

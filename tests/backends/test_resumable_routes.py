@@ -182,6 +182,34 @@ def test_next_saves_a_stopped_answer_as_incomplete(
     expect_saved(page, chat_url, BEGINNING + INCOMPLETE)
 
 
+@pytest.mark.parametrize("is_stopped", [True, False])
+def test_next_stops_and_resumes_before_the_first_byte(
+    tab: ChatPage, next_app: Tidings, model: Model, is_stopped: bool
+) -> None:
+    chat_url = f"{next_app.url}/api/chat/search-{uuid4()}"
+    tab.navigate("Page.navigate", url=chat_url.replace("/api/", "/"))
+    tab.expect("ready")
+    tab.press("ask")
+    search = model.next_completion()
+    with client.stream("GET", f"{chat_url}/stream") as second_tab:
+        assert second_tab.status_code == 200
+        if is_stopped:
+            tab.press("stop")
+            assert second_tab.read() == b""
+            search.close()
+            tab.expect("ready")
+            wait_for(lambda: client.get(chat_url).json()["messages"][-1]["role"] == "assistant")
+            while not model.completions.empty():
+                wait_for(model.next_completion().is_cancelled)
+        else:
+            search.close()
+            completion = model.next_completion()
+            completion.send_tokens([BEGINNING])
+            completion.send_finish()
+            assert BEGINNING.encode() in second_tab.read()
+            tab.expect("ready", BEGINNING)
+
+
 @pytest.mark.parametrize("end", [Completion.fail, Completion.close], ids=["broken", "cut-short"])
 def test_next_saves_an_answer_that_the_model_did_not_finish_as_incomplete(
     page: ChatPage,

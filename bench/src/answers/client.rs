@@ -197,17 +197,19 @@ impl Answer {
         let proxy = self.stream.node().proxy;
         let url = format!("http://{proxy}/answer-{}", self.stream.number);
         let script = self.plan.script;
-        let request = match &self.reader.last_id {
-            _ if must_start => {
+        let request = match must_start {
+            true => {
                 let url = format!("{url}?{},{}", script.tokens, script.interval_ms);
                 match self.plan.producer {
                     Producer::Forwarded => Request::put(url),
                     Producer::Header | Producer::Api { .. } => Request::post(url),
                 }
             }
-            Some(id) => Request::get(url).header("last-event-id", id),
-            None => Request::get(url),
+            false => Request::get(url),
         };
+        // An empty ID asks for IDs.
+        let last_id = self.reader.last_id.as_deref().filter(|_| !must_start);
+        let request = request.header("last-event-id", last_id.unwrap_or_default());
         self.stream.service.send(request, Bytes::new()).await
     }
 

@@ -119,6 +119,17 @@ describe("the writer of a finite stream", { skip: noBinary }, () => {
     assert.equal(await stateOf("hole"), "failed");
   });
 
+  test("leaves a later stream of the same name alone", async () => {
+    const stall = async () => {
+      await until(async () => (await stateOf("reused")) === undefined);
+      await publisher.createStream("reused");
+    };
+    const streamed = publisher.stream("reused", stall, { idleMs: 1_000, keepMs: 1_000 });
+    await assert.rejects(streamed, { code: "not-finite" });
+    await publisher.stream("reused", (stream) => stream.publish("new"));
+    assert.deepEqual(await read("reused"), ["data: new"]);
+  });
+
   test("reports an idle stream as an error", async () => {
     const produce = () => until(async () => (await stateOf("idle")) === "failed");
     const streamed = publisher.stream("idle", produce, { idleMs: 1_000 });

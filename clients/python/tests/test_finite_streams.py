@@ -191,6 +191,20 @@ def test_a_second_producer_leaves_the_stream_alone(server):
     assert read(server, "taken") == ["data: a"]
 
 
+def test_a_stalled_producer_leaves_a_later_stream_of_that_name_alone(server):
+    client = server.client
+    with (
+        pytest.raises(ApiError, match="not-finite"),
+        client.stream("reused", idle_ms=1000, keep_ms=1000) as old,
+    ):
+        wait_for(lambda: client.hold_status("reused").state is None)
+        client.create_stream("reused")
+        old.publish("late")
+    with client.stream("reused") as new:
+        new.publish("new")
+    assert read(server, "reused") == ["data: new"]
+
+
 def test_asyncio_closes_cancels_and_fails_a_stream(server):
     async def produce():
         async with AsyncClient(server.url, server.token) as client:

@@ -4,6 +4,7 @@ import gzip
 import json
 import os
 import zlib
+from compression import zstd
 from urllib.request import Request, urlopen
 
 from django.conf import settings
@@ -39,7 +40,8 @@ def encoded(request, encoding):
     """Holds a stream with a body in `encoding`, if the request accepts that."""
     body, headers = b"data: first\n\n", {"M0-Hold": "stream", "M0-Channel": "encoded"}
     if encoding in request.headers["Accept-Encoding"]:
-        compress = {"deflate": zlib.compress, "x-gzip": gzip.compress}.get(encoding, bytes.hex)
+        known = {"deflate": zlib.compress, "x-gzip": gzip.compress, "zstd": zstd.compress}
+        compress = known.get(encoding, bytes.hex)
         body, headers["Content-Encoding"] = compress(body), encoding.upper()
     return HttpResponse(body, headers=headers)
 

@@ -38,7 +38,7 @@ StreamName = Annotated[str, Depends(stream_name)]
 
 @app.post("/answers/{key}")
 async def ask(name: StreamName, question: Annotated[str, Body(embed=True)]) -> Response:
-    headers = {"Tidings-Resumable": name}
+    headers = {"Tidings-Resumable": name, "Tidings-Final-Event": "done"}
     return StreamingResponse(events(question), media_type="text/event-stream", headers=headers)
 
 

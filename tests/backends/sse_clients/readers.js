@@ -1,11 +1,47 @@
 /**
- * Reads answers with the AI SDK and `openai`, for `sse_readers.py`. Each line of the input is a
+ * Reads answers with other people's libraries, for `sse_readers.py`. Each line of the input is a
  * call of `commands`, and gets one line of output.
  */
 
 import { createInterface } from "node:readline";
+import { GoogleGenAI } from "@google/genai";
+import { Client as LangGraph } from "@langchain/langgraph-sdk";
+import { fetchEventSource } from "@microsoft/fetch-event-source";
+import { fetchServerSentEvents } from "@tanstack/ai-client";
 import { AbstractChat, DefaultChatTransport } from "ai";
+import { EventSource } from "eventsource";
 import OpenAI from "openai";
+
+// Requests offer Chromium's encodings.
+const { fetch: nodeFetch } = globalThis;
+globalThis.fetch = (url, init) => {
+  const headers = new Headers(init?.headers);
+  headers.set("Accept-Encoding", "gzip, deflate, br, zstd");
+  return nodeFetch(url, { ...init, headers });
+};
+
+/** A client whose `read` passes each token to its second argument. */
+function collecting(read) {
+  return ({ url }) => {
+    let text = "";
+    const ended = read(url, (token) => {
+      text += token ?? "";
+    });
+    return { ended, text: () => text };
+  };
+}
+
+/** Reads until `isEnd` is true of the source, at one of its errors. */
+function eventSource(isEnd) {
+  return collecting(async (url, add) => {
+    const source = new EventSource(`${url}/stream`);
+    const { promise, resolve } = Promise.withResolvers();
+    source.onmessage = ({ data }) => add(JSON.parse(data));
+    source.onerror = () => isEnd(source) && resolve();
+    await promise;
+    source.close();
+  });
+}
 
 /** What `useChat` wraps, with plain state in place of React's. */
 class Chat extends AbstractChat {
@@ -49,6 +85,50 @@ const clients = {
     }
     return { ended: read(), text: () => text, leave: () => abort.abort() };
   },
+
+  "event-source-node": eventSource(() => true),
+  reconnecting: eventSource((source) => source.readyState === EventSource.CLOSED),
+
+  "fetch-event-source": collecting((url, add) => {
+    globalThis.window = { clearTimeout };
+    globalThis.document = new EventTarget();
+    return fetchEventSource(`${url}/stream`, {
+      method: "POST",
+      fetch,
+      onmessage: ({ data }) => data && add(JSON.parse(data)),
+      onerror(error) {
+        throw error;
+      },
+    }).finally(() => {
+      // The other libraries would take this process for a browser.
+      delete globalThis.window;
+      delete globalThis.document;
+    });
+  }),
+
+  "google-genai": collecting(async (baseUrl, add) => {
+    const { models } = new GoogleGenAI({ apiKey: "dummy", httpOptions: { baseUrl } });
+    const chunks = await models.generateContentStream({ model: "scripted", contents: "Why?" });
+    for await (const chunk of chunks) add(chunk.text);
+  }),
+
+  handwritten: collecting(async (url, add) => {
+    const response = await fetch(`${url}/stream`, { method: "POST" });
+    for (const block of (await response.text()).split("\n\n")) {
+      if (block.startsWith("data: ") && !block.includes("\n")) add(JSON.parse(block.slice(6)));
+    }
+  }),
+
+  langgraph: collecting(async (apiUrl, add) => {
+    const { runs } = new LangGraph({ apiUrl, apiKey: null, callerOptions: { maxRetries: 0 } });
+    for await (const { data } of runs.stream(null, "agent")) add(data);
+  }),
+
+  "tanstack-ai": collecting(async (url, add) => {
+    const run = { threadId: "1", runId: "1" };
+    const chunks = fetchServerSentEvents(`${url}/chat`).connect([], {}, undefined, run);
+    for await (const { delta } of chunks) add(delta);
+  }),
 };
 
 const readers = [];

@@ -93,7 +93,7 @@ class AsyncStreamWriter:
         self._retry = retry
         self._create = partial(create_stream, transport, name, idle_ms, keep_ms)
         self._retry_time_s = (idle_ms or _IDLE_MS) / 1000
-        self._producer = uuid4().hex
+        self._params = {"producer": uuid4().hex}
 
     async def publish(self, data: object, *, event: str | None = None) -> None:
         """Publishes a string or another JSON value. Raises `StreamCancelled` after a close."""
@@ -110,6 +110,7 @@ class AsyncStreamWriter:
     async def __aenter__(self) -> Self:
         status = await self._retry(self._create, time_limit_s=self._retry_time_s)
         self.receivers = status.receivers
+        self._params["stream"] = status.id
         # This claims the stream. Entering cannot skip the block, so its first call raises again.
         with suppress(StreamCancelled):
             await self.keep_alive()
@@ -128,9 +129,9 @@ class AsyncStreamWriter:
 
     async def _post(self, batch: list[Json], time_limit_s: float) -> None:
         path = hold_path(self.name)
-        params = {"producer": self._producer}
         key = uuid4().hex
-        send = partial(self._transport.request, "POST", path, decode_batch, params, batch, key)
+        request = self._transport.request
+        send = partial(request, "POST", path, decode_batch, self._params, batch, key)
         try:
             results = await self._retry(send, time_limit_s=time_limit_s)
         except ApiError as error:

@@ -7,7 +7,8 @@
 //!
 //! let client = HttpClient::new("http://127.0.0.1:8080".parse()?);
 //! let stream = client.hold("answer-7").producer("job-31-attempt-1");
-//! stream.create(&StreamOptions::default()).await?;
+//! let status = stream.create(&StreamOptions::default()).await?;
+//! let stream = stream.only(&status);
 //! for (index, word) in words.into_iter().enumerate() {
 //!     let event = HoldEvent::new(word).id(index.to_string());
 //!     match stream.publish(&event, None).await {
@@ -41,6 +42,7 @@ pub struct HoldChannel {
     client: HttpClient,
     target: Target,
     producer: Option<String>,
+    stream: Option<String>,
 }
 
 /// An event, the end of a finite stream, or both. The default has no event, so it needs
@@ -183,6 +185,7 @@ impl HttpClient {
             client: self.clone(),
             target: Target(format!("/v1/holds/{name}")),
             producer: None,
+            stream: None,
         }
     }
 }
@@ -194,6 +197,14 @@ impl HoldChannel {
     #[must_use]
     pub fn producer(mut self, producer: impl Into<String>) -> Self {
         self.producer = Some(producer.into());
+        self
+    }
+
+    /// Publishes only to the finite stream that has reported `status`. If that has expired and a
+    /// later one has its name, a publication fails with `not-finite`.
+    #[must_use]
+    pub fn only(mut self, status: &HoldStatus) -> Self {
+        self.stream = Some(status.id.clone());
         self
     }
 
@@ -270,6 +281,7 @@ impl HoldChannel {
         idempotency_key: Option<&str>,
     ) -> Result<T, ApiError> {
         let target = self.target.clone().with("producer", &self.producer);
+        let target = target.with("stream", &self.stream);
         self.client
             .call_json(Method::POST, &target, body, idempotency_key)
             .await

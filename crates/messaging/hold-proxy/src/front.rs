@@ -90,6 +90,9 @@ async fn pass_on(
     if socket::is_over_http(front, &asked) {
         return socket::open_over_http(state, &asked).await;
     }
+    if let Some(answer) = finite::reconnect(state, &asked).await? {
+        return Ok(answer);
+    }
     if let Some(aside) = asked.aside.clone() {
         let tell = Interim::new(move |status, headers| {
             let mut headers = headers.clone();

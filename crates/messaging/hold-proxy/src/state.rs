@@ -23,7 +23,7 @@ pub struct HoldProxy {
     pub(crate) fanout: Arc<Fanout>,
     pub(crate) front: Front,
     pub(crate) links: Arc<Links>,
-    hub: Option<Hub>,
+    pub(crate) hub: Option<Hub>,
 }
 
 impl HoldProxy {

@@ -37,7 +37,7 @@ pub(super) enum Words {
 /// How a proxy on the way is told to pass on what comes at once.
 const UNBUFFERED: HeaderName = HeaderName::from_static("x-accel-buffering");
 
-const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
+pub(super) const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
 
 /// Our epochs have this many hexadecimal digits, by which an id of ours is told from others.
 const EPOCH_LEN: usize = 12;

@@ -77,6 +77,8 @@ pub struct Hold {
     pub status: Option<Status>,
     /// The fields that the client sees, if not all.
     pub exposed: Option<Vec<HeaderName>>,
+    /// The name or the data of the last event of a resumable response that is complete.
+    pub final_event: Option<String>,
 }
 
 /// What is held.
@@ -168,6 +170,7 @@ pub enum Fault {
 
 const M0_HOLD: &str = "m0-hold";
 const M0_CHANNEL: &str = "m0-channel";
+const TIDINGS_FINAL_EVENT: &str = "tidings-final-event";
 const TIDINGS_HOLD: &str = "tidings-hold";
 const TIDINGS_RESUMABLE: &str = "tidings-resumable";
 const TIDINGS_SESSION: &str = "tidings-session";
@@ -234,6 +237,7 @@ impl Hold {
             gone: None,
             status: None,
             exposed: None,
+            final_event: None,
         }
     }
 
@@ -298,6 +302,7 @@ impl Fields {
             name.starts_with("m0-")
                 || name.starts_with("grip-")
                 || name.starts_with("tidings-hold")
+                || name == TIDINGS_FINAL_EVENT
                 || name == TIDINGS_RESUMABLE
                 || name == TIDINGS_SESSION
         };
@@ -347,8 +352,14 @@ fn resumable(fields: &Fields, headers: &HeaderMap) -> Result<Hold, Fault> {
     let [name] = fields.texts(TIDINGS_RESUMABLE)[..] else {
         return Err(Fault::Field("Tidings-Resumable"));
     };
+    let final_event = match fields.texts(TIDINGS_FINAL_EVENT)[..] {
+        [] => None,
+        [event] => Some(event.trim().to_owned()),
+        _ => return Err(Fault::Field("Tidings-Final-Event")),
+    };
     Ok(Hold {
         mode: Mode::Finite,
+        final_event,
         session: session(fields)?,
         ..Hold::on(Channel::new(name.trim())?)
     })

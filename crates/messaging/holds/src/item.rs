@@ -62,7 +62,7 @@ pub enum Variant {
     Socket(SocketAction),
 }
 
-/// A server-sent event whose id is ours. Its fields are part of the format of finite streams.
+/// A server-sent event whose id is ours. Its fields are part of format 1 of finite streams.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 pub struct Event {
     /// Its name; without one it is a `message`.

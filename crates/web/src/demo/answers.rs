@@ -5,7 +5,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
-use holds::finite::{Next, Reader};
+use holds::finite::{Framing, Next, Reader, Start};
 use holds::{Channel, Meta};
 use http_body_util::BodyExt;
 use hyper::body::{Body, Frame};
@@ -51,7 +51,9 @@ async fn produce(api: &Api, path: &str, text: &str) -> Result<(), Fault> {
 pub(super) fn read(call: &Call) -> Result<Answer, Fault> {
     let name = Channel::new(&stream_name(call)?).map_err(|_| Code::NotFound)?;
     let hub = call.app.holds.as_ref().ok_or(Code::NotFound)?;
-    let reader = hub.finite()?.read(&name, None, Meta::default());
+    let reader = hub
+        .finite()?
+        .read(&name, Start::Beginning, Framing::WithIds, Meta::default());
     let mut response = Response::new(Events(reader.ok_or(Code::NotFound)?).boxed_unsync());
     let content_type = HeaderValue::from_static("text/event-stream");
     response.headers_mut().insert(CONTENT_TYPE, content_type);

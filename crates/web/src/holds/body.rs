@@ -113,11 +113,7 @@ impl HoldEvent {
 impl Element {
     /// For a finite stream.
     pub(super) fn into_part(self) -> Part {
-        Part {
-            id: self.id.map(Key::of),
-            event: self.event,
-            end: self.end,
-        }
+        Part::new(self.id.map(Key::of), self.event.as_ref(), self.end)
     }
 
     /// For an ordinary channel, which cannot end.

@@ -9,7 +9,7 @@ use hold_proxy::{HoldPublished, execute};
 use holds::finite::{End, Key, Publication, Streams};
 use holds::{Channel, Command, Hub, Item, Meta, Outcome};
 use hyper::{Method, StatusCode};
-use source::{Code, Fault};
+use source::{Code, Fault, Since};
 use tidings_http::answer::{self, Answer};
 use tidings_http::limits::PUBLICATION_BYTES_MAX;
 use tidings_http::route::{Content, Parameter, Reply, Shape};
@@ -103,6 +103,11 @@ pub(crate) const ROUTES: &[Route] = &[
                 Shape::Text,
                 "Reserves a finite stream for the publications with this text.",
             ),
+            Parameter::query(
+                "stream",
+                Shape::Text,
+                "An id of the finite stream that is meant. A later one of that name refuses it.",
+            ),
             KEY,
         ],
         body: Some(Content::of::<HoldEvents>()),
@@ -188,6 +193,7 @@ async fn publish(mut call: Call) -> Result<Answer, Fault> {
     let channels = names.map(|name| channel(&call, name));
     let channels = channels.collect::<Result<Vec<_>, _>>()?;
     let producer = call.query.one("producer")?.map(Key::of);
+    let stream = call.query.one("stream")?.map(epoch_of).transpose()?;
     let hub = call.app.holds.clone().ok_or(Code::NotFound)?;
     let upload = upload::receive(&mut call, PUBLICATION_BYTES_MAX).await?;
     let events = HoldEvents::parse(&upload.bytes)?;
@@ -203,13 +209,14 @@ async fn publish(mut call: Call) -> Result<Answer, Fault> {
     }
     let outcomes = if hub.is_finite(&channels[0]).await? && channels.len() == 1 {
         let publication = Publication {
+            stream,
             producer,
             key: key.map(Key::of),
             parts: elements.into_iter().map(Element::into_part).collect(),
         };
         let cursors = hub.finite()?.publish(&channels[0], publication).await?;
         outcomes(&hub, &channels[0], cursors)
-    } else if producer.is_some() {
+    } else if producer.is_some() || stream.is_some() {
         return Err(Code::NotFinite.into());
     } else {
         let command = ordinary_command(channels, elements, key, is_batch)?;
@@ -220,6 +227,14 @@ async fn publish(mut call: Call) -> Result<Answer, Fault> {
         false => HoldPublished::from(&outcomes[..]),
     };
     Ok(respond(&body, &outcomes))
+}
+
+fn epoch_of(id: &str) -> Result<String, Fault> {
+    let since = Since::parse(id);
+    let detail = "`stream` must be the `id` of the response that created the stream";
+    let cursor = since.cursor();
+    let cursor = cursor.ok_or_else(|| Fault::detailed(Code::BadParameter, detail))?;
+    Ok(cursor.epoch.to_string())
 }
 
 fn ordinary_command(

@@ -151,8 +151,8 @@ export class Publisher {
     options: StreamOptions = {},
   ): Promise<{ cancelled: boolean }> {
     const idleMs = options.idleMs ?? IDLE_MS;
-    const { receivers } = await this.#create(name, options, idleMs);
-    const path = `${holdPath(name)}?producer=${randomId()}`;
+    const { id, receivers } = await this.#create(name, options, idleMs);
+    const path = `${holdPath(name)}?producer=${randomId()}&stream=${encode(id)}`;
     const post = (body: unknown, retryTimeMs = idleMs) =>
       this.#postBatch(path, { body, retryTimeMs });
     return StreamWriter.run(post, receivers, produce);

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fanout::{End, FrameKind};
-use holds::finite::{Next, Reader};
+use holds::finite::{Framing, Next, Reader};
 use hyper::body::{Body, Frame};
 use proxy::Cut;
 use tokio::time::{Instant, Sleep, sleep};
@@ -55,7 +55,7 @@ impl FiniteBody {
         }
     }
 
-    /// The reader's next step, or else a heartbeat when one is due.
+    /// The reader's next step, or else a heartbeat when one is due and it receives IDs.
     fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Next> {
         let heartbeat = self.state.context.limits.streams.heartbeat;
         let (next, kind) = match self.reader.poll_next(cx) {
@@ -63,6 +63,7 @@ impl FiniteBody {
             Poll::Pending if self.stopping.as_mut().poll(cx).is_ready() => {
                 return Poll::Ready(Next::Abort);
             }
+            Poll::Pending if self.reader.framing() == Framing::Unchanged => return Poll::Pending,
             Poll::Pending => {
                 ready!(self.timer.as_mut().poll(cx));
                 (Next::Data(HEARTBEAT), FrameKind::Beat)

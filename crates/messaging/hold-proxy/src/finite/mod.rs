@@ -3,20 +3,20 @@
 
 mod body;
 mod producer;
+mod resume;
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use holds::finite::{Reader, State};
+use holds::finite::{Framing, Reader, Start, State};
 use holds::{Channel, Dialect, Hold, Hub};
 use http_body_util::BodyExt;
-use hyper::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE};
+use hyper::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, HeaderName, HeaderValue};
 use hyper::http::response::Parts;
-use hyper::{Method, StatusCode, Version};
+use hyper::{Method, Response, StatusCode, Version};
 use source::{Code, Fault};
 use tidings_http::admission::Admitted;
 use tidings_http::answer::{self, Answer};
-use wire::Cursor;
 
 use crate::state::HoldProxy;
 use crate::stream::{self, Words};
@@ -24,6 +24,7 @@ use crate::upstream::{Asked, reply};
 use body::FiniteBody;
 use producer::Producer;
 pub(super) use producer::Streamed;
+use resume::Resume;
 
 /// An extension of a response whose body is a finite stream.
 #[derive(Clone, Copy, Debug)]
@@ -41,8 +42,15 @@ pub(super) async fn hold(
     let (preface, _) = stream::begun(&mut head.headers, body, Dialect::M0).await?;
     let hub = state.hub().await?;
     let name = hold.channels[0].channel.clone();
-    let since = stream::presented(request, Dialect::M0);
-    let Some(reader) = hub.finite()?.read(&name, since.cursor(), hold.session) else {
+    let streams = hub.finite()?;
+    let resume = Resume::of(request, &hub.head().epoch);
+    let read = |start| streams.read(&name, start, resume.framing, hold.session.clone());
+    // The ID of another stream of ours must not get this one appended to it.
+    let reader = match resume.start().and_then(read) {
+        None if resume.cursor.is_none() => read(Start::Beginning),
+        reader => reader,
+    };
+    let Some(reader) = reader else {
         return Ok(no_content(head));
     };
     let subscription = Subscription {
@@ -68,30 +76,71 @@ pub(super) async fn produce(
     let hub = state.hub().await?;
     let streams = hub.finite()?;
     let name = hold.channels[0].channel.clone();
-    let since = stream::presented(request, Dialect::M0);
-    // An `EventSource` repeats its request to resume, and the backend then starts again.
-    let is_own = |last: &Cursor| {
-        streams
-            .status(&name)
-            .is_some_and(|status| status.cursor.epoch == last.epoch)
-    };
-    let is_resuming = since.cursor().is_some_and(is_own);
+    let resume = Resume::of(request, &hub.head().epoch);
+    let read = |start| streams.read(&name, start, resume.framing, hold.session.clone());
     hub.check_can_become_finite(&name)?;
-    let mut head = match is_resuming {
-        true => response.head,
-        false => {
-            Producer::start(&state.context, streams, &name, response, admitted.account()).await?
-        }
-    };
+    let mut head = response.head.clone();
     stream::set_fields(&mut head.headers, Dialect::M0);
-    let reader = streams.read(&name, since.cursor(), hold.session);
+    // A request that resumes has made the backend start again. Dropping the response stops it.
+    let reader = match resume.start().and_then(read) {
+        None if resume.cursor.is_none() => {
+            let reconnect = (resume.framing == Framing::WithIds)
+                .then(|| resume::reconnect(request, &head.headers, &hold.session));
+            let producer = Producer::new(&state.context, streams, &hold, response)?;
+            match producer.start(admitted.account(), reconnect).await {
+                Err(fault) if fault.code != Code::StreamClosed => return Err(fault),
+                _ => read(Start::FirstReader),
+            }
+        }
+        reader => reader,
+    };
+    let reader = reader.ok_or(Code::StreamFailed)?;
+    // Clients that expect a body, such as `useChat`, take a 204 for an error.
+    if resume.framing == Framing::Unchanged && reader.state_at_end() == Some(State::Closed) {
+        return Ok(reply(head, answer::nothing()));
+    }
+    let subscription = Subscription {
+        hub,
+        name,
+        reader,
+        admitted,
+    };
+    subscription.respond(state, request, head, Bytes::new())
+}
+
+/// Responds to the repetition of a request that has produced a stream, which would otherwise run
+/// the backend's work again. The secret in its `Last-Event-ID` authorises it.
+pub(super) async fn reconnect(
+    state: &Arc<HoldProxy>,
+    request: &Asked,
+) -> Result<Option<Answer>, Fault> {
+    let Some((last, hub)) = resume::secret_id(request).zip(state.hub.clone()) else {
+        return Ok(None);
+    };
+    let Ok(streams) = hub.finite() else {
+        return Ok(None);
+    };
+    streams.catch_up().await?;
+    let Some((name, first)) = streams.reconnect(&last, resume::request_key(request)) else {
+        return Ok(None);
+    };
+    let admitted = state.context.admit_finite_stream(request.address)?;
+    let (mut head, ()) = Response::new(()).into_parts();
+    let headers = first.headers.iter().filter_map(|(name, value)| {
+        let name = HeaderName::try_from(name).ok();
+        name.zip(HeaderValue::try_from(value).ok())
+    });
+    head.headers.extend(headers);
+    stream::set_fields(&mut head.headers, Dialect::M0);
+    let reader = streams.read(&name, Start::After(&last), Framing::WithIds, first.labels);
     let subscription = Subscription {
         reader: reader.ok_or(Code::StreamFailed)?,
         hub,
         name,
         admitted,
     };
-    subscription.respond(state, request, head, Bytes::new())
+    let response = subscription.respond(state, request, head, Bytes::new());
+    response.map(Some)
 }
 
 /// A client that was admitted to a finite stream.

@@ -12,9 +12,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use holds::finite::{
-    End, EventParser, Key, Part, Publication, Remainder, State, Streams, Timeouts,
+    End, EventParser, Framing, Key, Part, Publication, Reconnect, Remainder, Start, State, Streams,
+    Timeouts,
 };
-use holds::{Channel, Meta};
+use holds::{Channel, Hold, Meta};
 use http_body_util::BodyExt;
 use hyper::body::Frame;
 use hyper::http::response::Parts;
@@ -71,41 +72,51 @@ enum Progress {
 }
 
 impl Producer {
-    /// Creates the stream, and returns the response's head. Cancelling does not stop the producer.
-    pub(super) async fn start(
+    pub(super) fn new(
         context: &Arc<Context>,
         streams: &Streams,
-        name: &Channel,
+        hold: &Hold,
         response: Streamed,
-        owner: &Account,
-    ) -> Result<Parts, Fault> {
-        let parser = EventParser::new(streams.limits().finite_stream_bytes);
-        let producer = Self {
+    ) -> Result<Self, Fault> {
+        let bytes_max = streams.limits().finite_stream_bytes;
+        let parser = EventParser::new(bytes_max, hold.final_event.clone());
+        Ok(Self {
             context: context.clone(),
             streams: streams.clone(),
-            name: name.clone(),
+            name: hold.channels[0].channel.clone(),
             body: response.body,
             decoder: StreamDecoder::new(&response.head.headers, parser)?,
             is_delimited: response.is_delimited,
-        };
-        let (created, result) = oneshot::channel();
-        // A drain first lets it finish, and then waits until it has stored its failure.
-        let run = context
-            .finite
-            .track_future(producer.run(owner.clone(), created));
-        context.connections.spawn(run);
-        result.await.map_err(|_| Code::Internal)??;
-        Ok(response.head)
+        })
     }
 
-    async fn run(mut self, owner: Account, created: oneshot::Sender<Result<(), Fault>>) {
+    /// Returns once the stream is created. Cancelling does not stop the producer.
+    pub(super) async fn start(
+        self,
+        owner: &Account,
+        reconnect: Option<Reconnect>,
+    ) -> Result<(), Fault> {
+        let context = self.context.clone();
+        let (created, result) = oneshot::channel();
+        // A drain first lets it finish, and then waits until it has stored its failure.
+        let run = self.run(owner.clone(), reconnect, created);
+        context.connections.spawn(context.finite.track_future(run));
+        result.await.map_err(|_| Code::Internal)?
+    }
+
+    async fn run(
+        mut self,
+        owner: Account,
+        reconnect: Option<Reconnect>,
+        created: oneshot::Sender<Result<(), Fault>>,
+    ) {
         let timeouts = Timeouts {
             idle_ms: IDLE_MS,
             ..Timeouts::default()
         };
         let key = self
             .streams
-            .create_proxied(&self.name, timeouts, owner)
+            .create_proxied(&self.name, timeouts, owner, reconnect)
             .await;
         let _ = created.send(key.clone().map(drop));
         let Ok(key) = key else { return };
@@ -120,7 +131,12 @@ impl Producer {
 
     /// Runs until the stream has ended. Returns the cause if it must be failed.
     async fn publish_response(&mut self, key: Key) -> Result<(), String> {
-        let watcher = self.streams.read(&self.name, None, Meta::new());
+        let watcher = self.streams.read(
+            &self.name,
+            Start::Beginning,
+            Framing::Unchanged,
+            Meta::new(),
+        );
         let watcher = watcher.ok_or("its stream was lost")?;
         let mut stopping = pin!(self.context.stopping.clone().cancelled_owned());
         let mut keep_alive = pin!(sleep(KEEP_ALIVE));
@@ -135,8 +151,8 @@ impl Producer {
                 () = &mut keep_alive => Progress::Continues,
                 frame = self.body.frame() => self.read_batch(frame).await,
             };
-            let events = self.decoder.get_mut().take().into_iter();
-            let mut parts: Vec<Part> = events.map(Part::from).collect();
+            let blocks = self.decoder.get_mut().take().into_iter();
+            let mut parts: Vec<Part> = blocks.map(Part::from).collect();
             let progress = match progress {
                 Progress::Complete => self.finish(&mut parts),
                 progress => progress,
@@ -197,14 +213,18 @@ impl Producer {
         if let Err(error) = self.decoder.finish() {
             return Progress::Broken(error.to_string());
         }
-        if !self.is_delimited && !self.decoder.get_mut().has_end_marker() {
+        let parser = self.decoder.get_mut();
+        if let Some(name) = parser.final_event().filter(|_| !parser.has_end_marker()) {
+            return Progress::Broken(format!("it ends without its final event, {name:?}"));
+        }
+        if !self.is_delimited && !parser.has_end_marker() {
             let cause = "it has neither chunks nor a length, so its end looks like a crash; send \
                          the line `: end` last, or use a server such as gunicorn or uvicorn";
             return Progress::Broken(cause.into());
         }
-        let event = match self.decoder.get_mut().finish() {
+        let block = match parser.finish() {
             Remainder::Nothing => None,
-            Remainder::Event(event) => Some(event),
+            Remainder::Event(block) => Some(block),
             Remainder::PartialLine => {
                 let cause = "it ends inside an event; end each event with a blank line";
                 return Progress::Broken(cause.into());
@@ -212,7 +232,7 @@ impl Producer {
         };
         parts.push(Part {
             id: None,
-            event,
+            block,
             end: Some(End::Close),
         });
         Progress::Complete
@@ -221,8 +241,8 @@ impl Producer {
     async fn publish(&mut self, key: Key, parts: Vec<Part>) -> Result<(), Fault> {
         let publication = Publication {
             producer: Some(key),
-            key: None,
             parts,
+            ..Publication::default()
         };
         let published = self.streams.publish(&self.name, publication).await;
         published.map(drop)

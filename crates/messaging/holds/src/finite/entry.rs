@@ -5,11 +5,12 @@
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
+use super::format1;
 use super::stream::Stream;
 use crate::item::{Event, Meta};
 
 /// The first byte of an entry.
-const VERSION: u8 = 1;
+const VERSION: u8 = 2;
 
 #[derive(Debug, Deserialize, Serialize)]
 pub(super) struct Entry {
@@ -21,8 +22,8 @@ pub(super) struct Entry {
 
 #[derive(Debug, Deserialize, Serialize)]
 pub(super) enum Operation {
-    /// Creates the stream. With a producer, the proxy will publish a backend's response to it.
-    Create(Settings, Option<Key>),
+    /// Creates the stream. With a [`Proxy`], a backend's response will be published to it.
+    Create(Settings, Option<Proxy>),
     Publish(Publication),
     /// Aborts the readers with these labels, unless the idempotency key was used before.
     Disconnect(Meta, Option<Key>),
@@ -51,9 +52,30 @@ pub(super) struct Settings {
     pub(super) bytes_max: u64,
 }
 
+/// The proxy, as the producer of a stream.
+#[derive(Debug, Deserialize, Serialize)]
+pub(super) struct Proxy {
+    pub(super) producer: Key,
+    /// The first reader's permission to reconnect, and the secret in its event IDs.
+    pub(super) reconnect: Option<(Reconnect, u64)>,
+}
+
+/// What a node needs to answer the first reader's repeated request, without the backend.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+pub struct Reconnect {
+    /// The digest of the request's method and target, until the reader is disconnected.
+    pub request: Option<Key>,
+    /// The response's headers that a browser needs again.
+    pub headers: Vec<(String, String)>,
+    /// The reader's labels.
+    pub labels: Meta,
+}
+
 /// One request of a producer. It is applied whole or not at all.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 pub struct Publication {
+    /// The epoch of the stream that it is meant for. A later stream of that name refuses it.
+    pub stream: Option<String>,
     /// The first publication that names a producer reserves the stream for it.
     pub producer: Option<Key>,
     /// The idempotency key of all parts.
@@ -67,16 +89,28 @@ pub struct Publication {
 pub struct Part {
     /// An event whose ID the stream has seen is a repeat.
     pub id: Option<Key>,
-    /// What readers receive.
-    pub event: Option<Event>,
+    /// What readers receive: one block of [`EventParser`](super::EventParser).
+    pub block: Option<String>,
     /// Only the last part of a publication may have it.
     pub end: Option<End>,
 }
 
-impl From<Event> for Part {
-    fn from(event: Event) -> Self {
+impl Part {
+    /// Encodes `event`.
+    pub fn new(id: Option<Key>, event: Option<&Event>, end: Option<End>) -> Self {
+        let block = event.map(|event| {
+            let mut block = Vec::new();
+            wire::sse::message(event.name.as_deref(), None, &event.data, &mut block);
+            String::from_utf8(block).expect("it consists of strings")
+        });
+        Self { id, block, end }
+    }
+}
+
+impl From<String> for Part {
+    fn from(block: String) -> Self {
         Self {
-            event: Some(event),
+            block: Some(block),
             ..Self::default()
         }
     }
@@ -114,7 +148,11 @@ impl Entry {
 
     /// Returns `None` for an entry that is damaged or of an unknown version.
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
-        postcard::from_bytes(bytes.strip_prefix(&[VERSION])?).ok()
+        match bytes.split_first()? {
+            (1, entry) => format1::decode(entry),
+            (&VERSION, entry) => postcard::from_bytes(entry).ok(),
+            _ => None,
+        }
     }
 }
 
@@ -135,8 +173,8 @@ impl Publication {
         self.parts.last()?.end
     }
 
-    pub(super) fn events(&self) -> impl Iterator<Item = &Event> {
-        self.parts.iter().filter_map(|part| part.event.as_ref())
+    pub(super) fn blocks(&self) -> impl Iterator<Item = &str> {
+        self.parts.iter().filter_map(|part| part.block.as_deref())
     }
 
     /// Equal for a request and its retry.

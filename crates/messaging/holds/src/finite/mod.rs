@@ -8,19 +8,21 @@
 //!    journal on one server, or a NATS stream in a cluster.
 //! 2. The broker passes each entry to the `table` of every node, which applies the rules of one
 //!    `stream`. They depend only on the entries, so all nodes agree.
-//! 3. A [`Reader`] follows the stream's bytes, which were encoded once as server-sent events.
+//! 3. A [`Reader`] follows the stream's `events`, as its producer sent them or with IDs.
 //!
-//! [`EventParser`] turns a backend's own response into events to publish.
+//! [`EventParser`] splits a backend's own response into parts to publish.
 
 mod entry;
+mod events;
+mod format1;
 mod parser;
 mod reader;
 mod stream;
 mod streams;
 mod table;
 
-pub use entry::{End, Key, Part, Publication};
+pub use entry::{End, Key, Part, Publication, Reconnect};
 pub use parser::{EventParser, Remainder};
-pub use reader::{Next, Reader};
+pub use reader::{Framing, Next, Reader, Start};
 pub use stream::{State, Status};
 pub use streams::{Limits, Stats, Streams, Timeouts};

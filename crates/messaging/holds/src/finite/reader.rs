@@ -1,4 +1,4 @@
-//! The readers of a finite stream. Each has only an offset into the stream's bytes.
+//! The readers of a finite stream. Each has only a position in the stream's bytes.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -6,8 +6,9 @@ use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
 use mutex::lock;
-use wire::Cursor;
+use wire::{Cursor, Epoch, Seq, sse};
 
+use super::events::Events;
 use super::stream::{State, Stream};
 use crate::item::{Meta, has_all};
 
@@ -66,38 +67,139 @@ pub enum Next {
     Abort,
 }
 
+/// Where a reader starts.
+#[derive(Clone, Copy, Debug)]
+pub enum Start<'a> {
+    /// At the first event.
+    Beginning,
+    /// The same for the request whose response produces the stream. Its IDs let it reconnect.
+    FirstReader,
+    /// After the event with this ID of ours.
+    After(&'a Cursor),
+    /// After the event to which the backend has given this ID.
+    AfterBackendId(&'a str),
+}
+
+/// What a reader receives.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Framing {
+    /// The producer's bytes.
+    Unchanged,
+    /// Only the events, each with our ID as its last line, which overrides the backend's.
+    WithIds,
+}
+
 /// A position in a finite stream. It can read to the end even if the stream expires meanwhile.
 #[derive(Debug)]
 pub struct Reader {
     watched: Arc<Mutex<Watched>>,
     number: u64,
+    position: Position,
+}
+
+#[derive(Debug)]
+struct Position {
     offset: usize,
+    /// The last ID, if the reader receives them.
+    last_id: Option<Cursor>,
+}
+
+impl Position {
+    /// Returns `None` if `stream` has no such event.
+    fn new(stream: &Stream, start: Start<'_>, framing: Framing) -> Option<Self> {
+        let events = &stream.events;
+        let is_own = |epoch: &Epoch| {
+            *epoch == stream.epoch() || Some(epoch) == stream.secret_epoch().as_ref()
+        };
+        let (epoch, count) = match start {
+            Start::Beginning => (stream.epoch(), 0),
+            Start::FirstReader => (stream.secret_epoch().unwrap_or_else(|| stream.epoch()), 0),
+            // Only a restore leaves a reader ahead, and the stream has then failed.
+            Start::After(last) if is_own(&last.epoch) => (
+                last.epoch.clone(),
+                events.count().min(last.seq.get() as usize),
+            ),
+            Start::After(_) => return None,
+            Start::AfterBackendId(id) => (stream.epoch(), events.count_through(id)?),
+        };
+        let last_id = Cursor::new(epoch, Seq::new(count as u64));
+        Some(Self {
+            offset: events.offset_after(count),
+            last_id: (framing == Framing::WithIds).then_some(last_id),
+        })
+    }
+
+    fn is_at_end(&self, events: &Events) -> bool {
+        match &self.last_id {
+            Some(id) => id.seq.get() >= events.count() as u64,
+            None => self.offset >= events.bytes().len(),
+        }
+    }
+
+    fn read(&mut self, events: &Events) -> Vec<u8> {
+        let bytes = events.bytes();
+        let Some(id) = &mut self.last_id else {
+            let start = self.offset;
+            self.offset = bytes.len().min(start + READ_BYTES_MAX);
+            return bytes[start..self.offset].to_vec();
+        };
+        let mut piece = Vec::new();
+        while piece.len() < READ_BYTES_MAX
+            && let Some(event) = events.range(id.seq.get() as usize)
+        {
+            let start = self.offset.clamp(event.start, event.end);
+            self.offset = event.end.min(start + READ_BYTES_MAX - piece.len());
+            piece.extend_from_slice(&bytes[start..self.offset]);
+            if self.offset == event.end {
+                id.seq = id.seq.next();
+                piece.push(b'\n');
+                sse::id(id, &mut piece);
+                piece.push(b'\n');
+            }
+        }
+        piece
+    }
 }
 
 impl Reader {
-    pub(super) fn open(watched: Arc<Mutex<Watched>>, last: Option<&Cursor>, labels: Meta) -> Self {
+    pub(super) fn open(
+        watched: Arc<Mutex<Watched>>,
+        start: Start<'_>,
+        framing: Framing,
+        labels: Meta,
+    ) -> Option<Self> {
         let registration = Registration {
             labels,
             waker: None,
             is_disconnected: false,
         };
         let mut locked = lock(&watched);
+        let position = Position::new(&locked.stream, start, framing)?;
         let number = locked.next_reader;
         locked.next_reader += 1;
         locked.readers.insert(number, registration);
-        let offset = locked.stream.offset_of(last);
         drop(locked);
-        Self {
+        Some(Self {
             watched,
             number,
-            offset,
-        }
+            position,
+        })
     }
 
     /// The stream's state, if the reader has all its events so far.
     pub fn state_at_end(&self) -> Option<State> {
         let stream = &lock(&self.watched).stream;
-        (self.offset >= stream.body().len()).then(|| stream.state())
+        self.position
+            .is_at_end(&stream.events)
+            .then(|| stream.state())
+    }
+
+    /// What it receives.
+    pub const fn framing(&self) -> Framing {
+        match self.position.last_id {
+            Some(_) => Framing::WithIds,
+            None => Framing::Unchanged,
+        }
     }
 
     /// Waits for more of the stream, or for its end.
@@ -109,13 +211,11 @@ impl Reader {
         let Some(registration) = readers.get_mut(&self.number).filter(is_connected) else {
             return Poll::Ready(Next::Abort);
         };
-        let Some(unread) = stream.body().get(self.offset..) else {
+        if self.position.offset > stream.events.bytes().len() {
             return Poll::Ready(Next::Abort);
-        };
-        if !unread.is_empty() {
-            let piece = &unread[..unread.len().min(READ_BYTES_MAX)];
-            self.offset += piece.len();
-            return Poll::Ready(Next::Data(Bytes::copy_from_slice(piece)));
+        }
+        if !self.position.is_at_end(&stream.events) {
+            return Poll::Ready(Next::Data(self.position.read(&stream.events).into()));
         }
         match stream.state() {
             State::Closed => Poll::Ready(Next::Close),

@@ -6,9 +6,11 @@ use std::time::Duration;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use source::{Code, Fault};
-use wire::{Cursor, Epoch, Seq, sse};
+use wire::{Cursor, Epoch, Seq};
 
-use super::entry::{End, Key, Publication, Settings};
+use super::entry::{End, Key, Part, Proxy, Publication, Reconnect, Settings};
+use super::events::Events;
+use crate::item::{Meta, has_all};
 
 /// About what an empty stream takes in memory, with its name and its slot in the table.
 const OVERHEAD_BYTES: usize = 512;
@@ -45,7 +47,7 @@ pub struct Status {
     pub state: State,
     /// The ID of its last event. The sequence number counts its events.
     pub cursor: Cursor,
-    /// The size of its events, as readers receive them.
+    /// The size of its events, without the IDs that some readers receive.
     pub bytes: usize,
 }
 
@@ -55,21 +57,19 @@ pub(super) type Receipt = Vec<Option<Cursor>>;
 /// All that is stored of a stream. The order of the fields is part of the log's format.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub(super) struct Stream {
-    settings: Settings,
-    producer: Option<Key>,
+    pub(super) settings: Settings,
+    pub(super) producer: Option<Key>,
     /// True if the proxy is the producer.
-    is_proxied: bool,
-    /// The server-sent events.
-    body: Vec<u8>,
-    /// Where each event ends in `body`.
-    event_ends: Vec<u32>,
+    pub(super) is_proxied: bool,
+    pub(super) reconnect: Option<(Reconnect, u64)>,
+    pub(super) events: Events,
     /// The IDs and idempotency keys so far. An ended stream needs none.
-    keys: HashSet<Key>,
-    ending: Option<Ending>,
+    pub(super) keys: HashSet<Key>,
+    pub(super) ending: Option<Ending>,
 }
 
 #[derive(Clone, Debug, Deserialize, Serialize)]
-struct Ending {
+pub(super) struct Ending {
     end: End,
     unix_ms: i64,
     /// The digest of the publication that ended the stream.
@@ -77,27 +77,33 @@ struct Ending {
 }
 
 impl Stream {
-    pub(super) fn new(settings: Settings, proxy: Option<Key>) -> Self {
+    pub(super) fn new(settings: Settings, proxy: Option<Proxy>) -> Self {
         Self {
             settings,
-            producer: proxy,
+            producer: proxy.as_ref().map(|proxy| proxy.producer),
             is_proxied: proxy.is_some(),
-            body: Vec::new(),
-            event_ends: Vec::new(),
+            reconnect: proxy.and_then(|proxy| proxy.reconnect),
+            events: Events::default(),
             keys: HashSet::new(),
             ending: None,
         }
     }
 
-    /// Gives a stream that exists to the proxy, if nothing was published to it.
-    pub(super) fn claim(&mut self, proxy: Key, idle_ms: u64) -> Result<(), Fault> {
-        if self.ending.is_some() || self.producer.is_some() || !self.body.is_empty() {
-            return Err(Fault::new(Code::StreamTaken).member("state", self.state().as_str()));
-        }
-        self.producer = Some(proxy);
-        self.is_proxied = true;
-        self.settings.idle_ms = idle_ms;
-        Ok(())
+    /// Gives a stream that exists to the proxy, if nothing was published to it. Fails with
+    /// `stream-closed` if it was only cancelled, which can add one event.
+    pub(super) fn claim(&mut self, proxy: Proxy, idle_ms: u64) -> Result<(), Fault> {
+        let code = match (self.producer, self.state(), self.events.count()) {
+            (None, State::Open, 0) => {
+                self.producer = Some(proxy.producer);
+                self.is_proxied = true;
+                self.reconnect = proxy.reconnect;
+                self.settings.idle_ms = idle_ms;
+                return Ok(());
+            }
+            (None, State::Closed, 0 | 1) => Code::StreamClosed,
+            _ => Code::StreamTaken,
+        };
+        Err(Fault::new(code).member("state", self.state().as_str()))
     }
 
     /// Applies `publication` whole, or fails without a change.
@@ -118,14 +124,18 @@ impl Stream {
                 publication: publication.digest(),
             });
             self.keys = HashSet::new();
-            self.body.shrink_to_fit();
-            self.event_ends.shrink_to_fit();
+            self.events.shrink_to_fit();
         }
         Ok(receipt)
     }
 
     /// True if `publication` has had its effect. Fails if it can have none.
     fn is_repeat(&self, publication: &Publication) -> Result<bool, Fault> {
+        let intended = publication.stream.as_ref();
+        if intended.is_some_and(|epoch| epoch != self.epoch().as_str()) {
+            let detail = "that stream has expired, and a later one has its name";
+            return Err(Fault::detailed(Code::NotFinite, detail));
+        }
         let is_cancellation = publication.parts.len() == 1 && publication.end().is_some();
         let is_second_producer = match (self.producer, publication.producer) {
             (Some(first), Some(second)) => first != second,
@@ -138,7 +148,7 @@ impl Stream {
         let Some(ending) = &self.ending else {
             return Ok(publication.key.is_some_and(|key| self.keys.contains(&key)));
         };
-        let has_events = publication.events().next().is_some();
+        let has_events = publication.blocks().next().is_some();
         let is_same_end = publication.end() == Some(ending.end);
         if is_same_end && (!has_events || publication.digest() == ending.publication) {
             return Ok(true);
@@ -149,48 +159,35 @@ impl Stream {
     }
 
     fn append(&mut self, publication: &Publication) -> Result<Receipt, Fault> {
-        let count_before = self.event_ends.len();
-        let mut cursor = self.cursor();
-        let mut new_keys = Vec::new();
-        let mut receipt = Vec::with_capacity(publication.parts.len());
-        for part in &publication.parts {
-            let is_new = part.id.is_none_or(|id| self.keys.insert(id));
-            new_keys.extend(part.id.filter(|_| is_new));
-            if let Some(event) = part.event.as_ref().filter(|_| is_new) {
-                cursor.seq = cursor.seq.next();
-                sse::message(
-                    event.name.as_deref(),
-                    Some(&cursor),
-                    &event.data,
-                    &mut self.body,
-                );
-                self.event_ends.push(self.body.len() as u32);
+        let parts = &publication.parts;
+        let is_new = |part: &Part| part.id.is_none_or(|id| self.keys.insert(id));
+        let are_new = Vec::from_iter(parts.iter().map(is_new));
+        let new = || parts.iter().zip(&are_new).filter(|(_, is_new)| **is_new);
+        let blocks = new().filter_map(|(part, _)| part.block.as_ref());
+        let added_bytes: usize = blocks.map(String::len).sum();
+        let (bytes, limit) = (self.events.bytes().len(), self.settings.bytes_max);
+        if (bytes + added_bytes) as u64 > limit {
+            for id in new().filter_map(|(part, _)| part.id) {
+                self.keys.remove(&id);
             }
-            receipt.push((is_new || part.end.is_some()).then(|| cursor.clone()));
-        }
-        if self.body.len() as u64 > self.settings.bytes_max {
-            self.roll_back(count_before, &new_keys);
-            let limit = self.settings.bytes_max;
             let detail = format!(
                 "a finite stream holds at most {limit} bytes (`holds.finite_stream_bytes`), and \
-                 this one has {}",
-                self.body.len()
+                 this one has {bytes}"
             );
             return Err(Fault::detailed(Code::TooLarge, detail));
         }
-        if self.event_ends.len() > count_before {
-            self.keys.extend(publication.key);
+        self.keys
+            .extend(publication.key.filter(|_| added_bytes > 0));
+        let epoch = self.epoch();
+        let mut receipt = Vec::with_capacity(parts.len());
+        for (part, is_new) in parts.iter().zip(are_new) {
+            if let Some(block) = part.block.as_ref().filter(|_| is_new) {
+                self.events.push(block);
+            }
+            let cursor = || Cursor::new(epoch.clone(), Seq::new(self.events.count() as u64));
+            receipt.push((is_new || part.end.is_some()).then(cursor));
         }
         Ok(receipt)
-    }
-
-    fn roll_back(&mut self, count: usize, new_keys: &[Key]) {
-        self.body.truncate(self.offset_after(count));
-        self.body.shrink_to_fit();
-        self.event_ends.truncate(count);
-        for key in new_keys {
-            self.keys.remove(key);
-        }
     }
 
     /// Remembers an idempotency key. Returns false if it was used before.
@@ -198,23 +195,24 @@ impl Stream {
         self.keys.insert(key)
     }
 
-    /// Where a reader continues whose last event had the ID `last`.
-    pub(super) fn offset_of(&self, last: Option<&Cursor>) -> usize {
-        let own = self.cursor();
-        match last.filter(|last| last.epoch == own.epoch) {
-            // Only a restore leaves a reader ahead, and the stream has then failed.
-            Some(last) => self.offset_after(last.seq.min(own.seq).get() as usize),
-            None => 0,
+    /// The first reader's next request goes to the backend, if it has all of `labels`.
+    pub(super) fn forbid_reconnect(&mut self, labels: &Meta) {
+        if let Some((reconnect, _)) = &mut self.reconnect
+            && has_all(&reconnect.labels, labels)
+        {
+            reconnect.request = None;
         }
     }
 
-    fn offset_after(&self, count: usize) -> usize {
-        let ends = &self.event_ends[..count];
-        ends.last().map_or(0, |end| *end as usize)
+    /// Starts the IDs of its events.
+    pub(super) fn epoch(&self) -> Epoch {
+        Epoch::from_random(self.settings.id)
     }
 
-    pub(super) fn body(&self) -> &[u8] {
-        &self.body
+    /// Starts the IDs that only its first reader receives, and that let it reconnect.
+    pub(super) fn secret_epoch(&self) -> Option<Epoch> {
+        let (_, secret) = self.reconnect.as_ref()?;
+        Epoch::new(&format!("{}.{secret}", self.epoch())).ok()
     }
 
     pub(super) fn state(&self) -> State {
@@ -228,14 +226,9 @@ impl Stream {
     pub(super) fn status(&self) -> Status {
         Status {
             state: self.state(),
-            cursor: self.cursor(),
-            bytes: self.body.len(),
+            cursor: Cursor::new(self.epoch(), Seq::new(self.events.count() as u64)),
+            bytes: self.events.bytes().len(),
         }
-    }
-
-    fn cursor(&self) -> Cursor {
-        let count = Seq::new(self.event_ends.len() as u64);
-        Cursor::new(Epoch::from_random(self.settings.id), count)
     }
 
     pub(super) const fn idle_limit(&self) -> Duration {
@@ -257,17 +250,12 @@ impl Stream {
         Duration::from_millis(self.settings.keep_ms.saturating_sub(age_ms))
     }
 
-    pub(super) const fn is_proxied(&self) -> bool {
-        self.is_proxied
-    }
-
     pub(super) fn was_created_in(&self, epoch: &Epoch) -> bool {
         self.settings.epoch == epoch.as_str()
     }
 
     /// What it counts against `holds.finite_bytes`.
     pub(super) fn memory_bytes(&self) -> usize {
-        let index_bytes = size_of_val(&self.event_ends[..]) + KEY_BYTES * self.keys.len();
-        OVERHEAD_BYTES + self.body.len() + index_bytes
+        OVERHEAD_BYTES + self.events.memory_bytes() + KEY_BYTES * self.keys.len()
     }
 }

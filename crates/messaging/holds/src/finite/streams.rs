@@ -12,8 +12,8 @@ use quota::Account;
 use source::{Code, Fault, RETRY_SOON};
 use wire::{Cursor, Epoch, Seq};
 
-use super::entry::{Entry, Key, Maintenance, Operation, Publication, Settings};
-use super::reader::Reader;
+use super::entry::{Entry, Key, Maintenance, Operation, Proxy, Publication, Reconnect, Settings};
+use super::reader::{Framing, Reader, Start};
 use super::stream::{Receipt, State, Status};
 use super::table::{Table, Task};
 use crate::channel::Channel;
@@ -178,11 +178,26 @@ impl Streams {
             .collect()
     }
 
-    /// Reads after the event with the ID `last`. If that is not one of the stream's, it reads from
-    /// the start. [`disconnect`](Self::disconnect) finds the reader by `labels`.
-    pub fn read(&self, name: &Channel, last: Option<&Cursor>, labels: Meta) -> Option<Reader> {
+    /// Returns `None` if the stream is unknown, or lacks the event that `start` names.
+    /// [`disconnect`](Self::disconnect) finds the reader by `labels`.
+    pub fn read(
+        &self,
+        name: &Channel,
+        start: Start<'_>,
+        framing: Framing,
+        labels: Meta,
+    ) -> Option<Reader> {
+        Reader::open(self.table().get(name)?.clone(), start, framing, labels)
+    }
+
+    /// The stream whose first reader has received the ID `last`, if it has made `request` too.
+    pub fn reconnect(&self, last: &Cursor, request: Key) -> Option<(Channel, Reconnect)> {
         let table = self.table();
-        Some(Reader::open(table.get(name)?.clone(), last, labels))
+        let name = table.name_of(&last.epoch)?;
+        let stream = &lock(table.get(name)?).stream;
+        let (reconnect, _) = stream.reconnect.as_ref()?;
+        let is_same = stream.secret_epoch()? == last.epoch && reconnect.request == Some(request);
+        is_same.then(|| (name.clone(), reconnect.clone()))
     }
 
     /// Creates a stream, unless it exists.
@@ -202,9 +217,15 @@ impl Streams {
         name: &Channel,
         timeouts: Timeouts,
         owner: Account,
+        reconnect: Option<Reconnect>,
     ) -> Result<Key, Fault> {
         let producer = Key::of(random::<16>()?);
-        self.write_creation(name, timeouts, owner, Some(producer))
+        let secret = u64::from_le_bytes(random()?);
+        let proxy = Proxy {
+            producer,
+            reconnect: reconnect.map(|reconnect| (reconnect, secret)),
+        };
+        self.write_creation(name, timeouts, owner, Some(proxy))
             .await?;
         Ok(producer)
     }
@@ -215,7 +236,7 @@ impl Streams {
         name: &Channel,
         publication: Publication,
     ) -> Result<Vec<Option<Cursor>>, Fault> {
-        let bytes: usize = publication.events().map(|event| event.data.len()).sum();
+        let bytes: usize = publication.blocks().map(str::len).sum();
         self.admit_bytes(name, bytes as u64)?;
         let published = self.write(name, Operation::Publish(publication)).await;
         if matches!(&published, Err(fault) if fault.code == Code::TooLarge) {
@@ -286,7 +307,7 @@ impl Streams {
         name: &Channel,
         timeouts: Timeouts,
         owner: Account,
-        proxy: Option<Key>,
+        proxy: Option<Proxy>,
     ) -> Result<(), Fault> {
         let is_new = !self.contains(name);
         if is_new {

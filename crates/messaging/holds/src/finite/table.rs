@@ -47,6 +47,8 @@ pub(super) type Task = (Channel, Operation);
 #[derive(Debug)]
 pub(super) struct Table {
     slots: HashMap<Channel, Slot>,
+    /// The stream of each secret epoch. Maintenance removes those that have expired.
+    by_secret: HashMap<Epoch, Channel>,
     /// The last entry.
     position: Cursor,
     /// The size of all entries that this node has applied.
@@ -82,6 +84,7 @@ impl Table {
     pub(super) fn after(position: Cursor) -> Self {
         Self {
             slots: HashMap::new(),
+            by_secret: HashMap::new(),
             position,
             log_bytes: 0,
             bytes: Balances::default(),
@@ -92,6 +95,23 @@ impl Table {
 
     /// Applies the operation that `entry` holds.
     pub(super) fn apply(&mut self, task: Task, entry: &broker::Entry) -> Result<Receipt, Fault> {
+        let is_whole = matches!(
+            task.1,
+            Operation::Create(..) | Operation::Maintain(_, Maintenance::Copy(_))
+        );
+        let name = is_whole.then(|| task.0.clone());
+        let receipt = self.apply_to_slot(task, entry);
+        if let Some(name) = name
+            && let Some(secret) = self
+                .get(&name)
+                .and_then(|it| lock(it).stream.secret_epoch())
+        {
+            self.by_secret.insert(secret, name);
+        }
+        receipt
+    }
+
+    fn apply_to_slot(&mut self, task: Task, entry: &broker::Entry) -> Result<Receipt, Fault> {
         let (name, operation) = task;
         let origin = Origin {
             after: self.position.seq,
@@ -141,6 +161,8 @@ impl Table {
         if self.slots.len() < self.slots.capacity() / 4 {
             self.slots.shrink_to(2 * self.slots.len());
         }
+        self.by_secret
+            .retain(|_, name| self.slots.contains_key(name));
         let seen = self.position.seq.get();
         let wanted_bytes = 2 * self.bytes.total() + LOG_SLACK_BYTES;
         let streams = self.slots.values().map(|slot| lock(&slot.watched));
@@ -175,7 +197,7 @@ impl Table {
     pub(super) fn interrupted(&self, is_clustered: bool) -> Vec<Task> {
         let is_interrupted = |slot: &Slot| {
             let stream = &lock(&slot.watched).stream;
-            let has_lost_producer = stream.is_proxied() && !is_clustered;
+            let has_lost_producer = stream.is_proxied && !is_clustered;
             let is_restored = !stream.was_created_in(self.epoch());
             stream.state() == State::Open && (has_lost_producer || is_restored)
         };
@@ -218,6 +240,10 @@ impl Table {
 
     pub(super) fn get(&self, name: &Channel) -> Option<&Arc<Mutex<Watched>>> {
         self.slots.get(name).map(|slot| &slot.watched)
+    }
+
+    pub(super) fn name_of(&self, secret: &Epoch) -> Option<&Channel> {
+        self.by_secret.get(secret)
     }
 
     pub(super) fn iter(&self) -> impl ExactSizeIterator<Item = (&Channel, &Mutex<Watched>)> {
@@ -274,6 +300,7 @@ impl Slot {
                 let is_new = key.is_none_or(|key| watched.stream.use_key(key));
                 receipt.push(is_new.then(|| watched.stream.status().cursor));
                 if is_new {
+                    watched.stream.forbid_reconnect(&labels);
                     watched.disconnect(&labels);
                 }
             }

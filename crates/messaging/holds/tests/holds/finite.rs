@@ -7,11 +7,14 @@ use std::time::Duration;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use broker::Broker;
 use bytes::Bytes;
-use holds::finite::{End, Key, Limits, Next, Part, Publication, Reader, State, Streams, Timeouts};
+use holds::finite::{
+    End, Framing, Key, Limits, Next, Part, Publication, Reader, Reconnect, Start, State, Streams,
+    Timeouts,
+};
 use holds::{Channel, Event, Meta};
 use proptest::prelude::*;
 use quota::Account;
-use source::Code;
+use source::{Code, Since};
 use wire::Cursor;
 
 use crate::log::{Log, now};
@@ -74,9 +77,30 @@ impl Node {
     }
 
     fn reader(&self, name: &str, last: Option<&Cursor>) -> Reader {
+        let start = last.map_or(Start::Beginning, Start::After);
+        self.open(name, start, Framing::WithIds).unwrap()
+    }
+
+    fn open(&self, name: &str, start: Start<'_>, framing: Framing) -> Option<Reader> {
         self.streams
-            .read(&channel(name), last, Meta::new())
-            .unwrap()
+            .read(&channel(name), start, framing, Meta::new())
+    }
+
+    fn claim(&self, name: &str, reconnect: Option<Reconnect>) -> Result<Key, Code> {
+        let name = channel(name);
+        let claimed = self
+            .streams
+            .create_proxied(&name, TIMEOUTS, Account::Server, reconnect);
+        now(claimed).map_err(|fault| fault.code)
+    }
+
+    fn publish_blocks(&self, name: &str, producer: Option<Key>, blocks: &[&str]) {
+        let publication = Publication {
+            producer,
+            parts: Vec::from_iter(blocks.iter().map(|block| block.to_string().into())),
+            ..Publication::default()
+        };
+        now(self.streams.publish(&channel(name), publication)).unwrap();
     }
 
     fn read(&self, name: &str) -> String {
@@ -123,15 +147,18 @@ fn part(word: &str) -> Part {
         _ => (word, None),
     };
     let (id, data) = word.split_once('=').unwrap_or(("", word));
-    Part {
-        id: (!id.is_empty()).then(|| Key::of(id)),
-        event: (!data.is_empty()).then(|| Event::new(None, data).unwrap()),
-        end,
-    }
+    let event = (!data.is_empty()).then(|| Event::new(None, data).unwrap());
+    Part::new((!id.is_empty()).then(|| Key::of(id)), event.as_ref(), end)
 }
 
 /// The data that `reader` has now, followed by `.` for a close or `!` for an abort.
 fn read(reader: &mut Reader) -> String {
+    let (text, end) = read_text(reader);
+    let data = text.lines().filter_map(|line| line.strip_prefix("data: "));
+    data.chain([end]).collect()
+}
+
+fn read_text(reader: &mut Reader) -> (String, &'static str) {
     let mut bytes = Vec::new();
     let end = loop {
         match reader.poll_next(&Context::from_waker(Waker::noop())) {
@@ -141,9 +168,7 @@ fn read(reader: &mut Reader) -> String {
             Poll::Pending => break "",
         }
     };
-    let text = String::from_utf8(bytes).unwrap();
-    let data = text.lines().filter_map(|line| line.strip_prefix("data: "));
-    data.chain([end]).collect()
+    (String::from_utf8(bytes).unwrap(), end)
 }
 
 /// Publishes each step to a new stream. `expected` has the result of each, and then the content.
@@ -204,10 +229,106 @@ fn a_reader_continues_only_after_an_id_of_its_own_stream() {
         node.publish(name, "a b").unwrap();
     }
     let last = node.streams.status(&channel("s")).unwrap().cursor;
-    for (name, expected) in [("s", "c."), ("other", "abc.")] {
-        node.publish(name, "c.").unwrap();
-        assert_eq!(read(&mut node.reader(name, Some(&last))), expected);
+    node.publish("s", "c.").unwrap();
+    assert_eq!(read(&mut node.reader("s", Some(&last))), "c.");
+    assert!(
+        node.open("other", Start::After(&last), Framing::WithIds)
+            .is_none()
+    );
+}
+
+#[test]
+fn a_reader_gets_the_producers_bytes_or_the_events_with_ids() {
+    let node = Node::new(Limits::default());
+    node.create("s").unwrap();
+    let long = format!("data: {}", "é".repeat(100_000));
+    let second = format!("{long}\n\n");
+    let blocks = [
+        ": hi\n",
+        "\n",
+        "id: 7\r\ndata: a\r\n\r\n",
+        &second,
+        ": end\n",
+    ];
+    node.publish_blocks("s", None, &blocks);
+    let text = |start, framing| read_text(&mut node.open("s", start, framing).unwrap()).0;
+    assert_eq!(text(Start::Beginning, Framing::Unchanged), blocks.concat());
+    let rest = text(Start::AfterBackendId("7"), Framing::Unchanged);
+    assert_eq!(rest, blocks[3..].concat());
+    let last = node.streams.status(&channel("s")).unwrap().cursor;
+    let epoch = &last.epoch;
+    assert_eq!(
+        text(Start::Beginning, Framing::WithIds),
+        format!("id: 7\r\ndata: a\nid: {epoch}-1\n\n{long}\nid: {epoch}-2\n\n")
+    );
+    let at_end = node.reader("s", Some(&last)).state_at_end();
+    assert_eq!(at_end, Some(State::Open));
+}
+
+#[test]
+fn only_the_first_reader_reconnects_and_only_until_it_is_disconnected() {
+    let node = Node::new(Limits::default());
+    let request = Key::of("GET /ask");
+    let labels = Meta::from([("user".into(), "1".into())]);
+    let reconnect = Reconnect {
+        request: Some(request),
+        headers: Vec::new(),
+        labels: labels.clone(),
+    };
+    let producer = node.claim("s", Some(reconnect)).unwrap();
+    node.publish_blocks("s", Some(producer), &["data: a\n\n"]);
+    let last_id = |start| {
+        let (text, _) = read_text(&mut node.open("s", start, Framing::WithIds).unwrap());
+        let id = text.trim_end().rsplit_once("id: ").unwrap().1;
+        Since::parse(id).cursor().unwrap().clone()
+    };
+    let secret = last_id(Start::FirstReader);
+    let public = last_id(Start::Beginning);
+    node.fill_log();
+    node.advance(0);
+    let late = node.late_node();
+    assert!(late.streams.reconnect(&secret, request).is_some());
+    assert!(late.streams.reconnect(&public, request).is_none());
+    assert!(late.streams.reconnect(&secret, Key::of("GET /")).is_none());
+    now(late.streams.disconnect(&channel("s"), labels, None)).unwrap();
+    assert!(late.streams.reconnect(&secret, request).is_none());
+}
+
+#[test]
+fn a_response_learns_that_its_stream_was_cancelled_before_it_began() {
+    let node = Node::new(Limits::default());
+    for (words, expected) in [
+        (".", Code::StreamClosed),
+        ("stopped.", Code::StreamClosed),
+        ("!", Code::StreamTaken),
+        ("a b.", Code::StreamTaken),
+        ("@p .", Code::StreamTaken),
+    ] {
+        let name = format!("s{}", node.streams.list().len());
+        node.create(&name).unwrap();
+        node.publish(&name, words).unwrap();
+        assert_eq!(node.claim(&name, None), Err(expected), "{words}");
     }
+}
+
+#[test]
+fn a_publication_for_an_expired_stream_does_not_touch_a_later_one() {
+    let node = Node::new(Limits::default());
+    node.create("s").unwrap();
+    let old = node.streams.status(&channel("s")).unwrap().cursor.epoch;
+    for ms in [0, 10_000, 5_000] {
+        node.advance(ms);
+    }
+    node.create("s").unwrap();
+    for words in ["@p late", "@p .", "!"] {
+        let late = Publication {
+            stream: Some(old.to_string()),
+            ..publication(words)
+        };
+        let refused = now(node.streams.publish(&channel("s"), late));
+        assert_eq!(refused.unwrap_err().code, Code::NotFinite);
+    }
+    assert_eq!(node.publish("s", "@q a"), Ok(1));
 }
 
 #[test]
@@ -317,13 +438,8 @@ fn only_a_single_server_knows_at_its_start_that_its_proxy_has_died() {
     let node = Node::new(Limits::default());
     node.create("api").unwrap();
     node.create("proxied").unwrap();
-    let claim = || {
-        now(node
-            .streams
-            .create_proxied(&channel("proxied"), TIMEOUTS, Account::Server))
-    };
-    claim().unwrap();
-    assert_eq!(claim().unwrap_err().code, Code::StreamTaken);
+    node.claim("proxied", None).unwrap();
+    assert_eq!(node.claim("proxied", None), Err(Code::StreamTaken));
     for (is_clustered, expected) in [(true, State::Open), (false, State::Failed)] {
         let restarted = Node::on(node.log.retained(), Limits::default(), is_clustered);
         assert_eq!(restarted.state("proxied"), Some(expected));
@@ -338,7 +454,12 @@ fn a_retried_disconnect_spares_the_readers_that_came_since() {
     let labels = |user: &str| Meta::from([("user".into(), user.into())]);
     let open = |user| {
         node.streams
-            .read(&channel("s"), None, labels(user))
+            .read(
+                &channel("s"),
+                Start::Beginning,
+                Framing::Unchanged,
+                labels(user),
+            )
             .unwrap()
     };
     let key = Some(Key::of("k"));
@@ -387,9 +508,14 @@ proptest! {
 
 /// Each line of the fixture is one entry, in base64.
 #[test]
-fn version_1_entries_decode_and_another_version_aborts_the_readers() {
+fn stored_entries_decode_and_an_unknown_version_aborts_the_readers() {
+    check_fixture(include_str!("finite-v1.txt"));
+    check_fixture(include_str!("finite-v2.txt"));
+}
+
+fn check_fixture(fixture: &str) {
     let node = Node::new(Limits::default());
-    for line in include_str!("finite-v1.txt").lines() {
+    for line in fixture.lines() {
         drop(
             node.log
                 .publish(BASE64_STANDARD.decode(line).unwrap().into(), None),
@@ -407,7 +533,9 @@ fn version_1_entries_decode_and_another_version_aborts_the_readers() {
         assert_eq!(node.publish(name, "@p 1=a"), Ok(0));
         assert_eq!(node.publish(name, "@q b"), Err(Code::StreamTaken));
     }
+    let copied = node.open("copied", Start::Beginning, Framing::Unchanged);
+    assert_eq!(read_text(&mut copied.unwrap()).0, "data: a\n\n");
     let mut reader = node.reader("open", None);
-    drop(node.log.publish(Bytes::from_static(&[2]), None));
+    drop(node.log.publish(Bytes::from_static(&[3]), None));
     assert_eq!(read(&mut reader), "!");
 }

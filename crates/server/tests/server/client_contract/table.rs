@@ -235,7 +235,7 @@ pub(super) static TABLE: &[(&str, Row)] = rows! { |trial|
         let count = event_count(&trial.stream().status().await?)?;
         (1..=count).map(|number| format!("t{number}")).collect()
     }),
-    "HttpClient::hold HoldChannel::producer" => unaffected(LOCAL),
+    "HttpClient::hold HoldChannel::producer HoldChannel::only" => unaffected(LOCAL),
 
     // The event log. A write without a key is sent once.
     "EventLog::append EventLog::append_with EventLog::append_json EventLog::append_json_with" =>

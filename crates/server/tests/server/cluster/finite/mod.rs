@@ -206,7 +206,10 @@ fn a_resumable_response_can_be_split_anywhere_and_outlives_its_client(site: &mut
         backend.finish();
         let mut reader = site.read(name, "");
         assert_eq!(reader.finish(), "é😀[DONE].");
-        assert!(reader.body.contains("event: delta\n") && !reader.body.contains("id: 9\n"));
+        let (mut plain, _) = site.request(site.last(), "GET / HTTP/1.1", &finite_hold(name));
+        plain.finish();
+        let expected = ": ping\r\n\r\nid: 9\r\nevent: delta\r\ndata: é😀\r\n\r\ndata: [DONE]\n\n";
+        assert_eq!(plain.body, expected);
     }
 }
 
@@ -250,7 +253,10 @@ fn a_resumable_response_that_is_cut_fails_its_stream(site: &mut Site) {
 }
 
 fn a_second_response_is_refused_unless_its_client_resumes(site: &mut Site) {
-    let (mut client, mut backend) = site.produce("taken", "");
+    let (mut client, mut backend) = site.produce(
+        "taken",
+        "Access-Control-Allow-Origin: *\r\nSet-Cookie: a=1\r\n",
+    );
     backend.send("data: a\n\n");
     client.wait_for("data: a");
     let (second, second_backend) = site.request(site.last(), "GET / HTTP/1.1", &resumable("taken"));
@@ -262,11 +268,17 @@ fn a_second_response_is_refused_unless_its_client_resumes(site: &mut Site) {
     let start = format!("GET / HTTP/1.1\r\nLast-Event-ID: {}", client.last_id());
     let (mut resumed, repeated_backend) = site.request(site.last(), &start, &resumable("taken"));
     repeated_backend.wait_until_dropped();
+    let (renamed, renamed_backend) = site.request(site.last(), &start, &resumable("renamed"));
+    assert_eq!(renamed.status(), 410);
+    renamed_backend.wait_until_dropped();
+    let mut repeated = Site::request_alone(site.last(), &start.replace("GET", "POST"));
+    assert!(repeated.head.contains("access-control-allow-origin: *"));
+    assert!(!repeated.head.contains("cookie"));
     backend.send("data: b\n\n");
     backend.finish();
     assert_eq!(
-        (client.finish(), resumed.finish()),
-        ("ab.".into(), "b.".into())
+        [client.finish(), resumed.finish(), repeated.finish()],
+        ["ab.", "b.", "b."]
     );
 }
 

@@ -91,6 +91,18 @@ impl Site {
         (client, Backend(backend.into_inner()))
     }
 
+    /// Sends a request that `node` must answer by itself.
+    pub(super) fn request_alone(node: &Node, start: &str) -> Client {
+        let mut socket = connected(TcpStream::connect(node.proxy).unwrap());
+        let request = format!("{start}\r\nHost: localhost\r\n\r\n");
+        socket.get_mut().write_all(request.as_bytes()).unwrap();
+        Client {
+            head: read_head(&mut socket),
+            socket,
+            body: String::new(),
+        }
+    }
+
     /// Reads the stream `name` on the last node, after the event `last_id` unless that is empty.
     pub(super) fn read(&self, name: &str, last_id: &str) -> Client {
         let start = format!("GET / HTTP/1.1\r\nLast-Event-ID: {last_id}");
@@ -99,7 +111,7 @@ impl Site {
 
     /// Starts a resumable response on the first node. `headers` end with a line break.
     pub(super) fn produce(&self, name: &str, headers: &str) -> (Client, Backend) {
-        let start = "POST / HTTP/1.1\r\nContent-Length: 0";
+        let start = "POST / HTTP/1.1\r\nContent-Length: 0\r\nLast-Event-ID:";
         self.request(
             self.first(),
             start,

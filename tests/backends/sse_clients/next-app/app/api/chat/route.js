@@ -1,6 +1,7 @@
 /** Starts an answer. The guide to streaming answers quotes this file. */
 
 import { openai } from "@ai-sdk/openai";
+import { createPublisher } from "@tidings/client/server";
 import {
   convertToModelMessages,
   createUIMessageStreamResponse,
@@ -16,6 +17,7 @@ export async function POST(request) {
   const { id, messages } = await request.json();
   const chat = await findOwnChat(request, id);
   const name = `answer-${crypto.randomUUID()}`;
+  await createPublisher().createStream(name);
   await chat.update({ messages, streamName: name });
   const result = streamText({
     model,
