@@ -154,7 +154,8 @@ class Socket:
         self.send("pusher:subscribe", data | (changes or {}))
         reply = self.receive()
         if reply["event"] == "pusher:subscription_error":
-            assert self.receive()["event"] == "pusher:error"
+            error = self.receive()
+            assert (error["event"], error["data"]["code"]) == ("pusher:error", None)
         return reply
 
     def subscribe(self, channel: str, user: str | None = None) -> Socket:

@@ -386,9 +386,8 @@ func serveBackend(address string) error {
 // hold reads server-sent events through the proxy. It returns true if they have ended cleanly.
 func (subscriber *Subscriber) hold(stay context.Context, mode, name string) bool {
 	header := http.Header{}
-	if subscriber.cursor != "" {
-		header.Set("Last-Event-ID", strings.Replace(string(subscriber.cursor), ":", "-", 1))
-	}
+	// An empty ID asks a finite stream for IDs.
+	header.Set("Last-Event-ID", strings.Replace(string(subscriber.cursor), ":", "-", 1))
 	response := subscriber.open(stay, "http://"+subscriber.proxies[subscriber.node]+"/"+mode+"/"+name, header)
 	if response == nil {
 		return false

@@ -54,7 +54,7 @@ pub(crate) struct Shared {
 #[derive(Debug)]
 pub(crate) struct Shape {
     live: OnceCell<Arc<LiveRows>>,
-    /// Identifies this log among those of all servers and runs. Its lowest byte is 0, but not the next.
+    /// Identifies this log among those of all servers and runs. Never 0, but its lowest byte is.
     pub(crate) log_id: u64,
     pub(crate) first_subsets: Mutex<FirstSubsets>,
     pub(crate) layout: Arc<Layout>,

@@ -26,6 +26,8 @@ use producer::Producer;
 pub(super) use producer::Streamed;
 use resume::Resume;
 
+const SHOULD_RETRY: HeaderName = HeaderName::from_static("x-should-retry");
+
 /// An extension of a response whose body is a finite stream.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct FiniteResponse;
@@ -88,6 +90,10 @@ pub(super) async fn produce(
                 .then(|| resume::reconnect(request, &head.headers, &hold.session));
             let producer = Producer::new(&state.context, streams, &hold, response)?;
             match producer.start(admitted.account(), reconnect).await {
+                // The SDKs of OpenAI and Anthropic would repeat the request, and so the run.
+                Err(fault) if fault.code == Code::StreamTaken => {
+                    return Err(fault.header(SHOULD_RETRY, HeaderValue::from_static("false")));
+                }
                 Err(fault) if fault.code != Code::StreamClosed => return Err(fault),
                 _ => read(Start::FirstReader),
             }

@@ -48,11 +48,16 @@ impl Events {
 
     /// The number of events up to the last one to which the producer has given `id`.
     pub(super) fn count_through(&self, id: &str) -> Option<usize> {
-        let has_id = |range: &Range<u32>| {
-            let mut lines = self.text[range.start as usize..range.end as usize].split(['\r', '\n']);
-            lines.any(|line| split_field(line) == ("id", id))
-        };
-        Some(self.ranges.iter().rposition(has_id)? + 1)
+        let has_id = |index: &usize| self.ids(*index).any(|own| own == id);
+        Some((0..self.count()).rfind(has_id)? + 1)
+    }
+
+    /// The IDs that the producer has given to an event.
+    pub(super) fn ids(&self, index: usize) -> impl Iterator<Item = &str> {
+        let lines = self.text[self.range(index).unwrap_or_default()].split(['\r', '\n']);
+        lines
+            .map(split_field)
+            .filter_map(|(field, value)| (field == "id").then_some(value))
     }
 
     pub(super) fn shrink_to_fit(&mut self) {

@@ -12,7 +12,7 @@ use super::events::Events;
 use super::stream::{State, Stream};
 use crate::item::{Meta, has_all};
 
-/// The most that one read copies, which bounds the memory of a slow reader.
+/// About the most that one read copies, which bounds the memory of a slow reader.
 const READ_BYTES_MAX: usize = 64 << 10;
 
 /// A stream and its readers on this node.
@@ -85,7 +85,7 @@ pub enum Start<'a> {
 pub enum Framing {
     /// The producer's bytes.
     Unchanged,
-    /// Only the events, each with our ID as its last line, which overrides the backend's.
+    /// Only the events, each with our ID, which overrides the backend's.
     WithIds,
 }
 
@@ -147,18 +147,35 @@ impl Position {
         while piece.len() < READ_BYTES_MAX
             && let Some(event) = events.range(id.seq.get() as usize)
         {
-            let start = self.offset.clamp(event.start, event.end);
-            self.offset = event.end.min(start + READ_BYTES_MAX - piece.len());
+            let next = Cursor::new(id.epoch.clone(), id.seq.next());
+            if self.offset <= event.start {
+                self.offset = event.start + name_line_len(&bytes[event.clone()]);
+                piece.extend_from_slice(&bytes[event.start..self.offset]);
+                sse::id(&next, &mut piece);
+            }
+            let start = self.offset.min(event.end);
+            self.offset = event.end.min(start + READ_BYTES_MAX);
             piece.extend_from_slice(&bytes[start..self.offset]);
             if self.offset == event.end {
-                id.seq = id.seq.next();
                 piece.push(b'\n');
-                sse::id(id, &mut piece);
+                // Of several IDs, a client keeps the last.
+                if events.ids(id.seq.get() as usize).next().is_some() {
+                    sse::id(&next, &mut piece);
+                }
                 piece.push(b'\n');
+                *id = next;
             }
         }
         piece
     }
+}
+
+/// The length of the first line of `event`, if that is its name.
+fn name_line_len(event: &[u8]) -> usize {
+    let end = event
+        .starts_with(b"event:")
+        .then(|| event.iter().position(|byte| *byte == b'\n'));
+    end.flatten().map_or(0, |end| end + 1)
 }
 
 impl Reader {

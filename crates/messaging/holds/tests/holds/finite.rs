@@ -259,7 +259,7 @@ fn a_reader_gets_the_producers_bytes_or_the_events_with_ids() {
     let epoch = &last.epoch;
     assert_eq!(
         text(Start::Beginning, Framing::WithIds),
-        format!("id: 7\r\ndata: a\nid: {epoch}-1\n\n{long}\nid: {epoch}-2\n\n")
+        format!("id: {epoch}-1\nid: 7\r\ndata: a\nid: {epoch}-1\n\nid: {epoch}-2\n{long}\n\n")
     );
     let at_end = node.reader("s", Some(&last)).state_at_end();
     assert_eq!(at_end, Some(State::Open));
@@ -279,7 +279,10 @@ fn only_the_first_reader_reconnects_and_only_until_it_is_disconnected() {
     node.publish_blocks("s", Some(producer), &["data: a\n\n"]);
     let last_id = |start| {
         let (text, _) = read_text(&mut node.open("s", start, Framing::WithIds).unwrap());
-        let id = text.trim_end().rsplit_once("id: ").unwrap().1;
+        let id = text
+            .lines()
+            .find_map(|line| line.strip_prefix("id: "))
+            .unwrap();
         Since::parse(id).cursor().unwrap().clone()
     };
     let secret = last_id(Start::FirstReader);

@@ -152,23 +152,21 @@ impl Session {
         self.app.metrics.rejections.record(&rejection);
         io.count_error(rejection.code());
         let code = match (frame, rejection.cause) {
-            (_, Cause::Rate | Cause::Limit) => Some(ErrorCode::RateLimited),
-            (Some(ClientFrame::SignIn(_)), _)
-            | (_, Cause::Key | Cause::Signature | Cause::Permission) => {
+            // Only pusher-js knows the first event. Other libraries report the second, and some of
+            // them close the socket if it has a code.
+            (Some(ClientFrame::Subscribe(request)), _) => {
+                io.send(&server::subscription_error(&request.channel, &rejection));
+                let channel = quoted(&request.channel);
+                let message = format!("cannot subscribe to {channel}: {}", rejection.message);
+                return io.send(&server::error(None, &message));
+            }
+            (_, Cause::Rate) => Some(ErrorCode::RateLimited),
+            (Some(ClientFrame::SignIn(_)), _) | (_, Cause::Permission) => {
                 Some(ErrorCode::Unauthorized)
             }
             _ => None,
         };
-        let mut message = rejection.message.clone();
-        // Only pusher-js knows the first event. The mobile libraries report the second.
-        if let Some(ClientFrame::Subscribe(request)) = frame {
-            io.send(&server::subscription_error(&request.channel, &rejection));
-            message = format!(
-                "cannot subscribe to {}: {message}",
-                quoted(&request.channel)
-            );
-        }
-        io.send(&server::error(code, &message));
+        io.send(&server::error(code, &rejection.message));
     }
 
     fn activity_timeout(&self) -> Duration {

@@ -49,7 +49,7 @@ pub(super) const KEYS: &[Key] = &[
         "limits.channels",
         "topics_per_socket",
         Kind::Count(1, MANY, |s| &mut s.channel_limits.topics_per_socket),
-        "Maximum subscribed topics per connection. A socket of Pusher's protocol has at least 1000.",
+        "Maximum subscribed topics per connection. A Pusher socket can always have 1000.",
     ),
     key(
         "limits.channels",

@@ -261,6 +261,7 @@ fn a_second_response_is_refused_unless_its_client_resumes(site: &mut Site) {
     client.wait_for("data: a");
     let (second, second_backend) = site.request(site.last(), "GET / HTTP/1.1", &resumable("taken"));
     assert_eq!(second.status(), 409);
+    assert!(second.head.contains("x-should-retry: false"));
     second_backend.wait_until_dropped();
     let other = site.last().api("POST", "taken", r#"{"data":"x"}"#);
     assert_eq!(other.unwrap_err(), "stream-taken");
@@ -287,7 +288,11 @@ fn a_stream_survives_kill_9_with_its_ids(site: &mut Site) {
     let (mut proxied, mut backend) = site.produce("killed-response", "");
     backend.send("data: a\n\n");
     proxied.wait_for("data: a");
-    let (mut old, _) = site.request(site.first(), "GET / HTTP/1.0", &finite_hold("killed"));
+    let (mut old, _) = site.request(
+        site.first(),
+        "GET / HTTP/1.0\r\nLast-Event-ID:",
+        &finite_hold("killed"),
+    );
     old.wait_for("data: a\n");
     site.nodes[0].process.kill();
     assert_eq!((proxied.finish(), old.finish()), ("a!".into(), "a!".into()));
