@@ -37,7 +37,7 @@ use thiserror::Error;
 
 use crate::Claims;
 use evaluate::Context;
-use parser::Node;
+use parser::{Node, Root};
 use value::Term;
 
 /// Bytes of an expression: several screens of conditions, more than anybody can review.
@@ -86,7 +86,13 @@ impl Expression {
 
     /// The params that the expression reads.
     pub fn params(&self) -> impl Iterator<Item = &str> {
-        self.0.params().into_iter()
+        self.0.members(Root::Params).into_iter()
+    }
+
+    /// True if it reads a claim, such as a role, that names neither the user nor the tenant.
+    pub fn tests_role(&self, tenant_claim: &str) -> bool {
+        let mut claims = self.0.members(Root::Claims).into_iter();
+        claims.any(|name| !["", "sub", tenant_claim].contains(&name))
     }
 }
 

@@ -35,18 +35,18 @@ pub(super) enum Comparison {
 }
 
 impl Node {
-    /// The first members that are looked up in the params.
-    pub(super) fn params(&self) -> Vec<&str> {
+    /// The first members that are looked up in `root`.
+    pub(super) fn members(&self, root: Root) -> Vec<&str> {
         match self {
-            Self::All(nodes) | Self::Any(nodes) => nodes.iter().flat_map(Self::params).collect(),
-            Self::Compare(left, _, right) => {
-                [left, right].into_iter().flat_map(|n| n.params()).collect()
+            Self::All(nodes) | Self::Any(nodes) => {
+                nodes.iter().flat_map(|node| node.members(root)).collect()
             }
-            Self::Not(node) => node.params(),
-            Self::Member(Root::Params, path) => {
+            Self::Compare(left, _, right) => [left.members(root), right.members(root)].concat(),
+            Self::Not(node) => node.members(root),
+            Self::Member(own, path) if *own == root => {
                 path.first().map(String::as_str).into_iter().collect()
             }
-            Self::Literal(_) | Self::Member(Root::Claims, _) => Vec::new(),
+            Self::Literal(_) | Self::Member(..) => Vec::new(),
         }
     }
 }

@@ -51,10 +51,12 @@ pub(super) fn refuse(
         for (key, text) in [("policy", policy), ("publish", spec.publish.as_ref())] {
             if has_tenants
                 && !spec.shared_by_tenants
-                && text.is_some_and(|text| admits_every_user(config, text))
+                && text.is_some_and(|text| {
+                    admits_every_user(config, text) || key == "policy" && admits_role(config, text)
+                })
             {
                 let message = format!(
-                    "it admits the users of every tenant to every topic; {}. {}",
+                    "it admits users of every tenant to every topic; {}. {}",
                     restriction(config, spec, key),
                     intent(name)
                 );
@@ -68,7 +70,9 @@ pub(super) fn refuse(
 /// `policy` and `publish` disagree about a topic.
 fn restriction(config: &Config, spec: &ChannelSpec, key: &str) -> String {
     match &spec.policy {
-        Some(policy) if !admits_every_user(config, policy) => format!("write `{key} = {policy:?}`"),
+        Some(policy) if !admits_every_user(config, policy) && !admits_role(config, policy) => {
+            format!("write `{key} = {policy:?}`")
+        }
         _ => format!(
             "give the channel the parameter `tenant = \"string\"`, and require `{} == \
              params.tenant`",
@@ -113,6 +117,13 @@ fn admits_every_user(config: &Config, policy: &str) -> bool {
     Expression::parse(policy).is_ok_and(|expression| {
         let claims = Claims::new(Map::from_iter(user), None);
         expression.params().next().is_none() && expression.allows(&claims, &Map::new())
+    })
+}
+
+/// True if `policy` admits users to every topic for a claim such as a role.
+fn admits_role(config: &Config, policy: &str) -> bool {
+    Expression::parse(policy).is_ok_and(|expression| {
+        expression.params().next().is_none() && expression.tests_role(config.tenant_claim())
     })
 }
 

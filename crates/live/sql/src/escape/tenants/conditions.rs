@@ -40,7 +40,7 @@ pub(super) struct Equality {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Conditions {
     pub(super) equalities: Vec<Equality>,
-    /// True if one of them has a claim, or a function that may read one.
+    /// True if one of them restricts rows by a claim, or by a function that may read one.
     pub(super) tests_claim: bool,
 }
 
@@ -110,7 +110,7 @@ impl<'a> Collector<'a> {
     /// Adds the conditions of `blocks`, each of which has a row.
     pub(super) fn add_blocks(&mut self, blocks: &[BlockId], is_certain: bool) {
         for (condition, block) in self.path.met_in(blocks) {
-            self.conditions.tests_claim |= self.tests_claim(condition);
+            self.conditions.tests_claim |= self.restricts_by_claim(condition);
             self.add(condition, Place { block, is_certain });
         }
     }
@@ -159,8 +159,15 @@ impl<'a> Collector<'a> {
         match (&condition.op, &condition.args[..]) {
             (Op::And | Op::Or, operands) => {
                 place.is_certain &= matches!(condition.op, Op::And) || self.is_one_test(condition);
+                let first = self.conditions.equalities.len();
                 for operand in operands {
                     self.add(operand, place);
+                }
+                // A role beside a test of the user admits the rows of all users.
+                if matches!(condition.op, Op::Or) && !self.restricts_by_claim(condition) {
+                    for equality in &mut self.conditions.equalities[first..] {
+                        equality.is_certain &= !equality.sides.contains(&Operand::Subject);
+                    }
                 }
             }
             (Op::Exists(false), [rows]) if let Some(query) = rows.subquery() => {
@@ -400,6 +407,18 @@ impl<'a> Collector<'a> {
             Op::Input(index, _) => matches!(self.input(*index), Some(Operand::Param(_))),
             _ => false,
         })
+    }
+
+    /// A branch such as `claims.role = 'admin'` admits all rows.
+    fn restricts_by_claim(&self, condition: &Arc<Expr>) -> bool {
+        let branches = condition.disjuncts();
+        let tests_rows = |branch: &Expr| {
+            self.has_column_or_param(branch) || branch.contains(&|op| matches!(op, Op::Rows(_)))
+        };
+        let restricts = |branch: &Arc<Expr>| {
+            self.tests_claim(branch) && (branches.len() == 1 || tests_rows(branch))
+        };
+        branches.iter().all(restricts)
     }
 
     fn tests_claim(&self, condition: &Expr) -> bool {

@@ -128,7 +128,7 @@ impl<'a> Tenants<'a> {
             }
             let ties = Ties::new(self, usage, &read.conditions);
             for (parent, fix) in self.unchecked_parents(usage, read, &ties) {
-                is_refused |= usage.is_open_to_all(read);
+                is_refused |= usage.is_open_to_all(read, true);
                 tables.insert(parent);
                 fixes.push(fix);
             }
@@ -234,7 +234,8 @@ impl<'a> Tenants<'a> {
     fn is_known_leak(&self, usage: &TenantUse, id: ReadId, ties: &Ties<'_>) -> bool {
         let read = &usage.reads[&id];
         let finds_user = read.row == Row::Existing && ties.subject_columns(id).next().is_some();
-        finds_user && !self.is_subject_unique || usage.is_open_to_all(read)
+        finds_user && !self.is_subject_unique
+            || usage.is_open_to_all(read, self.has_tenant(read.table))
     }
 
     /// The key to which a tenant column refers, such as `tenants.id`, is a tenant column too.

@@ -87,9 +87,9 @@ impl Tenants<'_> {
         let is_restricted = read.is_secured || ties.is_tied(id);
         (is_unlinked && !is_restricted && self.is_known_leak(usage, id, ties)).then(|| {
             format!(
-                "require that the row of `{}` has a parent whose tenant is `{}`, with `exists`, \
-                 or give its table a tenant column",
-                identifier(&read.alias),
+                "unless tenants share `{}`, give it a tenant column or require with `exists` \
+                 a parent whose tenant is `{}`",
+                identifier(&self.catalog.tables[read.table].name),
                 claim_sql(self.claim)
             )
         })

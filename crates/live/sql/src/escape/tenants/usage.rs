@@ -32,6 +32,8 @@ pub struct TenantUse {
     pub(super) has_role: bool,
     /// True if its policy admits every signed-in user, with or without the guests.
     admits_every_user: bool,
+    /// True if a claim such as a role is enough, which users of any tenant can have.
+    admits_role: bool,
 }
 
 /// One place where a declaration reads or writes a table.
@@ -64,9 +66,10 @@ impl TenantUse {
         !self.tenant_columns().is_empty()
     }
 
-    /// True if every signed-in user reaches `read`, and no claim restricts it.
-    pub(super) const fn is_open_to_all(&self, read: &Read) -> bool {
-        self.admits_every_user && !read.conditions.tests_claim
+    /// True if users of any tenant reach `read`, and no claim restricts it. Those with a role count
+    /// only if its rows are known to belong to tenants.
+    pub(super) const fn is_open_to_all(&self, read: &Read, has_tenant: bool) -> bool {
+        (self.admits_every_user || self.admits_role && has_tenant) && !read.conditions.tests_claim
     }
 
     /// The columns that it compares with the tenant claim or stores that in.
@@ -140,6 +143,8 @@ impl Planner<'_> {
             tested_params: tested_params.iter().map(ToString::to_string).collect(),
             has_role: self.options.role.is_some(),
             admits_every_user: tested_params.is_empty() && callers.admits(&user, None),
+            admits_role: tested_params.is_empty()
+                && callers.checks().iter().any(|check| check.tests_role(claim)),
         }))
     }
 
