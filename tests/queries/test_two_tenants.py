@@ -174,6 +174,29 @@ def test_a_public_policy_is_refused_where_tenants_are_separated(app: App, role: 
     assert app.run("check")[0] == 0
 
 
+def test_a_role_does_not_reach_other_tenants(app: App, role: str) -> None:
+    declarations = """
+        [queries.users]
+        sql = "select id, name from users"
+        policy = "tenant = claims.tenant <or>«and» claims.role == 'admin'"
+        [channels.staff]
+        params = { org = "string" }
+        events = ["message"]
+        policy = "claims.tenant == params.org"
+        publish = "«(claims.tenant == params.org) and (»claims.is_agent«)»"
+        [channels.alerts]
+        params = { org = "string" }
+        policy = "claims.tenant == params.org <or>«and» claims.is_agent"
+    """
+    configure(app, re.sub("«.*?»|[<>]", "", declarations))
+    output = app.run("check")[1]
+    refused = sorted(re.findall(r"toml:\d+: (\w+\.\w+)", output))
+    assert refused == ["channels.alerts", "channels.staff", "queries.users"], output
+    assert '"(claims.tenant == params.org) and (claims.is_agent)"' in output
+    configure(app, re.sub("<.*?>|[«»]", "", declarations))
+    assert app.run("check")[0] == 0
+
+
 def test_advice_for_publishers_uses_the_tenant_parameter(app: App, role: str) -> None:
     declarations = """
         [queries.users]

@@ -89,10 +89,18 @@ impl Expression {
         self.0.members(Root::Params).into_iter()
     }
 
-    /// True if it reads a claim, such as a role, that names neither the user nor the tenant.
-    pub fn tests_role(&self, tenant_claim: &str) -> bool {
-        let mut claims = self.0.members(Root::Claims).into_iter();
-        claims.any(|name| !["", "sub", tenant_claim].contains(&name))
+    /// True if a claim that names neither the user nor the tenant, such as a role, can make it hold
+    /// whatever the params are.
+    pub fn admits_role(&self, tenant_claim: &str) -> bool {
+        let is_role = |name: &&str| !["", "sub", tenant_claim].contains(name);
+        let branches = match &self.0 {
+            Node::Any(branches) => branches,
+            other => std::slice::from_ref(other),
+        };
+        branches.iter().any(|branch| {
+            branch.members(Root::Params).is_empty()
+                && branch.members(Root::Claims).iter().any(is_role)
+        })
     }
 }
 

@@ -52,7 +52,7 @@ pub(super) fn refuse(
             if has_tenants
                 && !spec.shared_by_tenants
                 && text.is_some_and(|text| {
-                    admits_every_user(config, text) || key == "policy" && admits_role(config, text)
+                    admits_every_user(config, text) || admits_role(config, text)
                 })
             {
                 let message = format!(
@@ -71,7 +71,14 @@ pub(super) fn refuse(
 fn restriction(config: &Config, spec: &ChannelSpec, key: &str) -> String {
     match &spec.policy {
         Some(policy) if !admits_every_user(config, policy) && !admits_role(config, policy) => {
-            format!("write `{key} = {policy:?}`")
+            match spec
+                .publish
+                .as_ref()
+                .filter(|publish| admits_role(config, publish))
+            {
+                Some(role) => format!("write `{key} = {:?}`", format!("({policy}) and ({role})")),
+                None => format!("write `{key} = {policy:?}`"),
+            }
         }
         _ => format!(
             "give the channel the parameter `tenant = \"string\"`, and require `{} == \
@@ -122,9 +129,7 @@ fn admits_every_user(config: &Config, policy: &str) -> bool {
 
 /// True if `policy` admits users to every topic for a claim such as a role.
 fn admits_role(config: &Config, policy: &str) -> bool {
-    Expression::parse(policy).is_ok_and(|expression| {
-        expression.params().next().is_none() && expression.tests_role(config.tenant_claim())
-    })
+    Expression::parse(policy).is_ok_and(|expression| expression.admits_role(config.tenant_claim()))
 }
 
 /// The texts in braces.

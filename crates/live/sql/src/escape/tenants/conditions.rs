@@ -34,6 +34,8 @@ pub(super) struct Equality {
     pub(super) sides: [Operand; 2],
     /// False for a branch of OR, beside which another one can admit any row.
     pub(super) is_certain: bool,
+    /// True if a role in another branch of OR admits every row.
+    pub(super) is_bypassed: bool,
 }
 
 /// What holds whenever a row of one read counts.
@@ -45,6 +47,13 @@ pub(super) struct Conditions {
 }
 
 impl Conditions {
+    /// The equalities that no role can bypass.
+    pub(super) fn binding(&self) -> impl Iterator<Item = &Equality> {
+        self.equalities
+            .iter()
+            .filter(|equality| !equality.is_bypassed)
+    }
+
     pub(super) fn extend(&mut self, other: &Self) {
         self.equalities.extend_from_slice(&other.equalities);
         self.tests_claim |= other.tests_claim;
@@ -163,11 +172,9 @@ impl<'a> Collector<'a> {
                 for operand in operands {
                     self.add(operand, place);
                 }
-                // A role beside a test of the user admits the rows of all users.
-                if matches!(condition.op, Op::Or) && !self.restricts_by_claim(condition) {
-                    for equality in &mut self.conditions.equalities[first..] {
-                        equality.is_certain &= !equality.sides.contains(&Operand::Subject);
-                    }
+                let has_role = operands.iter().any(|branch| self.is_role(branch));
+                for equality in &mut self.conditions.equalities[first..] {
+                    equality.is_bypassed |= matches!(condition.op, Op::Or) && has_role;
                 }
             }
             (Op::Exists(false), [rows]) if let Some(query) = rows.subquery() => {
@@ -240,6 +247,7 @@ impl<'a> Collector<'a> {
             let equality = |right: &Operand| Equality {
                 sides: [left.clone(), right.clone()],
                 is_certain,
+                is_bypassed: false,
             };
             self.conditions
                 .equalities
@@ -409,16 +417,27 @@ impl<'a> Collector<'a> {
         })
     }
 
-    /// A branch such as `claims.role = 'admin'` admits all rows.
     fn restricts_by_claim(&self, condition: &Arc<Expr>) -> bool {
         let branches = condition.disjuncts();
-        let tests_rows = |branch: &Expr| {
-            self.has_column_or_param(branch) || branch.contains(&|op| matches!(op, Op::Rows(_)))
-        };
-        let restricts = |branch: &Arc<Expr>| {
-            self.tests_claim(branch) && (branches.len() == 1 || tests_rows(branch))
-        };
+        let restricts = |branch: &Arc<Expr>| self.tests_claim(branch) && !self.is_role(branch);
         branches.iter().all(restricts)
+    }
+
+    /// True if `condition` reads no row, and a claim such as a role can make it hold.
+    fn is_role(&self, condition: &Expr) -> bool {
+        let planner = self.statement.planner;
+        let tenant_claim = planner.options.tenant_claim.unwrap_or_default();
+        let reads_role = |op: &Op| match op {
+            Op::Input(index, _) => match &planner.inputs.all[*index].source {
+                Source::Check(check) => check.admits_role(tenant_claim),
+                Source::Claim(_) => self.input(*index).is_none(),
+                _ => false,
+            },
+            _ => false,
+        };
+        !self.has_column_or_param(condition)
+            && !condition.contains(&|op| matches!(op, Op::Rows(_)))
+            && condition.contains(&reads_role)
     }
 
     fn tests_claim(&self, condition: &Expr) -> bool {

@@ -234,8 +234,11 @@ impl<'a> Tenants<'a> {
     fn is_known_leak(&self, usage: &TenantUse, id: ReadId, ties: &Ties<'_>) -> bool {
         let read = &usage.reads[&id];
         let finds_user = read.row == Row::Existing && ties.subject_columns(id).next().is_some();
-        finds_user && !self.is_subject_unique
-            || usage.is_open_to_all(read, self.has_tenant(read.table))
+        let has_tenant = self.has_tenant(read.table)
+            || self
+                .parents_of(read.table)
+                .any(|(_, parent)| self.has_tenant(parent));
+        finds_user && !self.is_subject_unique || usage.is_open_to_all(read, has_tenant)
     }
 
     /// The key to which a tenant column refers, such as `tenants.id`, is a tenant column too.

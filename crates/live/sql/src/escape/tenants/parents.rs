@@ -153,7 +153,7 @@ fn is_checked(
         Operand::Column(id, _) => ties.is_tied(*id) && usage.reads[id].table == parent,
         _ => false,
     };
-    read.conditions.equalities.iter().any(|equality| {
+    read.conditions.binding().any(|equality| {
         let [left, right] = &equality.sides;
         is_parent(left) && ties.are_equal(right, value)
             || is_parent(right) && ties.are_equal(left, value)

@@ -154,7 +154,7 @@ async fn a_subquery_or_a_parameter_can_tie_a_table() {
         (
             comments(&format!("c.note in ({own_note}) or claims.role = 'admin'")),
             USER,
-            "",
+            "comments",
         ),
         (
             comments(&format!("c.note not in ({own_note})")),
@@ -266,6 +266,21 @@ async fn a_declaration_without_the_claim_needs_another_restriction() {
         ("select id from countries", "true", "countries"),
         ("select id from notes", "claims.role == 'admin'", "notes"),
         ("select id from files", "claims.is_admin", "files"),
+        (
+            "delete from links where id = :id",
+            "claims.is_admin",
+            "links",
+        ),
+        (
+            "select id from notes",
+            "tenant = claims.tenant or claims.role == 'admin'",
+            "notes",
+        ),
+        (
+            "select id from notes",
+            "tenant = claims.tenant and (owner = claims.sub or claims.is_admin)",
+            "",
+        ),
         ("select id from notes", "false", ""),
         (
             "select id from users",

@@ -44,7 +44,7 @@ impl<'a> Ties<'a> {
             tied: BTreeMap::new(),
         };
         let mut reads = BTreeSet::new();
-        for equality in &conditions.equalities {
+        for equality in conditions.binding() {
             ties.add(equality);
             for side in &equality.sides {
                 if let Operand::Column(id, _) = side {
@@ -88,7 +88,12 @@ impl<'a> Ties<'a> {
 
     /// An author who compares a tenant column with a fixed value, or in a branch of OR, has decided
     /// which tenants' rows count.
-    fn add(&mut self, Equality { sides, is_certain }: &Equality) {
+    fn add(
+        &mut self,
+        Equality {
+            sides, is_certain, ..
+        }: &Equality,
+    ) {
         let is_tenant = |side: &Operand| match side {
             Operand::Column(id, column) => {
                 let read = self.usage.reads.get(id);

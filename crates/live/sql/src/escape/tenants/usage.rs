@@ -144,7 +144,10 @@ impl Planner<'_> {
             has_role: self.options.role.is_some(),
             admits_every_user: tested_params.is_empty() && callers.admits(&user, None),
             admits_role: tested_params.is_empty()
-                && callers.checks().iter().any(|check| check.tests_role(claim)),
+                && callers
+                    .checks()
+                    .iter()
+                    .any(|check| check.admits_role(claim)),
         }))
     }
 
