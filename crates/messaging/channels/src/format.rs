@@ -212,7 +212,10 @@ pub(crate) fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Option<Envelope
 /// The topic with the canonical scope `text`, if this node declares it.
 pub(crate) fn topic(declarations: &Declarations, text: &str) -> Option<Topic> {
     let scope: wire::ChannelScope = text.strip_prefix("channel:")?.parse().ok()?;
-    Topic::of(declarations.get(scope.name())?, &scope)
+    let declaration = declarations.get(scope.name())?;
+    // After a parameter is removed, the topics that differed in it must not merge.
+    let has_same_params = scope.params().count() == declaration.params().count();
+    Topic::of(declaration, &scope).filter(|_| has_same_params)
 }
 
 impl Target {

@@ -156,3 +156,19 @@ fn history_survives_a_kill_and_a_copy_begins_a_new_epoch() {
     let mut restored = Stream::open(&server, &format!("room&since={first}"), "");
     assert_eq!(restored.op("gap")["reason"], "epoch");
 }
+
+#[test]
+fn removing_a_parameter_does_not_merge_the_histories_of_its_topics() {
+    let dir = tempfile::tempdir().unwrap();
+    let config = dir.path().join("tidings.toml");
+    let with_tenant = CHANNELS.replace("presence = true", r#"params = { tenant = "int" }"#);
+    fs::write(&config, with_tenant).unwrap();
+    let flags = ["--config", config.to_str().unwrap(), "--dev"];
+    let data = dir.path().join("data");
+    let mut server = ServerProcess::start(env!("CARGO_BIN_EXE_tidings"), &data, &flags);
+    publish(&server, "room?tenant=1", 1);
+    server.kill();
+    fs::write(&config, CHANNELS).unwrap();
+    server.restart();
+    assert_eq!(history(&server), json!([]));
+}
