@@ -184,14 +184,19 @@ def test_a_role_does_not_reach_other_tenants(app: App, role: str) -> None:
         events = ["message"]
         policy = "claims.tenant == params.org"
         publish = "«(claims.tenant == params.org) and (»claims.is_agent«)»"
+        [channels.lounge]
+        events = ["message"]
+        policy = "claims.is_agent"
+        publish = "claims.is_agent"
+        «shared_by_tenants = true»
         [channels.alerts]
         params = { org = "string" }
         policy = "claims.tenant == params.org <or>«and» claims.is_agent"
     """
     configure(app, re.sub("«.*?»|[<>]", "", declarations))
     output = app.run("check")[1]
-    refused = sorted(re.findall(r"toml:\d+: (\w+\.\w+)", output))
-    assert refused == ["channels.alerts", "channels.staff", "queries.users"], output
+    refused = set(re.findall(r"toml:\d+: \w+\.(\w+)", output))
+    assert refused == {"alerts", "lounge", "staff", "users"}, output
     assert '"(claims.tenant == params.org) and (claims.is_agent)"' in output
     configure(app, re.sub("<.*?>|[«»]", "", declarations))
     assert app.run("check")[0] == 0

@@ -57,6 +57,15 @@ impl CallerPolicy {
             .collect()
     }
 
+    /// True if a claim such as a role can admit a caller, whatever the parameters are.
+    pub(crate) fn admits_role(&self, tenant_claim: &str) -> bool {
+        let has_role = self
+            .checks()
+            .iter()
+            .any(|check| check.admits_role(tenant_claim));
+        has_role && !self.0.needs_params(tenant_claim)
+    }
+
     /// Its conditions on claims and parameters.
     pub(crate) fn checks(&self) -> Vec<&Expression> {
         let mut checks = Vec::new();
@@ -88,6 +97,19 @@ impl Node {
                 }
             },
             (Self::Sql, _) => true,
+        }
+    }
+
+    fn needs_params(&self, tenant_claim: &str) -> bool {
+        let needs = |node: &Self| node.needs_params(tenant_claim);
+        match self {
+            Self::All(nodes) => nodes.iter().any(needs),
+            Self::Any(nodes) => nodes.iter().all(needs),
+            Self::Not(node) => needs(node),
+            Self::Check(check) => {
+                check.params().next().is_some() && !check.admits_role(tenant_claim)
+            }
+            Self::Sql => false,
         }
     }
 

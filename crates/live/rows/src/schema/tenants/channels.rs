@@ -44,7 +44,12 @@ pub(super) fn refuse(
         }
     }
     for (name, spec) in &config.channels {
-        let has_tenants = tenants.exist() && !spec.params.is_empty() || targets.contains(name);
+        let has_publishers = spec
+            .publish
+            .as_ref()
+            .is_some_and(|text| text.trim() != "false");
+        let has_tenants = tenants.exist() && (!spec.params.is_empty() || has_publishers)
+            || targets.contains(name);
         // The records of a channel are judged like a query.
         let is_judged = refused.contains(name) || !spec.records.is_empty();
         let policy = spec.policy.as_ref().filter(|_| !is_judged);

@@ -281,6 +281,21 @@ async fn a_declaration_without_the_claim_needs_another_restriction() {
             "tenant = claims.tenant and (owner = claims.sub or claims.is_admin)",
             "",
         ),
+        (
+            "select id from users where id = :id",
+            "claims.sub == params.id or claims.is_admin",
+            "users",
+        ),
+        (
+            "select id from notes where tenant = :t",
+            "claims.tenant == params.t or claims.is_admin",
+            "notes",
+        ),
+        (
+            "select id from notes where tenant = :t",
+            "claims.tenant == params.t and claims.is_admin",
+            "",
+        ),
         ("select id from notes", "false", ""),
         (
             "select id from users",

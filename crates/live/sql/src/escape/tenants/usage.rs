@@ -106,8 +106,12 @@ impl Planner<'_> {
         let Some(claim) = self.options.tenant_claim else {
             return Ok(Arc::default());
         };
-        let tested_params = callers.params();
-        let tenant_params = tenant_params(&callers.checks(), claim);
+        let admits_role = callers.admits_role(claim);
+        // No test of a parameter applies to a caller who has that role.
+        let (tested_params, tenant_params) = match admits_role {
+            true => Default::default(),
+            false => (callers.params(), tenant_params(&callers.checks(), claim)),
+        };
         let mut all_reads = Vec::new();
         let mut required = Vec::new();
         let mut first_read = 0;
@@ -143,11 +147,7 @@ impl Planner<'_> {
             tested_params: tested_params.iter().map(ToString::to_string).collect(),
             has_role: self.options.role.is_some(),
             admits_every_user: tested_params.is_empty() && callers.admits(&user, None),
-            admits_role: tested_params.is_empty()
-                && callers
-                    .checks()
-                    .iter()
-                    .any(|check| check.admits_role(claim)),
+            admits_role,
         }))
     }
 
