@@ -58,7 +58,7 @@ def test_an_answer_that_asks_for_no_hold_of_ours_passes_as_it_is(front, fields):
     "more", [{"Content-Encoding": "gzip"}, {"Grip-Hold": "stream", "Grip-Channel": "a"}]
 )
 def test_a_hold_that_means_two_things_is_refused(front, more):
-    front.expected_warnings.append("invalid hold instruction")
+    front.expected_warnings += ["invalid hold instruction", "cannot decompress"]
     fields = {"M0-Hold": "stream", "M0-Channel": "a"} | more
     answer = client.get(f"{front.url}/answer", params=fields)
     assert (answer.status_code, answer.json()["error"]["code"]) == (502, "bad-instruction")

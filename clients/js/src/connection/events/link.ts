@@ -64,9 +64,9 @@ export class LogLink extends ClientLink {
   }
 
   /** Reconnects with a new token, or the browser's current cookie. False if the token is fixed. */
-  renewToken(): boolean {
+  renewToken(wasAccepted: boolean): boolean {
     if (typeof this.#token === "function") this.setToken(this.#token);
-    else if (this.#token || this.phase !== "live") return false;
+    else if (this.#token || !wasAccepted) return false;
     this.reconnectNow();
     // The connection then fails if the cookie was not renewed.
     if (!this.#token) this.login.handleExpired();

@@ -199,7 +199,8 @@ export class EventWatch implements AsyncIterable<LogNotice> {
     if (state === "refused") {
       const mayRenew = error?.code === "unauthorized" && !this.#renewed.has(shard);
       this.#renewed.add(shard);
-      if (!mayRenew || !this.#link.renewToken()) this.#fail(toLogError(error));
+      const wasAccepted = !this.#opening.has(shard);
+      if (!mayRenew || !this.#link.renewToken(wasAccepted)) this.#fail(toLogError(error));
     } else if (error) this.#handleError(toLogError(error));
   }
 

@@ -264,6 +264,32 @@ async fn a_declaration_without_the_claim_needs_another_restriction() {
             "notes",
         ),
         ("select id from countries", "true", "countries"),
+        ("select id from notes", "owner = claims.sub", "notes"),
+        (
+            "select id from notes where owner = claims.sub",
+            USER,
+            "notes",
+        ),
+        ("select id from files", "author = claims.sub", "files"),
+        ("select id from users", "id = claims.sub", ""),
+        (
+            "select id from notes where id = :id",
+            "claims.notes contains params.id",
+            "",
+        ),
+        (
+            "update comments set note = null where id = :id and author = claims.sub",
+            USER,
+            "comments",
+        ),
+        ("select id from tags", USER, "tags"),
+    ])
+    .await;
+}
+
+#[tokio::test]
+async fn a_role_does_not_replace_the_tenant() {
+    assert_refusals(&[
         ("select id from notes", "claims.role == 'admin'", "notes"),
         ("select id from files", "claims.is_admin", "files"),
         (
@@ -307,25 +333,6 @@ async fn a_declaration_without_the_claim_needs_another_restriction() {
             "claims.role == 'admin' and tenant = claims.tenant",
             "",
         ),
-        ("select id from notes", "owner = claims.sub", "notes"),
-        (
-            "select id from notes where owner = claims.sub",
-            USER,
-            "notes",
-        ),
-        ("select id from files", "author = claims.sub", "files"),
-        ("select id from users", "id = claims.sub", ""),
-        (
-            "select id from notes where id = :id",
-            "claims.notes contains params.id",
-            "",
-        ),
-        (
-            "update comments set note = null where id = :id and author = claims.sub",
-            USER,
-            "comments",
-        ),
-        ("select id from tags", USER, "tags"),
     ])
     .await;
 }
