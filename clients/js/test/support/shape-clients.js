@@ -14,20 +14,12 @@ let servers = [];
 let turn = 0;
 const clients = new Map();
 const statuses = [];
-let receivedBytes = 0;
 
 async function fetchClient(input, init) {
   const { pathname, search } = new URL(input);
   const response = await fetch(servers[turn++ % servers.length] + pathname + search, init);
   if (!response.ok) statuses.push(response.status);
-  if (!response.body) return response;
-  const counter = new TransformStream({
-    transform(chunk, controller) {
-      receivedBytes += chunk.length;
-      controller.enqueue(chunk);
-    },
-  });
-  return new Response(response.body.pipeThrough(counter), response);
+  return response;
 }
 
 function shapeOptions({ token, ...options }) {
@@ -88,7 +80,6 @@ const commands = {
     }
   },
 
-  received_bytes: () => receivedBytes,
   rows: (name) => clients.get(name).rows(),
   awaitTxId: (name, txid) => clients.get(name).collection.utils.awaitTxId(txid, 50_000),
   statuses: () => statuses,

@@ -14,7 +14,6 @@
 //! client that loads subsets also names its server (`handle`).
 
 mod clause;
-mod first_subsets;
 mod handle;
 mod horizon;
 pub mod limits;

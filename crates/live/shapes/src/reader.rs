@@ -201,12 +201,11 @@ impl Reader {
     /// The database chooses the keys. The values come from the log, so that the subset is part of
     /// a state that the log passes through, and replaying the log onto it is harmless.
     async fn subset(&mut self, subset: &Subset) -> Result<Batch, Fault> {
-        let position = self.position_after_subset()?;
         let (rows, horizon) = match self.subset_by_keys(subset).await? {
             Some(found) => found,
             None => self.subset_by_comparison(subset).await?,
         };
-        self.position = position;
+        self.position = self.position_after_subset();
         let (mut batch, mut metadata) = (self.idle(), horizon.to_json());
         // Until this LSN, the client would skip changes that the snapshot includes. It needs all.
         metadata["database_lsn"] = "0".into();
@@ -293,24 +292,18 @@ impl Reader {
 
     /// A client may request several subsets at once, and keeps only the offset of the response that
     /// arrives last. That offset must therefore be safe for subsets that this server never saw.
-    /// Call it before the subset is read.
-    fn position_after_subset(&self) -> Result<Start, Fault> {
+    fn position_after_subset(&self) -> Start {
         let mut offset = match self.position {
             Start::At(offset) => offset,
-            Start::Beginning if !self.request.is_changes_only => return Ok(Start::Beginning),
+            Start::Beginning if !self.request.is_changes_only => return Start::Beginning,
             // No offset is known to precede all of the client's subsets.
-            _ if self.may_have_rows() || !self.handle.is_exclusive() => Offset::REFETCH,
-            Start::Beginning | Start::Now => {
-                let mark = self.mark()?;
-                let mut first_subsets = lock(&self.shape.first_subsets);
-                Offset::at(first_subsets.begin(mark, Instant::now()), 0)
-            }
+            Start::Beginning | Start::Now => Offset::REFETCH,
         };
         let own = self.shape.log_id;
         let is_only = self.handle.is_exclusive() && offset.subset_log.is_none_or(|it| it == own);
         offset.subset_log = Some(if is_only { own } else { 0 });
         offset.subset_count = offset.subset_count.wrapping_add(1);
-        Ok(Start::At(offset))
+        Start::At(offset)
     }
 
     /// Electric's client can return to the beginning, without a handle, and keep its rows. After a

@@ -16,7 +16,6 @@ use tokio::sync::OnceCell;
 use wire::ContentHash;
 
 use crate::clause::Name;
-use crate::first_subsets::FirstSubsets;
 use crate::handle::Handle;
 use crate::horizon::Horizons;
 use crate::limits::SHAPE_LINGER;
@@ -56,7 +55,6 @@ pub(crate) struct Shape {
     live: OnceCell<Arc<LiveRows>>,
     /// Identifies this log among those of all servers and runs. Never 0, but its lowest byte is.
     pub(crate) log_id: u64,
-    pub(crate) first_subsets: Mutex<FirstSubsets>,
     pub(crate) layout: Arc<Layout>,
     pub(crate) used_at: Mutex<Instant>,
 }
@@ -188,7 +186,6 @@ impl Shared {
             let shape = Arc::new(Shape {
                 live: OnceCell::new(),
                 log_id: RandomState::new().hash_one(()) << 9 | 0x100,
-                first_subsets: Mutex::default(),
                 layout: Arc::new(Layout::new(definition.table.table(), &definition.columns)),
                 used_at: Mutex::new(Instant::now()),
             });
