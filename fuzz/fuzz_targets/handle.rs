@@ -3,6 +3,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use rows::HandleKey;
+use posted::HandleKey;
+use rows::Secret;
 
-fuzz_target!(|input: &[u8]| HandleKey::new("a secret for fuzzing").fuzz(input));
+fuzz_target!(|input: &[u8]| HandleKey::new(&Secret::new("a secret for fuzzing")).fuzz(input));

@@ -4,4 +4,4 @@
 
 use libfuzzer_sys::fuzz_target;
 
-fuzz_target!(|input: &[u8]| rows::fuzz_recording(input));
+fuzz_target!(|input: &[u8]| recordings::fuzz_recording(input));

@@ -27,6 +27,9 @@ const LAYERS: &[&str] = &[
     "tidings-sql",
     "tidings-matcher",
     "tidings-rows",
+    "tidings-posted",
+    "tidings-recordings",
+    "tidings-mutations",
     "tidings-shapes",
     "tidings-row-log",
     "tidings-sqlite",
@@ -130,9 +133,11 @@ fn delivery_depends_on_no_source() {
 }
 
 #[test]
-fn the_modules_of_the_delivery_crates_have_no_import_cycles() {
+fn the_modules_of_delivery_and_of_live_queries_have_no_import_cycles() {
     let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("../crates");
-    for name in "base/source net/http net/sync net/fanout messaging/hold-proxy web".split(' ') {
+    let names = "base/source net/http net/sync net/fanout messaging/hold-proxy web live/rows \
+        live/posted live/recordings live/mutations";
+    for name in names.split(' ') {
         let mut modules: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for entry in fs::read_dir(crates.join(name).join("src")).unwrap() {
             let path = entry.unwrap().path();

@@ -462,7 +462,7 @@ async fn open_sources(
         channels: channels::open(settings, bus).await?,
         holds: holds::open(settings, bus).await?,
         pusher: channels::open_pusher(settings, bus, registry).await?,
-        rows: queries::start(prepared.database, settings, bus, registry).await?,
+        database: queries::start(prepared.database, settings, bus, registry).await?,
         authority: authority.clone(),
         bus: connected.clone(),
         certificate: certificate.clone(),

@@ -19,6 +19,8 @@ pub(crate) struct Sources {
     pub(crate) bus: Option<bus::Bus>,
     pub(crate) certificate: Certificate,
     pub(crate) channels: channels::Hub,
+    /// Absent if nothing uses a database.
+    pub(crate) database: Option<web::DatabaseSources>,
     pub(crate) disks: Disks,
     pub(crate) documents: Documents,
     /// Absent if HTTP is off.
@@ -29,7 +31,12 @@ pub(crate) struct Sources {
     pub(crate) opening: Duration,
     /// Absent if the server started without a `[pusher.NAME]`.
     pub(crate) pusher: Option<pusher::Pusher>,
-    pub(crate) rows: Option<rows::Rows>,
+}
+
+impl Sources {
+    pub(crate) fn rows(&self) -> Option<rows::Rows> {
+        Some(self.database.as_ref()?.rows.clone())
+    }
 }
 
 /// The server's document store.

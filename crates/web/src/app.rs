@@ -17,6 +17,7 @@ use tidings_http::router::Routed;
 use tokio::sync::Semaphore;
 
 use crate::any_origin;
+use crate::config::DatabaseSources;
 use crate::webtransport::WebTransport;
 
 pub(crate) type Call = tidings_http::call::Call<App>;
@@ -61,6 +62,7 @@ pub(crate) struct App {
     pub(crate) actions: OnceLock<HttpClient>,
     pub(crate) channels: Option<ChannelSource>,
     pub(crate) context: Arc<Context>,
+    pub(crate) database: Option<DatabaseSources>,
     pub(crate) demo: Option<Demo>,
     pub(crate) documents: documents::Service,
     pub(crate) events: Option<events::EventLog>,
@@ -73,7 +75,6 @@ pub(crate) struct App {
     pub(crate) record_channels: Option<RecordChannels>,
     /// For the sockets that any origin can open.
     pub(crate) recordings_only: Restriction,
-    pub(crate) rows: Option<Rows>,
     pub(crate) routes: Vec<&'static Route>,
     pub(crate) shapes: Option<Shapes>,
     /// Limits the open status streams.
@@ -83,8 +84,12 @@ pub(crate) struct App {
 }
 
 impl App {
+    pub(crate) fn database(&self) -> Result<&DatabaseSources, Fault> {
+        self.database.as_ref().ok_or_else(no_database)
+    }
+
     pub(crate) fn rows(&self) -> Result<&Rows, Fault> {
-        self.rows.as_ref().ok_or_else(no_database)
+        Ok(&self.database()?.rows)
     }
 
     pub(crate) fn shapes(&self) -> Result<&Shapes, Fault> {
@@ -103,8 +108,8 @@ impl Routed for App {
     }
 
     fn note_fault(&self, route: &Route, fault: &Fault) {
-        if let Some(rows) = &self.rows {
-            crate::recordings::note_fault(rows, route, fault);
+        if let Some(database) = &self.database {
+            crate::recordings::note_fault(&database.recordings, route, fault);
         }
     }
 

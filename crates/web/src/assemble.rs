@@ -10,7 +10,7 @@ use idempotency::Keys;
 use jiff::Timestamp;
 use library::Library;
 use prometheus_client::registry::Registry;
-use rows::{RecordChannels, Rows};
+use rows::RecordChannels;
 use shapes::Shapes;
 use source::{Code, Sources};
 use tidings_http::{Context, Deployment, TokenSettings};
@@ -18,7 +18,7 @@ use tokio::sync::Semaphore;
 
 use crate::app::App;
 use crate::auth_client::ChannelEnvironment;
-use crate::config::{BindError, Config, OptionalSources};
+use crate::config::{BindError, Config, DatabaseSources, OptionalSources};
 use crate::{any_origin, routes, status};
 
 /// Opens the idempotency keys, registers the sources and starts the delivery tasks.
@@ -60,16 +60,24 @@ pub(crate) fn assemble(
     let is_read_only = store.as_relay().is_some();
     let mut sources = Sources::default();
     sources.register("doc", Arc::new(DocumentSource(store)));
-    let record_channels = register_channels(&mut sources, channels.clone(), optional.rows.clone());
+    let database = optional.database.as_ref();
+    let rows = database.map(|database| database.rows.clone());
+    let record_channels = register_channels(&mut sources, channels.clone(), database);
     register_holds(&mut sources, streams.holds.clone());
     optional.register(&mut sources);
     extend(&mut sources);
 
     let fanout = Fanout::start(context.clone(), sources, registry);
     fanout.set_build(streams.build.as_deref());
-    let (sources, rows) = (fanout.sources().clone(), optional.rows.clone());
+    let sources = fanout.sources().clone();
     Ok(App {
-        mcp: mcp::Endpoint::new(context.clone(), sources, rows, is_read_only, registry),
+        mcp: mcp::Endpoint::new(
+            context.clone(),
+            sources,
+            rows.clone(),
+            is_read_only,
+            registry,
+        ),
         actions: OnceLock::new(),
         channels,
         context,
@@ -82,8 +90,8 @@ pub(crate) fn assemble(
         library,
         pusher: optional.pusher,
         record_channels,
-        shapes: optional.rows.clone().map(|it| Shapes::new(it, registry)),
-        rows: optional.rows,
+        shapes: rows.map(|rows| Shapes::new(rows, registry)),
+        database: optional.database,
         routes: routes::served(optional.demo.is_some()),
         demo: optional.demo,
         viewers: Arc::new(Semaphore::new(status::VIEWERS_MAX)),
@@ -96,10 +104,12 @@ pub(crate) fn assemble(
 fn register_channels(
     sources: &mut Sources,
     channels: Option<ChannelSource>,
-    rows: Option<Rows>,
+    database: Option<&DatabaseSources>,
 ) -> Option<RecordChannels> {
-    let both = rows.zip(channels.clone());
-    let record_channels = both.map(|(rows, channels)| RecordChannels::new(rows, channels));
+    let record_channels = database.zip(channels.clone()).map(|(database, channels)| {
+        tokio::spawn(database.mutator.clone().recover_events(channels.clone()));
+        RecordChannels::new(database.rows.clone(), channels)
+    });
     match (&record_channels, channels) {
         (Some(channels), _) => sources.register("channel", Arc::new(channels.clone())),
         (_, Some(channels)) => sources.register("channel", Arc::new(channels)),
@@ -131,10 +141,10 @@ fn token_settings(config: &Config) -> TokenSettings {
 
 impl OptionalSources {
     fn register(&self, sources: &mut Sources) {
-        if let Some(rows) = &self.rows {
-            sources.register("query", Arc::new(rows.clone()));
-            sources.register("live", Arc::new(rows.clone()));
-            sources.register(any_origin::KIND, Arc::new(rows.clone()));
+        if let Some(database) = &self.database {
+            sources.register("query", Arc::new(database.rows.clone()));
+            sources.register("live", Arc::new(database.posted.clone()));
+            sources.register(any_origin::KIND, Arc::new(database.recordings.clone()));
         }
         if let Some(events) = &self.events {
             sources.register("events", Arc::new(events.clone()));

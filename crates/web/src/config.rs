@@ -10,7 +10,11 @@ use events::EventLog;
 use gate::Certificate;
 use hold_proxy::Front;
 use idempotency::KeysError;
+use mutations::Mutator;
+use posted::PostedQueries;
+use prometheus_client::registry::Registry;
 use quota::Memory;
+use recordings::Recordings;
 use rows::Rows;
 use storage::Storage;
 use thiserror::Error;
@@ -64,18 +68,43 @@ pub struct StreamConfig {
 /// The optional sources of a listener. The caller runs and closes them.
 #[derive(Clone, Debug, Default)]
 pub struct OptionalSources {
+    /// Live queries, live pages and mutations.
+    pub database: Option<DatabaseSources>,
     /// If set, the listener serves the demo's page.
     pub demo: Option<Demo>,
     /// The event log.
     pub events: Option<EventLog>,
     /// The applications of Pusher's protocol.
     pub pusher: Option<pusher::Pusher>,
-    /// Live queries and mutations.
-    pub rows: Option<Rows>,
     /// The directory of the search index. Without one, the index is kept in memory.
     pub search_index: Option<PathBuf>,
     /// The status of the webhooks, for the console.
     pub webhooks: webhooks::Monitor,
+}
+
+/// What is served from one database.
+#[derive(Clone, Debug)]
+pub struct DatabaseSources {
+    /// Declared mutations.
+    pub mutator: Mutator,
+    /// The statements that backends post.
+    pub posted: PostedQueries,
+    /// Live pages and endpoints.
+    pub recordings: Recordings,
+    /// The change stream, and declared queries.
+    pub rows: Rows,
+}
+
+impl DatabaseSources {
+    /// Builds the other products on `rows`.
+    pub fn new(rows: Rows, registry: &mut Registry) -> Self {
+        Self {
+            mutator: Mutator::new(&rows, registry),
+            posted: PostedQueries::new(rows.clone()),
+            recordings: Recordings::new(rows.clone(), registry),
+            rows,
+        }
+    }
 }
 
 /// Why a listener can't be made.

@@ -40,7 +40,7 @@ mod webtransport;
 mod whoami;
 
 pub use app::{Demo, DemoCommands, DemoFramework};
-pub use config::{BindError, Config, OptionalSources, StreamConfig};
+pub use config::{BindError, Config, DatabaseSources, OptionalSources, StreamConfig};
 pub use hold_proxy::{Front, SignedUrls};
 pub use idempotency::KeysError;
 pub use login::{LoginConfig, Logins};

@@ -1,7 +1,7 @@
 //! `/v1/live`: makes a backend's own statement live.
 
 use hyper::{Method, StatusCode};
-use rows::{LIVE_REQUEST_BYTES_MAX, LiveHandle, LiveRequest};
+use posted::{LIVE_REQUEST_BYTES_MAX, LiveHandle, LiveRequest};
 use schemars::JsonSchema;
 use source::{Code, Fault};
 use tidings_http::answer::{self, Answer, JSON};
@@ -42,7 +42,7 @@ pub(crate) const ROUTES: &[Route] = &[Route {
 }];
 
 #[derive(JsonSchema)]
-#[expect(dead_code, reason = "it describes the object that `rows` encodes")]
+#[expect(dead_code, reason = "it describes the object that `posted` encodes")]
 struct LiveResponse {
     #[serde(flatten)]
     handle: LiveHandle,
@@ -51,8 +51,8 @@ struct LiveResponse {
 }
 
 async fn create(mut call: Call) -> Result<Answer, Fault> {
-    let rows = call.app.rows()?.clone();
-    rows.authorize_live(&call.principal.caller, &call.context.access())?;
+    let posted = call.app.database()?.posted.clone();
+    posted.authorize_post(&call.principal.caller, &call.context.access())?;
     let upload = upload::receive(&mut call, LIVE_REQUEST_BYTES_MAX).await;
     let upload = upload.map_err(|mut fault| {
         if let (Code::TooLarge, Some(detail)) = (fault.code, &mut fault.detail) {
@@ -67,8 +67,8 @@ async fn create(mut call: Call) -> Result<Answer, Fault> {
     let request = auth::json::from_slice(json)
         .map_err(|error| Fault::detailed(Code::BadBody, error.to_string()))?;
     drop(upload);
-    let (handle, result) = rows
-        .live(request, &call.principal, &call.context.access())
+    let (handle, result) = posted
+        .post(request, &call.principal, &call.context.access())
         .await?;
     let build = || answer::typed(StatusCode::OK, JSON, handle.to_json(&result));
     Ok(call

@@ -6,8 +6,8 @@ use std::time::Duration;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, COOKIE, HeaderMap, HeaderName, HeaderValue};
 use hyper::{Method, Request, StatusCode, Uri};
+use mutations::{Mutated, MutationRequest};
 use proxy::{error_chain, http_client};
-use rows::{Mutated, MutationRequest};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -104,9 +104,11 @@ async fn serve(call: Call) -> Result<Answer, Fault> {
 async fn mutate(mut call: Call) -> Result<Answer, Fault> {
     let upload = upload::receive(&mut call, BODY_BYTES_MAX).await?;
     let access = call.context.access();
-    call.app
-        .rows()?
-        .check_mutation(call.param("name"), &call.principal.claims, &access)?;
+    call.app.database()?.mutator.check_mutation(
+        call.param("name"),
+        &call.principal.claims,
+        &access,
+    )?;
     upload::admit_json(&call.context, &call.principal.account(), &upload.bytes)?;
     let Parameters(params) = match upload
         .bytes
@@ -130,8 +132,8 @@ async fn mutate(mut call: Call) -> Result<Answer, Fault> {
         former_key: key.and_then(|key| Some(key.former_digest()?.to_string())),
         channels: call.app.channels.clone(),
     };
-    let (rows, app, headers) = (
-        call.app.rows()?.clone(),
+    let (mutator, app, headers) = (
+        call.app.database()?.mutator.clone(),
         call.app.clone(),
         forwarded_headers(&call),
     );
@@ -143,7 +145,7 @@ async fn mutate(mut call: Call) -> Result<Answer, Fault> {
     let task = call
         .context
         .connections
-        .spawn(async move { (rows.mutate(request, action).await, upload.place) });
+        .spawn(async move { (mutator.mutate(request, action).await, upload.place) });
     let mutated = task.await.map_err(|_| Code::Internal)?.0?;
     let response = answer::json(StatusCode::OK, &mutated);
     if mutated.is_repeated {

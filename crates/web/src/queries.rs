@@ -147,7 +147,7 @@ struct DatabasePosition {
 }
 
 fn list(call: &Call) -> Result<Answer, Fault> {
-    let queries = match &call.app.rows {
+    let queries = match call.app.rows().ok() {
         Some(rows) => rows.list(&call.principal.claims, &call.context.access())?,
         None => Vec::new(),
     };
@@ -183,7 +183,17 @@ async fn read(call: Call) -> Result<Answer, Fault> {
 async fn cursor(call: Call) -> Result<Answer, Fault> {
     let scope = call.query.one("scope")?.unwrap_or_default();
     let access = call.context.access();
-    let rows = call.app.rows()?;
-    let cursor = rows.cursor(scope, &call.principal, &access).await?;
+    let database = call.app.database()?;
+    let cursor = if scope.starts_with(posted::PREFIX) {
+        database
+            .posted
+            .cursor(scope, &call.principal, &access)
+            .await?
+    } else {
+        database
+            .rows
+            .cursor(scope, &call.principal, &access)
+            .await?
+    };
     Ok(answer::json(StatusCode::OK, &DatabasePosition { cursor }).into())
 }

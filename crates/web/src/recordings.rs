@@ -1,7 +1,9 @@
 //! `/v1/recordings`: the statements of an application's request (`docs/protocol/recordings.md`).
 
 use hyper::{HeaderMap, Method, StatusCode};
-use rows::{NewRecording, RECORDING_BYTES_MAX, RecordingRequest, Rows, StartedRecording};
+use recordings::{
+    NewRecording, RECORDING_BYTES_MAX, RecordingRequest, Recordings, StartedRecording,
+};
 use source::{Code, Fault};
 use tidings_http::answer::{self, Answer};
 use tidings_http::route::{Content, Parameter, Reply};
@@ -61,26 +63,26 @@ const FINISH: Route = Route {
 };
 
 async fn start(mut call: Call) -> Result<Answer, Fault> {
-    let rows = authorize(&call)?;
+    let recordings = authorize(&call)?;
     let upload = upload::receive(&mut call, START_BYTES_MAX).await?;
     let request = NewRecording::parse(&upload.bytes)?;
-    let started = rows.start_recording(&request).await?;
+    let started = recordings.start_recording(&request).await?;
     Ok(answer::json(StatusCode::CREATED, &started).into())
 }
 
 async fn finish(mut call: Call) -> Result<Answer, Fault> {
-    let rows = authorize(&call)?;
+    let recordings = authorize(&call)?;
     let upload = upload::receive(&mut call, RECORDING_BYTES_MAX).await;
     let upload = upload.map_err(advise_on_size)?;
     upload::admit_json(&call.context, &call.principal.account(), &upload.bytes)
         .map_err(advise_on_size)?;
-    rows.finish_recording(call.param("id"), &upload.bytes)?;
+    recordings.finish_recording(call.param("id"), &upload.bytes)?;
     Ok(answer::bare(StatusCode::NO_CONTENT, HeaderMap::new()).into())
 }
 
-fn authorize(call: &Call) -> Result<Rows, Fault> {
-    let rows = call.app.rows()?;
-    rows.require_recordings()?;
+fn authorize(call: &Call) -> Result<Recordings, Fault> {
+    let recordings = &call.app.database()?.recordings;
+    recordings.require_recordings()?;
     let access = call.context.access();
     let caller = &call.principal.caller;
     if !access.grants.allows_recording(caller, access.now) {
@@ -92,13 +94,13 @@ fn authorize(call: &Call) -> Result<Rows, Fault> {
         let detail = "recording needs a token from `tidings token add --record`";
         return Err(Fault::detailed(code, detail));
     }
-    Ok(rows.clone())
+    Ok(recordings.clone())
 }
 
 /// Counts a recorder whose token is refused.
-pub(crate) fn note_fault(rows: &Rows, route: &Route, fault: &Fault) {
+pub(crate) fn note_fault(recordings: &Recordings, route: &Route, fault: &Fault) {
     if route.id == START.id && matches!(fault.code, Code::Unauthorized | Code::NotPermitted) {
-        rows.count_refused_recorder();
+        recordings.count_refused_recorder();
     }
 }
 

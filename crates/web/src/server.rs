@@ -132,8 +132,8 @@ impl WebServer {
         sources: OptionalSources,
         deployment: Deployment,
     ) -> Result<Self, BindError> {
-        if let Some(rows) = &sources.rows {
-            rows.limit_memory(config.memory.clone());
+        if let Some(database) = &sources.database {
+            database.rows.limit_memory(config.memory.clone());
         }
         Self::listen(
             assemble(

@@ -75,8 +75,7 @@ impl Options {
 }
 
 /// What `cargo xtask test` runs by default. These need only Rust and a C compiler.
-const CORE: &str =
-    "base database sql matcher rows sqlite gate volley http sync fanout server:smoke::";
+const CORE: &str = "base database sql matcher rows posted recordings mutations sqlite gate volley http sync fanout server:smoke::";
 
 /// These start first and in this order, so that short jobs fill the cores at the end.
 const LONG_JOBS: [&str; 14] = [

@@ -21,6 +21,13 @@ pub struct Capture {
 }
 
 impl Capture {
+    /// True if a stream for this capture delivers all that is `needed`.
+    pub fn covers(&self, needed: &Self) -> bool {
+        self.tables.is_superset(&needed.tables)
+            && self.names.is_superset(&needed.names)
+            && (self.needs_receipts || !needed.needs_receipts)
+    }
+
     /// True if `current` agrees with the catalog about every name in use.
     pub fn is_current(&self, current: &Catalog) -> bool {
         self.used_tables(&self.catalog) == self.used_tables(current)

@@ -14,17 +14,18 @@ use tokio::sync::{MappedMutexGuard, MutexGuard, watch};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::fault::interrupted;
-use crate::shared::Shared;
+use crate::state::Core;
 
 const RESTART_POLL: Duration = Duration::from_millis(20);
 
 /// The exclusive right to change what the stream covers.
-pub(crate) struct CaptureGuard<'a> {
-    shared: &'a Shared,
+#[derive(Debug)]
+pub struct CaptureGuard<'a> {
+    core: &'a Core,
     capture: MappedMutexGuard<'a, Capture>,
 }
 
-/// Withdraws [`Shared::lent_capture`] when it is dropped.
+/// Withdraws [`Core::lent_capture`] when it is dropped.
 struct Loan<'a>(&'a watch::Sender<Option<Capture>>);
 
 impl Drop for Loan<'_> {
@@ -33,10 +34,10 @@ impl Drop for Loan<'_> {
     }
 }
 
-impl Shared {
+impl Core {
     /// Waits for a running stream, and calls `read` with what it covers. No new stream and no
     /// reload takes effect during the call.
-    pub(crate) async fn with_capture<T>(
+    pub async fn with_capture<T>(
         &self,
         deadline: Instant,
         read: impl FnOnce(&Capture) -> T,
@@ -55,7 +56,7 @@ impl Shared {
     }
 
     /// Waits for a running stream, and for the turn to change it.
-    pub(crate) async fn lock_capture(&self, deadline: Instant) -> Result<CaptureGuard<'_>, Error> {
+    pub async fn lock_capture(&self, deadline: Instant) -> Result<CaptureGuard<'_>, Error> {
         while Instant::now() < deadline
             && let Ok(guard) = timeout_at(deadline, self.capture.lock()).await
         {
@@ -63,7 +64,7 @@ impl Shared {
                 && self.matcher(|matcher| matcher.is_running())
             {
                 return Ok(CaptureGuard {
-                    shared: self,
+                    core: self,
                     capture,
                 });
             }
@@ -75,14 +76,14 @@ impl Shared {
 
 impl CaptureGuard<'_> {
     /// It can be out of date for the names that the stream does not cover.
-    pub(crate) fn catalog(&self) -> Arc<Catalog> {
+    pub fn catalog(&self) -> Arc<Catalog> {
         self.capture.catalog.clone()
     }
 
     /// Reads the catalog again. [`Error::SchemaChanged`] means that the stream is about to restart.
-    pub(crate) async fn refresh(&mut self) -> Result<(), Error> {
+    pub async fn refresh(&mut self) -> Result<(), Error> {
         let known = &self.capture.catalog;
-        let catalog = self.lend_during(self.shared.database.catalog()).await?;
+        let catalog = self.lend_during(self.core.database.catalog()).await?;
         let catalog = catalog.with_ids_of(known);
         if !self.capture.is_unchanged(&catalog) {
             sleep(5 * RESTART_POLL).await;
@@ -95,9 +96,9 @@ impl CaptureGuard<'_> {
     }
 
     /// Has the stream cover `needed` too. Not cancel-safe.
-    pub(crate) async fn cover(&mut self, needed: &Capture) -> Result<(), Error> {
+    pub async fn cover(&mut self, needed: &Capture) -> Result<(), Error> {
         let current = &*self.capture;
-        if covers(current, needed) {
+        if current.covers(needed) {
             return Ok(());
         }
         let wider = Capture {
@@ -106,22 +107,15 @@ impl CaptureGuard<'_> {
             names: &current.names | &needed.names,
             needs_receipts: current.needs_receipts || needed.needs_receipts,
         };
-        self.lend_during(self.shared.database.extend(wider.clone()))
+        self.lend_during(self.core.database.extend(wider.clone()))
             .await?;
         *self.capture = wider;
         Ok(())
     }
 
     async fn lend_during<T>(&self, wait: impl Future<Output = T>) -> T {
-        let loan = Loan(&self.shared.lent_capture);
+        let loan = Loan(&self.core.lent_capture);
         loan.0.send_replace(Some(self.capture.clone()));
         wait.await
     }
-}
-
-/// True if a stream for `current` delivers all that is `needed`.
-pub(crate) fn covers(current: &Capture, needed: &Capture) -> bool {
-    current.tables.is_superset(&needed.tables)
-        && current.names.is_superset(&needed.names)
-        && (current.needs_receipts || !needed.needs_receipts)
 }

@@ -5,18 +5,20 @@ use std::sync::{Arc, Mutex};
 use mutex::lock;
 use quota::Balances;
 
+/// Clones share the counts.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Quota(Arc<Mutex<Balances<String>>>);
+pub struct Quota(Arc<Mutex<Balances<String>>>);
 
 /// Counts until it is dropped.
 #[derive(Debug)]
-pub(crate) struct Permit {
+pub struct Permit {
     quota: Quota,
     pub(crate) name: String,
 }
 
 impl Quota {
-    pub(crate) fn acquire(&self, name: String, max: usize) -> Option<Permit> {
+    /// Returns `None` if `name` has `max` permits already.
+    pub fn acquire(&self, name: String, max: usize) -> Option<Permit> {
         let mut counts = lock(&self.0);
         (counts.of(&name) < max as u64).then(|| {
             counts.add(&name, 1);

@@ -1,71 +1,72 @@
-//! Live queries and mutations.
+//! Follows one database, and keeps the results of its live queries.
 //!
-//! This is the shell around [`matcher`], which decides what to read and what to send:
+//! This is the shell around [`matcher`], which decides what to read and what to send. A commit that
+//! changes a subscriber's result takes this way:
 //!
-//! 1. `schema` plans the declarations, and `live` the statements that backends post.
-//! 2. `service` follows the database, and `sink` passes each commit to the matcher. `migration`
-//!    continues the stream after a schema change.
-//! 3. `subscribe`, `shape` and `channels` authorise callers, and acquire their results.
-//! 4. `refresh` runs the matcher's reads, and `resume` stores the histories of results.
-//! 5. `diagnosis` records what each query costs.
+//! 1. `follow` runs the database's change stream, and passes the commit to the matcher.
+//! 2. The matcher applies it to a result, or marks that as stale.
+//! 3. `refresh` reads the stale results in a round, with the plans in `plans`.
+//! 4. `subscribe` hands the patch to the delivery loop.
+//! 5. `resume` stores the result's history, and `stats` records what it has cost.
 //!
-//! `mutations` runs writes, whose changes return through the stream like any others. `recordings`
-//! follows the statements that an application has run, and signals its pages to refetch.
+//! Before that, [`schema`] has planned the declarations of [`config`], with their policies and the
+//! checks that refuse an unsafe one. [`planning`] plans any other statement on its first use, and
+//! `capture` adds its tables to the stream. `reload` replaces the declarations.
+//!
+//! [`Rows`] serves the declared queries, and `channels` the channels that need the database. The
+//! crates `posted`, `recordings`, `mutations` and `shapes` are built on the methods of [`Core`].
 
 mod capture;
 mod channels;
-mod config;
+pub mod config;
 mod counters;
-mod cursor;
 mod diagnosis;
-mod fault;
+pub mod fault;
+mod follow;
 mod lag;
-mod live;
 mod locks;
 mod manifest;
 mod metrics;
-mod migration;
-mod mutations;
+pub mod planning;
 mod plans;
-mod recordings;
+mod record;
 mod refresh;
 mod reload;
 mod resume;
-mod schema;
+pub mod schema;
 mod scope;
 mod secret_columns;
 mod service;
-mod shape;
-mod shared;
-mod sink;
 mod sleep;
+mod state;
+pub mod stats;
+mod stream;
 mod subscribe;
+pub mod tables;
 
+pub use capture::CaptureGuard;
 pub use config::{
     ChannelSpec, Config, DEV_POLICY, EntitySpec, Mode, MutationSpec, PublishSpec, QuerySpec,
-    RecordingsConfig, RouteConfig, VerifyAfter,
+    RecordingsConfig, RouteConfig, Secret, VerifyAfter,
 };
+pub use counters::{Permit, Quota};
 pub use diagnosis::explain::{Explanation, MissingIndex};
 pub use diagnosis::inspect::{Declarations, QueryReport};
-pub use diagnosis::stats::{QueryActivity, QueryStats};
-pub use live::handle::{HandleKey, LIVE_REQUEST_BYTES_MAX};
-pub use live::post::{LiveHandle, LiveRequest};
-pub use manifest::{ColumnInfo, Manifest, MutationInfo, ParamInfo, QueryInfo, params_schema};
-pub use matcher::{
-    ChangeLog, KeySecret, Limits, Mark, Record, RecordOrigin, RowChange, Transaction, text,
+pub use manifest::{
+    ColumnInfo, Manifest, MutationInfo, ParamInfo, QueryInfo, params_schema, type_name,
 };
-pub use mutations::{Action, KeyedRow, Mutated, MutationRequest};
-pub use recordings::Peers;
-pub use recordings::fuzz::fuzz_recording;
-pub use recordings::refetches::Notice;
-pub use recordings::request::{
-    NewRecording, RECORDING_BYTES_MAX, RecordingRequest, StartedRecording,
-};
+pub use matcher::{KeySecret, Limits, RecordOrigin};
+pub use plans::{PlanContext, PlanFailure, Statement, StatementQuota};
+pub use record::KeyedRow;
 pub use reload::ReloadError;
 pub use schema::{Needs, Problem, RecordColumn, RecordTypes, Schema};
-pub use secret_columns::looks_secret;
+pub use secret_columns::{SecretColumns, looks_secret};
 pub use service::{QueryResult, Rows};
-pub use shape::{LiveRows, Select, ShapeTable};
+pub use sleep::AwakeGuard;
 pub use sql::Values;
+pub use state::{Core, Extension};
+pub use stats::{QueryActivity, QueryStats};
+pub use stream::Stream;
+pub use subscribe::{QuerySubscription, only_scope};
 
 pub use self::channels::records::{RecordChannels, TopicRecords};

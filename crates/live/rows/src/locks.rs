@@ -3,12 +3,12 @@
 use std::sync::Mutex;
 use std::time::Duration;
 
-use database::Error;
+use database::{Database, Error};
 use mutex::lock;
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
-use crate::service::Rows;
+use crate::sleep::Sleep;
 
 /// A lock that ends sooner is a migration's normal work.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -26,29 +26,26 @@ impl Locks {
             self.is_suspected.notify_one();
         }
     }
-}
 
-impl Rows {
     /// The lock that statements are waiting for, its holder and the fix.
-    pub fn lock_warning(&self) -> Option<String> {
-        lock(&self.0.locks.holder).clone()
+    pub(crate) fn warning(&self) -> Option<String> {
+        lock(&self.holder).clone()
     }
 
     /// Polls the database from each suspicion until no table is locked.
-    pub(crate) async fn watch_locks(&self) {
-        let locks = &self.0.locks;
+    pub(crate) async fn watch(&self, database: &dyn Database, phase: &Sleep) {
         loop {
-            if self.lock_warning().is_none() {
-                locks.is_suspected.notified().await;
+            if self.warning().is_none() {
+                self.is_suspected.notified().await;
             }
             sleep(POLL_INTERVAL).await;
-            let holder = if self.is_asleep() {
+            let holder = if !phase.is_awake() {
                 None
             } else {
                 // The stream reports an outage.
-                self.0.database.lock_holder().await.unwrap_or_default()
+                database.lock_holder().await.unwrap_or_default()
             };
-            let previous = std::mem::replace(&mut *lock(&locks.holder), holder.clone());
+            let previous = std::mem::replace(&mut *lock(&self.holder), holder.clone());
             match holder {
                 _ if holder == previous => {}
                 Some(holder) => tracing::warn!("{holder}"),

@@ -1,7 +1,5 @@
 //! Describes the declarations to clients and tools.
 
-use std::collections::BTreeSet;
-
 use database::Type;
 use matcher::Query;
 use schemars::JsonSchema;
@@ -9,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use sql::Inputs;
 
-use crate::mutations::Mutation;
+use crate::schema::mutation::Mutation;
 use crate::schema::{RecordTypes, Schema};
 
 /// The interface that clients are written against.
@@ -103,14 +101,6 @@ pub struct ColumnInfo {
 }
 
 impl Schema {
-    /// The declarations that have a problem, each as `SECTION.NAME`.
-    pub(crate) fn disabled(&self) -> BTreeSet<String> {
-        self.problems
-            .iter()
-            .map(|problem| format!("{}.{}", problem.section, problem.name))
-            .collect()
-    }
-
     /// Describes every query and mutation that could be planned.
     pub fn manifest(&self) -> Manifest {
         let queries = self.queries.values().filter(|it| !it.is_channel());
@@ -232,7 +222,8 @@ fn params(inputs: &Inputs) -> Vec<ParamInfo> {
     params.collect()
 }
 
-pub(crate) fn type_name(kind: Type) -> String {
+/// The name of `kind` in [`ColumnInfo::kind`].
+pub fn type_name(kind: Type) -> String {
     let name = match kind {
         Type::Bool => "bool",
         Type::Int => "int",

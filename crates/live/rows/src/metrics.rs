@@ -1,4 +1,4 @@
-//! The metrics of live queries and mutations.
+//! The metrics of live queries.
 
 use std::sync::atomic::AtomicU64;
 
@@ -19,7 +19,6 @@ pub(crate) struct Metrics {
     pub(crate) interruptions: Counter,
     pub(crate) leader: Gauge,
     pub(crate) logins: Counter,
-    pub(crate) mutations: Counter,
     pub(crate) overflows: Counter,
     pub(crate) reads: Counter,
     pub(crate) refusals: Counter,
@@ -49,7 +48,6 @@ impl Metrics {
         let help = "1 on the node that reads a cluster's replication slot or binary log";
         database.register("leader", help, it.leader);
         database.register("logins", "Connections opened to Postgres", it.logins);
-        database.register("mutations", "Mutations applied", it.mutations);
         database.register(
             "retained_wal_bytes",
             "The most WAL that Postgres keeps for a slot of Tidings",

@@ -5,18 +5,18 @@ use std::sync::Arc;
 
 use database::Error;
 use database::identity::Digest;
-use matcher::Query;
 use source::{Code, Fault};
 use tokio::time::Instant;
 
 use crate::capture::CaptureGuard;
 use crate::config::{Config, QuerySpec};
 use crate::fault::interrupted;
-use crate::live::plan::check_allowed;
 use crate::manifest::QueryInfo;
+use crate::plans::Planned;
 use crate::schema::Problem;
 use crate::service::Rows;
-use crate::shared::{Shared, Stream};
+use crate::state::Core;
+use crate::stream::Stream;
 
 /// Why the previous declarations remain in use.
 #[derive(Debug)]
@@ -38,6 +38,7 @@ impl Rows {
     pub async fn reload(&self, config: Config) -> Result<(), ReloadError> {
         self.edit(move |current| {
             let previous = std::mem::replace(current, config.clone());
+            current.default_secret = previous.default_secret;
             current.queries.extend(
                 previous
                     .queries
@@ -88,17 +89,17 @@ impl Rows {
     }
 
     async fn edit(&self, edit: impl Fn(&mut Config) + Send + 'static) -> Result<(), ReloadError> {
-        let shared = self.0.clone();
+        let core = self.0.clone();
         let task = tokio::spawn(async move {
-            let _awake = shared.sleep.wake().await.map_err(|_| interrupted())?;
-            let deadline = Instant::now() + shared.limits.database.timeout;
+            let _awake = core.sleep.wake().await.map_err(|_| interrupted())?;
+            let deadline = Instant::now() + core.limits.database.timeout;
             loop {
-                let mut guard = shared.lock_capture(deadline).await?;
-                let mut config = shared.config.borrow().clone();
+                let mut guard = core.lock_capture(deadline).await?;
+                let mut config = core.config.borrow().clone();
                 edit(&mut config);
-                match Box::pin(prepare(&shared, &config, &mut guard)).await {
+                match Box::pin(prepare(&core, &config, &mut guard)).await {
                     Err(ReloadError::Database(Error::SchemaChanged)) => {}
-                    stream => return stream.map(|stream| apply(&shared, config, stream.into())),
+                    stream => return stream.map(|stream| apply(&core, config, stream.into())),
                 }
             }
         });
@@ -109,13 +110,13 @@ impl Rows {
 
 /// Plans `config`, and has the stream cover it.
 async fn prepare(
-    shared: &Shared,
+    core: &Core,
     config: &Config,
     guard: &mut CaptureGuard<'_>,
 ) -> Result<Stream, ReloadError> {
-    let running = shared.stream().map_err(|_| interrupted())?;
+    let running = core.stream().map_err(|_| interrupted())?;
     guard.refresh().await?;
-    let schema = shared.plan(guard.catalog(), config, None).await?;
+    let schema = core.plan(guard.catalog(), config, None).await?;
     let mut problems = schema.problems.clone();
     problems.retain(|problem| !running.schema.problems.contains(problem));
     if !problems.is_empty() {
@@ -128,57 +129,41 @@ async fn prepare(
     Ok(Stream::new(
         schema.into(),
         running.database.clone(),
-        &*shared.database,
+        &*core.database,
     ))
 }
 
-fn apply(shared: &Shared, config: Config, stream: Arc<Stream>) {
-    let posted = shared.plans(|plans, _| Vec::from_iter(plans.posted.queries().cloned()));
-    let is_disallowed =
-        |query: &&Arc<Query>| !query.is_recorded() && check_allowed(&config, query).is_err();
-    let disallowed: HashSet<_> = posted
-        .iter()
-        .filter(is_disallowed)
-        .map(|query| &query.name)
-        .collect();
-    let previous_keys = shared.handle_keys().unwrap_or_default();
-    let recorded_tables = |config: &Config| {
-        let recordings = config.recordings.as_ref();
-        recordings.map(|recordings| (recordings.tables.clone(), recordings.ignore.clone()))
-    };
-    let has_other_tables = recorded_tables(&shared.config.borrow()) != recorded_tables(&config);
-    shared.config.send_replace(config);
-    shared.reconfigure_pages();
-    let keys = shared.handle_keys().unwrap_or_default();
-    let is_key_removed = previous_keys
-        .iter()
-        .any(|previous| keys.iter().all(|key| key.digests != previous.digests));
-    shared
-        .metrics
+fn apply(core: &Core, config: Config, stream: Arc<Stream>) {
+    let posted = core.plans(|plans, _| Vec::from_iter(plans.posted.all().cloned()));
+    let (mut disallowed, mut outdated) = (HashSet::new(), HashSet::new());
+    for Planned { statement, query } in &posted {
+        if statement.check(query, &config).is_err() {
+            disallowed.insert(&query.name);
+        } else if !statement.survives_reload(&core.config(), &config) {
+            outdated.insert(&query.name);
+        }
+    }
+    core.config.send_replace(config);
+    for extension in core.extensions() {
+        extension.note_reload();
+    }
+    core.metrics
         .disabled
         .set(stream.schema.disabled().len() as i64);
-    shared.stats.declare(&stream.schema);
-    shared.plans(|plans, matcher| {
+    core.stats.declare(&stream.schema);
+    core.plans(|plans, matcher| {
         plans.retire(
             matcher,
             |query| disallowed.contains(&query.name),
             &Code::NotPermitted.into(),
         );
-        // Each handle is opened again when its page resubscribes. A recording expires.
         plans.retire(
             matcher,
-            |query| {
-                if query.is_recorded() {
-                    has_other_tables
-                } else {
-                    query.is_posted() && is_key_removed
-                }
-            },
+            |query| outdated.contains(&query.name),
             &crate::fault::unavailable(),
         );
         plans.reload(matcher, &stream.schema);
-        shared
-            .status
+        core.status
             .send_modify(|status| status.stream = Some(stream));
     });
 }

@@ -11,7 +11,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 use tracing::warn;
 
-use crate::shared::Shared;
+use crate::state::Core;
 
 /// A transaction for each commit would take a sixth of the server's CPU. After a crash, the
 /// subscribers of a result that has changed within this time get a snapshot.
@@ -26,18 +26,18 @@ const SAVE_ENTRIES_MAX: usize = 1_024;
 
 /// Returns the histories that exist, each with the position up to which it is complete.
 pub(crate) async fn restore(
-    shared: &Arc<Shared>,
+    core: &Arc<Core>,
     instances: &[(Id, ResumeId)],
 ) -> Vec<(Id, (History, u64))> {
     if instances.is_empty() {
         return Vec::new();
     }
-    let shared = shared.clone();
+    let core = core.clone();
     let load = move |(id, resume_id)| {
-        let pending = shared.matcher(|matcher| matcher.unsaved().get(&resume_id).cloned());
+        let pending = core.matcher(|matcher| matcher.unsaved().get(&resume_id).cloned());
         let saved = pending
             .map(|(output, _)| output.saved(false))
-            .or_else(|| shared.store.load(&resume_id).ok()?)?;
+            .or_else(|| core.store.load(&resume_id).ok()?)?;
         Some((id, (History::decode(&saved.data)?, saved.until)))
     };
     let instances = instances.to_vec();
@@ -47,13 +47,13 @@ pub(crate) async fn restore(
 }
 
 /// Stores histories as they change, at a bounded rate. Delivery never waits for it.
-pub(crate) async fn run_saves(shared: &Arc<Shared>) {
+pub(crate) async fn run_saves(core: &Arc<Core>) {
     loop {
         // Heartbeats advance cursors too, so the watermark is stored even if no result changes.
-        let _ = timeout(Duration::from_secs(1), shared.has_unsaved.notified()).await;
-        let shared = shared.clone();
+        let _ = timeout(Duration::from_secs(1), core.has_unsaved.notified()).await;
+        let core = core.clone();
         sleep(
-            spawn_blocking(move || save(&shared))
+            spawn_blocking(move || save(&core))
                 .await
                 .unwrap_or_default(),
         )
@@ -62,12 +62,12 @@ pub(crate) async fn run_saves(shared: &Arc<Shared>) {
 }
 
 /// Stores the changed histories, and returns the pause before the next call. Blocks.
-pub(crate) fn save(shared: &Shared) -> Duration {
-    let progress = &mut *lock(&shared.saved);
+pub(crate) fn save(core: &Core) -> Duration {
+    let progress = &mut *lock(&core.saved);
     let (unsaved, watermark) =
-        shared.matcher(|matcher| (matcher.take_unsaved(), matcher.watermark()));
+        core.matcher(|matcher| (matcher.take_unsaved(), matcher.watermark()));
     store_all(
-        &*shared.store,
+        &*core.store,
         progress,
         unsaved,
         watermark,

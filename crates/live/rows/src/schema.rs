@@ -1,10 +1,12 @@
 //! The declarations, planned against one version of the database's schema.
 
 mod load;
+pub mod mutation;
 mod names;
 mod needs;
 mod records;
 mod refusals;
+mod shape;
 mod tenants;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,13 +16,13 @@ use std::sync::Arc;
 use database::{Capture, Catalog, Database, Error, TableId};
 use matcher::{KeySecret, Query};
 
-pub(crate) use self::load::definition_digest;
+pub use self::load::definition_digest;
+use self::mutation::Mutation;
 pub use self::needs::Needs;
 pub use self::records::{RecordColumn, RecordTypes};
+pub use self::shape::ShapeEntity;
 use crate::config::Config;
-use crate::live::tables;
-use crate::mutations::Mutation;
-use crate::shape::ShapeEntity;
+use crate::tables;
 
 /// Every declaration that could be planned, and what is wrong with the others.
 #[derive(Debug)]
@@ -33,12 +35,14 @@ pub struct Schema {
     pub capture: Capture,
     /// A channel's records are the query `CHANNEL/ENTITY`, which no scope can name.
     pub(crate) queries: BTreeMap<String, Arc<Query>>,
-    pub(crate) mutations: BTreeMap<String, Arc<Mutation>>,
+    /// The mutations, by name.
+    pub mutations: BTreeMap<String, Arc<Mutation>>,
     /// The entities that declare `shape`.
-    pub(crate) shapes: Vec<Arc<ShapeEntity>>,
-    pub(crate) key_secret: Option<KeySecret>,
+    pub shapes: Vec<Arc<ShapeEntity>>,
+    /// Hides the primary keys that are not among a row's columns.
+    pub key_secret: Option<KeySecret>,
     /// The number of declarations that were left out, because a table of theirs was locked.
-    pub(crate) locked: usize,
+    pub locked: usize,
     /// The tables that posted and recorded statements can read, each with the key that lists it.
     listed_tables: BTreeMap<TableId, &'static str>,
     entities: BTreeMap<TableId, String>,
@@ -49,7 +53,7 @@ pub struct Schema {
 /// What is wrong with the configuration key `section.name.key`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
-    /// `entities`, `queries`, `mutations` or `channels`.
+    /// `entities`, `queries`, `mutations`, `channels` or `events`.
     pub section: &'static str,
     /// The declaration's name.
     pub name: String,
@@ -182,7 +186,7 @@ impl Schema {
     }
 
     /// The record type of a table.
-    pub(crate) fn entity(&self, id: TableId) -> String {
+    pub fn entity(&self, id: TableId) -> String {
         let table = &self.capture.catalog.tables[id];
         match self.entities.get(&id) {
             Some(name) => name.clone(),
@@ -191,8 +195,16 @@ impl Schema {
         }
     }
 
+    /// The declarations that have a problem, each as `SECTION.NAME`.
+    pub(crate) fn disabled(&self) -> BTreeSet<String> {
+        self.problems
+            .iter()
+            .map(|problem| format!("{}.{}", problem.section, problem.name))
+            .collect()
+    }
+
     /// True if this declaration exists but could not be planned.
-    pub(crate) fn is_broken(&self, section: &str, name: &str) -> bool {
+    pub fn is_broken(&self, section: &str, name: &str) -> bool {
         self.problems
             .iter()
             .any(|it| it.section == section && it.name == name)

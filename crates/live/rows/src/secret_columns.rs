@@ -19,14 +19,15 @@ const PLAIN_KEYS: &str = "cache composite foreign group i18n idempotency issue l
 const DESCRIPTIONS: &str = "at count hint id kind label last name prefix scope scopes status type";
 
 /// Columns that look secret, and are not allowed. `Display` states that.
-pub(crate) struct SecretColumns<'a> {
+#[derive(Debug)]
+pub struct SecretColumns<'a> {
     refused: BTreeSet<&'a String>,
     allowed: &'a [String],
 }
 
 impl<'a> SecretColumns<'a> {
     /// Returns `None` if all of `names` can be sent.
-    pub(crate) fn find(
+    pub fn find(
         names: impl IntoIterator<Item = &'a String>,
         allowed: &'a [String],
     ) -> Option<Self> {
@@ -37,7 +38,7 @@ impl<'a> SecretColumns<'a> {
     }
 
     /// The line of the configuration that would allow them too.
-    pub(crate) fn line(&self) -> String {
+    pub fn line(&self) -> String {
         let names = self.allowed.iter().chain(self.refused.iter().copied());
         let names = Vec::from_iter(names.map(|name| Json::from(name.as_str()).to_string()));
         format!("`allow_columns = [{}]`", names.join(", "))

@@ -1,42 +1,38 @@
-//! Follows the database, and serves results.
+//! The server's view of the crate: its life cycle, its health and the declared queries.
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
 
 use auth::Claims;
 use bytes::Bytes;
-use database::{Capture, Database, Error, ResumeStore};
-use matcher::{Limits, Matcher, OutputGuard, Query, QueryKind};
+use database::{CaptureMode, Database, Error, ResumeStore};
+use matcher::{Limits, OutputGuard, Query, QueryKind};
 use prometheus_client::registry::Registry;
 use quota::Memory;
 use source::{Access, Code, Fault, Principal};
-use tokio::task::JoinSet;
-use tokio::time::sleep;
-use tracing::{error, info, warn};
 
 use crate::config::Config;
-use crate::diagnosis::stats::QueryStats;
-use crate::live::handle::HandleKey;
 use crate::manifest::{Manifest, MutationInfo, QueryInfo};
-use crate::schema::Schema;
 use crate::scope::QueryScope;
-use crate::shared::{Shared, Status};
-use crate::sink::{Start, StreamSink};
-use crate::{fault, recordings, refresh, resume};
+use crate::state::Core;
+use crate::stats::QueryStats;
+use crate::stream::Status;
+use crate::{fault, follow, lag, refresh, resume};
 
-const RECONNECT_MIN: Duration = Duration::from_millis(20);
-const RECONNECT_MAX: Duration = Duration::from_secs(2);
-
-/// Live queries and mutations on one database. It is the source of `query:` and `live:` scopes.
+/// Live queries on one database. It is the source of `query:` scopes.
 #[derive(Clone, Debug)]
-pub struct Rows(pub(crate) Arc<Shared>);
+pub struct Rows(pub(crate) Arc<Core>);
 
 /// The rows of a query, which are not encoded yet.
 #[derive(Debug)]
-pub struct QueryResult(pub(crate) OutputGuard);
+pub struct QueryResult(OutputGuard);
+
+impl From<OutputGuard> for QueryResult {
+    fn from(output: OutputGuard) -> Self {
+        Self(output)
+    }
+}
 
 impl QueryResult {
     /// The length of its last encoding, or 0.
@@ -59,7 +55,7 @@ impl Rows {
         limits: Limits,
         registry: &mut Registry,
     ) -> Self {
-        Self(Arc::new(Shared::new(
+        Self(Arc::new(Core::new(
             database, store, config, limits, registry,
         )))
     }
@@ -69,20 +65,18 @@ impl Rows {
         self.0.matcher(|matcher| matcher.limit_memory(memory));
     }
 
-    /// Sets the key of handles and of hidden primary keys, for as long as the configuration has
-    /// none. Call it before [`run`](Self::run).
-    pub fn set_default_key(&self, key: HandleKey) {
-        self.0.default_key.get_or_init(|| key);
+    /// What the other products are built on.
+    pub const fn core(&self) -> &Arc<Core> {
+        &self.0
     }
 
     /// Follows the database until the future is dropped.
     pub async fn run(&self) {
         tokio::join!(
-            self.follow(),
-            self.watch_locks(),
+            follow::run(&self.0),
+            self.0.locks.watch(self.0.database(), &self.0.sleep),
             refresh::run_work(&self.0),
-            resume::run_saves(&self.0),
-            recordings::run(&self.0)
+            resume::run_saves(&self.0)
         );
     }
 
@@ -122,9 +116,37 @@ impl Rows {
         }
     }
 
-    /// Why the database has lately refused a write, if it was for lack of space.
-    pub fn storage_problem(&self) -> Option<String> {
-        self.0.full.problem()
+    /// True while the database is disconnected for lack of use, or is being connected again.
+    pub fn is_asleep(&self) -> bool {
+        !self.0.sleep.is_awake()
+    }
+
+    /// Connects to a sleeping database, and plans the declarations again. Cancel-safe.
+    pub async fn wake(&self) -> Result<(), Fault> {
+        self.0.sleep.wake().await.map(drop)
+    }
+
+    /// The value of `database.capture` that is in effect.
+    pub fn capture_name(&self) -> &'static str {
+        match self.0.limits.database.capture {
+            CaptureMode::Stream => "stream",
+            CaptureMode::Poll => "poll",
+        }
+    }
+
+    /// Why results are polled that should be streamed, and how far the stream is behind.
+    pub fn lag_warning(&self) -> Option<String> {
+        lag::warning(&self.0, &self.0.database.health())
+    }
+
+    /// How late the sampling check was at the last sweep, if it misses `database.check_interval`.
+    pub fn check_warning(&self) -> Option<String> {
+        lag::check_warning(&self.0)
+    }
+
+    /// The lock that statements are waiting for, its holder and the fix.
+    pub fn lock_warning(&self) -> Option<String> {
+        self.0.locks.warning()
     }
 
     /// The declarations that do not work with the current schema, each as `SECTION.NAME`.
@@ -147,15 +169,14 @@ impl Rows {
 
     /// Stores what subscribers need in order to resume after a restart.
     pub async fn save(&self) {
-        let shared = self.0.clone();
-        let _ = tokio::task::spawn_blocking(move || resume::save(&shared)).await;
+        let core = self.0.clone();
+        let _ = tokio::task::spawn_blocking(move || resume::save(&core)).await;
     }
 
     /// Saves, and leaves the database as it should be while no server runs.
     pub async fn close(&self) {
         self.0.is_closed.store(true, Ordering::Release);
         self.save().await;
-        self.0.outbox.clear_finished(&*self.0.database).await;
         self.0.database.close().await;
     }
 
@@ -213,7 +234,20 @@ impl Rows {
             caller,
             access,
         )?;
-        Ok(QueryResult(self.current(acquired).await?))
+        Ok(QueryResult(self.0.current(acquired).await?))
+    }
+
+    /// Returns a cursor that includes every earlier commit, if the caller can read the `query:`
+    /// scope. It counts as a read towards the caller's limit. Cancel-safe.
+    pub async fn cursor(
+        &self,
+        scope: &str,
+        caller: &Principal,
+        access: &Access,
+    ) -> Result<String, Fault> {
+        let _permit = self.0.count_read(&caller.claims)?;
+        self.acquire(&QueryScope::parse(scope)?, caller, access)?;
+        self.0.cursor().await
     }
 
     /// Authorises a query. Returns its result, and true if that is new.
@@ -242,159 +276,5 @@ impl Rows {
         };
         let bound = scope.bind(query, claims)?;
         self.0.acquire(query, bound, &caller.account())
-    }
-
-    /// Waits until an acquired result includes every earlier commit.
-    pub(crate) async fn current(
-        &self,
-        (output, is_new): (OutputGuard, bool),
-    ) -> Result<OutputGuard, Fault> {
-        let _awake = self.0.sleep.wake().await?;
-        let seq = if is_new {
-            0
-        } else {
-            self.0.sync_in_task().await?
-        };
-        self.0.reached(&output, seq).await?;
-        Ok(output)
-    }
-
-    async fn follow(&self) {
-        let (shared, mut pause) = (&self.0, RECONNECT_MIN);
-        loop {
-            let began = Instant::now();
-            let error = tokio::select! {
-                Err(error) = self.stream() => error,
-                () = shared.restart.notified() => {
-                    shared.matcher(Matcher::stop);
-                    Error::SchemaChanged
-                }
-                () = shared.fall_asleep() => {
-                    shared.matcher(Matcher::stop);
-                    shared.stay_asleep().await;
-                    continue;
-                }
-            };
-            let is_failure = error != Error::SchemaChanged;
-            if is_failure {
-                shared.matcher(Matcher::stop);
-            }
-            shared.metrics.connected.set(0);
-            shared.metrics.interruptions.inc();
-            if matches!(error, Error::Stalled(_)) {
-                // The engine has already waited for as long as subscribers can.
-                let count = shared.matcher(|matcher| matcher.fail_all(&fault::unavailable()));
-                shared.metrics.failures.inc_by(count as u64);
-            }
-            if error == Error::SchemaChanged || began.elapsed() > RECONNECT_MAX {
-                pause = RECONNECT_MIN;
-            }
-            shared.status.send_modify(|status| {
-                match &error {
-                    _ if shared.is_closed.load(Ordering::Acquire) => {}
-                    _ if status.stream.is_none() || status.error.as_ref() == Some(&error) => {}
-                    Error::SchemaChanged => info!("the schema changed; planning queries again"),
-                    Error::Setup(_) => error!(%error, "the database change stream stopped"),
-                    _ => warn!(%error, "the database change stream stopped; reconnecting"),
-                }
-                status.error = Some(error);
-                status.is_resumed = false;
-            });
-            if is_failure {
-                shared.matcher(|matcher| shared.end_waking(matcher));
-            }
-            sleep(pause).await;
-            pause = RECONNECT_MAX.min(2 * pause);
-        }
-    }
-
-    async fn stream(&self) -> Result<Infallible, Error> {
-        if let Some(seq) = self.0.matcher(|matcher| matcher.paused_at()) {
-            Box::pin(self.resume_stream(seq)).await?;
-            self.0.matcher(Matcher::stop);
-        }
-        let (shared, mut blocked) = (self.0.clone(), Vec::new());
-        let mut covered = self.0.capture.lock().await;
-        let config = &shared.config.borrow().clone();
-        let mut catalog = shared.database.catalog().await?;
-        if let Some(previous) = &*covered {
-            // With the same IDs, the plans of posted statements on unchanged tables stay valid.
-            catalog = catalog.with_ids_of(&previous.catalog);
-        }
-        let mut schema = shared.plan(catalog.into(), config, None).await?;
-        // In SQLite, a write to a table without triggers does not advance the position. A posted
-        // result would then seem to include it while it waits for its new plan.
-        if let Some(previous) = &*covered
-            && !previous.catalog.dialect.counts_uncaptured_writes()
-        {
-            let mut tables = previous.tables.clone();
-            shared.plans(|plans, _| {
-                tables.extend(plans.posted.queries().flat_map(|query| query.plan.tables()));
-            });
-            schema.capture = schema.capture_with(&tables);
-        }
-        // At start-up a missing privilege is fatal. Later it must not stop the other queries.
-        if matches!(
-            *shared.status.borrow(),
-            Status {
-                stream: Some(_),
-                error: Some(Error::Setup(_)),
-                ..
-            }
-        ) {
-            blocked = schema.exclude_blocked(&*shared.database).await?;
-        }
-        *covered = Some(schema.capture.clone());
-        drop(covered);
-        let schema = Arc::new(schema);
-        let (database, capture) = (shared.database.clone(), schema.capture.clone());
-        let (sink, _guard) = StreamSink::new(shared, Start::Anew(schema.clone()));
-        // In a task, so that a panic restarts the stream instead of silencing it.
-        let mut task = JoinSet::new();
-        task.spawn(async move { database.follow(capture, sink).await });
-        Err(tokio::select! {
-            Some(ended) = task.join_next() => {
-                ended.unwrap_or_else(|panic| Error::Unavailable(panic.to_string()))
-            }
-            () = self.unblocked(&blocked), if !blocked.is_empty() => Error::SchemaChanged,
-            never = self.replan_once_unlocked(config, &schema) => match never {},
-        })
-    }
-
-    /// Ends the stream when fewer declarations use a locked table than in `schema`.
-    pub(crate) async fn replan_once_unlocked(
-        &self,
-        config: &Config,
-        schema: &Schema,
-    ) -> Infallible {
-        let database = &*self.0.database;
-        let count_locked = || async {
-            let catalog = database.catalog().await?;
-            let catalog = catalog.with_ids_of(&schema.capture.catalog).into();
-            let earlier = Some(schema);
-            let planned = Schema::plan(database, catalog, config, &self.0.limits, earlier);
-            Ok::<_, Error>(planned.await?.locked)
-        };
-        if schema.locked > 0 {
-            loop {
-                self.0.locks.suspect(&Error::Locked);
-                sleep(RECONNECT_MAX / 2).await;
-                let locked = Box::pin(count_locked()).await;
-                if locked.is_ok_and(|locked| locked < schema.locked) {
-                    break database.replan();
-                }
-            }
-        }
-        std::future::pending().await
-    }
-
-    /// Waits until one of `blocked` can be captured.
-    async fn unblocked(&self, blocked: &[Capture]) {
-        for capture in blocked.iter().cycle() {
-            sleep(RECONNECT_MAX).await;
-            if self.0.database.diagnose(capture).await == Ok(Vec::new()) {
-                return;
-            }
-        }
     }
 }

@@ -12,24 +12,16 @@
 //! The server stays awake during an outage and while a declaration is disabled, because it must
 //! notice the repair by itself.
 
-use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
-use database::Error;
-use matcher::Matcher;
 use source::Fault;
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
-use tracing::info;
+use tokio::time::timeout;
 
 use crate::fault;
-use crate::service::Rows;
-use crate::shared::Shared;
 
 /// Some providers need half a minute to resume a database.
-const WAKE_TIME_MAX: Duration = Duration::from_secs(30);
-
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
+pub(crate) const WAKE_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// The phase, and who needs the database.
 #[derive(Debug)]
@@ -47,7 +39,7 @@ struct State {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Phase {
+pub(crate) enum Phase {
     Awake,
     Asleep,
     Waking,
@@ -55,7 +47,7 @@ enum Phase {
 
 /// Prevents a sleep from beginning.
 #[derive(Debug)]
-pub(crate) struct AwakeGuard<'a> {
+pub struct AwakeGuard<'a> {
     sleep: &'a Sleep,
     /// False for background work, which does not restart the idle time.
     is_use: bool,
@@ -112,8 +104,16 @@ impl Sleep {
         self.state.borrow().phase == Phase::Awake
     }
 
+    pub(crate) const fn is_enabled(&self) -> bool {
+        self.after.is_some()
+    }
+
+    pub(crate) fn end_waking(&self) {
+        self.update(|state| state.phase = Phase::Awake);
+    }
+
     /// Begins a sleep if the idle time has passed. `is_used` restarts that time.
-    fn begin_if_idle(&self, is_used: bool) {
+    pub(crate) fn begin_if_idle(&self, is_used: bool) {
         self.update(|state| {
             let is_due = self
                 .after
@@ -126,7 +126,7 @@ impl Sleep {
         });
     }
 
-    async fn reached(&self, phase: Phase) {
+    pub(crate) async fn reached(&self, phase: Phase) {
         let mut state = self.state.subscribe();
         let _ = state.wait_for(|state| state.phase == phase).await;
     }
@@ -151,83 +151,5 @@ impl Drop for AwakeGuard<'_> {
                 state.used_at = Instant::now();
             }
         });
-    }
-}
-
-impl Rows {
-    /// True while the database is disconnected for lack of use, or is being connected again.
-    pub fn is_asleep(&self) -> bool {
-        !self.0.sleep.is_awake()
-    }
-
-    /// Connects to a sleeping database, and plans the declarations again. Cancel-safe.
-    pub async fn wake(&self) -> Result<(), Fault> {
-        self.0.sleep.wake().await.map(drop)
-    }
-}
-
-impl Shared {
-    /// Runs beside a stream. Completes when a sleep has begun, and the stream must be dropped.
-    pub(crate) async fn fall_asleep(&self) {
-        if self.sleep.after.is_none() {
-            return std::future::pending().await;
-        }
-        if timeout(WAKE_TIME_MAX, self.sleep.reached(Phase::Awake))
-            .await
-            .is_err()
-        {
-            let error = format!("the database did not wake in {} s", WAKE_TIME_MAX.as_secs());
-            self.matcher(|matcher| {
-                if !matcher.is_running() {
-                    self.status
-                        .send_modify(|status| status.error = Some(Error::Unavailable(error)));
-                    self.end_waking(matcher);
-                }
-            });
-        }
-        while self.sleep.is_awake() {
-            sleep(POLL_INTERVAL).await;
-            let is_healthy = self.stream().is_ok_and(|stream| {
-                stream.schema.locked == 0 && stream.schema.disabled().is_empty()
-            });
-            // Under the matcher's lock, so that no result is acquired in between.
-            self.matcher(|matcher| {
-                let is_used = matcher.used_queries().next().is_some();
-                let is_needed = !is_healthy || !matcher.is_running() || is_used;
-                // Work that is left for the outbox belongs to a request, so it counts as use.
-                self.sleep
-                    .begin_if_idle(is_needed || !self.outbox.is_settled());
-                if !self.sleep.is_awake() {
-                    matcher.set_suspended(true);
-                    matcher.fail_all(&fault::unavailable());
-                }
-            });
-        }
-    }
-
-    /// Keeps the database disconnected until a request needs it.
-    pub(crate) async fn stay_asleep(&self) {
-        info!("no subscribers or requests; disconnecting from the database");
-        self.metrics.connected.set(0);
-        self.metrics.asleep.set(1);
-        tokio::select! {
-            () = self.sleep.reached(Phase::Waking) => {}
-            never = self.keep_disconnected() => match never {},
-        }
-        self.metrics.asleep.set(0);
-    }
-
-    /// Also closes what the end of the stream, or an operator's request, has left in a pool.
-    async fn keep_disconnected(&self) -> Infallible {
-        loop {
-            self.database.disconnect();
-            sleep(4 * POLL_INTERVAL).await;
-        }
-    }
-
-    /// Lets requests and reads continue, with a running stream or as in any outage.
-    pub(crate) fn end_waking(&self, matcher: &mut Matcher) {
-        matcher.set_suspended(false);
-        self.sleep.update(|state| state.phase = Phase::Awake);
     }
 }

@@ -10,7 +10,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
 use database::Visibility;
-use rows::Rows;
+use matcher::RESTART_WAIT;
+use rows::{Core, Rows, fault};
 use serde_json::{Value as Json, json};
 use source::Fault;
 use tokio::sync::{Mutex, watch};
@@ -80,7 +81,7 @@ impl Horizons {
         if let Some((_, result)) = probed.as_ref().filter(|(began, _)| *began > asked) {
             return result.clone();
         }
-        let (began, result) = (Instant::now(), rows.visibility().await);
+        let (began, result) = (Instant::now(), visibility(rows.core()).await);
         let result = result.map(|(visibility, seq)| Horizon::new(visibility, seq));
         if let Ok(horizon) = &result {
             self.recent.send_if_modified(|recent| {
@@ -121,4 +122,14 @@ impl Horizons {
             .await;
         found.expect("`self` is the sender")[0].clone()
     }
+}
+
+/// The transactions that are visible now, and a position of the stream that follows them all.
+/// Reads no table. Cancel-safe.
+async fn visibility(core: &Core) -> Result<(Visibility, u64), Fault> {
+    let _awake = core.wake().await?;
+    core.connected(RESTART_WAIT).await?;
+    let visibility = core.database().visible_transactions().await;
+    let visibility = visibility.map_err(|_| fault::unavailable())?;
+    Ok((visibility, core.head()))
 }

@@ -4,7 +4,7 @@
 //! current rows as inserts, then changes.
 //!
 //! ```text
-//! Request ──▶ clause ──▶ select ──▶ rows::LiveRows ──▶ Reader ──▶ Batch
+//! Request ──▶ clause ──▶ select ──▶ table ───────────▶ Reader ──▶ Batch
 //!             (parse)    (print)    (shared, cached)   (offset)   (JSON)
 //! ```
 //!
@@ -24,6 +24,7 @@ mod request;
 mod select;
 mod service;
 mod subset;
+mod table;
 mod value;
 
 pub use clause::Clause;
@@ -32,6 +33,7 @@ pub use reader::Reader;
 pub use request::{Request, Subset};
 pub use select::Printer;
 pub use service::{Opened, Shapes};
+pub use table::Select;
 
 use source::{Code, Fault};
 

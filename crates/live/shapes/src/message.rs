@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use database::{Column, Row, Table, Value, quote};
-use rows::{Mark, Record, RowChange, Transaction};
+use matcher::{Mark, Record, RowChange, Transaction};
 use serde::Serialize;
 use serde_json::{Value as Json, json};
 

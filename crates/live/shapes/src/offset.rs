@@ -7,7 +7,7 @@
 
 use std::fmt;
 
-use rows::Mark;
+use matcher::Mark;
 
 /// Where a request starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

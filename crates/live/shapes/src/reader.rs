@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use database::{Dialect, Row, Visibility};
+use matcher::{ChangeLog, Mark, Record, Transaction};
 use mutex::lock;
-use rows::{ChangeLog, LiveRows, Mark, Record, Transaction};
 use source::Fault;
 
 use crate::clause::Clause;
@@ -19,6 +19,7 @@ use crate::request::{Request, Subset};
 use crate::select::Printer;
 use crate::service::{Definition, Shape, Shared, printer};
 use crate::subset::reconcile;
+use crate::table::LiveRows;
 
 /// A client gets at most one batch without changes in this time.
 const QUIET_INTERVAL: Duration = Duration::from_secs(1);
@@ -225,10 +226,7 @@ impl Reader {
         let offset = subset.offset.unwrap_or(0);
         for _ in 0..KEY_READS_MAX {
             let before = self.mark()?;
-            let read = self
-                .shared
-                .rows
-                .read_shape(table, &select, subset.limit, offset);
+            let read = table.read(&select, subset.limit, offset);
             let keys = read.await?;
             let horizon = self.catch_up().await?;
             let rows = self.live.read(|log, _| {
@@ -249,7 +247,7 @@ impl Reader {
         let Definition { table, columns, .. } = &self.definition;
         let printer = self.subset_printer(subset, Printer::select_verdict)?;
         let select = printer.finish(columns);
-        let snapshot = self.shared.rows.read_shape(table, &select, None, 0).await?;
+        let snapshot = table.read(&select, None, 0).await?;
         let horizon = self.catch_up().await?;
         let records: Vec<_> = self.live.read(|log, _| log.rows().cloned().collect())?;
         let width = columns.len();

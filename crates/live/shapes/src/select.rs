@@ -4,11 +4,11 @@
 //! Both sides of a comparison have one type, so that no implicit cast can fail on a hidden row.
 
 use database::{Column, Dialect, Table, Type, quote};
-use rows::Select;
 use serde_json::json;
 
 use crate::clause::{Clause, Expr, Function, Name, SortKey, UNSUPPORTED_CAST};
 use crate::limits::PATTERN_BYTES_MAX;
+use crate::table::Select;
 
 /// Besides the types that [`Type`] names, those whose comparisons cannot fail.
 const COMPARABLE: [&str; 8] = [

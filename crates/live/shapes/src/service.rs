@@ -10,7 +10,7 @@ use mutex::lock;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
-use rows::{LiveRows, Rows, Select, ShapeTable};
+use rows::Rows;
 use source::{Access, Code, Fault, Principal, RETRY_SOON};
 use tokio::sync::OnceCell;
 use wire::ContentHash;
@@ -23,6 +23,7 @@ use crate::message::Layout;
 use crate::reader::Reader;
 use crate::request::Request;
 use crate::select::Printer;
+use crate::table::{LiveRows, Select, ShapeTable};
 use crate::{invalid, value};
 
 /// How often the database's transactions are sampled while there are readers. TanStack DB waits
@@ -112,11 +113,11 @@ impl Shapes {
         caller: &Principal,
         access: &Access,
     ) -> Result<Opened, Fault> {
-        let mut table = self.0.rows.shape_table(&request.table, caller, access)?;
+        let mut table = ShapeTable::find(self.0.rows.core(), &request.table, caller, access)?;
         if self.0.rows.is_asleep() {
             // The table may have been altered meanwhile.
             self.0.rows.wake().await?;
-            table = self.0.rows.shape_table(&request.table, caller, access)?;
+            table = ShapeTable::find(self.0.rows.core(), &request.table, caller, access)?;
         }
         let definition = Definition::new(&request, table)?;
         let server = (!definition.table.is_clustered()).then_some(&*self.0.server_id);
@@ -141,11 +142,7 @@ impl Shapes {
     async fn load(&self, definition: &Definition) -> Result<(Arc<Shape>, Arc<LiveRows>), Fault> {
         let shape = self.0.find_or_add(definition)?;
         let follow = || async {
-            let live = self
-                .0
-                .rows
-                .follow_shape(&definition.table, &definition.select)
-                .await;
+            let live = definition.table.follow(&definition.select).await;
             live.map(Arc::new)
         };
         let loaded = async {

@@ -80,12 +80,12 @@ pub(crate) fn text<'a>(value: &'a Value, column: &Column) -> Option<Cow<'a, str>
         (Value::Text(text), kind) if kind != Type::Json || is_json(text) => Cow::Borrowed(&**text),
         // SQLite allows anything in a JSON column, and the client stops at what it cannot parse.
         (Value::Text(_) | Value::Blob(_), Type::Json) => {
-            json!(rows::text(value)).to_string().into()
+            json!(matcher::text(value)).to_string().into()
         }
         (Value::Float(float), Type::Json) if float.is_infinite() => {
-            json!(rows::text(value)).to_string().into()
+            json!(matcher::text(value)).to_string().into()
         }
-        _ => rows::text(value).into(),
+        _ => matcher::text(value).into(),
     })
 }
 

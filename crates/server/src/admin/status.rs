@@ -70,6 +70,7 @@ pub(crate) struct Parts {
     pub(crate) documents_required: bool,
     pub(crate) events: Option<events::EventLog>,
     pub(crate) pusher: Option<pusher::Pusher>,
+    pub(crate) mutator: Option<mutations::Mutator>,
     pub(crate) rows: Option<rows::Rows>,
     pub(crate) database_required: bool,
     /// The listener of the web faces, unless it is off.
@@ -88,7 +89,8 @@ impl Parts {
             documents_required: settings.documents_required,
             events: sources.events.clone(),
             pusher: sources.pusher.clone(),
-            rows: sources.rows.clone(),
+            mutator: sources.database.clone().map(|database| database.mutator),
+            rows: sources.rows(),
             database_required: settings.database_required,
             web,
         }
@@ -398,7 +400,7 @@ impl State {
 
     fn storage_problem(&self) -> Option<String> {
         let parts = self.parts.as_ref()?;
-        let in_database = || parts.rows.as_ref()?.storage_problem();
+        let in_database = || parts.mutator.as_ref()?.storage_problem();
         let in_bus = || parts.bus.as_ref()?.storage_problem();
         parts.disks.problem().or_else(in_database).or_else(in_bus)
     }

@@ -70,7 +70,7 @@ impl<'a> Reloader<'a> {
             running: settings.clone(),
             initial: sources.channels.declarations(),
             hub: sources.channels.clone(),
-            rows: sources.rows.clone(),
+            rows: sources.rows(),
             web,
             peers,
             status: status.clone(),

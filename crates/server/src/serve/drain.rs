@@ -64,7 +64,7 @@ pub(super) async fn serve_until(
     Sources {
         documents,
         events,
-        rows,
+        database,
         ..
     }: Sources,
     status: &Status,
@@ -82,8 +82,9 @@ pub(super) async fn serve_until(
     status.drain();
     stop.cancel();
     serving.await?;
-    if let Some(rows) = rows {
-        rows.close().await;
+    if let Some(database) = database {
+        database.mutator.close().await;
+        database.rows.close().await;
     }
     if let Some(events) = events {
         let closing = tokio::task::spawn_blocking(move || events.close());

@@ -11,8 +11,9 @@ use anyhow::Context;
 use bus::Bus;
 use database::Error;
 use prometheus_client::registry::Registry;
-use rows::{HandleKey, Rows};
+use rows::{Rows, Secret};
 use sqlite::ResumeFile;
+use web::DatabaseSources;
 
 use super::startup::{DatabaseState, Mode};
 use crate::config::{ConfigError, DatabaseUrl, Settings};
@@ -33,7 +34,7 @@ pub(super) async fn start(
     settings: &Settings,
     bus: Option<&Bus>,
     registry: &Mutex<Registry>,
-) -> anyhow::Result<Option<Rows>> {
+) -> anyhow::Result<Option<DatabaseSources>> {
     let is_service = matches!(state, DatabaseState::Checked(_, Mode::Service));
     let is_sqlite = matches!(settings.database(), Ok(DatabaseUrl::Sqlite(_)));
     let checked = match state {
@@ -55,7 +56,10 @@ pub(super) async fn start(
     let rows = Rows::new(
         database,
         Arc::new(resume),
-        settings.rows()?,
+        rows::Config {
+            default_secret: Some(default_secret(&settings.private_dir())?),
+            ..settings.rows()?
+        },
         rows::Limits {
             request_timeout: settings.web_limits.request_timeout,
             sleep_after: settings.sleep_after(),
@@ -63,21 +67,21 @@ pub(super) async fn start(
         },
         &mut mutex::lock(registry),
     );
-    rows.set_default_key(default_key(&settings.private_dir())?);
+    let sources = DatabaseSources::new(rows.clone(), &mut mutex::lock(registry));
     if let Some(bus) = bus {
-        super::recordings::share(&rows, bus).await?;
+        super::recordings::share(&sources.recordings, bus).await?;
     }
-    let follower = rows.clone();
-    tokio::spawn(async move { follower.run().await });
+    let running = sources.clone();
+    tokio::spawn(async move { tokio::join!(running.rows.run(), running.recordings.run()) });
     let Some(checked) = checked else {
         tokio::spawn(report_until_followed(rows.clone(), settings.clone()));
-        return Ok(Some(rows));
+        return Ok(Some(sources));
     };
     let started = tokio::time::timeout(START_WAIT, rows.started()).await;
     // The database may be failing over. SQLite reports a damaged file in this way.
     if is_service && !is_sqlite && matches!(started, Ok(Err(Error::Unavailable(_)))) {
         tokio::spawn(report_until_followed(rows.clone(), settings.clone()));
-        return Ok(Some(rows));
+        return Ok(Some(sources));
     }
     log_findings(&checked, settings).await?;
     match started {
@@ -97,7 +101,7 @@ pub(super) async fn start(
             tracing::warn!("live queries are not available yet: {problem}");
         }
     }
-    Ok(Some(rows))
+    Ok(Some(sources))
 }
 
 async fn log_findings(checked: &Checked, settings: &Settings) -> anyhow::Result<()> {
@@ -135,11 +139,11 @@ async fn report_until_followed(rows: Rows, settings: Settings) {
 
 /// Stands in for `live.secret` and `database.key_secret`. Losing it only makes pages renew their
 /// handles, and read the rows with hidden keys again.
-fn default_key(directory: &Path) -> anyhow::Result<HandleKey> {
+fn default_secret(directory: &Path) -> anyhow::Result<Secret> {
     let path = directory.join(KEY_FILE);
     let stored = std::fs::read_to_string(&path).unwrap_or_default();
     if wire::ContentHash::parse_hex(stored.trim()).is_ok() {
-        return Ok(HandleKey::new(stored.trim()));
+        return Ok(Secret::new(stored.trim()));
     }
     let mut random = [0; 32];
     getrandom::fill(&mut random)?;
@@ -153,5 +157,5 @@ fn default_key(directory: &Path) -> anyhow::Result<HandleKey> {
     if let Err(error) = file.and_then(|mut file| file.write_all(secret.as_bytes())) {
         tracing::warn!(%error, "cannot write {}, so handles end at a restart", path.display());
     }
-    Ok(HandleKey::new(&secret))
+    Ok(Secret::new(&secret))
 }

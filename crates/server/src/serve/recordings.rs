@@ -17,7 +17,7 @@ use std::time::Duration;
 use bus::Bus;
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
-use rows::{Notice, Peers, RECORDING_BYTES_MAX, Rows};
+use recordings::{Notice, Peers, RECORDING_BYTES_MAX, Recordings};
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
@@ -77,16 +77,16 @@ impl Peers for Outbox {
     }
 }
 
-/// Shares the recordings of `rows` until the process ends, even if only a reload turns them on.
-pub(super) async fn share(rows: &Rows, bus: &Bus) -> anyhow::Result<()> {
+/// Shares `recordings` until the process ends, even if only a reload turns them on.
+pub(super) async fn share(recordings: &Recordings, bus: &Bus) -> anyhow::Result<()> {
     let client = bus.client();
     let broadcasts = client.subscribe(bus.subject(&[SUBJECT])).await?;
     let replies = client.subscribe(bus.subject(&[SUBJECT, bus.node()]));
     let payloads = stream::select(broadcasts, replies.await?).map(|message| message.payload);
     let (outbox, messages) = mpsc::channel(QUEUE_LEN_MAX);
-    rows.share_recordings(Outbox(outbox));
+    recordings.share_recordings(Outbox(outbox));
     tokio::spawn(broadcast(bus.clone(), messages));
-    tokio::spawn(receive(rows.clone(), bus.clone(), payloads));
+    tokio::spawn(receive(recordings.clone(), bus.clone(), payloads));
     Ok(())
 }
 
@@ -97,7 +97,11 @@ async fn broadcast(bus: Bus, mut messages: mpsc::Receiver<Message>) {
     }
 }
 
-async fn receive(rows: Rows, bus: Bus, mut payloads: impl stream::Stream<Item = Bytes> + Unpin) {
+async fn receive(
+    recordings: Recordings,
+    bus: Bus,
+    mut payloads: impl stream::Stream<Item = Bytes> + Unpin,
+) {
     let mut pieces = Pieces::default();
     while let Some(payload) = payloads.next().await {
         let decoded = decode(&payload).filter(|(header, _)| header.node != bus.node());
@@ -106,17 +110,19 @@ async fn receive(rows: Rows, bus: Bus, mut payloads: impl stream::Stream<Item = 
         };
         match header.body {
             Message::Find { id } => {
-                if let Some(body) = rows.recording_body(&id) {
+                if let Some(body) = recordings.recording_body(&id) {
                     send_body(&bus, &header.node, &id, &body).await;
                 }
             }
             Message::Piece { id, offset, len } => {
                 if let Some(body) = pieces.add([&header.node, &id], offset, len, data) {
-                    rows.adopt_recording(&id, body);
+                    recordings.adopt_recording(&id, body);
                 }
             }
-            Message::Refetches { cost_us } => rows.charge_refetches(Duration::from_micros(cost_us)),
-            Message::Notice(notice) => rows.apply_notice(notice),
+            Message::Refetches { cost_us } => {
+                recordings.charge_refetches(Duration::from_micros(cost_us))
+            }
+            Message::Notice(notice) => recordings.apply_notice(notice),
         }
     }
 }

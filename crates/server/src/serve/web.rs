@@ -111,14 +111,13 @@ impl WebFaces {
             publish: settings.publish_listen(),
         };
         let (store, authority) = (sources.documents.store.clone(), sources.authority.clone());
-        let (events, rows) = (sources.events.clone(), sources.rows.clone());
         let monitor = Monitor::register(registry);
         status.watch_webhooks(monitor.clone());
         let optional = OptionalSources {
             demo: settings.demo.clone(),
-            events,
+            events: sources.events.clone(),
             pusher: sources.pusher.clone(),
-            rows,
+            database: sources.database.clone(),
             search_index: Some(settings.data.join(".tidings/search")),
             webhooks: monitor.clone(),
         };

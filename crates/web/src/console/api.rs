@@ -33,13 +33,13 @@ async fn serve(call: Call) -> Result<Answer, Fault> {
         "activity" => activity(&call),
         "declarations" => declarations(&call),
         "holds" => super::holds::report(&call),
-        "indexes" => match &call.app.rows {
+        "indexes" => match call.app.rows().ok() {
             Some(rows) => json!(rows.missing_indexes().await?),
             None => json!({}),
         },
         "plan" => json!(call.app.rows()?.database_plan(name).await?),
         "query" => json!(call.app.rows()?.report(name)?),
-        "route" => json!(call.app.rows()?.route_report(name)?),
+        "route" => json!(call.app.database()?.recordings.route_report(name)?),
         "topics" => super::topics::report(&call, name).await?,
         _ => return Err(Code::NotFound.into()),
     };
@@ -66,23 +66,24 @@ fn authorize(call: &Call) -> Result<(), Fault> {
 
 fn activity(call: &Call) -> Value {
     let readiness = call.context.deployment.readiness.as_ref();
-    let rows = call.app.rows.as_ref();
-    json!({
+    let rows = call.app.rows().ok();
+    let mut activity = json!({
         "health": readiness.map(|readiness| readiness.details()),
         "disabled": rows.map(rows::Rows::declaration_problems).unwrap_or_default(),
-        "ignore_advice": rows.and_then(rows::Rows::ignore_advice),
-        "lagging_statements": rows.map(rows::Rows::lagging_statements),
         "pusher": call.app.pusher.as_ref().map(pusher::Pusher::report).unwrap_or_default(),
         "queries": rows.map(rows::Rows::activity).unwrap_or_default(),
-        "refused_recorders": rows.map(rows::Rows::refused_recorders),
-        "routes": rows.and_then(rows::Rows::route_activity),
-        "unmatched_routes": rows.and_then(rows::Rows::unmatched_routes),
         "webhooks": call.app.webhooks.report(),
-    })
+    });
+    if let Some(database) = &call.app.database {
+        for (name, value) in database.recordings.activity() {
+            activity[name] = value;
+        }
+    }
+    activity
 }
 
 fn declarations(call: &Call) -> Value {
-    let rows = call.app.rows.as_ref();
+    let rows = call.app.rows().ok();
     let mut report = json!(rows.map(rows::Rows::declarations).unwrap_or_default());
     let source = call.app.channels.as_ref();
     let declared = source.map(|source| source.hub.declarations());

@@ -9,7 +9,7 @@ const JSON: &str = "application/json";
 
 /// Adds the operations that the caller may use. There are none until the database is connected.
 pub(super) fn add_operations(api: &mut Value, call: &Call) {
-    let Some(rows) = &call.app.rows else { return };
+    let Ok(rows) = &call.app.rows() else { return };
     let claims = &call.principal.claims;
     let access = call.context.access();
     for query in rows.list(claims, &access).unwrap_or_default() {

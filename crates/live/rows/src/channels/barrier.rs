@@ -20,15 +20,15 @@ use feed::Notifier;
 use mutex::lock;
 use tokio::time::sleep;
 
-use crate::shared::Shared;
+use crate::state::Core;
 
 /// A failed sync has usually waited for seconds already.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]
 pub(crate) struct Barrier {
-    /// The reference is weak, because a task of [`Shared`] owns the hub.
-    pub(super) shared: Weak<Shared>,
+    /// The reference is weak, so that the hub does not keep the core.
+    pub(super) core: Weak<Core>,
     /// The last ticket.
     issued: AtomicU64,
     /// The last ticket that was issued before a successful sync began.
@@ -38,9 +38,9 @@ pub(crate) struct Barrier {
 }
 
 impl Barrier {
-    pub(crate) fn new(shared: Weak<Shared>) -> Arc<Self> {
+    pub(crate) fn new(core: Weak<Core>) -> Arc<Self> {
         Arc::new(Self {
-            shared,
+            core,
             issued: AtomicU64::new(0),
             passed: AtomicU64::new(0),
             waiting: Mutex::default(),
@@ -72,9 +72,9 @@ impl Barrier {
     }
 
     async fn sync(self: Arc<Self>) {
-        while let Some(shared) = self.shared.upgrade() {
+        while let Some(core) = self.core.upgrade() {
             let ticket = self.issued.load(Ordering::Acquire);
-            match shared.sync().await {
+            match core.sync().await {
                 Ok(_) => self.passed.store(ticket, Ordering::Release),
                 Err(_) => sleep(RETRY_DELAY).await,
             }

@@ -26,23 +26,22 @@ use source::{Access, Batch, BoxFuture, Code, Fault, ReadStatus, Reader, ShareKey
 use wire::Cursor;
 
 use super::barrier::Barrier;
-use crate::service::Rows;
-use crate::shared::Shared;
+use crate::state::Core;
 
-/// Decides single requests. The reference is weak, because a task of [`Shared`] owns the hub.
+/// Decides single requests. The reference is weak, so that the hub does not keep the core.
 pub(crate) struct Evaluator {
-    pub(crate) shared: Weak<Shared>,
+    pub(crate) core: Weak<Core>,
     pub(crate) barrier: Arc<Barrier>,
 }
 
 impl PolicyQueries for Evaluator {
     fn decide(&self, question: &Question, claims: &Claims) -> BoxFuture<Verdict> {
-        let Some(shared) = self.shared.upgrade() else {
+        let Some(core) = self.core.upgrade() else {
             return Box::pin(std::future::ready(Verdict::Undecided));
         };
-        let acquired = acquire(&shared, question.right(), question.topic(), claims);
+        let acquired = acquire(&core, question.right(), question.topic(), claims);
         Box::pin(async move {
-            let decision = async { require(&Rows(shared), acquired?).await };
+            let decision = async { require(&core, acquired?).await };
             match decision.await.map_err(|fault| fault.code) {
                 Ok(()) => Verdict::Allowed,
                 Err(Code::NotPermitted | Code::BadParameter) => Verdict::Denied,
@@ -53,29 +52,26 @@ impl PolicyQueries for Evaluator {
 
     fn sync(&self) -> BoxFuture<Option<u64>> {
         // During an outage, readers hold back everything anyway. During a sleep there are none.
-        let is_running = |shared: &Arc<Shared>| {
-            shared.sleep.is_awake()
-                && shared.status.borrow().is_following()
-                && streamed_head(shared).is_some()
+        let is_running = |core: &Arc<Core>| {
+            core.sleep.is_awake()
+                && core.status.borrow().is_following()
+                && streamed_head(core).is_some()
         };
-        let shared = self.shared.upgrade().filter(is_running);
+        let core = self.core.upgrade().filter(is_running);
         Box::pin(async move {
-            let shared = shared?;
-            let seq = shared.sync_in_task().await.ok()?;
-            streamed_head(&shared).map(|_| seq)
+            let core = core?;
+            let seq = core.sync_in_task().await.ok()?;
+            streamed_head(&core).map(|_| seq)
         })
     }
 
     fn position(&self) -> u64 {
-        let shared = self.shared.upgrade();
-        shared.map_or(0, |shared| streamed_head(&shared).unwrap_or(u64::MAX))
+        let core = self.core.upgrade();
+        core.map_or(0, |core| streamed_head(&core).unwrap_or(u64::MAX))
     }
 
     fn require(&self, position: u64) {
-        let head = self
-            .shared
-            .upgrade()
-            .and_then(|shared| streamed_head(&shared));
+        let head = self.core.upgrade().and_then(|core| streamed_head(&core));
         if head.is_none_or(|head| head < position) {
             self.barrier.raise();
         }
@@ -83,19 +79,19 @@ impl PolicyQueries for Evaluator {
 }
 
 /// The head, unless it comes from polling and is no exact point in the database's log.
-fn streamed_head(shared: &Shared) -> Option<u64> {
-    let head = shared.head.load(Ordering::Acquire);
-    (!shared.is_polling.load(Ordering::Acquire)).then_some(head)
+fn streamed_head(core: &Core) -> Option<u64> {
+    let head = core.head.load(Ordering::Acquire);
+    (!core.is_polling.load(Ordering::Acquire)).then_some(head)
 }
 
 /// Returns the result of a topic's policy for `claims`, and true if it is new.
 pub(crate) fn acquire(
-    shared: &Shared,
+    core: &Core,
     right: Right,
     topic: &Topic,
     claims: &Claims,
 ) -> Result<(OutputGuard, bool), Fault> {
-    let stream = shared.stream()?;
+    let stream = core.stream()?;
     let name = format!("{}#{}", topic.declaration().name(), right.key());
     let query = stream.schema.queries.get(&name).ok_or(Refusal::Undecided)?;
     let inputs = &query.plan.inputs;
@@ -106,12 +102,12 @@ pub(crate) fn acquire(
     let bound = inputs
         .bind(claims, &params)
         .map_err(|_| Refusal::NotPermitted)?;
-    shared.acquire(query, bound, &Account::of(claims, None))
+    core.acquire(query, bound, &Account::of(claims, None))
 }
 
 /// Fails unless an acquired policy grants access after every earlier commit.
-pub(crate) async fn require(rows: &Rows, acquired: (OutputGuard, bool)) -> Result<(), Fault> {
-    let (is_granted, _) = rows.current(acquired).await?.has_rows()?;
+pub(crate) async fn require(core: &Arc<Core>, acquired: (OutputGuard, bool)) -> Result<(), Fault> {
+    let (is_granted, _) = core.current(acquired).await?.has_rows()?;
     is_granted
         .then_some(())
         .ok_or_else(|| Refusal::NotPermitted.into())
@@ -128,7 +124,7 @@ pub(crate) struct Permissions {
 
 impl Permissions {
     pub(crate) fn new(
-        shared: &Shared,
+        core: &Core,
         barrier: &Arc<Barrier>,
         topics: &[(usize, Topic)],
         claims: &Claims,
@@ -136,11 +132,11 @@ impl Permissions {
         let mut outputs = Vec::new();
         for (scope, topic) in topics {
             if topic.has_policy_query(Right::Join) {
-                outputs.push((*scope, acquire(shared, Right::Join, topic, claims)?.0));
+                outputs.push((*scope, acquire(core, Right::Join, topic, claims)?.0));
             }
         }
         Ok(Self {
-            head: shared.head.clone(),
+            head: core.head.clone(),
             barrier: barrier.clone(),
             outputs,
         })
@@ -194,11 +190,11 @@ impl Permissions {
         let waiting = outputs.filter(|output| output.is_lagging() && !output.has_reached(seq));
         let ids = Vec::from_iter(waiting.map(|output| output.id));
         if !ids.is_empty()
-            && let Some(shared) = self.barrier.shared.upgrade()
+            && let Some(core) = self.barrier.core.upgrade()
         {
             // In a task, so that a reader never waits for the matcher's lock.
             tokio::spawn(async move {
-                shared.matcher(|matcher| ids.into_iter().for_each(|id| matcher.advance_poll(id)));
+                core.matcher(|matcher| ids.into_iter().for_each(|id| matcher.advance_poll(id)));
             });
         }
     }

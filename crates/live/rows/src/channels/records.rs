@@ -1,4 +1,4 @@
-//! Channels that carry records, or whose [policy](crate::channel_policy) queries the database.
+//! Channels that carry records, or whose [policy](super::policy) queries the database.
 //!
 //! While a topic has members, one live result per entity follows its rows, and a task publishes
 //! their patches on the topic. It begins with all records, for members that resume from earlier.
@@ -29,9 +29,8 @@ use wire::{Cursor, GapReason};
 
 use super::barrier::Barrier;
 use super::policy::{self, Evaluator, Permissions};
-use crate::config::Config;
 use crate::fault;
-use crate::mutations::KeyedRow;
+use crate::record::KeyedRow;
 use crate::service::Rows;
 
 /// The source of `channel:` scopes on a server with a database.
@@ -66,27 +65,13 @@ struct Forwarder {
 }
 
 impl RecordChannels {
-    /// Adds records to the channels that declare them, and starts to recover the events of
-    /// interrupted mutations. Needs a tokio runtime.
+    /// Adds records to the channels that declare them.
     pub fn new(rows: Rows, channels: ChannelSource) -> Self {
-        let shared = Arc::downgrade(&rows.0);
-        let barrier = Barrier::new(shared.clone());
+        let core = Arc::downgrade(&rows.0);
+        let barrier = Barrier::new(core.clone());
         channels.hub.set_policy_queries(Evaluator {
-            shared: shared.clone(),
+            core,
             barrier: barrier.clone(),
-        });
-        let mut config = rows.0.config.subscribe();
-        let outbox = crate::mutations::outbox::run(shared, channels.clone());
-        tokio::spawn(async move {
-            let publishes = |config: &Config| {
-                config
-                    .mutations
-                    .values()
-                    .any(|spec| !spec.publish.is_empty())
-            };
-            if config.wait_for(publishes).await.is_ok() {
-                outbox.await;
-            }
         });
         Self {
             rows,
@@ -114,7 +99,7 @@ impl RecordChannels {
         // The records may include a commit that has revoked the caller's permission.
         if topic.has_policy_query(Right::Join) {
             let acquired = policy::acquire(&self.rows.0, Right::Join, topic, &caller.claims)?;
-            policy::require(&self.rows, acquired).await?;
+            policy::require(&self.rows.0, acquired).await?;
         }
         Ok(all)
     }
@@ -155,7 +140,7 @@ impl RecordChannels {
                 .bind(&Claims::anonymous(), topic.params())
                 .map_err(fault::unbound)?;
             let acquired = self.rows.0.acquire(query, bound, caller)?;
-            outputs.push(self.rows.current(acquired).await?);
+            outputs.push(self.rows.0.current(acquired).await?);
         }
         // A reload replaces the queries first, and the old policy must not admit to the new ones.
         if !topic.declaration().is_current() {

@@ -2,7 +2,7 @@
 //!
 //! All of it is for operators only: it has SQL and policies, and the database's plan and last
 //! message can quote a user's parameters. The caller checks the permission. A query is named as in
-//! [its statistics](crate::diagnosis::stats).
+//! [its statistics](crate::stats).
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -14,9 +14,9 @@ use serde::Serialize;
 use source::{Code, Fault};
 
 use crate::diagnosis::explain::{Explanation, IndexCheck, MissingIndex};
-use crate::diagnosis::stats::{Details, Example, QueryActivity, Recorder};
 use crate::manifest::{MutationInfo, QueryInfo};
 use crate::service::Rows;
+use crate::stats::{Details, Example, QueryActivity, Recorder};
 
 /// More than the plan of any statement that a person can read.
 const PLAN_BYTES: usize = 1 << 20;

@@ -2,6 +2,3 @@
 
 pub(crate) mod explain;
 pub(crate) mod inspect;
-pub(crate) mod old_values;
-pub(crate) mod redact;
-pub(crate) mod stats;

@@ -17,10 +17,9 @@ use wire::is_channel_name;
 
 use super::names::names;
 use super::tenants::{self, Declaration};
-use super::{Problem, Schema, listed_tables, refusals};
+use super::{Problem, Schema, ShapeEntity, listed_tables, refusals};
 use crate::config::{Config, DEV_POLICY, EntitySpec, QuerySpec};
-use crate::live::tables;
-use crate::shape::ShapeEntity;
+use crate::tables;
 
 const LOCK_RETRY_PAUSE: Duration = Duration::from_millis(250);
 
@@ -439,7 +438,8 @@ fn check_name(name: &str) -> Result<(), PlanError> {
         .ok_or_else(|| PlanError::malformed(rule))
 }
 
-pub(crate) fn definition_digest(
+/// The [`Query::definition`] of a query whose rows have the type `kind`.
+pub fn definition_digest(
     spec: &QuerySpec,
     kind: &str,
     plan: &QueryPlan,

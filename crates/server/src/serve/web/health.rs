@@ -31,7 +31,7 @@ impl Health {
     pub(super) fn new(sources: &Sources) -> Arc<Self> {
         Arc::new(Self {
             store: sources.documents.store.clone(),
-            rows: sources.rows.clone(),
+            rows: sources.rows(),
             last_ping: Mutex::default(),
         })
     }

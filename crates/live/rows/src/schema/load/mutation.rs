@@ -6,7 +6,7 @@ use sql::{MutationPlan, Options, PlanError, Planner};
 
 use super::{Loader, default_policy, is_authors_error, policy};
 use crate::config::MutationSpec;
-use crate::mutations::Mutation;
+use crate::schema::mutation::Mutation;
 use crate::schema::refusals;
 use crate::schema::tenants::Declaration;
 
