@@ -24,6 +24,7 @@ over_http = ["/over-http"]
 [holds]
 publish_listen = "127.0.0.1:0"
 [events.policy]
+shared_by_tenants = true
 read = "claims.sub != null"
 append = "claims.sub != null"
 trim = "claims.sub != null"

@@ -35,6 +35,7 @@ shared_by_tenants = true
 events = ["ping"]
 history = 10
 [events.policy]
+shared_by_tenants = true
 append = "true"
 read = "true"
 """

@@ -217,6 +217,23 @@ def test_advice_for_publishers_uses_the_tenant_parameter(app: App, role: str) ->
     assert 'write `publish = "claims.tenant == params.org"`' in app.run("check")[1]
 
 
+def test_the_event_log_is_not_open_to_every_tenant(app: App, role: str) -> None:
+    declarations = f"""[queries.notes]
+        sql = "select id from notes"
+        row_security = "{role}"
+        [events.policy]
+        read = "claims.sub != null"
+        append = "claims.tenant == params.org"
+    """
+    configure(app, declarations)
+    status, output = app.run("check")
+    assert status != 0
+    assert "events.policy.read: it admits users of every tenant" in output
+    assert "events.policy.append" not in output
+    configure(app, declarations + "shared_by_tenants = true\n")
+    assert app.run("check")[0] == 0
+
+
 def test_no_refusal_hides_another(app: App, role: str) -> None:
     declarations = """
         [queries.joined]

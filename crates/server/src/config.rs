@@ -426,7 +426,8 @@ impl Settings {
             live_allowed_columns: self.live.allowed_columns.clone(),
             settings: self.row_security.settings()?,
             tenant_claim: self.tenant_claim.clone(),
-            handle_keys: self.live.keys(self.bus.is_enabled())?,
+            event_policies: self.events.tenant_policies(),
+            handle_secrets: self.live.secrets(self.bus.is_enabled())?,
             recordings: self.recordings(),
             ..self.queries.config.clone()
         })

@@ -1,5 +1,7 @@
 //! The settings of the event log.
 
+use std::collections::BTreeMap;
+
 use auth::policy::Expression;
 use events::{Action, Config, Limits, Policies, RetentionRule};
 
@@ -12,6 +14,7 @@ pub(crate) struct EventSettings {
     pub(super) routing: Option<String>,
     /// By `Action`.
     pub(super) policies: [Option<String>; 4],
+    pub(super) is_shared_by_tenants: bool,
     pub(super) limits: Limits,
     pub(super) retention: Vec<RetentionRule>,
 }
@@ -21,6 +24,15 @@ impl EventSettings {
     pub(crate) fn policies(&self) -> impl Iterator<Item = (String, Option<String>)> {
         let keys = Action::ALL.map(|action| format!("events.policy.{}", action.as_str()));
         keys.into_iter().zip(self.policies.clone())
+    }
+
+    /// The policies that must keep tenants apart, by their action.
+    pub(super) fn tenant_policies(&self) -> BTreeMap<&'static str, String> {
+        let policies = Action::ALL.into_iter().zip(self.policies.clone());
+        let policies = policies.filter(|_| !self.is_shared_by_tenants);
+        policies
+            .filter_map(|(action, text)| Some((action.as_str(), text?)))
+            .collect()
     }
 
     pub(crate) fn config(&self) -> Result<Config, ConfigError> {

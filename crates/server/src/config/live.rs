@@ -1,7 +1,5 @@
 //! `[live]`: statements that backends post.
 
-use rows::HandleKey;
-
 use super::ConfigError;
 use super::key::{Key, Kind, key};
 use super::secret::Secret;
@@ -50,8 +48,8 @@ pub(crate) struct LiveSettings {
 }
 
 impl LiveSettings {
-    /// The configured keys, of which the first seals new handles.
-    pub(super) fn keys(&self, is_clustered: bool) -> Result<Vec<HandleKey>, ConfigError> {
+    /// The configured secrets, of which the first seals new handles.
+    pub(super) fn secrets(&self, is_clustered: bool) -> Result<Vec<rows::Secret>, ConfigError> {
         let needs_secret =
             self.previous_secret.is_some() || is_clustered && !self.tables.is_empty();
         if needs_secret && self.secret.is_none() {
@@ -61,7 +59,7 @@ impl LiveSettings {
         }
         let secrets = self.secret.iter().chain(&self.previous_secret);
         Ok(secrets
-            .map(|secret| HandleKey::new(secret.as_str()))
+            .map(|secret| rows::Secret::new(secret.as_str()))
             .collect())
     }
 }

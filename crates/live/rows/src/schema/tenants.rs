@@ -8,7 +8,7 @@ mod channels;
 use std::sync::Arc;
 
 use database::{Database, Error};
-use sql::{TenantUse, Tenants};
+use sql::{TenantUse, Tenants, claim_sql};
 
 use super::{Problem, Schema};
 use crate::config::Config;
@@ -36,7 +36,24 @@ pub(super) async fn refuse(
         }
     }
     channels::refuse(schema, config, &tenants, declarations);
+    if tenants.exist() {
+        refuse_open_event_log(schema, config);
+    }
     Ok(())
+}
+
+fn refuse_open_event_log(schema: &mut Schema, config: &Config) {
+    for (action, policy) in &config.event_policies {
+        if channels::admits_every_user(config, policy) || channels::admits_role(config, policy) {
+            let message = format!(
+                "it admits users of every tenant to every aggregate; also require `{} == \
+                 params.org`. Only if tenants share the event log, add `shared_by_tenants = true` \
+                 to [events.policy]",
+                claim_sql(config.tenant_claim())
+            );
+            add_problem(schema, ("events", "policy", action), message);
+        }
+    }
 }
 
 fn disable(schema: &mut Schema, declaration: &Declaration, mut message: String) {

@@ -206,6 +206,8 @@ pub(crate) struct Write {
     pub(crate) updated: Vec<(usize, Arc<Expr>)>,
     /// The columns by which an upsert finds the row that it updates, if it names them.
     pub(crate) conflict_columns: Vec<usize>,
+    /// True if it deletes or updates a row that conflicts in any key, as `REPLACE` does.
+    pub(crate) overwrites_any_conflict: bool,
 }
 
 #[derive(Debug, Default)]

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use database::Dialect;
 use sqlparser::ast::{
     Assignment, AssignmentTarget, ConflictTarget, FromTable, Ident, Insert, ObjectName,
-    OnConflictAction, OnInsert, SelectItem, SetExpr, Statement, TableObject, UpdateTableFromKind,
+    OnConflictAction, OnInsert, SelectItem, SetExpr, SqliteOnConflict, Statement, TableObject,
+    UpdateTableFromKind,
 };
 
 use super::from::last;
@@ -29,6 +30,7 @@ impl Binder<'_> {
                 if let Some(AfterSet(tables) | BeforeSet(tables)) = &update.from {
                     self.from(tables);
                 }
+                write.overwrites_any_conflict = update.or == Some(SqliteOnConflict::Replace);
                 let assigned = self.assignments(&update.assignments);
                 write.updated = self.assigned_since(first_expr);
                 write.select.conditions = self.conjuncts(update.selection.as_ref());
@@ -118,6 +120,8 @@ impl Binder<'_> {
             self.assign(named.get(index).copied().unwrap_or(by_position), value);
         }
         write.inserted = Some(self.assigned_since(first_expr));
+        write.overwrites_any_conflict =
+            insert.replace_into || insert.or == Some(SqliteOnConflict::Replace);
         let mut assigned = Vec::from_iter(named.into_iter().flatten());
         if let Some(OnInsert::OnConflict(conflict)) = &insert.on
             && let OnConflictAction::DoUpdate(update) = &conflict.action
@@ -128,6 +132,7 @@ impl Binder<'_> {
                     .map(|name| self.position(name, &query.fields));
                 write.conflict_columns = columns.flatten().collect();
             }
+            write.overwrites_any_conflict |= write.conflict_columns.is_empty();
             // Its columns need the qualifier.
             self.add(table, query, Some(&Ident::new("excluded")));
             self.scope().columns.truncate(width);

@@ -46,6 +46,12 @@ pub(super) const KEYS: &[Key] = &[
         "Policy for deleting.",
     ),
     key(
+        "events.policy",
+        "shared_by_tenants",
+        Kind::Flag(|s| &mut s.events.is_shared_by_tenants),
+        "Accept policies that admit every tenant's users to every aggregate.",
+    ),
+    key(
         "limits.events",
         "latency_max_ms",
         Kind::Millis(0, 60_000, |s| &mut s.events.limits.latency_max),

@@ -11,8 +11,8 @@ use wire::ChannelScope;
 
 use super::{Declaration, add_problem};
 use crate::config::{ChannelSpec, Config};
-use crate::mutations::claims::parse_reference;
 use crate::schema::Schema;
+use crate::schema::mutation::claims::parse_reference;
 
 pub(super) fn refuse(
     schema: &mut Schema,
@@ -86,8 +86,8 @@ fn restriction(config: &Config, spec: &ChannelSpec, key: &str) -> String {
             }
         }
         _ => format!(
-            "give the channel the parameter `tenant = \"string\"`, and require `{} == \
-             params.tenant`",
+            "give the channel the parameter `tenant = \"string\"`, require `{0} == params.tenant`, \
+             and add `tenant={{{0}}}` to its topic in each mutation's `publish`",
             claim_sql(config.tenant_claim())
         ),
     }
@@ -124,7 +124,7 @@ fn intent(channel: &str) -> String {
 }
 
 /// True if `policy` admits every signed-in user, with or without the guests.
-fn admits_every_user(config: &Config, policy: &str) -> bool {
+pub(super) fn admits_every_user(config: &Config, policy: &str) -> bool {
     let user = ["sub", config.tenant_claim()].map(|name| (name.to_owned(), "a".into()));
     Expression::parse(policy).is_ok_and(|expression| {
         let claims = Claims::new(Map::from_iter(user), None);
@@ -133,7 +133,7 @@ fn admits_every_user(config: &Config, policy: &str) -> bool {
 }
 
 /// True if `policy` admits users to every topic for a claim such as a role.
-fn admits_role(config: &Config, policy: &str) -> bool {
+pub(super) fn admits_role(config: &Config, policy: &str) -> bool {
     Expression::parse(policy).is_ok_and(|expression| expression.admits_role(config.tenant_claim()))
 }
 

@@ -132,6 +132,11 @@ impl<'a> Tenants<'a> {
                 tables.insert(parent);
                 fixes.push(fix);
             }
+            if let Some(fix) = self.overwritten_row(usage, read, &ties) {
+                is_refused = true;
+                tables.insert(read.table);
+                fixes.push(fix);
+            }
             let own_fixes = match self.tenant_columns(read.table).next() {
                 Some(_) if read.is_secured => Vec::new(),
                 Some(column) => self.fixes(id, read, column, &ties),
@@ -216,6 +221,36 @@ impl<'a> Tenants<'a> {
             ));
         }
         fixes
+    }
+
+    /// The fix for a write that overwrites whichever row has a key of the caller's choice.
+    fn overwritten_row(&self, usage: &TenantUse, read: &Read, ties: &Ties<'_>) -> Option<String> {
+        if !read.overwrites_any_conflict || read.is_secured || !self.has_tenant(read.table) {
+            return None;
+        }
+        let is_tested = |value: &Operand| {
+            let mut tied = ties.tied_reads();
+            tied.any(|id| usage.reads[&id].row == Row::Existing && ties.has_value(id, value))
+        };
+        let is_chosen = |(column, values): &(usize, Vec<Operand>), key: &[usize]| {
+            let is_free = |value: &Operand| matches!(value, Operand::Param(_)) && !is_tested(value);
+            key.contains(column) && values.iter().any(is_free)
+        };
+        let names_tenant = |column: &usize| {
+            let parent = self.parents.get(&(read.table, *column));
+            self.is_tenant_column(read.table, *column)
+                || parent.is_some_and(|parent| self.has_tenant(*parent))
+        };
+        let key = self.keys(read.table).iter().find(|key| {
+            !key.iter().any(names_tenant) && read.stored.iter().any(|stored| is_chosen(stored, key))
+        })?;
+        let columns = &self.catalog.tables[read.table].columns;
+        let names = Vec::from_iter(key.iter().map(|column| identifier(&columns[*column].name)));
+        Some(format!(
+            "do not overwrite whichever row has the same `{0}`: write a plain UPDATE, or `INSERT … \
+             ON CONFLICT ({0}) DO UPDATE` with a WHERE that tests the existing row's tenant",
+            names.join(", ")
+        ))
     }
 
     /// True if `usage` equates `claims.sub` with a key, or with a foreign key, of one column.

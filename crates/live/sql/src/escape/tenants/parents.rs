@@ -43,7 +43,10 @@ impl Tenants<'_> {
                 && !usage.unfiltered_tables.contains(&key.parent)
                 && !is_checked(usage, read, ties, key.parent, value)
             {
-                let test = self.parent_test(key, &format!("params.{name}"));
+                let mut test = self.parent_test(key, &format!("params.{name}"));
+                if self.catalog.tables[read.table].columns[key.column].is_nullable {
+                    test = format!("(params.{name} is null or {test})");
+                }
                 let role = self.role_advice(usage, key);
                 fixes.push((key.parent, format!("require `{test}` in the policy{role}")));
             }
@@ -71,6 +74,13 @@ impl Tenants<'_> {
         let column = identifier(&columns[key.column].name);
         let test = self.parent_test(key, &format!("{}.{column}", identifier(&read.alias)));
         let role = self.role_advice(usage, key);
+        if columns[key.column].is_nullable {
+            return Some(format!(
+                "give `{}` a tenant column, since a row whose `{column}` is NULL has no tenant; if \
+                 such rows may be hidden, add the condition `{test}` instead{role}",
+                identifier(&self.catalog.tables[read.table].name)
+            ));
+        }
         Some(format!("add the condition `{test}`{role}"))
     }
 

@@ -422,7 +422,40 @@ async fn a_tenant_is_found_through_any_number_of_required_parents() {
     ])
     .await;
     let message = refusal_of(mark, USER).await;
-    assert!(message.contains(guard), "{message}");
+    let optional = format!("`(params.id is null or {guard})`");
+    assert!(message.contains(&optional), "{message}");
+}
+
+#[tokio::test]
+async fn a_write_must_not_overwrite_a_row_of_another_tenant() {
+    let note = "into notes (id, tenant) values (:id, claims.tenant)";
+    let guard =
+        "exists (select 1 from notes n where n.id = params.id and n.tenant = claims.tenant)";
+    let renumber =
+        "update or replace notes set id = :id where id = :old and tenant = claims.tenant";
+    assert_refusals(&[
+        (format!("insert or replace {note}"), USER, "notes"),
+        (format!("replace {note}"), USER, "notes"),
+        (
+            format!("insert {note} on conflict do update set title = ''"),
+            USER,
+            "notes",
+        ),
+        (renumber.to_owned(), USER, "notes"),
+        (format!("replace {note}"), guard, ""),
+        (format!("insert or ignore {note}"), USER, ""),
+        (
+            "replace into points values (claims.tenant, :sub, 1)".to_owned(),
+            USER,
+            "",
+        ),
+        (
+            "replace into users (tenant, sub) values (claims.tenant, :sub)".to_owned(),
+            USER,
+            "",
+        ),
+    ])
+    .await;
 }
 
 #[tokio::test]

@@ -49,6 +49,8 @@ pub(super) struct Read {
     /// True if the table's row policies apply.
     pub(super) is_secured: bool,
     pub(super) stored: Stored,
+    /// True if storing that overwrites a row with which it conflicts in any key.
+    pub(super) overwrites_any_conflict: bool,
     pub(super) conditions: Conditions,
 }
 
@@ -218,10 +220,17 @@ impl<'a> Statement<'a> {
         let mut collector = Collector::new(self, Path::new(expansion, id));
         let mut row = Row::Existing;
         let mut stored = Stored::new();
+        let mut overwrites_any_conflict = false;
         let block = expansion.reads[id].block;
         if let Some(&(_, write)) = expansion.writes.iter().find(|(own, _)| *own == block) {
             let reads = &expansion.blocks[block].reads;
             stored = collector.add_inserted(block, write);
+            let written = if write.inserted.is_some() {
+                reads.last()
+            } else {
+                reads.first()
+            };
+            overwrites_any_conflict = write.overwrites_any_conflict && written == Some(&id);
             if write.inserted.is_some() && reads.last() == Some(&id) {
                 row = if reads.len() == 1 {
                     Row::Inserted
@@ -245,6 +254,7 @@ impl<'a> Statement<'a> {
                 && expansion.catalog.tables[table].has_row_security
                 && is_read_as_role,
             stored,
+            overwrites_any_conflict,
             conditions: collector.conditions,
         })
     }
