@@ -38,7 +38,7 @@ async function main() {
     BETTER_AUTH_URL: PAGE,
     BETTER_AUTH_SECRET: authSecret(),
     TIDINGS_URL: API,
-    TIDINGS_AUTH_SESSION_URL: `${PAGE}/api/auth/get-session?disableRefresh=true`,
+    TIDINGS_AUTH_JWT_SECRET: randomBytes(32).toString("hex"),
   });
   const { tidings } = await startTidings(HERE, serveApp);
   console.log(

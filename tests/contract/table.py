@@ -60,6 +60,7 @@ NOT_WRITES = {
     "route demoAsk": "belongs to the sample application of `tidings demo`",
     "route demoReceiveWebhook": "belongs to the sample application of `tidings demo`",
     "route demoTaskForm": "belongs to the sample application of `tidings demo`",
+    "route reportCommit": "publishes only what the database has committed, under its stored key",
     "route startRecording": "notes a position in memory; a page refetches if that is lost",
     "route finishRecording": "caches what a request has read; a page refetches if that is lost",
     "route libraryDraft": "renders or merges a draft, and stores nothing",

@@ -2,8 +2,9 @@
 
 import { type Internals, internals } from "./store/bindings/internals.js";
 import { withChannels } from "./store/bindings/with-channels.js";
-import { loadLiveModule } from "./store/chunks/load.js";
+import { loadLiveModule, loadSse } from "./store/chunks/load.js";
 import type { Observable } from "./store/observable.js";
+import { configured } from "./store/options.js";
 import { OfflineLink } from "./store/persist/link.js";
 import type { OfflineOptions } from "./store/persist/options.js";
 import { type MutationQueue, Outbox } from "./store/persist/outbox.js";
@@ -16,12 +17,12 @@ export type { OfflineStorage } from "./store/persist/storage.js";
 export type { MutationQueue, OfflineOptions, OfflineStore };
 
 /**
- * Like `createStore`, but results of entities with `persist = true` and unconfirmed writes are kept
- * in IndexedDB, or in `options.storage`. In a browser, or with that option, it starts at once, to
- * send the writes of earlier visits.
+ * Like `createStore`, but unconfirmed writes are kept in IndexedDB, or in `options.storage`. So are
+ * the results of queries with `offline: true`, and of entities with `persist = true`. In a browser,
+ * or with that option, it starts at once, to send the writes of earlier visits.
  */
 export function createOfflineStore(options: OfflineOptions = {}): OfflineStore {
-  const store = new OfflineStore(new OfflineLink(options));
+  const store = new OfflineStore(new OfflineLink(configured(options), loadSse));
   // An offline page could not fetch that code later.
   withChannels(store);
   return store;

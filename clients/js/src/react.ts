@@ -75,7 +75,7 @@ export function useQuery<R = Row>(
   query: PreloadedQuery<R>,
   options?: PreloadedQueryOptions,
 ): QueryResult<R>;
-/** The result of a declared query, live by default. */
+/** The result of a query of the backend, or of a declared one. It is live by default. */
 export function useQuery<R = Row, P = object>(
   query: string | QueryRef<P, R>,
   params?: NoInfer<P>,
@@ -179,11 +179,11 @@ export function useMutation<P, T>(
   mutation: (params: P) => T,
   options?: MutationOptions<P>,
 ): MutationState & { mutate(params: P): Promise<FunctionResult<T>> };
-/** A declared mutation. The function keeps its identity across renders. */
-export function useMutation<P = Row>(
-  mutation: string | MutationRef<P>,
+/** A mutation of the backend, or a declared one. The function keeps its identity across renders. */
+export function useMutation<P = Row, T = unknown>(
+  mutation: string | MutationRef<P, T>,
   options?: MutationOptions<P>,
-): MutationState & { mutate(params: P): Promise<MutationResult> };
+): MutationState & { mutate(params: P): Promise<MutationResult<T>> };
 export function useMutation<P>(
   mutation: string | MutationRef<P>,
   options?: MutationOptions<P>,

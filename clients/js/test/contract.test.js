@@ -19,6 +19,7 @@ import * as events from "../dist/events.js";
 import * as main from "../dist/index.js";
 import * as persist from "../dist/persist.js";
 import * as stores from "../dist/store.js";
+import * as sync from "./contract/backend.js";
 import * as publishing from "./contract/publishing.js";
 import { SharedServer } from "./contract/server.js";
 import { read, subscription, write } from "./contract/situations.js";
@@ -97,6 +98,14 @@ const TABLE = {
     serverRestarts: special.queueSurvivesReload({ loses: "responses", awaitsColumn: true }),
     schemaChanges: special.queueSurvivesReload({ loses: "requests", awaitsColumn: true }),
   },
+  "Store.query(backend)": subscription(sync.query(store)),
+  "Store.query(backend,offline)": subscription(sync.query(offlineStore)),
+  "Store.mutate(backend)": write(sync.mutate(store)),
+  "Store.mutate(backend,offline)": write(sync.mutate(offlineStore)),
+  "references drizzle.defineSync kysely.defineSync prisma.defineSync":
+    "The rows for a store with a backend call what it defines.",
+  "drizzle.Refusal kysely.Refusal prisma.Refusal": "It is only an error.",
+  refreshUser: "It calls Store.setToken with the backend's token function.",
   "createOfflineStore keyValueStorage":
     "It only opens storage. The queue's row covers what it finds there.",
 

@@ -17,12 +17,10 @@ function listedIds() {
 const newestIds = (count, newest = 144) => Array.from({ length: count }, (_, i) => newest - i);
 const row = (tab, id) => tab.locator(`[data-id="${id}"]`);
 
-/** Holds back the tab's Server Actions. Returns a function that calls `settle` on each of them. */
-async function holdActions(tab) {
+/** Holds back the tab's writes. Returns a function that calls `settle` on each of them. */
+async function holdWrites(tab) {
   const held = [];
-  await tab.route("**/*", (route) =>
-    route.request().method() === "POST" ? held.push(route) : route.continue(),
-  );
+  await tab.route("**/sync/mutations/*", (route) => held.push(route));
   return async (settle) => {
     await until(() => held.length > 0);
     await Promise.all(held.map(settle));
@@ -35,7 +33,7 @@ test("two users see each other's edits until one signs out", { skip }, async (t)
   build();
   const browser = await launch();
   t.after(() => browser.close());
-  const { url } = await startExample(t, "examples/tracker", { TIDINGS_AUTH_SESSION_TTL: "2s" });
+  const { url } = await startExample(t, "examples/tracker");
   const errors = [];
   const open = async (context) => {
     const tab = await context.newPage();
@@ -58,15 +56,17 @@ test("two users see each other's edits until one signs out", { skip }, async (t)
   assert.deepEqual(rendered, newestIds(40));
   assert.doesNotMatch(await (await fetch(url)).text(), /data-id|keyboard shortcuts/);
 
-  // An edit shows before its action is sent, and is rolled back if the action fails.
+  // An edit shows before it is sent, and is rolled back if it is refused.
   const isDone = (tab, id) => row(tab, id).locator(".status.done");
-  let release = await holdActions(one);
+  let release = await holdWrites(one);
   await row(one, 144).getByLabel("Status").selectOption("done");
   await isDone(one, 144).waitFor();
-  await release((route) => route.abort());
+  await release((route) =>
+    route.fulfill({ status: 422, json: { error: { code: "mutation-rejected" } } }),
+  );
   await one.getByText("could not be saved").waitFor();
   await isDone(one, 144).waitFor({ state: "detached" });
-  release = await holdActions(one);
+  release = await holdWrites(one);
   await row(one, 144).getByLabel("Assignee").selectOption("Demo 4");
   await row(one, 144).getByTitle("Demo 4").waitFor();
   await release((route) => route.continue());

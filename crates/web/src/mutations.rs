@@ -26,6 +26,8 @@ use crate::idempotency_key::{self, KEY};
 const BODY_BYTES_MAX: usize = 4 << 20;
 const ACTION_TIMEOUT: Duration = Duration::from_secs(30);
 
+const TRACE_PARENT: HeaderName = HeaderName::from_static("traceparent");
+const TRACE_STATE: HeaderName = HeaderName::from_static("tracestate");
 const FIRST_SENT: HeaderName = HeaderName::from_static("tidings-first-sent");
 /// A key is kept for 7 days. The difference allows for the clocks of other nodes and the database.
 const RETRY_AGE_MAX: Duration = Duration::from_hours(6 * 24);
@@ -188,10 +190,14 @@ fn forwarded_headers(call: &Call) -> HeaderMap {
         ),
         (AUTHORIZATION, token),
         (COOKIE, cookies),
-        (KEY, call.headers().get(KEY).cloned()),
     ];
+    let copied = [KEY, TRACE_PARENT, TRACE_STATE].map(|name| {
+        let value = call.headers().get(&name).cloned();
+        (name, value)
+    });
     headers
         .into_iter()
+        .chain(copied)
         .filter_map(|(name, value)| Some((name, value?)))
         .collect()
 }
@@ -243,10 +249,9 @@ async fn call_action(
         408 | 429 | 502..=504 => return Err(unavailable(format!("status {status}"))),
         ..=399 | 500.. => {
             log(&format!("status {status}"));
-            return Err(Fault::detailed(
-                Code::MutationFailed,
-                "the application's action failed",
-            ));
+            let fault = Fault::detailed(Code::MutationFailed, "the application's action failed");
+            // An exception may not recur, so a client tries a few more times.
+            return Err(fault.member("retry", status == StatusCode::INTERNAL_SERVER_ERROR));
         }
         _ => Code::MutationRejected,
     };

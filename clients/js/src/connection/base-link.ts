@@ -84,6 +84,8 @@ export abstract class BaseLink {
   readonly #connection: Connection;
   readonly subscriptions: Subscriptions;
   readonly #publishes = new Publishes();
+  /** The listeners of {@link keepOpen}. */
+  readonly #keepers = new Set<() => void>();
   readonly owner: Owner;
   readonly session: Session;
   protected readonly login: LoginCheck;
@@ -174,6 +176,12 @@ export abstract class BaseLink {
 
   leave(follower: Follower): void {
     this.#act((now) => this.subscriptions.leave(follower, now));
+  }
+
+  /** Stays connected until the returned function is called, and reports each new connection. */
+  keepOpen(onLive: () => void): () => void {
+    this.#act(() => this.#keepers.add(onLive));
+    return () => this.#act(() => this.#keepers.delete(onLive));
   }
 
   retry(scope: string): void {
@@ -300,7 +308,7 @@ export abstract class BaseLink {
   }
 
   #wantOrRelease(): void {
-    const isNeeded = !this.subscriptions.isEmpty || !this.#publishes.isEmpty;
+    const isNeeded = !this.subscriptions.isEmpty || !this.#publishes.isEmpty || this.#keepers.size > 0;
     const isWanted = isNeeded && !this.#isHidden && !this.isClosed;
     this.login.enable(isWanted);
     if (isWanted) {
@@ -434,6 +442,7 @@ export abstract class BaseLink {
       if (generation === this.#connection.generation) this.#transport?.send(frame);
     };
     this.subscriptions.handleLive(send, now);
+    for (const onLive of this.#keepers) onLive();
   }
 
   #handleError(frame: ErrorFrame, now: number): void {

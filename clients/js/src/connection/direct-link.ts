@@ -3,8 +3,8 @@
  * token turns out to be that of the user whom they were read for.
  */
 
-import type { LinkOptions, SseLoader } from "./base-link.js";
-import { includesClaims, Link } from "./link.js";
+import type { SseLoader } from "./base-link.js";
+import { includesClaims, Link, type LinkOptions } from "./link.js";
 import { type Reader, readerOf, TOKEN_TIMEOUT_MS, type TokenSource } from "./token.js";
 
 export class DirectLink extends Link {

@@ -214,9 +214,9 @@ export type ServerFrame =
 export type Fields = Readonly<Record<string, unknown>>;
 
 /** Parses JSON. Returns undefined for invalid input. */
-export function parseJson(text = ""): unknown {
+export function parseJson(text = "", reviver?: (key: string, value: unknown) => unknown): unknown {
   try {
-    return JSON.parse(text);
+    return JSON.parse(text, reviver);
   } catch {
     return undefined;
   }

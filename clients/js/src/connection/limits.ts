@@ -9,9 +9,13 @@ export function checked(name: string, value: number, least = 0): number {
 }
 
 /** Returns an option as JSON text, undefined if it is absent, or refuses it by its name. */
-export function jsonOf(name: string, value: unknown): string | undefined {
+export function jsonOf(
+  name: string,
+  value: unknown,
+  replacer?: (key: string, value: unknown) => unknown,
+): string | undefined {
   try {
-    return JSON.stringify(value);
+    return JSON.stringify(value, replacer);
   } catch (cause) {
     throw badRequest(`${name} must be JSON-serialisable`, { cause });
   }

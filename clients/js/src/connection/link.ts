@@ -3,13 +3,49 @@
  * so a page whose WebSocket works never fetches that code. `connect()` has SSE built in.
  */
 
-import { BaseLink } from "./base-link.js";
+import { BaseLink, type LinkOptions as BaseOptions, type SseLoader } from "./base-link.js";
 import { equal } from "./equal.js";
+import type { Follower } from "./subscription.js";
 import { type Reader, readerOf } from "./token.js";
 
-export { type LinkObserver, type LinkOptions, links } from "./base-link.js";
+export { type LinkObserver, links } from "./base-link.js";
+
+/** Takes the subscriptions and requests that are meant for the application's backend. */
+export interface Router {
+  /** Returns false if the scope is the server's own. */
+  join(follower: Follower): boolean;
+  leave(follower: Follower): void;
+  requestPosition(scope: string): void;
+  /** Returns undefined if the path is the server's own. */
+  request(path: string, init: RequestInit): Promise<Response> | undefined;
+}
+
+export interface LinkOptions extends BaseOptions {
+  /** Set by the option `api`. */
+  createRouter?: (link: Link) => Router;
+}
 
 export abstract class Link extends BaseLink {
+  readonly router: Router | undefined;
+
+  constructor(options: LinkOptions, loadSse: SseLoader) {
+    super(options, loadSse);
+    this.router = options.createRouter?.(this);
+  }
+
+  override join(follower: Follower): void {
+    if (!this.router?.join(follower)) super.join(follower);
+  }
+
+  override leave(follower: Follower): void {
+    this.router?.leave(follower);
+    super.leave(follower);
+  }
+
+  override request(path: string, init: RequestInit): Promise<Response> {
+    return this.router?.request(path, init) ?? super.request(path, init);
+  }
+
   /** Notes whom some rows were read for. Without it, the first token is a change of user. */
   expectUser?(reader: Reader | undefined): void;
 
@@ -35,6 +71,7 @@ export abstract class Link extends BaseLink {
 
   /** Requests the position of a live query. */
   requestPosition(scope: string): void {
+    this.router?.requestPosition(scope);
     if (this.subscriptions.get(scope)?.phase === "live") this.subscriptions.requestPosition(scope);
   }
 }

@@ -3,11 +3,11 @@
 import type { Cursor } from "../connection/cursor.js";
 import type { Changes, ChangesOf, EntityName, RecordOf } from "../connection/declarations.js";
 import { isFields } from "../connection/frames.js";
-import { ofChannel, ofQuery, type Params } from "../connection/scope.js";
+import { ofChannel, type Params } from "../connection/scope.js";
 import type { LiveQuery } from "./live/query.js";
 import type { QueryState } from "./observable.js";
 import { editRecord, type Origin, readRecord } from "./origins.js";
-import { type ChannelRef, nameOf, type QueryRef } from "./refs.js";
+import { type ChannelRef, nameOf, type QueryRef, scopeOf } from "./refs.js";
 import type { RowList } from "./row-list.js";
 import { assign, equal, idOf, type Key, type Row, type Rows } from "./rows.js";
 
@@ -217,7 +217,7 @@ export class Draft {
 /** The scope that `tx.list` selects. */
 export function scopeOfList(query: unknown, params?: object): string {
   const { id } = query as LiveQuery;
-  return id ? `live:${id}` : ofQuery(nameOf(query as QueryRef), params);
+  return id ? `live:${id}` : scopeOf(nameOf(query as QueryRef), params);
 }
 
 /** Merges parts of a record. Later ones take precedence, and a single one keeps its identity. */

@@ -4,35 +4,26 @@ import type { Cursor } from "../connection/cursor.js";
 import { after } from "../connection/deadline.js";
 import { badRequest } from "../connection/errors.js";
 import { expectedUserHeader } from "../connection/expected-user.js";
-import { jsonOf } from "../connection/limits.js";
 import { randomId } from "../connection/random-id.js";
 import { type Requester, request } from "../connection/request.js";
-import type { Conflict, Transaction } from "./draft.js";
 import { withMissWarnings } from "./misses.js";
 import type { ChangedRecords, Write } from "./records.js";
-import type { Host } from "./resource.js";
+import { encodeParams } from "./refs.js";
+import type { Host, MutationOptions } from "./resource.js";
 
 /** How long a confirmed write stays on a list that has not reached its position. */
 export const CONFIRM_MS = 10_000;
 
-export interface MutationOptions<P> {
-  /** Predicts the mutation's effect. It may run many times, so it must be pure and synchronous. */
-  local?: (tx: Transaction, params: P) => void;
-  conflict?: Conflict;
-}
-
-export interface MutationResult {
+export interface MutationResult<T = unknown> {
   /** A position at or after the commit; null for a function, or if the change stream is down. */
   readonly cursor: Cursor | null;
   readonly records: ChangedRecords;
-  /** The response of an HTTP action. */
-  readonly result?: unknown;
+  /** What the backend's mutation has returned, or the response of an HTTP action. */
+  readonly result: T;
 }
 
 /** The result of a mutation whose function returns `T`. */
-export interface FunctionResult<T> extends MutationResult {
-  readonly result: Awaited<T>;
-}
+export type FunctionResult<T> = MutationResult<Awaited<T>>;
 
 /** Takes over a write that has committed. `signal` aborts when the user changes. */
 export type FollowWrite = (host: Host, write: Write, signal: AbortSignal) => void;
@@ -56,21 +47,23 @@ export abstract class Mutations {
   /** Resolves when `pending` includes the writes of earlier visits. */
   async restored(): Promise<void> {}
 
-  /** `mutation` is the name of a declared one, or the page's own function. */
+  /** `mutation` is a name, or the page's own function. */
   async run<P>(
     mutation: string | ((params: P) => unknown),
     params: P,
-    { local, conflict }: MutationOptions<P> = {},
+    options?: MutationOptions<P>,
   ): Promise<MutationResult> {
+    const registered = this.host.backend?.optionsOf(`${mutation}`);
+    const { local, conflict, group } = { ...registered, ...options };
     if (typeof conflict === "string" && conflict !== "server-wins") {
       throw badRequest('conflict must be "server-wins", { lastWriteWins: COLUMN } or a function');
     }
     const predict = withMissWarnings((tx) => local?.(tx, params));
-    const write: Write = { local: predict, conflict, edits: [] };
+    const write: Write = { local: predict, conflict, group: group?.(params), edits: [] };
     const result =
       typeof mutation === "function"
         ? this.#enqueueCall(() => mutation(params), write)
-        : this.enqueue(mutation, jsonOf("params", params) ?? "{}", write);
+        : this.enqueue(mutation, encodeParams(mutation, params) ?? "{}", write);
     // A merge function takes the place of replaying, and needs the row that the user saw.
     if (typeof conflict === "function") write.local = undefined;
     return result;
@@ -125,9 +118,13 @@ export abstract class Mutations {
       // From now on any frame may include this write, and running `local` again would double it.
       write.local = undefined;
       try {
+        if (write.error) throw write.error;
         return await send(signal, release);
       } catch (error) {
         records.writes.delete(write);
+        for (const later of records.writes) {
+          if (write.group && later.group === write.group) later.error = error;
+        }
         throw error;
       } finally {
         release();

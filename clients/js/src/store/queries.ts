@@ -12,7 +12,7 @@ import type { List } from "./draft.js";
 import type { GroupMember, QueryGroup, Update } from "./group.js";
 import type { QueryState } from "./observable.js";
 import type { Origin } from "./origins.js";
-import type { Host, Resource } from "./resource.js";
+import type { Host, Resource, Shape } from "./resource.js";
 import { RowList } from "./row-list.js";
 import { equal, NO_ROWS, patchList, type Row, reuse, snapshotRows } from "./rows.js";
 
@@ -21,17 +21,10 @@ export const RELOAD_MS = 1_000;
 /** Connections in a row that can fail while a query awaits its snapshot. Then the query fails. */
 const SNAPSHOT_TRIES = 5;
 
-/** Marks server-rendered rows as stale, with the cause, while the connection fails. */
+/** Marks rows from the backend as stale, with the cause, while the connection fails. */
 export function withOutage<S extends QueryState>(state: S, { lastError }: Host["link"]): S {
   if (!lastError || !["ready", "stale"].includes(state.status)) return state;
   return { ...state, status: "stale", error: state.error ?? lastError };
-}
-
-/** The form in which a page sees the rows of a backend's live query. */
-export interface Shape {
-  /** Converts a row that the server has sent. It throws a `TidingsError` where the ORM would fail. */
-  decode(row: Row): Row;
-  readonly origins: readonly Origin[];
 }
 
 /** One query with its parameters. */
@@ -88,7 +81,7 @@ export class Query implements Resource<QueryState>, GroupMember {
     return {
       status: this.#decodeError ? "failed" : this.#status,
       rows: this.#host.records.rows(this.list),
-      error: this.#decodeError ?? this.#error ?? pendingError,
+      error: this.#decodeError ?? pendingError ?? this.#error,
       lagging: !!this.list.lagging,
     };
   }
@@ -222,6 +215,7 @@ export class Query implements Resource<QueryState>, GroupMember {
     const rows = RowList.from(snapshotRows(body));
     this.#receive(rows.mapChanged(this.#rows, this.#rows, keepEqual), cursor, body);
     this.#decoded = NO_ROWS;
+    this.#host.backend?.prepare(this, body);
     this.list.origins = this.shape?.origins ?? (body.origins as Origin[] | undefined);
     // Computed rows are private to their list, even among results of the same query.
     const type = String(body.type);

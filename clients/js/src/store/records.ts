@@ -20,6 +20,9 @@ export interface Write {
   local?: Local | undefined;
   conflict?: Conflict | undefined;
   edits: Edit[];
+  group?: string | undefined;
+  /** Why an earlier write of its group has failed. */
+  error?: unknown;
   /** Set by the response: lists at or after this position include the write. */
   seq?: number;
   /** True for the page's own function. It returns no records, so one-off results are read again. */

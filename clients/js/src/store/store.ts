@@ -9,7 +9,7 @@ import { fieldsOf } from "../connection/frames.js";
 import { checked, jsonOf } from "../connection/limits.js";
 import { type Link, links } from "../connection/link.js";
 import type { EventNotice } from "../connection/notice.js";
-import { ofChannel, ofQuery, type Params } from "../connection/scope.js";
+import { ofChannel, type Params } from "../connection/scope.js";
 import type { TokenSource } from "../connection/token.js";
 import { channelModule } from "./bindings/channel-module.js";
 import { type Internals, internals } from "./bindings/internals.js";
@@ -24,12 +24,19 @@ import { type ChannelState, PENDING_CHANNEL } from "./channel-state.js";
 import { QueryGroup } from "./group.js";
 import { liveModule } from "./live/module.js";
 import { isLiveQuery, type LiveQuery, type LiveQueryOptions } from "./live/query.js";
-import type { FunctionResult, MutationOptions, MutationResult, Mutations } from "./mutations.js";
+import type { FunctionResult, MutationResult, Mutations } from "./mutations.js";
 import type { Observable, QueryResult } from "./observable.js";
 import { Query, withOutage } from "./queries.js";
 import { Records } from "./records.js";
-import { type ChannelRef, type MutationRef, nameOf, type QueryRef } from "./refs.js";
-import type { Host, Resource } from "./resource.js";
+import {
+  type ChannelRef,
+  isBackend,
+  type MutationRef,
+  nameOf,
+  type QueryRef,
+  scopeOf,
+} from "./refs.js";
+import type { Backend, Host, MutationOptions, Resource } from "./resource.js";
 import { idOf, type Key, type Row, reuse } from "./rows.js";
 
 export interface QueryOptions {
@@ -114,7 +121,8 @@ export class Store {
   constructor(link: Link, loaders: Loaders, createMutations: (host: Host) => Mutations) {
     links.set(this, link);
     this.#loaders = loaders;
-    this.#host = { link, records: new Records(), commit: () => this.#commit() };
+    const backend = link.router as Backend | undefined;
+    this.#host = { link, backend, records: new Records(), commit: () => this.#commit() };
     this.#group = new QueryGroup(this.#host);
     this.#mutations = createMutations(this.#host);
     this.#internals = {
@@ -151,7 +159,7 @@ export class Store {
     query: PreloadedQuery<R>,
     options?: PreloadedQueryOptions,
   ): Observable<QueryResult<R>>;
-  /** The result of a declared query. */
+  /** The result of a query of the backend, or of a declared one. */
   query<R = Row, P = object>(
     query: string | QueryRef<P, R>,
     params?: NoInfer<P>,
@@ -250,12 +258,12 @@ export class Store {
     params: NoInfer<P>,
     options?: MutationOptions<P>,
   ): Promise<FunctionResult<T>>;
-  /** Runs a declared mutation after all earlier ones. Resolves when it has committed. */
-  mutate<P = Row>(
-    mutation: string | MutationRef<P>,
+  /** Runs a named mutation after all earlier ones. Resolves when it has committed. */
+  mutate<P = Row, T = unknown>(
+    mutation: string | MutationRef<P, T>,
     params?: NoInfer<P>,
     options?: MutationOptions<P>,
-  ): Promise<MutationResult>;
+  ): Promise<MutationResult<T>>;
   mutate<P>(
     mutation: string | MutationRef<P> | ((params: P) => unknown),
     params?: P,
@@ -333,12 +341,12 @@ export class Store {
     params?: object,
     { live = true, enabled = true, grouped, limitParam }: QueryOptions = {},
   ): Observable<QueryResult> {
-    const { link } = this.#host;
+    const { link, backend } = this.#host;
     const preloaded = isPreloaded(query) ? query : undefined;
     const name = nameOf(query as QueryRef);
-    const scope = preloaded?.scope ?? ofQuery(name, { ...params });
+    const scope = preloaded?.scope ?? scopeOf(name, { ...params });
     const id = [scope, live, enabled, grouped].join();
-    const family = limitParam && ofQuery(name, { ...params, [limitParam]: null });
+    const family = limitParam && scopeOf(name, { ...params, [limitParam]: null });
     const previous = () =>
       [...this.#leases.values()].findLast((lease) => family && lease.family === family)?.resource as
         | Query
@@ -347,7 +355,7 @@ export class Store {
     const refetch = () => current()?.load();
     const initial: QueryResult = {
       status: preloaded ? "ready" : "pending",
-      rows: preloaded?.rows.map(({ row }) => row) ?? [],
+      rows: preloaded ? (backend?.rowsOf(preloaded) ?? preloaded.rows.map(({ row }) => row)) : [],
       error: undefined,
       lagging: !!preloaded?.lagging,
       refetch,
@@ -363,7 +371,7 @@ export class Store {
       const own = current()?.state() ?? { status: "pending", rows: previous()?.state().rows ?? [] };
       if (preloaded && own.status !== "pending") this.#superseded.add(preloaded);
       const state = usable() ? initial : { ...initial, ...own };
-      return preloaded ? withOutage(state, link) : state;
+      return preloaded || (live && isBackend(scope)) ? withOutage(state, link) : state;
     };
     const create = () => {
       const host =

@@ -31,6 +31,14 @@ export class LossyProxy {
     this.#hasLost = false;
   }
 
+  /** Treats a message that does not cross the proxy like one that does. */
+  async pass(direction) {
+    if (this.#losing !== direction) return;
+    this.#hasLost = true;
+    await until(() => !this.#losing, "the proxy is restored");
+    throw new TypeError("the connection was closed");
+  }
+
   untilLost() {
     return until(() => this.#hasLost, `the proxy loses ${this.#losing}`);
   }

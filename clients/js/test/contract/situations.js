@@ -309,7 +309,8 @@ export function subscription(subject) {
     }),
     credentialExpires: {
       ...credentialCells(subject, whenRenewed, whenLost),
-      ...(subject.transports && { "cookie late": withExpiry(true, "lost", whenRenewedLate) }),
+      ...(subject.transports &&
+        !subject.needsToken && { "cookie late": withExpiry(true, "lost", whenRenewedLate) }),
     },
     async secondWorker(trial) {
       const other = await subject.subscribe(subject.connect(trial), trial);

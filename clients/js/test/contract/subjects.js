@@ -205,7 +205,7 @@ export const preloadQuery = {
 };
 
 /** The statement belongs to the backend's code, so its result keeps its columns. */
-const postedRows = {
+export const postedRows = {
   source: notes,
   checkDeployed: (rows) => assert.deepEqual(Object.keys(rows[0]), ["id", "text"]),
 };
@@ -222,13 +222,18 @@ export const liveStatement = {
 };
 
 /** A subscription's view has `items`, and the `failure` that has ended it. */
-async function viewOf(observable, items = () => observable.get().rows) {
+export async function viewOf(observable, items = () => observable.get().rows) {
   await untilReady(observable);
   const failure = () => FAILED.includes(observable.get().status) && observable.get().error;
   return { items, failure, isReady: () => READY.includes(observable.get().status) };
 }
 
-const inStore = (kind, rest, subscribe) => ({ ...kind, ...rest, holdsItems: true, subscribe });
+export const inStore = (kind, rest, subscribe) => ({
+  ...kind,
+  ...rest,
+  holdsItems: true,
+  subscribe,
+});
 
 export const query = (kind) => inStore(kind, declaredRows, (store) => viewOf(store.query("notes")));
 

@@ -100,16 +100,44 @@ function otherCalls(db, isPostgres) {
   ];
 }
 
-/** These preview features move `distinct` into the SQL, and rename its columns. */
+/** These preview features move `distinct` and relations into the SQL, and rename its columns. */
 function previewCalls(database) {
   if (!database.isPostgres) return [];
   const db = connect(database, ["nativeDistinct", "relationJoins"]);
   database.cleanups.push(() => db.$disconnect());
   const orderBy = [{ authorId: "asc" }, { id: "asc" }];
+  const select = { due: true, authorId: true, author: { select: { name: true, _count: true } } };
   const withClient = (query) => Object.assign(query, { db });
   return [
     () => withClient(db.issue.findMany({ distinct: "authorId", orderBy })),
     () => withClient(db.user.findMany({ include: { _count: true }, orderBy: { id: "asc" } })),
+    () => withClient(db.issue.findMany({ include: { author: true }, orderBy })),
+    () =>
+      withClient(
+        db.user.findMany({
+          include: { issues: { orderBy, omit: { price: false } }, _count: true },
+          orderBy: { id: "asc" },
+        }),
+      ),
+    () =>
+      withClient(
+        db.user.findFirst({
+          select: { name: true, issues: { where: { votes: { gt: 0 } }, orderBy, take: 2, select } },
+          orderBy: { id: "asc" },
+        }),
+      ),
+  ];
+}
+
+function previewRefusals(database) {
+  if (!database.isPostgres) return [];
+  const db = connect(database, ["relationJoins"]);
+  database.cleanups.push(() => db.$disconnect());
+  const including = (issues) => Object.assign(db.user.findMany({ include: { issues } }), { db });
+  return [
+    [including({ select: { title: true, author: true } }), /also reads `authorId`/],
+    [including({ take: -1 }), /finishes the relation `issues`/],
+    [including({ cursor: { id: 1 } }), /finishes the relation `issues`/],
   ];
 }
 
@@ -169,7 +197,11 @@ export function prismaSuite(database) {
     },
     stale: [() => db.$extends({ query: { user: { findMany } } }).user.findMany()],
     refused: [
-      [db.issue.findMany({ include: { author: true } }), /the relation `author`.*live endpoint/],
+      [
+        db.issue.findMany({ include: { author: true } }),
+        database.isPostgres ? /`author`.*"relationJoins"/ : /`author`.*live endpoint/,
+      ],
+      ...previewRefusals(database),
       [db.issue.findMany({ distinct: "title" }), /`distinct`/],
       [db.issue.findUnique({ where: { id: 1 } }).author(), /the relation `author`/],
       [db.issue.findFirst({ cursor: { id: -1 }, orderBy: { votes: "asc" } }), /`cursor`/],

@@ -7,7 +7,10 @@
 //!    calls the action.
 //! 4. `publish` sends the events. If the server dies first, the `outbox` does.
 //! 5. `service` responds with a cursor that includes the write.
+//!
+//! A `backend` runs its mutations itself, and leaves only the last two steps to us.
 
+mod backend;
 mod call;
 mod claims;
 mod events;

@@ -20,6 +20,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 use wire::ChannelScope;
 
+use crate::backend::{self, BackendEntry};
 use crate::events::{Events, REPUBLISH_TIME, prepare};
 
 const FORMAT: u32 = 1;
@@ -57,6 +58,8 @@ pub(crate) struct Outbox {
     entries: Arc<Mutex<HashMap<String, Progress>>>,
     /// True if the database may have an entry that nobody is working on.
     needs_scan: Arc<AtomicBool>,
+    /// Held during a scan, so that entries are published in their order.
+    scanning: Arc<tokio::sync::Mutex<()>>,
 }
 
 /// A request's entry. Unless it is finished, a scan recovers it after it is dropped.
@@ -134,18 +137,37 @@ impl Outbox {
         }
     }
 
-    /// Publishes the entries that nobody is working on, or reports them as gaps.
-    async fn recover(
+    /// Publishes the entries that nobody is working on, or reports them as gaps. Returns a warning
+    /// for each invalid event of a backend.
+    pub(crate) async fn recover(
         &self,
         database: &dyn Database,
         channels: &ChannelSource,
-    ) -> Result<(), Error> {
+    ) -> Result<Vec<String>, Error> {
+        let _turn = self.scanning.lock().await;
+        let mut warnings = Vec::new();
         self.needs_scan.store(false, Ordering::Relaxed);
         let Ok(mutations) = database.mutations() else {
-            return Ok(());
+            return Ok(warnings);
         };
         let payloads = mutations.outbox().await;
         for payload in payloads.inspect_err(|_| self.needs_scan.store(true, Ordering::Relaxed))? {
+            if let Ok(
+                entry @ BackendEntry {
+                    format: backend::FORMAT,
+                    ..
+                },
+            ) = serde_json::from_str(&payload)
+            {
+                self.needs_scan.store(true, Ordering::Relaxed);
+                if !lock(&self.entries).contains_key(&entry.id)
+                    && let Ok(own_warnings) = entry.publish(channels).await
+                {
+                    warnings.extend(own_warnings);
+                    lock(&self.entries).insert(entry.id, Progress::Finished);
+                }
+                continue;
+            }
             let Ok(entry @ Entry { format: FORMAT, .. }) = serde_json::from_str(&payload) else {
                 continue;
             };
@@ -155,7 +177,7 @@ impl Outbox {
                 lock(&self.entries).insert(entry.id, Progress::Finished);
             }
         }
-        Ok(())
+        Ok(warnings)
     }
 }
 

@@ -29,16 +29,27 @@ impl Mutator {
         Self(Shared::new(rows.core(), registry))
     }
 
-    /// Publishes the events of interrupted mutations, once any mutation has events. Never returns.
+    /// Publishes the events of interrupted mutations, once any can have events. Never returns.
     pub async fn recover_events(self, channels: ChannelSource) {
         let publishes = |config: &Config| {
-            config
-                .mutations
-                .values()
-                .any(|spec| !spec.publish.is_empty())
+            let mut declared = config.mutations.values();
+            !config.live_tables.is_empty() || declared.any(|spec| !spec.publish.is_empty())
         };
         drop(self.0.core.watch_config().wait_for(publishes).await);
         self.0.outbox.run(&self.0.core, &channels).await;
+    }
+
+    /// Publishes the events that a backend has just committed. Returns what its log should say.
+    pub async fn publish_committed(&self, channels: Option<&ChannelSource>) -> Vec<String> {
+        let Some(channels) = channels else {
+            return vec!["cannot publish events: no channel is declared".to_owned()];
+        };
+        let _awake = self.0.core.wake().await;
+        let database = self.0.core.database();
+        let recovered = self.0.outbox.recover(database, channels).await;
+        // Otherwise they could fill the next scan.
+        self.0.outbox.clear_finished(database).await;
+        recovered.unwrap_or_else(|error| vec![format!("cannot publish events yet: {error}")])
     }
 
     /// Deletes the finished entries of the outbox. Call it before [`Rows::close`].

@@ -33,7 +33,7 @@ const CLAIMS_SETTING: &str = "request.jwt.claims";
 const DATE_STYLE: &str = "datestyle";
 
 /// The state of the connection on which the application would have run the statement.
-#[derive(Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
 #[schemars(rename = "LiveConnection")]
 pub(super) struct Connection {
     /// Identifies the database. A statement for another one is refused.

@@ -15,6 +15,8 @@ use crate::statement::Statement;
 
 /// The format of new handles. Each earlier one has a subset of its members.
 const FORMAT: u8 = 3;
+/// The format of those with a gate. A server that would ignore the gate cannot open them.
+const GATED_FORMAT: u8 = 4;
 
 /// With its prefix, a handle fits the longest scope that a WebSocket accepts.
 pub(crate) const HANDLE_LEN_MAX: usize = 16_000;
@@ -48,6 +50,9 @@ pub(crate) struct Grant {
     /// What the console calls the statement.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) name: Option<String>,
+    /// The handle of the statement that must have a row. Since format 4.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) gate: Option<String>,
 }
 
 impl Grant {
@@ -96,14 +101,15 @@ impl HandleKey {
             deflate(&PackedList::from(grant.params[index].take()), &mut contents);
         }
         contents.extend(to_json(&grant));
-        self.encrypt(contents)
+        let format = grant.gate.map_or(FORMAT, |_| GATED_FORMAT);
+        self.encrypt(format, contents)
     }
 
     /// Returns `None` unless this key has sealed exactly this text.
     pub(crate) fn open(&self, handle: &str) -> Option<(Statement, Grant)> {
         let mut bytes = URL_SAFE_NO_PAD.decode(handle).ok()?;
         let (&mut format, rest) = bytes.split_first_mut()?;
-        if !(1..=FORMAT).contains(&format) {
+        if !(1..=GATED_FORMAT).contains(&format) {
             return None;
         }
         let (nonce, sealed) = rest.split_first_chunk_mut::<NONCE_LEN>()?;
@@ -122,17 +128,17 @@ impl HandleKey {
         Some((statement, grant))
     }
 
-    fn encrypt(&self, mut contents: Vec<u8>) -> String {
+    fn encrypt(&self, format: u8, mut contents: Vec<u8>) -> String {
         let mut nonce = [0; NONCE_LEN];
         getrandom::fill(&mut nonce).expect("the system provides random numbers");
         self.cipher
             .seal_in_place_append_tag(
                 Nonce::assume_unique_for_key(nonce),
-                Aad::from([FORMAT]),
+                Aad::from([format]),
                 &mut contents,
             )
             .expect("a request is far below the cipher's limit");
-        URL_SAFE_NO_PAD.encode([&[FORMAT][..], &nonce, &contents].concat())
+        URL_SAFE_NO_PAD.encode([&[format][..], &nonce, &contents].concat())
     }
 
     /// For the fuzzer: opens `input` as a handle, and as the contents of a valid one.
@@ -140,7 +146,7 @@ impl HandleKey {
     pub fn fuzz(&self, input: &[u8]) {
         assert_eq!(self.open(&String::from_utf8_lossy(input)), None);
         assert_eq!(self.open(&URL_SAFE_NO_PAD.encode(input)), None);
-        if let Some((statement, grant)) = self.open(&self.encrypt(input.to_vec())) {
+        if let Some((statement, grant)) = self.open(&self.encrypt(FORMAT, input.to_vec())) {
             let reopened = self.open(&self.seal(&statement, &grant));
             assert_eq!(reopened.map(|(statement, _)| statement), Some(statement));
         }
@@ -162,6 +168,7 @@ mod tests {
     const FORMAT_1: &str = include_str!("../testdata/handle-1.txt");
     const FORMAT_2: &str = include_str!("../testdata/handle-2.txt");
     const FORMAT_3: &str = include_str!("../testdata/handle-3.txt");
+    const FORMAT_4: &str = include_str!("../testdata/handle-4.txt");
     const WITH_CONNECTION: &str = include_str!("../testdata/handle-2-connection.txt");
 
     fn contents() -> (Statement, Grant) {
@@ -194,6 +201,7 @@ mod tests {
             expires: 1_800_000_000,
             issuer: Some(ContentHash::of(b"token").hex()),
             name: None,
+            gate: None,
         };
         (statement, grant)
     }
@@ -248,6 +256,15 @@ mod tests {
         let ids = Vec::from_iter(1..=5_000);
         assert_eq!(json!(grant.params), json!([ids, ["a", "b"], 1]));
         assert_eq!(grant.name.as_deref(), Some("GET /tasks"));
+    }
+
+    #[test]
+    fn the_fourth_format_has_a_gate() {
+        let key = HandleKey::new(&Secret::new(SECRET));
+        let (_, grant) = key.open(FORMAT_4.trim()).unwrap();
+        let (gate, gate_grant) = key.open(&grant.gate.unwrap()).unwrap();
+        assert!(gate.sql.contains("from members where user_id = ?"));
+        assert_eq!(gate_grant.params, [json!(7)]);
     }
 
     proptest! {

@@ -14,7 +14,8 @@
 //! 2. `form` reduces it to a `statement` that others can share, and `clock` finds times that move.
 //! 3. `plan` has [`rows`] plan that statement, and checks it against `[live]`.
 //! 4. `handle` seals the statement, its values and who may subscribe.
-//! 5. `subscribe` opens the handle for a page, and ends the subscription when it expires.
+//! 5. `subscribe` opens the handle for a page, and ends the subscription when it expires, or when
+//!    its `gate` closes.
 //!
 //! `recorded` plans the statements of the crate `recordings` in the same way.
 
@@ -23,6 +24,7 @@ mod clock;
 mod compared_settings;
 mod connection;
 mod form;
+mod gate;
 mod handle;
 mod packing;
 mod plan;

@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use auth::Caller;
 use bytes::Bytes;
+use futures_util::future::OptionFuture;
 use jiff::Timestamp;
-use matcher::write_json;
+use matcher::{OutputGuard, write_json};
 use mutex::lock;
 use rows::config::{interval, one_or_many};
 use rows::{Core, QueryResult, Rows, planning, type_name};
@@ -14,10 +15,11 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json, json};
 use source::{Access, Code, Fault, Principal};
-use sql::{Form, MovingBounds, ParamClass};
+use sql::{Form, MovingBounds, ParamClass, QueryPlan, gate_sql};
 
 use crate::connection::Connection;
 use crate::form::Filled;
+use crate::gate::{self, GateRequest};
 use crate::handle::{self, Grant, HANDLE_LEN_MAX, HandleKey};
 use crate::statement::Statement;
 use crate::{clock, plan};
@@ -29,7 +31,7 @@ const TTL_MOVING_S: u32 = 60;
 const NAME_LEN_MAX: usize = 200;
 
 /// A statement that a backend has authorised for a user.
-#[derive(Debug, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct LiveRequest {
     /// One SELECT, with the placeholders `$1` on Postgres and `?` on SQLite.
@@ -37,6 +39,8 @@ pub struct LiveRequest {
     /// Their values.
     #[serde(default)]
     params: Vec<Json>,
+    /// The handle delivers rows only while this has one. Users with different gates share a result.
+    gate: Option<GateRequest>,
     /// What the console calls the statement, such as the route that posts it.
     name: Option<String>,
     /// The `claims.sub` of the only user who can subscribe.
@@ -68,7 +72,7 @@ pub struct LiveRequest {
     claims: Option<Map<String, Json>>,
 }
 
-#[derive(Debug, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(
     untagged,
     expecting = "`user`, `tenant` and the elements of `key` must be strings or integers"
@@ -107,6 +111,19 @@ struct LiveColumn {
     /// In Postgres, its base type or element type, such as `int4`.
     db_type: Option<String>,
     nullable: bool,
+}
+
+impl LiveColumn {
+    fn all(plan: &QueryPlan) -> Vec<Self> {
+        let mut db_types = plan.column_types.iter().cloned();
+        let columns = plan.columns.iter().map(|column| Self {
+            name: column.name.clone(),
+            r#type: type_name(column.kind),
+            db_type: db_types.next(),
+            nullable: column.is_nullable,
+        });
+        columns.collect()
+    }
 }
 
 impl LiveHandle {
@@ -178,52 +195,65 @@ impl PostedQueries {
         // Rounded up, so that it lasts for at least `ttl_s`.
         let expires = |ttl_s: u32| access.now.as_second() + 1 + i64::from(ttl_s);
         let issuer = issuer.map(|hash| hash.hex());
-        let (statement, mut grant, filled, warnings) = self
-            .plan_request(request, expires(ttl_s), issuer, access.now)
-            .await
-            .map_err(suggest_live_endpoint)?;
-        if !is_fixed && clock::has_moving_time(&mut lock(&self.moving_bounds), &filled, access.now)
-        {
+        let secret = handle::secrets(&self.core().config())?.swap_remove(0);
+        let key = HandleKey::new(&secret);
+        let plan = |request| self.plan_request(request, expires(ttl_s), issuer.clone(), access.now);
+        let gate = request.to_gate(self.core())?.map(plan);
+        let gate = OptionFuture::from(gate).await.transpose();
+        let gate = gate.map_err(|fault| fault.within("gate"))?;
+        let (statement, mut grant, filled, mut warnings) =
+            plan(request).await.map_err(suggest_live_endpoint)?;
+        let mut id_parts = id_parts(&filled.params, &grant);
+        let is_moving =
+            |filled| clock::has_moving_time(&mut lock(&self.moving_bounds), filled, access.now);
+        if !is_fixed && (is_moving(&filled) || gate.iter().any(|gate| is_moving(&gate.2))) {
             ttl_s = ttl_s.min(TTL_MOVING_S);
             grant.expires = expires(ttl_s);
         }
-        let secret = handle::secrets(&self.core().config())?.swap_remove(0);
-        let handle = seal(&HandleKey::new(&secret), &statement, &grant, &filled)?;
-        let acquired = filled.acquire(self.core(), &grant, principal.account())?;
-        let output = match self.core().current(acquired).await {
-            Ok(output) => output,
-            // If a literal is invalid, or a migration has outdated the plan, this gives the reason.
-            Err(fault) if fault.code == Code::QueryFailed => {
-                let is_too_long = Form::is_too_long(&statement.sql, self.core().dialect()?);
-                let own = (!is_too_long).then(|| statement.into());
-                plan::planned(self.core(), own.unwrap_or(filled.planned.statement)).await?;
-                return Err(fault);
-            }
-            Err(fault) => return Err(fault),
-        };
+        if let Some((statement, own, filled, own_warnings)) = &gate {
+            gate::require(self.core(), filled, own, principal.account()).await?;
+            grant.gate = Some(seal(&key, statement, own, filled)?);
+            id_parts.push(json!([filled.planned.query.name, filled.params]).to_string());
+            warnings.extend_from_slice(own_warnings);
+        }
+        let handle = seal(&key, &statement, &grant, &filled)?;
+        let output = self.read(statement, &filled, &grant, principal).await?;
         let query = output.query();
-        let mut db_types = query.plan.column_types.iter().cloned();
-        let columns = query.plan.columns.iter().map(|column| LiveColumn {
-            name: column.name.clone(),
-            r#type: type_name(column.kind),
-            db_type: db_types.next(),
-            nullable: column.is_nullable,
-        });
         let handle = LiveHandle {
             handle,
-            id: secret
-                .digests()
-                .digest(&query.name, &id_parts(&filled.params, &grant)),
+            id: secret.digests().digest(&query.name, &id_parts),
             expires_at: Timestamp::from_second(grant.expires)
                 .unwrap_or(Timestamp::MAX)
                 .to_string(),
             ttl_s,
-            columns: columns.collect(),
+            columns: LiveColumn::all(&query.plan),
             database: self.core().database().name().to_owned(),
             time_zone: self.core().database().time_zone(),
             warnings,
         };
         Ok((handle, output.into()))
+    }
+
+    /// Returns the result, once it includes every earlier commit.
+    async fn read(
+        &self,
+        statement: Statement,
+        filled: &Filled,
+        grant: &Grant,
+        principal: &Principal,
+    ) -> Result<OutputGuard, Fault> {
+        let acquired = filled.acquire(self.core(), grant, principal.account())?;
+        match self.core().current(acquired).await {
+            // If a literal is invalid, or a migration has outdated the plan, this gives the reason.
+            Err(fault) if fault.code == Code::QueryFailed => {
+                let is_too_long = Form::is_too_long(&statement.sql, self.core().dialect()?);
+                let own = (!is_too_long).then(|| statement.into());
+                let own = own.unwrap_or_else(|| filled.planned.statement.clone());
+                plan::planned(self.core(), own).await?;
+                Err(fault)
+            }
+            outcome => outcome,
+        }
     }
 
     /// Returns the request's statement, what its handle grants, its plan, and any warnings.
@@ -318,6 +348,23 @@ fn id_parts(params: &[Json], grant: &Grant) -> Vec<String> {
 }
 
 impl LiveRequest {
+    /// The request that plans its gate, if it has one, for the same connection and user.
+    fn to_gate(&self, core: &Core) -> Result<Option<Self>, Fault> {
+        let Some(gate) = &self.gate else {
+            return Ok(None);
+        };
+        let sql = gate_sql(&gate.sql, core.dialect()?)
+            .map_err(|detail| Fault::detailed(Code::BadBody, detail).within("gate"))?;
+        Ok(Some(Self {
+            sql,
+            params: gate.params.clone(),
+            gate: None,
+            key: None,
+            name: self.name.as_ref().map(|name| format!("{name} (gate)")),
+            ..self.clone()
+        }))
+    }
+
     /// Separates what is planned once from what differs for each handle.
     fn split(self, expires: i64, issuer: Option<String>) -> (Statement, Grant) {
         let user = self.user.map(String::from);
@@ -349,6 +396,7 @@ impl LiveRequest {
             expires,
             issuer,
             name: self.name,
+            gate: None,
         };
         (statement, grant)
     }

@@ -4,17 +4,17 @@ use std::sync::Arc;
 
 use auth::{Caller, Claims, Identity};
 use feed::{Outlet, Token};
-use rows::{QuerySubscription, Rows, only_scope};
+use rows::{Permissions, QuerySubscription, Rows, only_scope};
 use source::{
     Access, Batch, Client, Code, Decision, Fault, Opened, Principal, ReadStatus, Reader, Recheck,
     Replacement, ShareKey, Since, Source, SourceStatus, SubscribeOptions, Subscription,
 };
 use wire::{ContentHash, Cursor};
 
-use crate::form;
 use crate::handle::{self, Grant, HANDLE_LEN_MAX, HandleKey};
 use crate::post::PostedQueries;
 use crate::statement::Statement;
+use crate::{form, gate};
 
 /// The start of a handle's scope.
 pub const PREFIX: &str = "live:";
@@ -66,6 +66,13 @@ fn parse(scope: &str) -> Result<&str, Fault> {
     ))
 }
 
+fn decrypt(rows: &Rows, handle: &str) -> Result<(Statement, Grant), Code> {
+    let secrets = handle::secrets(&rows.core().config()).map_err(|_| Code::NotPermitted)?;
+    let mut keys = secrets.iter().map(HandleKey::new);
+    keys.find_map(|key| key.open(handle))
+        .ok_or(Code::HandleExpired)
+}
+
 /// Decrypts a scope's handle, and checks that the caller can use it now.
 fn open(
     rows: &Rows,
@@ -73,12 +80,7 @@ fn open(
     claims: &Claims,
     access: &Access,
 ) -> Result<(Statement, Grant, Validity), Fault> {
-    let handle = parse(scope)?;
-    let secrets = handle::secrets(&rows.core().config()).map_err(|_| Code::NotPermitted)?;
-    let (statement, grant) = secrets
-        .iter()
-        .find_map(|secret| HandleKey::new(secret).open(handle))
-        .ok_or(Code::HandleExpired)?;
+    let (statement, grant) = decrypt(rows, parse(scope)?)?;
     let issuer = grant
         .issuer
         .as_deref()
@@ -105,17 +107,24 @@ fn authorize(
     let rows = rows.clone();
     let scope = scope.into();
     Ok(Box::pin(async move {
-        let result = async {
-            let filled = form::planned(rows.core(), &statement, &grant.params).await?;
-            rows.core()
-                .current(filled.acquire(rows.core(), &grant, caller)?)
-                .await
+        let core = rows.core();
+        let results = async {
+            let mut verdict = None;
+            if let Some(handle) = &grant.gate {
+                let (statement, grant) = decrypt(&rows, handle)?;
+                let filled = form::planned(core, &statement, &grant.params).await?;
+                verdict = Some(gate::require(core, &filled, &grant, caller.clone()).await?);
+            }
+            let filled = form::planned(core, &statement, &grant.params).await?;
+            let output = core.current(filled.acquire(core, &grant, caller)?).await?;
+            Ok((output, Permissions::of_gate(core, verdict)))
         };
-        let output = result.await.map_err(for_page)?;
+        let (output, permissions) = results.await.map_err(for_page)?;
         let inner = QuerySubscription::new(rows, scope, output, permits);
         Ok(Arc::new(HandleSubscription {
             inner,
             validity,
+            permissions,
             audience: grant.audience(),
         }) as _)
     }))
@@ -179,13 +188,14 @@ impl Validity {
 struct HandleSubscription {
     inner: QuerySubscription,
     validity: Validity,
+    permissions: Permissions,
     audience: Identity,
 }
 
 impl HandleSubscription {
-    fn guard(&self, inner: Box<dyn Reader>) -> Box<dyn Reader> {
+    fn guard(&self, inner: Box<dyn Reader>, outlet: &Arc<Outlet>) -> Box<dyn Reader> {
         Box::new(HandleReader {
-            inner,
+            inner: self.permissions.guard(inner, outlet),
             validity: self.validity.clone(),
         })
     }
@@ -198,15 +208,16 @@ impl Subscription for HandleSubscription {
 
     fn open(&self, since: &Since, outlet: &Arc<Outlet>) -> Opened {
         let (reader, start) = self.inner.open(since, outlet);
-        (self.guard(reader), start)
+        (self.guard(reader, outlet), start)
     }
 
     fn open_shared(&self, outlet: &Arc<Outlet>) -> Box<dyn Reader> {
-        self.guard(self.inner.open_shared(outlet))
+        self.guard(self.inner.open_shared(outlet), outlet)
     }
 
     fn reauthorize(&self, access: &Access) -> Recheck {
-        self.validity.check(access).into()
+        let gate = self.permissions.check().map(drop);
+        self.validity.check(access).and(gate).into()
     }
 
     fn change_principal(&self, principal: &Principal, _: &Access) -> Replacement {

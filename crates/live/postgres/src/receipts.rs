@@ -121,11 +121,19 @@ pub(crate) fn add_to_outbox(id: &str, payload: &str) -> Statement {
 }
 
 pub(crate) async fn outbox(pool: &Pool) -> Result<Vec<String>, Error> {
-    let retention = Value::Float(RECEIPT_RETENTION.as_secs_f64());
-    match pool.query(OUTBOX, &[retention]).await {
-        Err(failure) if is_missing(&failure) => Ok(Vec::new()),
-        rows => Ok(rows?.iter().map(|row| row.text(0).to_owned()).collect()),
+    // A backend creates the table with its first mutation. Until then, reading it logs an error.
+    let state = pool.query(STATE, &[]).await?.concat();
+    if !state.flag(0) {
+        return Ok(Vec::new());
     }
+    if !state.flag(2) {
+        let grants = grants(&quote(state.text(3))).join("; ");
+        let cause = format!("the outbox cannot be read; run: {grants}");
+        return Err(Error::Setup(cause));
+    }
+    let retention = Value::Float(RECEIPT_RETENTION.as_secs_f64());
+    let rows = pool.query(OUTBOX, &[retention]).await?;
+    Ok(rows.iter().map(|row| row.text(0).to_owned()).collect())
 }
 
 pub(crate) async fn clear_outbox(pool: &Pool, ids: &[String]) -> Result<(), Error> {

@@ -69,4 +69,5 @@ pub use stats::{QueryActivity, QueryStats};
 pub use stream::Stream;
 pub use subscribe::{QuerySubscription, only_scope};
 
+pub use self::channels::policy::Permissions;
 pub use self::channels::records::{RecordChannels, TopicRecords};

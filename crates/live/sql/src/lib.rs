@@ -47,6 +47,7 @@ mod planner;
 mod policy;
 mod polled;
 mod posted;
+mod posted_gate;
 mod predicate;
 mod query;
 mod recorded;
@@ -74,6 +75,7 @@ pub use parse::{find_table, names, statement_line};
 pub use planner::{Options, Planner, RECORDINGS_ONLY};
 pub use policy::CallerPolicy;
 pub use posted::{ParamClass, Posted, by_name};
+pub use posted_gate::gate_sql;
 pub use predicate::{Bindings, Predicate, Undecidable};
 pub use query::QueryPlan;
 pub use recorded::{

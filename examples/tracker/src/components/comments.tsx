@@ -1,23 +1,24 @@
 "use client";
 
-import { type LiveQuery, useMutation, useQuery } from "@tidings/client/react";
+import { type PreloadedQuery, useMutation, useQuery } from "@tidings/client/react";
 import { type SyntheticEvent, useState } from "react";
+import { api } from "@/api";
 import type { Comment } from "@/model";
-import { addComment } from "@/server/actions";
-import { commentsOf } from "@/server/queries";
 import { Avatar, Day } from "./icons";
 import { Unsaved } from "./notices";
 import { useTeam } from "./workspace";
 
-export function Comments({ issueId, query }: { issueId: number; query: LiveQuery<Comment> }) {
-  const { rows } = useQuery(query, { renew: () => commentsOf(issueId) });
-  const add = useMutation(addComment, { local: (tx, row) => tx.list(query).insert(row.id, row) });
+export function Comments({ issueId, first }: { issueId: number; first: PreloadedQuery<Comment> }) {
+  const { rows } = useQuery(first);
   const { me } = useTeam();
+  const add = useMutation(api.addComment, {
+    local: (tx, row) => tx.list(api.comments, { issueId }).insert(row.id, { ...row, author: me }),
+  });
   const [body, setBody] = useState("");
   const submit = (event: SyntheticEvent) => {
     event.preventDefault();
     setBody("");
-    const comment = { id: crypto.randomUUID(), issueId, body, author: me, createdAt: new Date() };
+    const comment = { id: crypto.randomUUID(), issueId, body, createdAt: new Date() };
     add.mutate(comment).catch(() => setBody((typed) => typed || body));
   };
   return (

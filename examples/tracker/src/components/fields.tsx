@@ -1,20 +1,13 @@
 /** The editable properties of an issue. Each is a native select, laid over its current value. */
 
-import { type LiveQuery, useMutation } from "@tidings/client/react";
 import type { ReactNode } from "react";
 import { type Issue, type IssueEdit, PRIORITIES, STATUSES, type Status } from "@/model";
-import { editIssue } from "@/server/actions";
 import { Avatar, PriorityIcon, StatusIcon } from "./icons";
 import { useTeam } from "./workspace";
 
 export interface FieldProps {
   issue: Issue;
   edit(changes: IssueEdit): void;
-}
-
-/** Shows an edit in `query` at once, and rolls it back if the Server Action throws. */
-export function useEditIssue(query: LiveQuery<Issue>) {
-  return useMutation(editIssue, { local: (tx, edit) => tx.list(query).update(edit.id, edit) });
 }
 
 export function StatusField({ issue, edit }: FieldProps) {

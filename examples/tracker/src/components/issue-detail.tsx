@@ -1,18 +1,17 @@
 "use client";
 
-import { type LiveQuery, useQuery } from "@tidings/client/react";
+import { type PreloadedQuery, useMutation, useQuery } from "@tidings/client/react";
 import { type ReactNode, useState } from "react";
+import { api } from "@/api";
 import type { Issue } from "@/model";
-import { addLabel, removeLabel } from "@/server/actions";
-import { issueById } from "@/server/queries";
-import { AssigneeField, type FieldProps, PriorityField, StatusField, useEditIssue } from "./fields";
+import { AssigneeField, type FieldProps, PriorityField, StatusField } from "./fields";
 import { Chip } from "./icons";
 import { Unavailable, Unsaved, Viewers } from "./notices";
 import { useTeam } from "./workspace";
 
-export function IssueDetail(props: { id: number; query: LiveQuery<Issue>; children: ReactNode }) {
-  const { rows, status, error } = useQuery(props.query, { renew: () => issueById(props.id) });
-  const edit = useEditIssue(props.query);
+export function IssueDetail(props: { first: PreloadedQuery<Issue>; children: ReactNode }) {
+  const { rows, status, error } = useQuery(props.first);
+  const edit = useMutation(api.editIssue);
   const [issue] = rows;
   if (status === "failed") return <Unavailable error={error} />;
   if (!issue) return status !== "pending" && <p className="empty">This issue does not exist.</p>;
@@ -65,14 +64,20 @@ function Title({ issue, edit }: FieldProps) {
 
 /** These writes are not optimistic: the live query shows them once they have committed. */
 function Labels({ issue }: { issue: Issue }) {
+  const setLabel = useMutation(api.setLabel);
   const buttons = useTeam().labels.map((label) => {
     const isSet = issue.labels.some((link) => link.label.id === label.id);
-    const toggle = () => (isSet ? removeLabel : addLabel)(issue.id, label.id);
+    const toggle = () => setLabel.mutate({ issueId: issue.id, labelId: label.id, isSet: !isSet });
     return (
-      <button key={label.id} type="submit" aria-pressed={isSet} formAction={toggle}>
+      <button key={label.id} type="button" aria-pressed={isSet} onClick={toggle}>
         <Chip label={label} />
       </button>
     );
   });
-  return <form className="label-toggles">{buttons}</form>;
+  return (
+    <div className="label-toggles">
+      {buttons}
+      {setLabel.error && <Unsaved />}
+    </div>
+  );
 }

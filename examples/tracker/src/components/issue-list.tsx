@@ -1,18 +1,17 @@
 "use client";
 
-import { type LiveQuery, usePages } from "@tidings/client/react";
+import { type PreloadedQuery, useMutation, usePages } from "@tidings/client/react";
 import Link from "next/link";
 import { memo, useEffect, useRef } from "react";
-import { type Filter, type Issue, PAGE_SIZE } from "@/model";
-import { issuePage } from "@/server/queries";
-import { AssigneeField, type FieldProps, PriorityField, StatusField, useEditIssue } from "./fields";
+import { api } from "@/api";
+import { type Issue, PAGE_SIZE } from "@/model";
+import { AssigneeField, type FieldProps, PriorityField, StatusField } from "./fields";
 import { Chip, Day, Icon } from "./icons";
 import { Unavailable, Unsaved, Viewers } from "./notices";
 
-export function IssueList({ filter, first }: { filter: Filter; first: LiveQuery<Issue> }) {
-  const load = issuePage.bind(null, filter);
-  const list = usePages(first, { by: ["id"], size: PAGE_SIZE, load, keepPrevious: true });
-  const edit = useEditIssue(first);
+export function IssueList({ first }: { first: PreloadedQuery<Issue> }) {
+  const list = usePages(first, { by: ["id"], size: PAGE_SIZE, keepPrevious: true });
+  const edit = useMutation(api.editIssue);
   if (list.status === "failed") return <Unavailable error={list.error} />;
   if (list.rows.length === 0) return <p className="empty">No issues match.</p>;
   return (

@@ -1,17 +1,16 @@
 "use client";
 
-import { type LiveQuery, useQuery } from "@tidings/client/react";
+import { type PreloadedQuery, useQuery } from "@tidings/client/react";
 import Link from "next/link";
 import { usePathname, useSearchParams } from "next/navigation";
 import type { ReactNode } from "react";
 import { STATUSES, type Status, titleOf } from "@/model";
-import { statusCounts } from "@/server/queries";
 import { signOut } from "@/server/session";
 import { Avatar, Brand, Icon, StatusIcon } from "./icons";
 import { useTeam } from "./workspace";
 
-export function Sidebar({ counts }: { counts: LiveQuery<{ status: Status; total: number }> }) {
-  const { rows } = useQuery(counts, { renew: statusCounts });
+export function Sidebar({ counts }: { counts: PreloadedQuery<{ status: Status; total: number }> }) {
+  const { rows } = useQuery(counts);
   const { me } = useTeam();
   const totalOf = (status: Status) => rows.find((row) => row.status === status)?.total;
   return (

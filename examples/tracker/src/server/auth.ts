@@ -10,15 +10,20 @@ import type { User } from "@/model";
 export const auth = betterAuth({
   database: drizzleAdapter(db, { provider: "sqlite" }),
   emailAndPassword: { enabled: true, disableSignUp: true },
-  // Tidings checks every user's session from one address.
-  rateLimit: { customRules: { "/get-session": false } },
   telemetry: { enabled: false },
   plugins: [nextCookies()],
 });
 
+export interface SignedIn extends User {
+  sessionId: string;
+}
+
+export async function userOf(headers: Headers): Promise<SignedIn | null> {
+  const found = await auth.api.getSession({ headers });
+  return found && { id: found.user.id, name: found.user.name, sessionId: found.session.id };
+}
+
 /** Returns the signed-in user, or redirects to the sign-in page. */
-export const requireUser = cache(async (): Promise<User> => {
-  const session = await auth.api.getSession({ headers: await headers() });
-  if (!session) redirect("/sign-in");
-  return { id: session.user.id, name: session.user.name };
-});
+export const requireUser = cache(
+  async () => (await userOf(await headers())) ?? redirect("/sign-in"),
+);

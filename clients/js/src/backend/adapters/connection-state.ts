@@ -82,7 +82,7 @@ export async function inspectSqlite(run: Run, sql: string): Promise<Inspection> 
 /** Returns true if `error` asks for settings that `state` lacks. The next inspection has them. */
 export function learnSettings(error: unknown, state: ConnectionState): boolean {
   const detail = String(Reflect.get(Object(error), "detail"));
-  const listed = /^`connection\.settings` lacks: ([\w$., ]+)$/.exec(detail)?.[1];
+  const listed = /^(?:gate: )?`connection\.settings` lacks: ([\w$., ]+)$/.exec(detail)?.[1];
   const names = listed?.split(", ") ?? [];
   for (const name of names) settingNames.add(name);
   return names.some((name) => state.settings?.[name] === undefined);

@@ -15,7 +15,15 @@ import {
 } from "./connection-state.js";
 import { mapOrigins } from "./origins.js";
 import { encodeParam, encodeSqliteValue } from "./params.js";
-import { type Column, type LiveOptions, ofUpdates, type Posted, post, refusal } from "./post.js";
+import {
+  type Column,
+  type Gate,
+  type GatedOptions,
+  ofUpdates,
+  type Posted,
+  post,
+  refusal,
+} from "./post.js";
 
 export interface Connection {
   readonly dialect: "postgres" | "sqlite";
@@ -29,10 +37,10 @@ export async function postFrom(
   connection: Connection,
   sql: string,
   params: readonly unknown[],
-  options: LiveOptions,
+  options: GatedOptions,
 ): Promise<Posted> {
   const isSqlite = connection.dialect === "sqlite";
-  const encoded = await (isSqlite ? sqliteParams : postgresParams)(connection, params);
+  const encoded = await encodeParams(connection, params);
   const run = (text: string): Promise<Row[]> => connection.run(text);
   for (;;) {
     const inspection = await (isSqlite ? inspectSqlite(run, sql) : inspectPostgres(run));
@@ -47,6 +55,21 @@ export async function postFrom(
     checkTimeZone(posted, inspection);
     return posted;
   }
+}
+
+/** `read` has the ORM run the statement. */
+export async function gateOf(
+  connection: Connection,
+  sql: string,
+  params: readonly unknown[],
+  read: () => PromiseLike<unknown>,
+): Promise<Gate> {
+  const hasRow = async () => [(await read()) ?? []].flat().length > 0;
+  return { sql, params: await encodeParams(connection, params), hasRow };
+}
+
+function encodeParams(connection: Connection, params: readonly unknown[]): Promise<string[]> {
+  return (connection.dialect === "sqlite" ? sqliteParams : postgresParams)(connection, params);
 }
 
 /** The server's refusals of a connection whose state it cannot reproduce. */

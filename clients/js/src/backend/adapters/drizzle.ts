@@ -7,9 +7,10 @@
 
 import type { Decoder } from "../../store/live/decoder.js";
 import type { LiveQuery } from "../../store/live/query.js";
-import type { Row } from "../../store/rows.js";
-import { type Connection, chain, postFrom, withMapping } from "./connection.js";
+import { type Connection, chain, gateOf, postFrom, withMapping } from "./connection.js";
 import * as drizzle1 from "./drizzle-1.js";
+import type { CodecConnection } from "./drizzle-codecs.js";
+import { type Connected, connectionOf, type Statement } from "./drizzle-connection.js";
 import {
   type Context,
   is,
@@ -19,24 +20,22 @@ import {
   valueDecoder,
 } from "./drizzle-values.js";
 import { fallBack } from "./fallback.js";
-import { type Column, type LiveOptions, type Posted, unsupported } from "./post.js";
+import {
+  type Column,
+  type Gate,
+  type LiveOptions,
+  type Posted,
+  unsupported,
+  type While,
+} from "./post.js";
+import { createSync } from "./sync/define.js";
+import { type DrizzleDatabase, type DrizzleTypes, drizzleOrm } from "./sync/drizzle.js";
+import type { RowOf, Sync, SyncOptions, User } from "./sync/types.js";
 
+export { Refusal } from "./sync/errors.js";
 export type { LiveOptions, LiveQuery };
 
-interface Statement {
-  sql: string;
-  params: unknown[];
-}
-
-interface Builder {
-  dialect: object;
-  session: {
-    prepareQuery(
-      query: Statement,
-      fields?: undefined,
-      method?: string,
-    ): { all(): Row[] | Promise<Row[] | undefined>; execute(): Promise<Row[]> };
-  };
+interface Builder extends Connected {
   toSQL(): Statement;
 }
 
@@ -64,6 +63,13 @@ interface Selected {
   selection: Selected[];
 }
 
+interface Compiled extends Statement {
+  connection: Connection;
+  /** Only in Drizzle 1.0, where it is the same object. */
+  connection1: CodecConnection | undefined;
+  relational: ReturnType<Relational["_toSQL"]> | undefined;
+}
+
 type Kinds = Record<string, Connection["dialect"]>;
 
 /** The classes of the queries that read, in Drizzle 0.x and in 1.0. */
@@ -80,26 +86,28 @@ const KINDS_1: Kinds = {
   SQLiteAsyncSelect: "sqlite",
 };
 
-type RowOf<Result> = Result extends readonly (infer R)[] ? R : NonNullable<Result>;
+type Query = DrizzleTypes<DrizzleDatabase>["query"];
+
+/** Defines queries and mutations that a page calls by name. */
+export function defineSync<Db extends DrizzleDatabase, U extends User, Context = unknown>(
+  options: SyncOptions<Db, U, Context>,
+): Sync<DrizzleTypes<Db>, U, Context> {
+  return createSync(drizzleOrm(options.db), (query, own) => live(query as Query, own), options);
+}
 
 /**
  * Takes `db.select()…`, `findMany()` or `findFirst()`, not awaited, and returns JSON for the
  * page's `useQuery`. For `findFirst`, the page has one row or none.
  */
-export async function live<Q extends PromiseLike<unknown> & { toSQL(): unknown }>(
+export async function live<Q extends Query>(
   query: Q,
-  options: LiveOptions,
+  given: LiveOptions & While<Query>,
 ): Promise<LiveQuery<RowOf<Awaited<Q>>>> {
   const builder = query as unknown as Select & Relational;
-  const dialect = dialectOf(builder);
   const builder1 = query as unknown as drizzle1.Builder;
-  const connection1 = builder1.dialect.codecs && drizzle1.connectionOf(builder1, dialect);
-  const connection = connection1 ?? connectionOf(builder, dialect);
-  const relational = builder.tableConfig ? builder._toSQL() : undefined;
-  const { sql, params } = relational?.builtQuery ?? builder.toSQL();
-  if (params.some((param) => is(param, "Placeholder") || is(param, "Param"))) {
-    throw unsupported("it has a sql.placeholder()", "put the value in the query");
-  }
+  const { connection, connection1, relational, sql, params } = compile(query);
+  const gate = given?.while === undefined ? undefined : await compileGate(given.while);
+  const options = { ...given, gate };
   let posted: Posted;
   try {
     posted = await postFrom(connection, sql, params, options);
@@ -122,6 +130,25 @@ export async function live<Q extends PromiseLike<unknown> & { toSQL(): unknown }
   return withMapping(posted, await row);
 }
 
+function compile(query: Query): Compiled {
+  const builder = query as unknown as Select & Relational;
+  const dialect = dialectOf(builder);
+  const builder1 = query as unknown as drizzle1.Builder;
+  const connection1 = builder1.dialect.codecs && drizzle1.connectionOf(builder1, dialect);
+  const connection = connection1 ?? connectionOf(builder, dialect);
+  const relational = builder.tableConfig ? builder._toSQL() : undefined;
+  const { sql, params } = relational?.builtQuery ?? builder.toSQL();
+  if (params.some((param) => is(param, "Placeholder") || is(param, "Param"))) {
+    throw unsupported("it has a sql.placeholder()", "put the value in the query");
+  }
+  return { connection, connection1, relational, sql, params };
+}
+
+function compileGate(query: Query): Promise<Gate> {
+  const { connection, sql, params } = compile(query);
+  return gateOf(connection, sql, params, () => query);
+}
+
 function dialectOf(builder: Builder): Connection["dialect"] {
   const kinds = Object(builder?.dialect).codecs ? KINDS_1 : KINDS_0;
   const [, dialect] = Object.entries(kinds).find(([kind]) => is(builder, kind)) ?? [];
@@ -134,28 +161,6 @@ function dialectOf(builder: Builder): Connection["dialect"] {
     "pass db.select()…, findMany() or findFirst(), without prepare(). A query runs too early " +
       "if it is awaited, or returned from an async function",
   );
-}
-
-function connectionOf(builder: Builder, dialect: Connection["dialect"]): Connection {
-  return {
-    dialect,
-    driver: builder.dialect,
-    async run(sql, params = []) {
-      const method = dialect === "sqlite" ? "all" : undefined;
-      const prepared = builder.session.prepareQuery(
-        { sql, params: [...params] },
-        undefined,
-        method,
-      );
-      // In `pg-proxy`, `all` does nothing.
-      const rows = (await prepared.all()) ?? (await prepared.execute());
-      if (!Array.isArray(rows[0])) return rows;
-      throw unsupported(
-        "its driver returns rows without the names of their columns, as `sqlite-proxy` does",
-        "use the database's own driver",
-      );
-    },
-  };
 }
 
 function selectDecoder(

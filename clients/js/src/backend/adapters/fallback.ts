@@ -16,7 +16,14 @@ import { MAPPING_VERSION } from "../../store/live/mapping.js";
 import type { LiveQuery } from "../../store/live/query.js";
 import { isPlain } from "../../store/rows.js";
 import { chain } from "./connection.js";
-import { type LiveOptions, readerOf, refusesOnlyUpdates, warnOnce } from "./post.js";
+import {
+  GATE_CLOSED,
+  type GatedOptions,
+  type LiveOptions,
+  readerOf,
+  refusesOnlyUpdates,
+  warnOnce,
+} from "./post.js";
 
 /** The server's default. */
 const TTL_S = 3_600;
@@ -25,10 +32,15 @@ const TTL_S = 3_600;
 export async function fallBack(
   error: unknown,
   statement: readonly [sql: string, params: readonly unknown[]],
-  options: LiveOptions,
+  options: GatedOptions,
   read: () => PromiseLike<unknown>,
 ): Promise<LiveQuery<never>> {
   if (!canFallBack(error, options)) throw error;
+  if (options.gate && !(await options.gate.hasRow?.())) {
+    throw new TidingsError("not-permitted", `not permitted: ${GATE_CLOSED}`, {
+      detail: GATE_CLOSED,
+    });
+  }
   const rows = [(await read()) ?? []].flat();
   const codec = codecOf(rows);
   if (!codec) throw error;

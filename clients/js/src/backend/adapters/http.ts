@@ -18,11 +18,11 @@ export const DEFAULT_URL = "http://127.0.0.1:8080";
 
 /**
  * Returns the JSON of `/v1/PATH`, which has the member `expected`. It tries each node in turn, so
- * the request must only read.
+ * the request must be safe to repeat.
  */
 export async function callServer(
   path: string,
-  expected: "handle" | "rows",
+  expected: "cursor" | "handle" | "rows",
   init: RequestInit,
   token: string | undefined,
   options: ServerOptions,
@@ -32,7 +32,7 @@ export async function callServer(
   for (const url of urls) {
     let response: Response;
     try {
-      const timed = { ...init, signal: AbortSignal.timeout(REQUEST_TIMEOUT_MS) };
+      const timed = { signal: AbortSignal.timeout(REQUEST_TIMEOUT_MS), ...init };
       response = await fetchWithToken(options.fetch ?? fetch, url, timed, token);
     } catch (cause) {
       // Next.js ends a prerender by rejecting `fetch` with such an error, and must get it back.
@@ -62,6 +62,11 @@ export async function callServer(
 /** The addresses of the nodes. */
 export function serversOf(options: ServerOptions): string[] {
   return String(options.url || environment("TIDINGS_URL") || DEFAULT_URL).split(",");
+}
+
+/** The backend's own token. */
+export function tokenOf(options: { token?: string | undefined }): string | undefined {
+  return (options.token ?? environment("TIDINGS_TOKEN"))?.trim() || undefined;
 }
 
 export function environment(name: string): string | undefined {

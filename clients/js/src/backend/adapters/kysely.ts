@@ -3,36 +3,61 @@
 import {
   CamelCasePlugin,
   type Compilable,
-  CompiledQuery,
+  type CompiledQuery,
   DefaultQueryExecutor,
+  type Kysely,
   type KyselyPlugin,
   ParseJSONResultsPlugin,
-  PostgresAdapter,
   type QueryExecutor,
 } from "kysely";
 import type { Decoder } from "../../store/live/decoder.js";
 import { decode } from "../../store/live/mapping.js";
 import type { LiveQuery } from "../../store/live/query.js";
 import type { Row } from "../../store/rows.js";
-import { type Connection, chain, driverNames, postFrom, withMapping } from "./connection.js";
+import {
+  type Connection,
+  chain,
+  driverNames,
+  gateOf,
+  postFrom,
+  withMapping,
+} from "./connection.js";
 import { driverDecoder, isSame } from "./driver.js";
 import { fallBack } from "./fallback.js";
-import { type LiveOptions, ofUpdates, type Posted, refusal, unsupported } from "./post.js";
+import { connectionOf } from "./kysely-connection.js";
+import {
+  type Gate,
+  type LiveOptions,
+  ofUpdates,
+  type Posted,
+  refusal,
+  unsupported,
+  type While,
+} from "./post.js";
+import { createSync } from "./sync/define.js";
+import { type KyselyTypes, kyselyOrm } from "./sync/kysely.js";
+import type { Sync, SyncOptions, User } from "./sync/types.js";
 
+export { Refusal } from "./sync/errors.js";
 export type { LiveOptions, LiveQuery };
 
+/** Defines queries and mutations that a page calls by name. */
+export function defineSync<Tables, U extends User, Context = unknown>(
+  options: SyncOptions<Kysely<Tables>, U, Context>,
+): Sync<KyselyTypes<Tables>, U, Context> {
+  return createSync(kyselyOrm(options.db), (query, own) => live(query as Compilable, own), options);
+}
+
 /** Takes `db.selectFrom()…`, without `execute()`, and returns JSON for the page's `useQuery`. */
-export async function live<R>(query: Compilable<R>, options: LiveOptions): Promise<LiveQuery<R>> {
+export async function live<R>(
+  query: Compilable<R>,
+  given: LiveOptions & While<Compilable>,
+): Promise<LiveQuery<R>> {
   const { compiled, executor } = compile(query);
   const { sql, parameters } = compiled;
-  const connection: Connection = {
-    dialect: executor.adapter instanceof PostgresAdapter ? "postgres" : "sqlite",
-    driver: executor.adapter,
-    async run(text, params = []) {
-      const raw = CompiledQuery.raw(text, [...params]);
-      return (await executor.withoutPlugins().executeQuery<Row>(raw)).rows;
-    },
-  };
+  const connection = connectionOf(executor);
+  const gate = given?.while === undefined ? undefined : await compileGate(given.while);
+  const options = { ...given, gate };
   try {
     const posted = await postFrom(connection, sql, parameters, options);
     return withMapping(posted, await rowDecoder(connection, executor, compiled, posted));
@@ -40,6 +65,12 @@ export async function live<R>(query: Compilable<R>, options: LiveOptions): Promi
     const read = async () => (await executor.executeQuery(compiled)).rows;
     return fallBack(error, [sql, parameters], options, read);
   }
+}
+
+function compileGate(query: Compilable): Promise<Gate> {
+  const { compiled, executor } = compile(query);
+  const read = async () => (await executor.executeQuery(compiled)).rows;
+  return gateOf(connectionOf(executor), compiled.sql, compiled.parameters, read);
 }
 
 async function rowDecoder(

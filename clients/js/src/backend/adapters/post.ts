@@ -5,7 +5,7 @@ import type { Reader } from "../../connection/token.js";
 import { liveModule } from "../../store/live/module.js";
 import type { LiveQuery } from "../../store/live/query.js";
 import { openLiveQuery } from "../../store/live/source.js";
-import { callServer, environment, type ServerOptions } from "./http.js";
+import { callServer, type ServerOptions, tokenOf } from "./http.js";
 
 // Server rendering in this process then has the first rows synchronously.
 liveModule.open = openLiveQuery;
@@ -14,6 +14,25 @@ liveModule.open = openLiveQuery;
 type Audience = { user: string | number | bigint; public?: false } | { public: true; user?: never };
 
 export type LiveOptions = Audience & Settings;
+
+export interface While<Query> {
+  /** Delivers rows only while this query has one. Users who differ only in it share a result. */
+  while?: Query | undefined;
+}
+
+/** What an adapter makes of the option `while`. */
+export interface Gate {
+  readonly sql: string;
+  /** Each as JSON text. */
+  readonly params: readonly string[];
+  /** Has the ORM run it, for when Tidings is down. */
+  hasRow?(): Promise<boolean>;
+}
+
+export type GatedOptions = LiveOptions & { gate?: Gate | undefined };
+
+/** The detail of the server's refusal, and of ours in its place. */
+export const GATE_CLOSED = "the gate has no row";
 
 interface Settings extends ServerOptions {
   /** What the console and the log call the query, such as its route's pattern. */
@@ -71,7 +90,7 @@ const LABEL_LEN_MAX = 120;
 const warned = new Set<string>();
 
 /** Each of `params` is JSON text, in which `2` and `2.0` differ. */
-export async function post(sql: string, params: string[], options: LiveOptions): Promise<Posted> {
+export async function post(sql: string, params: string[], options: GatedOptions): Promise<Posted> {
   const { user, public: isPublic, key, ttl_s, refresh, schema, role, claims } = { ...options };
   if (((user ?? "") !== "") === (isPublic === true)) {
     throw refusal("it needs exactly one of `user` and `public`", "pass the signed-in user's ID");
@@ -84,17 +103,20 @@ export async function post(sql: string, params: string[], options: LiveOptions):
   const name = options.name ?? undefined;
   const clock = { refresh, fixed_time: options.fixed_time };
   const members = JSON.stringify({ sql, name, ...audience, key, ttl_s, ...clock, ...session });
+  const { gate } = options;
+  const gated = gate ? `"gate":{"sql":${JSON.stringify(gate.sql)},"params":[${gate.params}]},` : "";
   const init = {
     method: "POST",
     headers: { "Content-Type": "application/json" },
-    body: `{"params":[${params}],${members.slice(1)}`,
+    body: `{"params":[${params}],${gated}${members.slice(1)}`,
   };
-  const token = (options.token ?? environment("TIDINGS_TOKEN"))?.trim() || undefined;
-  const body = await callServer("live", "handle", init, token, options).catch((error) => {
-    if (error.code !== "unauthorized") throw error;
-    const fix = "set TIDINGS_TOKEN to a token from `tidings token add --sql`";
-    throw new TidingsError(error.code, `${error.message}; ${fix}`, { fix, detail: error.detail });
-  });
+  const body = await callServer("live", "handle", init, tokenOf(options), options).catch(
+    (error) => {
+      if (error.code !== "unauthorized") throw error;
+      const fix = "set TIDINGS_TOKEN to a token from `tidings token add --sql`";
+      throw new TidingsError(error.code, `${error.message}; ${fix}`, { fix, detail: error.detail });
+    },
+  );
   const { database, time_zone: timeZone, warnings = [], ...live } = body;
   for (const warning of warnings as string[]) warnOnce(warning, name || sql);
   Object.assign(live, { reader: readerOf(options) });

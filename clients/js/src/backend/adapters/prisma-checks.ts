@@ -3,6 +3,8 @@
 import { unsupported } from "./post.js";
 import { intercept } from "./prisma-capture.js";
 import type { Client, Field, Request } from "./prisma-extensions.js";
+import { type Selection, selectionOf } from "./prisma-fields.js";
+import { relationsOf } from "./prisma-relations.js";
 
 export const USE_SQL = "write it with Prisma.sql or TypedSQL";
 
@@ -34,15 +36,7 @@ export async function checkSupported(
 ): Promise<void> {
   const { action, args = {} } = request;
   checkAction(action);
-  const relation = fields.find(
-    ({ name, kind }) => kind === "object" && (args.select?.[name] || args.include?.[name]),
-  );
-  if (relation) {
-    throw unsupported(
-      `Prisma assembles the relation \`${relation.name}\` itself, by default from a second statement`,
-      "write the join with Prisma.sql or TypedSQL",
-    );
-  }
+  checkRelations(client, request);
   if (Number(args.take) < 0 && (action === "findMany" || action === "groupBy")) {
     throw unsupported(
       "for a negative `take`, Prisma reverses the rows outside its SQL",
@@ -62,7 +56,25 @@ export async function checkSupported(
   }
 }
 
-function checkComputedFields(client: Client, { action, model = "", args = {} }: Request): void {
+function checkRelations(client: Client, parent: Selection & Pick<Request, "dataPath">): void {
+  for (const field of relationsOf(client, parent)) {
+    const selection = selectionOf(parent, field);
+    const { cursor, distinct, take } = selection.args ?? {};
+    if (cursor || distinct || Number(take) < 0 || parent.dataPath?.length) {
+      throw unsupported(
+        `Prisma finishes the relation \`${field.name}\` outside its SQL`,
+        "use `include` or `select`, without `cursor`, `distinct` or a negative `take` inside",
+      );
+    }
+    checkComputedFields(client, { ...selection, action: "findMany" });
+    checkRelations(client, selection);
+  }
+}
+
+function checkComputedFields(
+  client: Client,
+  { action, model = "", args = {} }: Selection & Pick<Request, "action">,
+): void {
   if (action === "count" && typeof args.select !== "object") return;
   // Prisma adds a field to an aggregate if that has what the field needs.
   const members = [args.by ?? Object.keys(args.select ?? {})].flat();

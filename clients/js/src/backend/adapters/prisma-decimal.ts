@@ -9,16 +9,14 @@ interface Decimal {
   isInteger(): boolean;
 }
 
-type Text<Value> = Value extends Decimal ? string : Value extends Decimal[] ? string[] : Value;
-
 /** A row as the page has it. */
-export type WithoutDecimals<R> = R extends object
-  ? {
-      [Name in keyof R]: Name extends "_avg" | "_max" | "_min" | "_sum"
-        ? WithoutDecimals<R[Name]>
-        : Text<R[Name]>;
-    }
-  : R;
+export type WithoutDecimals<R> = R extends Decimal
+  ? string
+  : R extends Date | Uint8Array
+    ? R
+    : R extends object
+      ? { [Name in keyof R]: WithoutDecimals<R[Name]> }
+      : R;
 
 /** It turns `"1.50"` into `"1.5"`, `"20.00"` into `"20"`, and SQLite's `1.5` into `"1.5"`. */
 export const DECIMAL: Decoder = { replace: ["\\.0+$|(\\.\\d*[1-9])0+$", "$1"] };

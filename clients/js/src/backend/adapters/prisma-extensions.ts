@@ -25,6 +25,8 @@ export interface Request {
   jsModelName?: string;
   clientMethod: string;
   args?: Row & { select?: Row; include?: Row; omit?: Row };
+  /** Not empty for a call such as `findUnique().author()`. */
+  dataPath?: string[];
   transaction?: unknown;
 }
 
@@ -33,7 +35,7 @@ type Callback = (call: { args: unknown; query(args: unknown): Promise<unknown> }
 /** The private members of a Prisma client that are read here. */
 export interface Client {
   _activeProvider: string;
-  _runtimeDataModel: { models: Record<string, { fields: Field[] }> };
+  _runtimeDataModel: { models: Record<string, { fields: Field[]; dbName?: string | null }> };
   _engine: { name?: string };
   _engineConfig: { inlineSchema: string };
   _extensions: {

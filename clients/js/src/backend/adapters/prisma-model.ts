@@ -6,36 +6,34 @@
 import type { Decoder } from "../../store/live/decoder.js";
 import { decode, rowsOf } from "../../store/live/mapping.js";
 import type { LiveQuery } from "../../store/live/query.js";
-import { type Connection, chain, postFrom, withMapping } from "./connection.js";
+import { type Connection, chain, gateOf, postFrom, withMapping } from "./connection.js";
 import { isSame } from "./driver.js";
 import { canFallBack, fallBack } from "./fallback.js";
-import { type Column, type LiveOptions, type Posted, unsupported } from "./post.js";
+import {
+  type Column,
+  type Gate,
+  type LiveOptions,
+  type Posted,
+  refusal,
+  unsupported,
+} from "./post.js";
 import { type DriverQuery, type DriverResult, type Execute, intercept } from "./prisma-capture.js";
 import { checkAction, checkEngine, checkSupported, USE_SQL } from "./prisma-checks.js";
-import { DECIMAL, withoutDecimals } from "./prisma-decimal.js";
+import { withoutDecimals } from "./prisma-decimal.js";
 import {
+  BrokenSeal,
   type Client,
   type ExtensionOptions,
   type Field,
   type Request,
   runSealed,
 } from "./prisma-extensions.js";
+import { isSelected, modelFields, scalarDecoder } from "./prisma-fields.js";
+import { checkJoined, jsonDecoder } from "./prisma-relations.js";
 
 export interface ModelQuery extends PromiseLike<unknown> {
   spec: { action: string; model: string };
 }
-
-const SCALARS: Record<string, Decoder> = {
-  BigInt: "bigint",
-  Boolean: "boolean",
-  Bytes: "bytes",
-  DateTime: "date",
-  Decimal: DECIMAL,
-  Float: "number",
-  Int: "number",
-  Json: "parse",
-  String: [],
-};
 
 /** The names of Prisma's columns, as in `_sum$votes` and `_aggr_count_issues`. */
 const AGGREGATE = /^(_avg|_count|_max|_min|_sum)[$.](.+)$/;
@@ -61,7 +59,7 @@ export async function liveModel(
 ): Promise<LiveQuery<never>> {
   checkAction(query.spec.action);
   checkEngine(db);
-  const fields = db._runtimeDataModel.models[query.spec.model]?.fields ?? [];
+  const fields = modelFields(db, query.spec.model);
   let executed: { client: Client; request: Request } | undefined;
   const run = () =>
     runSealed(db, query, options, async (client, request) => {
@@ -72,13 +70,9 @@ export async function liveModel(
   let live: LiveQuery<never> | undefined;
   let withOwnRows: ((rows: unknown) => Promise<LiveQuery<never>>) | undefined;
   const result = await intercept(run, async (statement, execute) => {
-    if (!executed) {
-      throw unsupported(
-        "its first statement is not that of `db`'s query",
-        "pass the client that runs it as `db`, without extensions that run other queries",
-      );
-    }
+    if (!executed) throw otherStatementRefusal();
     const { client, request } = executed;
+    checkJoined(client, request, statement.sql);
     const params = dialect === "sqlite" ? statement.args : postgresArgs(statement);
     const connection = connectionOf(dialect, statement, execute);
     const sql = withoutHiddenKey(client, request, fields, statement.sql);
@@ -93,13 +87,55 @@ export async function liveModel(
     }
     const outputs = posted.columns.map(({ name }) => outputOf(client, request, fields, name));
     checkHiddenColumns(outputs);
-    live = withMapping(posted, rowDecoder(client, outputs, posted.columns));
+    live = withMapping(posted, rowDecoder(client, request, outputs, posted.columns));
     return driverResult(posted, outputs);
   });
   const rows = withoutDecimals(result, dialect);
   if (withOwnRows) return withOwnRows(rows);
   if (live && isSame([rows ?? []].flat(), rowsOf(live))) return live;
   throw unsupported("Prisma or an extension changes its rows after reading them", USE_SQL);
+}
+
+/** A Prisma query runs only once, and shows its SQL only then. So this also reads its rows. */
+export async function modelGate(
+  db: Client,
+  dialect: Connection["dialect"],
+  query: ModelQuery,
+  options: ExtensionOptions,
+): Promise<Gate> {
+  const { action, model } = query.spec;
+  if (!/^find(First|Many|Unique)$/.test(action)) {
+    throw refusal(`\`while\` cannot be ${action}()`, "pass findFirst(), whose row grants access");
+  }
+  checkEngine(db);
+  const fields = modelFields(db, model);
+  let isRunning = false;
+  const run = () =>
+    runSealed(db, query, options, async (client, request) => {
+      await checkSupported(client, request, fields);
+      isRunning = true;
+      return client._executeRequest(request);
+    });
+  let gate: Gate | undefined;
+  const rows: unknown = await intercept(run, async (statement, execute) => {
+    if (!isRunning) throw otherStatementRefusal();
+    const params = dialect === "sqlite" ? statement.args : postgresArgs(statement);
+    const connection = connectionOf(dialect, statement, execute);
+    gate = await gateOf(connection, statement.sql, params, async () => rows);
+    return execute(statement);
+  }).catch((error) => {
+    throw error instanceof BrokenSeal
+      ? refusal("an extension reads the rows of `while`", USE_SQL)
+      : error;
+  });
+  return gate as Gate;
+}
+
+function otherStatementRefusal(): Error {
+  return unsupported(
+    "its first statement is not that of `db`'s query",
+    "pass the client that runs it as `db`, without extensions that run other queries",
+  );
 }
 
 /**
@@ -154,12 +190,17 @@ function outputOf(client: Client, request: Request, fields: Field[], column: str
   return { path, field: isFloat ? { ...field, type: "Float" } : field };
 }
 
-function rowDecoder(client: Client, outputs: Output[], columns: readonly Column[]): Decoder {
+function rowDecoder(
+  client: Client,
+  request: Request,
+  outputs: Output[],
+  columns: readonly Column[],
+): Decoder {
   const object: Record<string, Decoder> = {};
   for (const [position, { path, field }] of outputs.entries()) {
     if (!path) continue;
     const column = columns[position] as Column;
-    const value = chain(position, fieldDecoder(client, field, column));
+    const value = chain(position, fieldDecoder(client, request, field, column));
     // Prisma returns a list that is NULL as an empty one.
     const decoder: Decoder = column.type === "array" ? { first: [value, { tuple: [] }] } : value;
     const [name, member] = path;
@@ -170,30 +211,11 @@ function rowDecoder(client: Client, outputs: Output[], columns: readonly Column[
   return { object };
 }
 
-function isSelected(client: Client, { model = "", args }: Request, { name }: Field): boolean {
-  if (args?.select) return args.select[name] === true;
-  const omitted = client._globalOmit?.[model.replace(/^./, (letter) => letter.toLowerCase())];
-  return !(args?.omit?.[name] ?? omitted?.[name]);
-}
-
-function fieldDecoder(client: Client, field: Field, column: Column): Decoder {
+function fieldDecoder(client: Client, request: Request, field: Field, column: Column): Decoder {
+  if (field.kind === "object") return jsonDecoder(client, request, field);
   if (column.type === "json" || column.db_type?.startsWith("json")) return [];
-  const decoder = field.kind === "enum" ? enumDecoder(client, field.type) : SCALARS[field.type];
-  const isMoney = column.db_type === "money" && field.type === "Decimal";
-  if (decoder === undefined || isMoney || /^time(tz)?$/.test(column.db_type ?? "")) {
-    const cause = `a page cannot reproduce "${field.name}" (${column.db_type ?? field.type})`;
-    throw unsupported(cause, "omit the field, or cast it to text in Prisma.sql");
-  }
+  const decoder = scalarDecoder(client, field, column.db_type);
   return column.type === "array" ? { each: decoder } : decoder;
-}
-
-/** Only the schema's text has the `@map` names of an enum's values. */
-function enumDecoder(client: Client, name: string): Decoder {
-  const declaration = new RegExp(`^\\s*enum ${name}\\s*{.*?^\\s*}`, "ms");
-  const [body = ""] = declaration.exec(client._engineConfig.inlineSchema) ?? [];
-  const values = [...body.matchAll(/^\s*(\w+)\s+@map\((?:name:\s*)?(".*?")\)/gm)];
-  const pairs = values.map(([, value, stored = ""]) => [JSON.parse(stored), value]);
-  return pairs.length > 0 ? { lookup: Object.fromEntries(pairs) } : [];
 }
 
 function connectionOf(

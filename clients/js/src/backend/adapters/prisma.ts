@@ -9,13 +9,23 @@ import {
   type Connection,
   chain,
   driverNames,
+  gateOf,
   postFrom,
   withMapping,
   withoutRows,
 } from "./connection.js";
 import { driverDecoder } from "./driver.js";
 import { fallBack } from "./fallback.js";
-import { type Column, type LiveOptions, type Posted, refusal, unsupported } from "./post.js";
+import {
+  type Column,
+  type Gate,
+  type GatedOptions,
+  type LiveOptions,
+  type Posted,
+  refusal,
+  unsupported,
+  type While,
+} from "./post.js";
 import { DECIMAL, isDecimal, type WithoutDecimals, withoutDecimals } from "./prisma-decimal.js";
 import {
   BrokenSeal,
@@ -24,13 +34,18 @@ import {
   queryCallbacks,
   runSealed,
 } from "./prisma-extensions.js";
-import { liveModel, type ModelQuery, postgresArg } from "./prisma-model.js";
+import { liveModel, type ModelQuery, modelGate, postgresArg } from "./prisma-model.js";
+import { createSync } from "./sync/define.js";
+import { type PrismaDatabase, type PrismaTypes, prismaOrm } from "./sync/prisma.js";
+import type { Sync, SyncOptions, User } from "./sync/types.js";
 
 export { capture } from "./prisma-capture.js";
+export { Refusal } from "./sync/errors.js";
 export type { LiveQuery };
 
 export type PrismaLiveOptions = LiveOptions &
-  ExtensionOptions & {
+  ExtensionOptions &
+  While<PromiseLike<unknown> | Sql> & {
     /** The client that would run the query. */
     db: { $queryRawUnsafe(sql: string, ...values: unknown[]): PromiseLike<unknown> };
   };
@@ -40,6 +55,18 @@ interface Sql {
   readonly values: readonly unknown[];
   /** Only in `Prisma.sql`: the statement with `$1` in place of `?`. */
   readonly text?: string;
+}
+
+/** Defines queries and mutations that a page calls by name. Wrap the adapter in `capture`. */
+export function defineSync<Db extends PrismaDatabase, U extends User, Context = unknown>(
+  options: SyncOptions<Db, U, Context> & ExtensionOptions,
+): Sync<PrismaTypes<Db>, U, Context> {
+  const { db, readOnlyExtensions = false } = options;
+  return createSync(
+    prismaOrm(db),
+    (query, own) => live(query as Sql, { ...own, db, readOnlyExtensions }),
+    options,
+  );
 }
 
 /**
@@ -62,15 +89,14 @@ export function live<Q extends Sql>(
   query: Q,
   options: PrismaLiveOptions,
 ): Promise<LiveQuery<WithoutDecimals<Q[keyof Q & symbol]>>>;
-export async function live(
-  query: unknown,
-  options: PrismaLiveOptions,
-): Promise<LiveQuery<unknown>> {
-  const client = options?.db as unknown as Client | undefined;
+export async function live(query: unknown, given: PrismaLiveOptions): Promise<LiveQuery<unknown>> {
+  const client = given?.db as unknown as Client | undefined;
   if (!client) throw refusal("the client is missing", "pass { db: prisma }");
   if (!client._activeProvider) {
     throw unsupported("`db` is not a PrismaClient of Prisma 6 or 7", "pass { db: prisma }");
   }
+  const gate = given.while === undefined ? undefined : await compileGate(client, given);
+  const options = { ...given, gate };
   try {
     return await liveQuery(client, query, options);
   } catch (error) {
@@ -105,6 +131,22 @@ async function liveQuery(
   );
 }
 
+function compileGate(client: Client, options: PrismaLiveOptions): Promise<Gate> {
+  const given: Partial<ModelQuery & Sql> = Object(options.while);
+  if (given.spec?.model) return modelGate(client, dialectOf(client), given as ModelQuery, options);
+  const request = { action: "queryRaw", clientMethod: "$queryRaw" };
+  if (
+    typeof given.sql !== "string" ||
+    !given.values ||
+    queryCallbacks(client, request).length > 0
+  ) {
+    const fix = "pass findFirst(), or Prisma.sql if no extension changes raw queries";
+    throw refusal("`while` is not a Prisma query that can be read", fix);
+  }
+  const { connection, sql, params } = compileSql(client, given as Sql);
+  return gateOf(connection, sql, params, () => connection.run(sql, params));
+}
+
 function dialectOf(client: Client): Connection["dialect"] {
   return client._activeProvider === "sqlite" ? "sqlite" : "postgres";
 }
@@ -135,20 +177,29 @@ async function liveRawCall(
   return result ?? post?.();
 }
 
-async function liveSql(
+function compileSql(
   client: Client,
   statement: Sql,
-  options: LiveOptions,
-): Promise<LiveQuery<unknown>> {
+): { connection: Connection; sql: string; params: readonly unknown[] } {
   const dialect = dialectOf(client);
   const connection: Connection = {
     dialect,
     driver: client,
     run: async (text, params = []) => (await client.$queryRawUnsafe(text, ...params)) as Row[],
   };
+  if (dialect === "sqlite") return { connection, sql: statement.sql, params: statement.values };
+  const params = statement.values.map((value) => postgresArg(value));
+  return { connection, sql: statement.text ?? statement.sql, params };
+}
+
+async function liveSql(
+  client: Client,
+  statement: Sql,
+  options: GatedOptions,
+): Promise<LiveQuery<unknown>> {
+  const { connection, sql, params } = compileSql(client, statement);
+  const { dialect } = connection;
   const isSqlite = dialect === "sqlite";
-  const sql = isSqlite ? statement.sql : (statement.text ?? statement.sql);
-  const params = isSqlite ? statement.values : statement.values.map((value) => postgresArg(value));
   let posted: Posted;
   try {
     posted = await postFrom(connection, sql, params, options);

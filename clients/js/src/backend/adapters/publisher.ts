@@ -8,7 +8,7 @@ import { jsonOf } from "../../connection/limits.js";
 import { randomId } from "../../connection/random-id.js";
 import { type Requester, request } from "../../connection/request.js";
 import { channelPart, encode, ofChannel, type Params } from "../../connection/scope.js";
-import { environment, type ServerOptions, serversOf } from "./http.js";
+import { type ServerOptions, serversOf, tokenOf } from "./http.js";
 import { type HoldMessage, type HoldPublished, StreamWriter } from "./stream-writer.js";
 
 /** The server keeps a held message's key for one minute, and a retry has to arrive within it. */
@@ -72,7 +72,7 @@ export class Publisher {
     const clock = options.clock ?? systemClock;
     const url = serversOf(options).map((server) => server.trim());
     const endpoint = new Endpoint({ ...options, url }, clock);
-    const token = (options.token ?? environment("TIDINGS_TOKEN"))?.trim() || undefined;
+    const token = tokenOf(options);
     this.#link = {
       clock,
       random: Math.random,

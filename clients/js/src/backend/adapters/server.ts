@@ -3,7 +3,7 @@
 import type { LiveQuery } from "../../store/live/query.js";
 import type { Row } from "../../store/rows.js";
 import { encodeParam } from "./params.js";
-import { type LiveOptions, post, refusal } from "./post.js";
+import { type LiveOptions, post, refusal, type While } from "./post.js";
 
 export type { PreloadedQuery } from "../../store/bindings/preloaded.js";
 export { type PreloadOptions, preload } from "./preload.js";
@@ -28,13 +28,19 @@ export type Statement =
 /** Returns JSON for the page's `useQuery`. Rows have JSON values, as in a declared query. */
 export async function live<R = Row>(
   statement: Statement,
-  options: LiveOptions,
+  options: LiveOptions & While<Statement>,
 ): Promise<LiveQuery<R>> {
+  const { sql, params } = encodeStatement(statement);
+  const gate = options?.while === undefined ? undefined : encodeStatement(options.while);
+  return (await post(sql, params, { ...options, gate })).live;
+}
+
+function encodeStatement(statement: Statement): { sql: string; params: string[] } {
   const parts: Row = typeof statement === "string" ? { sql: statement } : { ...statement };
   const sql = parts.sql ?? parts.text;
   const params = parts.params ?? parts.values ?? [];
   if (typeof sql !== "string" || !Array.isArray(params)) {
     throw refusal("it is not a statement", "pass a string or { sql, params: [] }");
   }
-  return (await post(sql, params.map(encodeParam), options)).live;
+  return { sql, params: params.map(encodeParam) };
 }

@@ -1,11 +1,11 @@
 /** What the React and Solid bindings share. */
 
-import type { ConnectOptions } from "../../connection/client.js";
 import { DirectLink } from "../../connection/direct-link.js";
 import { badRequest, type TidingsError } from "../../connection/errors.js";
 import { loadAndFollow, loadChannelModule, loadLiveModule, loadSse } from "../chunks/load.js";
 import { DirectMutations } from "../mutations.js";
 import type { Observable } from "../observable.js";
+import { configured, type StoreOptions } from "../options.js";
 import type { MutationQueue } from "../persist/outbox.js";
 import { Store } from "../store.js";
 
@@ -19,10 +19,10 @@ export interface MutationState {
 }
 
 /** Creates a page's store. It connects when something is subscribed to, and not before. */
-export function createStore(options: ConnectOptions = {}): Store {
+export function createStore(options: StoreOptions = {}): Store {
   // Unlike that of `/store`, it leaves out the code for channels and for committed writes.
   return new Store(
-    new DirectLink(options, loadSse),
+    new DirectLink(configured(options), loadSse),
     { loadLiveModule, loadChannelModule },
     (host) => new DirectMutations(host, loadAndFollow),
   );

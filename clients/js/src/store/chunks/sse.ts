@@ -2,8 +2,13 @@
 
 export {} from "../../connection/direct-link.js";
 export { StreamTransport } from "../../connection/transports/sse-transport.js";
+export {} from "../backend/references.js";
 export {} from "../bindings/with-channels.js";
 export {} from "../bindings/with-confirmation.js";
 export {} from "../mutations.js";
 export {} from "../paging/pages.js";
+export {} from "../persist/key-value.js";
+export {} from "../persist/link.js";
+export {} from "../persist/outbox.js";
+export {} from "../persist/stored-records.js";
 export {} from "../store.js";

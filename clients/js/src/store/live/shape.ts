@@ -2,7 +2,7 @@
 
 import { TidingsError } from "../../connection/errors.js";
 import type { QueryState } from "../observable.js";
-import type { Shape } from "../queries.js";
+import type { Shape } from "../resource.js";
 import type { Row } from "../rows.js";
 import { mapRow } from "./mapping.js";
 import type { LiveQuery } from "./query.js";

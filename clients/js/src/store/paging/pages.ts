@@ -1,14 +1,14 @@
 /** A live list that is loaded in keyset pages. Its code is in a bundle only if it is used. */
 
 import { badRequest, TidingsError } from "../../connection/errors.js";
-import { canonical, ofQuery } from "../../connection/scope.js";
+import { canonical, prefixOf } from "../../connection/scope.js";
 import { type Internals, internals } from "../bindings/internals.js";
 import { keepers } from "../bindings/keep-previous.js";
 import { checkAwaited, isPreloaded, type PreloadedQuery } from "../bindings/preloaded.js";
 import { isLiveQuery, type LiveQuery } from "../live/query.js";
 import { firstState } from "../live/shape.js";
 import type { Observable, QueryResult } from "../observable.js";
-import { nameOf, type QueryRef } from "../refs.js";
+import { nameOf, type QueryRef, scopeOf } from "../refs.js";
 import type { Row } from "../rows.js";
 import type { Store } from "../store.js";
 import { PagedList, type PagesState } from "./list.js";
@@ -88,7 +88,7 @@ export function queryPages(
   const replaced = superseded.get(store) ?? new WeakSet();
   superseded.set(store, replaced);
   const { reader } = query as PreloadedQuery;
-  const { link } = inner.host;
+  const { link, backend } = inner.host;
   if (first) link.expectUser?.(reader);
   // A router's cache can outlast a sign-out.
   const isUsable = () =>
@@ -111,7 +111,9 @@ export function queryPages(
         ...pending,
         status: "ready",
         lagging: !!first.first?.lagging,
-        ...(first.live ? firstState(first.live) : { rows: firstRows.map(({ row }) => row) }),
+        ...(first.live
+          ? firstState(first.live)
+          : { rows: backend?.rowsOf(query as object) ?? firstRows.map(({ row }) => row) }),
         hasMore: firstRows.length === size,
       };
   const read = () => {
@@ -158,12 +160,13 @@ function declaredSource(query: unknown, params: object, size: number): ListSourc
   const preloaded = isPreloaded(query) ? query : undefined;
   const scope = preloaded
     ? canonical(preloaded.scope.replace(/([?&])limit=\d+/, "$1"))
-    : ofQuery(nameOf(query as string), { ...params, limit: null });
+    : scopeOf(nameOf(query as string), { ...params, limit: undefined });
+  const name = prefixOf(scope, "?").slice("query:".length);
   const load = ({ after = {}, through = {}, limit }: PageRange) => {
     const bounds = Object.entries({ after, through }).flatMap(([side, key]) =>
       Object.entries(key).map(([column, value]) => [`${side}_${column}`, value]),
     );
-    const [, range] = ofQuery("page", { ...Object.fromEntries(bounds), limit }).split("?");
+    const [, range] = scopeOf(name, { ...Object.fromEntries(bounds), limit }).split("?");
     return { scope: canonical(`${scope}${scope.includes("?") ? "&" : "?"}${range}`) };
   };
   if (preloaded && preloaded.scope !== load({ limit: size }).scope) {

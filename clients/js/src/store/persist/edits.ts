@@ -3,12 +3,16 @@
 import { type Edit, type List, select } from "../draft.js";
 import type { Records, Write } from "../records.js";
 import { NO_ROWS, type Row, type Rows } from "../rows.js";
+import { decodeValue, encodeValue } from "../values.js";
 import type { Shapes } from "./shapes.js";
 import type { StoredEdit, StoredWrite } from "./storage.js";
 
-/** Converts the edits of the newest write. A comparator becomes the index that it has produced. */
+/**
+ * Converts the edits of the newest write. A comparator becomes the index that it has produced.
+ * Edits that cannot be stored are dropped, because they must not stop their write.
+ */
 export function storeEdits({ edits }: Write, records: Records): StoredEdit[] {
-  return edits.map(({ selects, key, row, insert }) => {
+  const stored = edits.map(({ selects, key, row, insert }) => {
     const list = [...records.lists].find(selects);
     const { type, scope } = selects.pattern ?? (list as List);
     const compare = insert?.at;
@@ -20,6 +24,12 @@ export function storeEdits({ edits }: Write, records: Records): StoredEdit[] {
     }
     return { type, scope, key, row, at: at === Infinity ? -1 : at };
   });
+  try {
+    // A row can have values that cannot be cloned, such as the proxies of reactive stores.
+    return JSON.parse(JSON.stringify(stored, encodeValue), decodeValue);
+  } catch {
+    return [];
+  }
 }
 
 /** The inverse of {@link storeEdits}. `known` are synced rows that predate the write. */

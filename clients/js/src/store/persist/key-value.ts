@@ -10,6 +10,7 @@ import { type Cursor, parse } from "../../connection/cursor.js";
 import { badRequest } from "../../connection/errors.js";
 import { fieldsOf, isFields, parseJson } from "../../connection/frames.js";
 import type { Row } from "../rows.js";
+import { decodeValue, encodeValue } from "../values.js";
 import type { Guard } from "./guard.js";
 import {
   FORMAT,
@@ -168,7 +169,7 @@ class KeyValueStorage implements Storage {
   saveWrite(write: StoredWrite, isNew?: boolean): Promise<boolean | undefined> {
     return this.#run(async () => {
       const isNext = isNextVersion(write, await this.#getWrite(write.id), isNew);
-      if (isNext) await this.#set(`write/${write.id}`, write);
+      if (isNext) await this.#set(`write/${write.id}`, write, encodeValue);
       return isNext;
     });
   }
@@ -190,17 +191,18 @@ class KeyValueStorage implements Storage {
   }
 
   async #getWrite(id: string): Promise<StoredWrite | undefined> {
-    const write = fieldsOf(await this.#get(`write/${id}`)) as unknown as StoredWrite;
+    const write = fieldsOf(await this.#get(`write/${id}`, decodeValue)) as unknown as StoredWrite;
     return isIntact(write) ? write : undefined;
   }
 
   /** A value that is not JSON counts as missing. */
-  async #get<T>(key: string): Promise<T | undefined> {
-    return parseJson((await this.#items.getItem(this.#prefix + key)) ?? "") as T | undefined;
+  async #get<T>(key: string, reviver?: typeof decodeValue): Promise<T | undefined> {
+    const json = await this.#items.getItem(this.#prefix + key);
+    return parseJson(json ?? "", reviver) as T | undefined;
   }
 
-  async #set(key: string, value: unknown): Promise<void> {
-    await this.#items.setItem(this.#prefix + key, JSON.stringify(value));
+  async #set(key: string, value: unknown, replacer?: typeof encodeValue): Promise<void> {
+    await this.#items.setItem(this.#prefix + key, JSON.stringify(value, replacer));
   }
 
   async #remove(key: string): Promise<void> {

@@ -1,15 +1,15 @@
 /** The connection of the leading tab. It lasts no longer than one user, whom `Identity` checks. */
 
+import type { SseLoader } from "../../connection/base-link.js";
 import type { TidingsError } from "../../connection/errors.js";
 import { Link, type LinkOptions } from "../../connection/link.js";
-import { loadSse } from "../chunks/load.js";
 import { userOfRequired } from "./cookie-user.js";
 import type { Identity } from "./identity.js";
 
 export class LeaderLink extends Link {
   readonly #identity: Identity;
 
-  constructor(options: LinkOptions, identity: Identity) {
+  constructor(options: LinkOptions, loadSse: SseLoader, identity: Identity) {
     super(options, loadSse);
     this.#identity = identity;
   }

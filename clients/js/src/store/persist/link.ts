@@ -12,6 +12,7 @@
  * Its own connection serves only `connect(store)`, and opens only if that is used.
  */
 
+import type { SseLoader } from "../../connection/base-link.js";
 import type { Published, PublishOptions } from "../../connection/channels/publishes.js";
 import { systemClock } from "../../connection/clock.js";
 import type { Phase } from "../../connection/connection.js";
@@ -26,7 +27,6 @@ import { Link } from "../../connection/link.js";
 import type { Follower } from "../../connection/subscription.js";
 import { readTenantClaim } from "../../connection/tenant-claim.js";
 import { principalOf, type TokenSource } from "../../connection/token.js";
-import { loadSse } from "../chunks/load.js";
 import { equal } from "../rows.js";
 import { CookieUser } from "./cookie-user.js";
 import { Guard } from "./guard.js";
@@ -53,6 +53,7 @@ export class OfflineLink extends Link {
   /** Set by the store. */
   outbox!: Outbox;
   readonly options: OfflineOptions;
+  readonly loadSse: SseLoader;
   readonly name: string;
   readonly storage: Storage;
   readonly shapes: Shapes;
@@ -73,7 +74,7 @@ export class OfflineLink extends Link {
   /** True while the token is checked at another tab's request. */
   #isFollowing = false;
 
-  constructor(options: OfflineOptions) {
+  constructor(options: OfflineOptions, loadSse: SseLoader) {
     const tenants = new Tenants(options.tenantClaim);
     const identity = new Identity(
       options.token,
@@ -96,6 +97,7 @@ export class OfflineLink extends Link {
     };
     super({ ...verified, token: identity.token() }, loadSse);
     this.options = verified;
+    this.loadSse = loadSse;
     this.identity = identity;
     this.#tenants = tenants;
     this.shapes = new Shapes(options.build, options.queries);

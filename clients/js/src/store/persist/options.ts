@@ -1,10 +1,10 @@
 /** The options of an offline store. */
 
-import type { LinkOptions } from "../../connection/link.js";
+import type { StoreOptions } from "../options.js";
 import type { QueryRef } from "../refs.js";
 import type { OfflineStorage } from "./storage.js";
 
-export interface OfflineOptions extends LinkOptions {
+export interface OfflineOptions extends StoreOptions {
   /** Separates this store's data from that of others on the origin. The default is `url`. */
   name?: string | undefined;
   /**

@@ -12,14 +12,16 @@ import { parseJson } from "../../connection/frames.js";
 import { randomId } from "../../connection/random-id.js";
 import type { ServerClock } from "../../connection/server-clock.js";
 import { followBundled } from "../bindings/with-confirmation.js";
+import type { Local } from "../draft.js";
 import { type MutationResult, Mutations } from "../mutations.js";
 import type { Write } from "../records.js";
 import type { Host } from "../resource.js";
 import { type Rows, reuse } from "../rows.js";
+import { decodeValue } from "../values.js";
 import { CommittedWrites, type Device } from "./committed.js";
 import { restoreEdits, storeEdits } from "./edits.js";
 import type { Identity } from "./identity.js";
-import { copyJson, type Message } from "./messages.js";
+import type { Message } from "./messages.js";
 import { fromPlain } from "./plain-error.js";
 import type { Relay } from "./relay.js";
 import { Sender, type UserCheck } from "./sender.js";
@@ -46,7 +48,7 @@ export interface MutationQueue {
   readonly pending: readonly QueuedWrite[];
   /** Writes that were refused or have expired. They are rolled back. */
   readonly failed: readonly QueuedWrite[];
-  /** Moves a failed write to the end of the queue. Without one, only resumes a paused queue. */
+  /** Moves a failed write and its group to the end of the queue, and resumes a paused queue. */
   retry(id?: string): void;
   /** Removes a write and rolls it back. One that has been sent may still commit. */
   discard(id: string): void;
@@ -84,8 +86,9 @@ export class Outbox extends Mutations {
     pending: [],
     failed: [],
     retry: (id = "") => {
-      if (this.#entries.get(id)?.stored?.failed) {
-        const saving = this.change(id, {
+      for (const write of this.groupOf(id)) {
+        if (!write.failed) continue;
+        const saving = this.change(write.id, {
           failed: false,
           error: undefined,
           order: this.#nextOrder(),
@@ -110,6 +113,8 @@ export class Outbox extends Mutations {
   readonly #removed = new Set<string>();
   #relay: Relay | undefined;
   #sender: Sender | undefined;
+  /** The current user's stored writes, oldest first. */
+  #queue: SavedEntry[] = [];
   #lastOrder = 0;
   /** The current user's pending writes, with those that are not stored yet. */
   #queued = 0;
@@ -222,7 +227,7 @@ export class Outbox extends Mutations {
     for (const write of writes) {
       const { id, committed } = write;
       if (committed) {
-        results.set(id, { cursor: committed.cursor, records: {} });
+        results.set(id, { cursor: committed.cursor, records: {}, result: undefined });
         this.committed.add({ ...write, committed }, this.#entries.get(id)?.write);
       } else {
         missing.delete(id);
@@ -236,6 +241,14 @@ export class Outbox extends Mutations {
     }
     this.#update();
     await this.#saveLocalWrites();
+  }
+
+  /** The write `id`, and those of its group that are pending or have failed like it, in order. */
+  groupOf(id: string): StoredWrite[] {
+    const { group, failed } = this.#entries.get(id)?.stored ?? {};
+    return this.#queue
+      .map((entry) => entry.stored)
+      .filter((it) => it.id === id || (group && it.group === group && !it.failed === !failed));
   }
 
   /** Changes a write in storage and in all tabs, unless another tab has changed it first. */
@@ -283,7 +296,7 @@ export class Outbox extends Mutations {
   }
 
   async #save(entry: Entry, call: Pick<StoredWrite, "id" | "name" | "body">): Promise<StoredWrite> {
-    const { conflict } = entry.write as Write;
+    const { conflict, group } = entry.write as Write;
     const edits = storeEdits(entry.write as Write, this.host.records);
     const { identity } = this.#link;
     const { user } = await this.#link.open();
@@ -291,8 +304,7 @@ export class Outbox extends Mutations {
     const usersByClaim = await identity.usersByClaim();
     if (!this.#entries.has(call.id)) throw userChanged();
     entry.user = user;
-    // Edits may contain values that cannot be cloned, such as the proxies of reactive stores.
-    const write = copyJson<StoredWrite>("local", {
+    const write: StoredWrite = {
       ...call,
       user,
       usersByClaim,
@@ -300,11 +312,12 @@ export class Outbox extends Mutations {
       order,
       version: 0,
       edits,
-      conflict: typeof conflict === "object" ? conflict : undefined,
+      conflict: typeof conflict === "object" ? { ...conflict } : undefined,
+      group,
       queuedAt: this.#link.clock.wall(),
       serverQueuedAt: this.#link.serverClock.now(),
       build: this.#link.shapes.build,
-    });
+    };
     if (await this.#link.storage.saveWrite(write)) {
       void this.#saveLocalWrites();
       return write;
@@ -342,7 +355,8 @@ export class Outbox extends Mutations {
     if (entry.stored && entry.stored.version >= stored.version) return false;
     entry.stored = stored;
     entry.user = user;
-    entry.view = { id, name, params: parseJson(body), queuedAt, error: error && fromPlain(error) };
+    const params = parseJson(body, decodeValue);
+    entry.view = { id, name, params, queuedAt, error: error && fromPlain(error) };
     this.#entries.set(id, entry);
     this.#lastOrder = Math.max(this.#lastOrder, stored.order);
     // From now on any frame may include this write, and running `local` again would double it.
@@ -361,7 +375,12 @@ export class Outbox extends Mutations {
     if (stored && !stored.failed && !entry.write) {
       const known = [...this.host.records.lists].map((list) => list.synced);
       const edits = restoreEdits(stored, known, this.#link.shapes);
-      entry.write = { edits, conflict: stored.conflict };
+      // This deployment's own prediction suits its rows. See `#accept` for one that was sent.
+      const predict = !stored.sentAt && this.host.backend?.optionsOf(stored.name)?.local;
+      const local: Local | undefined = predict
+        ? (tx) => predict(tx, entry.view?.params)
+        : undefined;
+      entry.write = { local, edits, conflict: stored.conflict };
     }
     if (entry.write) this.host.records.writes.add(entry.write);
   }
@@ -417,6 +436,7 @@ export class Outbox extends Mutations {
     }
     const pending = queue.filter((entry) => !entry.stored.failed);
     const failed = queue.filter((entry) => entry.stored.failed);
+    this.#queue = queue;
     this.head = pending[0]?.stored;
     this.#queued = pending.length + unsaved.length;
     this.state = reuse(this.state, {

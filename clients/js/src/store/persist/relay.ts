@@ -7,6 +7,7 @@
  */
 
 import { createAbortController } from "../../connection/abort.js";
+import type { SseLoader } from "../../connection/base-link.js";
 import type { Published } from "../../connection/channels/publishes.js";
 import type { TidingsError } from "../../connection/errors.js";
 import type { RowsFrame } from "../../connection/frames.js";
@@ -36,6 +37,7 @@ type Of<T> = Extract<Message, { t: T }>;
 interface RelayHost extends ReplicaHost {
   readonly name: string;
   readonly options: OfflineOptions;
+  readonly loadSse: SseLoader;
   readonly identity: Identity;
   readonly serverClock: ServerClock;
   readonly outbox: ReplicaHost["outbox"] & { handleMessage(message: Message): void };
@@ -60,6 +62,8 @@ export class Relay {
   /** This tab's unacknowledged events, and those of them that wait for a leader. */
   readonly #publishes = new Map<string, (ack: Of<"ack">) => void>();
   readonly #unsent: (() => void)[] = [];
+  /** Settles when every result that was requested from storage has been read. */
+  #reads: Promise<unknown> | undefined;
   #hasHadLeader = false;
   #update: string | undefined;
 
@@ -103,6 +107,15 @@ export class Relay {
       this.#unsubscribe(replica);
       replica.close();
     });
+  }
+
+  /** Results that are requested together arrive together, so that the page renders once. */
+  async readResult(scope: string): Promise<Result | undefined> {
+    const read = this.#owner.storage.readResult([this.user, scope]);
+    this.#reads = Promise.all([this.#reads, read]).then(() => {});
+    await Promise.resolve();
+    await this.#reads;
+    return read;
   }
 
   /** Subscribes, or subscribes again, on the leader's connection. */
@@ -230,6 +243,7 @@ export class Relay {
           this.#announce();
         },
       },
+      this.#owner.loadSse,
       this.#owner.identity,
     );
     this.link.serverClock = this.#owner.serverClock;

@@ -39,6 +39,7 @@ interface Relay {
   readonly user: string;
   /** Set in the leader. */
   readonly link: unknown;
+  readResult(scope: string): Promise<Result | undefined>;
   subscribe(follower: Follower): void;
 }
 
@@ -87,7 +88,7 @@ export class Replica implements Follower {
    * `isServed` and has no rows, that tab may have rejected the stored ones.
    */
   async open(seed?: Result, isServed?: boolean): Promise<void> {
-    if (!seed) this.#saved = await this.#owner.storage.readResult([this.#relay.user, this.scope]);
+    if (!seed) this.#saved = await this.#relay.readResult(this.scope);
     if (this.#saved) this.#owner.outbox.restore(this.#saved.cached);
     // A result of an earlier release has no time.
     this.#result =
@@ -176,14 +177,27 @@ export class Replica implements Follower {
 
   takeRows(frame: RowsFrame): void {
     const { kind, body, cursor = "" } = frame;
-    const { type, plan, origins, persist } = body;
+    const { type, plan, origins, persist, columns, mapping } = body;
     const old = this.#result;
+    // The backend has read these rows without Tidings. Queued edits would not find their keys.
+    if (!cursor && old?.cursor) return;
     try {
       if (kind === "snapshot") {
         const own = { build: this.#owner.shapes.build, receivedAt: this.#owner.clock.wall() };
         const { build, receivedAt } = body.cached ? (body as Result) : own;
         const cached = snapshotRows(body);
-        this.#result = { cursor, type, plan, origins, persist, build, receivedAt, cached };
+        const mapped = mapping ? { columns, mapping } : {};
+        this.#result = {
+          cursor,
+          type,
+          plan,
+          origins,
+          persist,
+          build,
+          receivedAt,
+          cached,
+          ...mapped,
+        };
         this.#owner.outbox.committed.schedulePrune();
       } else if (old && !this.#needsSnapshot && !equal(frame, this.#lastFrame)) {
         this.#moveTo(cursor, { ...old, cached: patch(old.cached, body.set, body.drop) });
@@ -279,6 +293,7 @@ export class Replica implements Follower {
     // Live rows are the server's own.
     if (notice.state === "live" && this.#fit !== "fits") this.#release();
     else this.#each((consumer) => consumer.take([notice]));
+    if (notice.error?.retry) this.handleOutage();
   }
 
   /** A consumer that a listener adds meanwhile already has the new rows. */

@@ -1,9 +1,10 @@
 /**
  * In the leading tab, sends the outbox's writes one at a time and in order.
  *
- * A write leaves the queue only when Tidings has accepted or refused it, or when it is too old to
- * be repeated safely. Any other failure pauses the queue at that write. Every attempt carries the
- * write's ID as its idempotency key, so attempts by several tabs apply it once.
+ * A write leaves the queue only when it is accepted or refused, when the application keeps failing
+ * on it, or when it is too old to be repeated safely. Any other failure pauses the queue at that
+ * write. Every attempt carries the write's ID as its idempotency key, so attempts by several tabs
+ * apply it once.
  *
  * The server forgets a key by its own clock. That clock's time is therefore stored before the first
  * attempt and sent with each one, and the server refuses an attempt whose key can have expired.
@@ -22,7 +23,7 @@ import { readWhoami, timeOf } from "../../connection/whoami.js";
 import { type MutationResult, postMutation } from "../mutations.js";
 import { type CookieUser, userOfRequired } from "./cookie-user.js";
 import type { Identity } from "./identity.js";
-import { toPlain } from "./plain-error.js";
+import { type PlainError, toPlain } from "./plain-error.js";
 import type { Relay } from "./relay.js";
 import type { StoredWrite } from "./storage.js";
 
@@ -30,10 +31,13 @@ import type { StoredWrite } from "./storage.js";
 const RENEW_INTERVAL_MS = 10_000;
 /** 6 days. The server keeps an idempotency key for 7; the difference allows for an inexact time. */
 const WRITE_AGE_MAX_MS = 518_400_000;
+/** With the backoff, about a minute. After that, one bug no longer holds up the other writes. */
+const EXCEPTIONS_MAX = 20;
 
 interface Outbox {
   /** The write to send next. */
   readonly head: StoredWrite | undefined;
+  groupOf(id: string): StoredWrite[];
   refresh(): Promise<void>;
   change(id: string, changes: Partial<StoredWrite>): Promise<void>;
   remove(id: string, result: MutationResult): Promise<void>;
@@ -64,6 +68,8 @@ export class Sender {
   /** True if a pass was requested during the running one. */
   #isDue = false;
   #failures = 0;
+  /** How often the application's code has failed on the first write. */
+  #exceptions = 0;
   /** Until this time a 401 does not renew the token. Any other response resets it. */
   #renewAt = 0;
   #cancelPause: (() => void) | undefined;
@@ -121,8 +127,7 @@ export class Sender {
     const now = link.clock.wall();
     if (isExpired(write, now, caller.timeMs)) {
       const error = { code: "write-expired", message: "the write is over 6 days old" };
-      await this.#outbox.change(id, { failed: true, failedAt: now, error });
-      return true;
+      return this.#fail(id, error, now);
     }
     if (lacksAuthor && caller.name && !cookieUser.nameOf(user)) cookieUser.adopt(user, caller.name);
     const sentAt = write.sentAt ?? now;
@@ -167,6 +172,7 @@ export class Sender {
       }
       const result = await postMutation(requester, name, body, this.#headersOf(write), signal, 0);
       this.#failures = 0;
+      this.#exceptions = 0;
       this.#outbox.remove(id, result);
       return true;
     } catch (error) {
@@ -185,13 +191,15 @@ export class Sender {
     const isOtherUser = cause.code === "user-changed";
     const lacksUserOf = isOtherUser && !this.#userCheck.identity.hasUserOf;
     const error = lacksUserOf ? userOfRequired() : cause;
-    const isFailed = !!response && !isDenied && !isOtherUser && !error.retry;
-    if (isFailed || error.code !== write.error?.code) {
-      if (lacksUserOf) link.report(error);
-      const failedAt = isFailed ? link.clock.wall() : undefined;
-      await this.#outbox.change(write.id, { failed: isFailed, failedAt, error: toPlain(error) });
+    const isFinal =
+      !error.retry || (error.code === "mutation-failed" && ++this.#exceptions >= EXCEPTIONS_MAX);
+    if (response && !isDenied && !isOtherUser && isFinal) {
+      return this.#fail(write.id, toPlain(error), link.clock.wall());
     }
-    if (isFailed) return true;
+    if (error.code !== write.error?.code) {
+      if (lacksUserOf) link.report(error);
+      await this.#outbox.change(write.id, { failed: false, error: toPlain(error) });
+    }
     // After a 401, the queue waits for a new token, or until the next renewal is due.
     const renewInMs = isDenied ? this.#renewAt - link.clock.now() : 0;
     if (isDenied && renewInMs <= 0) {
@@ -208,6 +216,15 @@ export class Sender {
       this.resume();
     });
     return false;
+  }
+
+  /** The write `id` comes last, so that no crash lets the rest of its group be sent without it. */
+  async #fail(id: string, error: PlainError, failedAt: number): Promise<true> {
+    this.#exceptions = 0;
+    for (const write of this.#outbox.groupOf(id).reverse()) {
+      await this.#outbox.change(write.id, { failed: true, failedAt, error });
+    }
+    return true;
   }
 }
 

@@ -8,12 +8,13 @@
  *     { id, title }       id, title, labels            misfit
  *     { id: 7 }           id, which is now a string    misfit
  *     { id, title }       none, as for a plain name    unknown if another `build` stored it
+ *     { id, title }       none, for the backend's      unknown unless this `build` stored it
  */
 
 import { fieldsOf, isFields } from "../../connection/frames.js";
 import { prefixOf } from "../../connection/scope.js";
 import type { List } from "../draft.js";
-import type { Columns, QueryRef, ValueSchema } from "../refs.js";
+import { type Columns, isBackend, type QueryRef, type ValueSchema } from "../refs.js";
 import { idOf, type Row } from "../rows.js";
 import type { Result, StoredEdit } from "./storage.js";
 
@@ -37,7 +38,7 @@ export class Shapes {
 
   judge(scope: string, { build, cached }: Result): Fit {
     const columns = this.#columns.get(prefixOf(scope, "?"));
-    if (!columns) return build === this.build ? "fits" : "unknown";
+    if (!columns) return this.#isOwn(scope, build) ? "fits" : "unknown";
     return [...cached.values()].every((row) => hasColumns(row, columns)) ? "fits" : "misfit";
   }
 
@@ -53,10 +54,14 @@ export class Shapes {
     const isWhole = at !== undefined && !list.synced.has(idOf(key));
     const columns = this.#columns.get(prefixOf(list.scope, "?"));
     if (columns) return hasColumns(row, columns, isWhole);
-    if (build === this.build || !isWhole) return true;
+    if (this.#isOwn(list.scope, build) || !isWhole) return true;
     // The list's own rows are the only evidence. Stale ones may be as old as the edit.
     const [sample] = list.synced.rows;
     return sample ? Object.keys(sample).every((name) => name in row) : list.status === "stale";
+  }
+
+  #isOwn(scope: string, build: string | undefined): boolean {
+    return build === this.build && (!!build || !isBackend(scope));
   }
 }
 

@@ -17,6 +17,9 @@ export type Result = {
   readonly type: unknown;
   readonly plan: unknown;
   readonly origins?: unknown;
+  /** Only for a query of the backend: what turns the rows into those of its ORM. */
+  readonly columns?: unknown;
+  readonly mapping?: unknown;
   /** True if the server allows storing it. */
   readonly persist: unknown;
   /** The build of the page that received the snapshot. */
@@ -59,6 +62,8 @@ export interface StoredWrite {
   readonly body: string;
   readonly edits: readonly StoredEdit[];
   readonly conflict: { lastWriteWins: string } | undefined;
+  /** The writes of one group fail together, and are retried together. */
+  readonly group?: string | undefined;
   readonly queuedAt: number;
   /** The time of the first attempt. From then on the write may have committed. */
   readonly sentAt?: number;

@@ -113,9 +113,10 @@ pub(crate) async fn require(core: &Arc<Core>, acquired: (OutputGuard, bool)) -> 
         .ok_or_else(|| Refusal::NotPermitted.into())
 }
 
-/// The results of a subscription's policies, for those of its topics that have one with a query.
+/// The results that must each have a row for a subscription to continue: the policies of its
+/// topics, or the gate of its handle.
 #[derive(Clone, Debug)]
-pub(crate) struct Permissions {
+pub struct Permissions {
     head: Arc<AtomicU64>,
     barrier: Arc<Barrier>,
     /// Each with the index of its scope.
@@ -142,8 +143,17 @@ impl Permissions {
         })
     }
 
+    /// For a subscription to rows, which cannot overtake a commit as events can.
+    pub fn of_gate(core: &Arc<Core>, gate: Option<OutputGuard>) -> Self {
+        Self {
+            head: core.head.clone(),
+            barrier: Barrier::new(Arc::downgrade(core)),
+            outputs: gate.into_iter().map(|output| (0, output)).collect(),
+        }
+    }
+
     /// True if all grant access now, and false if that is not known yet.
-    pub(crate) fn check(&self) -> Result<bool, Code> {
+    pub fn check(&self) -> Result<bool, Code> {
         self.check_at(u64::MAX)
     }
 
@@ -167,7 +177,7 @@ impl Permissions {
     }
 
     /// Makes `inner` deliver only while all grant access.
-    pub(crate) fn guard(&self, inner: Box<dyn Reader>, outlet: &Arc<Outlet>) -> Box<dyn Reader> {
+    pub fn guard(&self, inner: Box<dyn Reader>, outlet: &Arc<Outlet>) -> Box<dyn Reader> {
         if self.outputs.is_empty() {
             return inner;
         }

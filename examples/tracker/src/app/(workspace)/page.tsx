@@ -2,17 +2,23 @@ import { Header } from "@/components/header";
 import { IssueList } from "@/components/issue-list";
 import { Search } from "@/components/search";
 import { PAGE_SIZE, titleOf } from "@/model";
-import { issuePage } from "@/server/queries";
+import { requireUser } from "@/server/auth";
+import { api, sync } from "@/server/sync";
 
 export default async function Issues({ searchParams }: PageProps<"/">) {
   const { view = "", search = "" } = await searchParams;
   const filter = { view: String(view), search: String(search) };
+  const first = await sync.preload(
+    api.issues,
+    { ...filter, limit: PAGE_SIZE },
+    await requireUser(),
+  );
   return (
     <>
       <Header title={titleOf(filter.view)}>
         <Search filter={filter} />
       </Header>
-      <IssueList filter={filter} first={await issuePage(filter, { limit: PAGE_SIZE })} />
+      <IssueList first={first} />
     </>
   );
 }
