@@ -112,12 +112,13 @@ def test_a_key_writes_once_across_races_and_a_crash(app):
 
 
 def test_an_action_gets_the_token_and_the_key(app):
-    calls = []
+    calls, traces = [], []
 
     class Action(BaseHTTPRequestHandler):
         def do_POST(self):
             body = self.rfile.read(int(self.headers["Content-Length"]))
             calls.append((self.headers["Idempotency-Key"], self.headers["Authorization"][:7]))
+            traces.append(self.headers["traceparent"])
             self.send_response(json.loads(body)["status"])
             self.end_headers()
             self.wfile.write(body)
@@ -131,7 +132,11 @@ def test_an_action_gets_the_token_and_the_key(app):
         )
         assert code(app.mutate("act", {"status": 200}, "k", sub="c")) == "not-permitted"
         app.expected_warnings.append("a mutation's action failed")
-        assert code(app.mutate("act", {"status": 500}, "k", sub="a")) == "mutation-failed"
+        trace = f"00-{'1' * 32}-{'2' * 16}-01"
+        headers = bearer({"sub": "a"}) | {"Idempotency-Key": "k", "traceparent": trace}
+        failed = app.http.post("/v1/mutations/act", json={"status": 500}, headers=headers)
+        assert (code(failed), failed.json()["error"]["retry"]) == ("mutation-failed", True)
+        assert traces == [trace]
         assert code(app.mutate("act", {"status": 422}, "k", sub="a")) == "mutation-rejected"
         assert code(app.mutate("act", {"status": 503}, "k", sub="a")) == "action-unavailable"
         for _ in range(2):

@@ -86,7 +86,7 @@ fn functions_fit_on_a_screen() {
         let lines: Vec<&str> = source.text.lines().collect();
         for (start, line) in lines.iter().enumerate() {
             let indent = line.len() - line.trim_start().len();
-            if !is_function(line.trim_start()) || line.trim_end().ends_with(';') {
+            if !is_function(line.trim_start()) || line.ends_with(';') || line.ends_with("{}") {
                 continue;
             }
             let close = format!("{}}}", " ".repeat(indent));

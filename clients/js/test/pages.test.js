@@ -12,7 +12,7 @@ import { DatabaseSync } from "@photostructure/sqlite";
 import { live, preload } from "@tidings/client/server";
 import { createStore, queryPages } from "@tidings/client/store";
 import { WebSocket } from "ws";
-import { until } from "./support/clock.js";
+import { FakeClock, until } from "./support/clock.js";
 import { observe } from "./support/store.js";
 import { noBinary, Tidings } from "./support/tidings.js";
 
@@ -150,6 +150,49 @@ describe("paged lists", { skip: noBinary }, () => {
       t.diagnostic(`${list.seen.length} renders`);
     });
   }
+
+  test("each handle crosses the socket once, and a change to six pages costs under 1 KB", async (t) => {
+    const frames = [];
+    class Recorded extends Socket {
+      constructor(url) {
+        super(url);
+        this.on("message", (data) => frames.push(String(data)));
+      }
+      send(data) {
+        frames.push(data);
+        super.send(data);
+      }
+    }
+    const clock = new FakeClock();
+    const store = start(t, { WebSocket: Recorded, keepMs: 0, clock });
+    database.exec("delete from items where id >= 23");
+    const list = observe(await SOURCES.handles(store));
+    const count = (kind) => frames.filter((frame) => JSON.parse(frame).t === kind).length;
+    await until(async () => {
+      // Each page then begins at another position, and the list requests those of the others.
+      database.exec("update items set title = random() where id = 19");
+      list.get().loadMore();
+      await clock.advance(25);
+      return list.get().rows.length === 23;
+    });
+    const rename = (title) => {
+      database.exec(`update items set title = '${title}' where id = 14`);
+      return () => list.get().rows.some((row) => row.title === title);
+    };
+    const isLoaded = rename("loaded");
+    await until(() => clock.advance(25).then(isLoaded));
+    await clock.advance(1_000);
+    await until(() => count("ack") === count("subscribe") + count("unsubscribe"));
+    assert.ok(frames.some((frame) => frame.includes('"position"')));
+    const handles = frames.join().match(/live:[\w-]+/g);
+    assert.deepEqual(handles, [...new Set(handles)]);
+
+    frames.length = 0;
+    await until(rename("changed"));
+    t.diagnostic(`${frames.join("").length} bytes`);
+    assert.equal(count("subscribe"), 0);
+    assert.ok(frames.join("").length < 1_000, frames.join("\n"));
+  });
 
   test("over SSE, the pages converge and no row is repeated", async (t) => {
     const list = observe(await SOURCES.handles(start(t, { transport: "sse" })));

@@ -121,19 +121,26 @@ function testOrm(context) {
 }
 
 function testOnce(context) {
-  test("users with different gates share one result", async () => {
-    const { app } = context;
+  test("five users with a gate each share one read of a sum", async (t) => {
+    const { app, database } = context;
+    const reads = async () => {
+      const metrics = await (await fetch(`http://${database.server.admin}/metrics`)).text();
+      return Number(/^tidings_queries_reads_total (\d+)/m.exec(metrics)[1]);
+    };
+    await database.execute("insert into users values (4, 'dan', true), (5, 'fay', true)");
     app.deploy({
-      own: app.sync.query({
-        while: ({ user }) => app.orm.member(user.id),
-        run: () => app.orm.list(9),
-      }),
+      total: app.sync.query({ while: ({ user }) => app.orm.member(user.id), run: app.orm.total }),
     });
-    const [ann, bob] = await Promise.all(
-      [USERS.ann, USERS.bob].map((user) => app.sync.preload(app.api.own, {}, user)),
-    );
-    assert.equal(ann.cursor.split(":")[0], bob.cursor.split(":")[0], "a result has its own epoch");
-    assert.notEqual(ann.id, bob.id);
+    const pages = Object.keys(USERS).map((name) => app.open(t, name));
+    const lists = pages.map(({ store, api }) => observe(store.query(api.total)));
+    const vote = async (votes) => {
+      await database.execute(`update issues set votes = ${votes} where id = 1`);
+      await becomes(() => lists.map(summary), Array(5).fill(["ready", [votes]]));
+      return reads();
+    };
+    await vote(1);
+    const before = await vote(2);
+    assert.equal((await vote(3)) - before, 1);
   });
 
   test("pages and server rendering take a reference", async (t) => {

@@ -17,7 +17,7 @@ use tidings_http::router::Routed;
 use tokio::sync::Semaphore;
 
 use crate::any_origin;
-use crate::config::DatabaseSources;
+use crate::database_sources::DatabaseSources;
 use crate::webtransport::WebTransport;
 
 pub(crate) type Call = tidings_http::call::Call<App>;

@@ -6,19 +6,22 @@ use auth::Authority;
 use channels::{ChannelSource, Hub, Refusal};
 use documents::{DocumentSource, Service, Store};
 use fanout::Fanout;
-use idempotency::Keys;
+use idempotency::{Keys, KeysError};
 use jiff::Timestamp;
 use library::Library;
 use prometheus_client::registry::Registry;
 use rows::RecordChannels;
 use shapes::Shapes;
 use source::{Code, Sources};
+use storage::Storage;
+use tidings_http::limits::Limits;
 use tidings_http::{Context, Deployment, TokenSettings};
 use tokio::sync::Semaphore;
 
 use crate::app::App;
 use crate::auth_client::ChannelEnvironment;
-use crate::config::{BindError, Config, DatabaseSources, OptionalSources};
+use crate::config::{BindError, Config, OptionalSources};
+use crate::database_sources::DatabaseSources;
 use crate::{any_origin, routes, status};
 
 /// Opens the idempotency keys, registers the sources and starts the delivery tasks.
@@ -35,13 +38,7 @@ pub(crate) fn assemble(
     let tokens = token_settings(&config);
     let (streams, limits) = (config.streams, config.limits);
     let documents = Service::new(store.clone(), authority.clone());
-    let keys = Keys::open(
-        config.storage,
-        limits.idempotency_keys,
-        store.feed().head().epoch,
-        Timestamp::now(),
-        &mut |intent| documents.recover(intent, crate::documents::render_written),
-    )?;
+    let keys = open_keys(config.storage, &limits, &*store, &documents)?;
     let context = Context::new(
         limits,
         config.origins,
@@ -98,6 +95,22 @@ pub(crate) fn assemble(
         webhooks: optional.webhooks,
         webtransport: Arc::default(),
     })
+}
+
+/// Opens the idempotency keys, and completes those of writes that a crash interrupted.
+fn open_keys(
+    storage: Arc<dyn Storage>,
+    limits: &Limits,
+    store: &dyn Store,
+    documents: &Service,
+) -> Result<Keys, KeysError> {
+    Keys::open(
+        storage,
+        limits.idempotency_keys,
+        store.feed().head().epoch,
+        Timestamp::now(),
+        &mut |intent| documents.recover(intent, crate::documents::render_written),
+    )
 }
 
 /// Returns the source that adds records to the channels, if there is a database.

@@ -10,12 +10,7 @@ use events::EventLog;
 use gate::Certificate;
 use hold_proxy::Front;
 use idempotency::KeysError;
-use mutations::Mutator;
-use posted::PostedQueries;
-use prometheus_client::registry::Registry;
 use quota::Memory;
-use recordings::Recordings;
-use rows::Rows;
 use storage::Storage;
 use thiserror::Error;
 use tidings_http::WebTokens;
@@ -23,6 +18,7 @@ use tidings_http::limits::{Limits, LimitsError};
 use tidings_http::origin::Origins;
 
 use crate::app::Demo;
+use crate::database_sources::DatabaseSources;
 
 /// What a listener is made of.
 #[derive(Clone, Debug)]
@@ -80,31 +76,6 @@ pub struct OptionalSources {
     pub search_index: Option<PathBuf>,
     /// The status of the webhooks, for the console.
     pub webhooks: webhooks::Monitor,
-}
-
-/// What is served from one database.
-#[derive(Clone, Debug)]
-pub struct DatabaseSources {
-    /// Declared mutations.
-    pub mutator: Mutator,
-    /// The statements that backends post.
-    pub posted: PostedQueries,
-    /// Live pages and endpoints.
-    pub recordings: Recordings,
-    /// The change stream, and declared queries.
-    pub rows: Rows,
-}
-
-impl DatabaseSources {
-    /// Builds the other products on `rows`.
-    pub fn new(rows: Rows, registry: &mut Registry) -> Self {
-        Self {
-            mutator: Mutator::new(&rows, registry),
-            posted: PostedQueries::new(rows.clone()),
-            recordings: Recordings::new(rows.clone(), registry),
-            rows,
-        }
-    }
 }
 
 /// Why a listener can't be made.

@@ -10,6 +10,7 @@ mod auth_client;
 mod channel;
 mod config;
 mod console;
+mod database_sources;
 mod demo;
 mod documents;
 mod events;
@@ -40,7 +41,8 @@ mod webtransport;
 mod whoami;
 
 pub use app::{Demo, DemoCommands, DemoFramework};
-pub use config::{BindError, Config, DatabaseSources, OptionalSources, StreamConfig};
+pub use config::{BindError, Config, OptionalSources, StreamConfig};
+pub use database_sources::DatabaseSources;
 pub use hold_proxy::{Front, SignedUrls};
 pub use idempotency::KeysError;
 pub use login::{LoginConfig, Logins};

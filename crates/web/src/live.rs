@@ -18,9 +18,9 @@ pub(crate) const ROUTES: &[Route] = &[
         template: "/v1/live",
         id: "createLiveQuery",
         summary: "Make a statement live",
-        about: "For a backend with a token from `tidings token add --sql`. The statement can read the \
-            tables in `live.tables`. To keep the result live, the page watches `live:HANDLE` from \
-            the returned cursor.",
+        about: "For a backend with a token from `tidings token add --sql`. The statement can read \
+            the tables in `live.tables`. To keep the result live, the page watches `live:HANDLE` \
+            from the returned cursor.",
         body: Some(Content::of::<LiveRequest>()),
         answers: &[Reply {
             status: 200,

@@ -121,7 +121,7 @@ async fn subscribe(call: &Call, format: Records) -> Result<Stream, Fault> {
         last: call.query.number("last", 0..=u64::MAX)?.unwrap_or(0),
         observe: call.query.flag("observe")?,
         inline: call.query.flag("inline")?,
-        complete_rosters: false,
+        ..SubscribeOptions::default()
     };
     let mut client = context.client(call.principal.clone());
     let decision = sources.authorize(&scopes, options, &mut client, &context.access());

@@ -25,6 +25,7 @@ export interface SubscribeFrame {
   last?: number;
   observe?: boolean;
   inline?: boolean;
+  short?: boolean;
   client?: string;
   [OWN_STREAM]?: boolean;
 }

@@ -201,6 +201,7 @@ export class Subscription {
         last: this.#askedLast || undefined,
         observe: this.#askedObserve || undefined,
         inline: this.#askedInline || undefined,
+        short: this.scope.startsWith("live:") || undefined,
       }),
       // Only on its own stream does `last` give a cursor after which no event is skipped.
       ...(startingLast > 0 && { [OWN_STREAM]: this.#served().length < this.#followers.size }),

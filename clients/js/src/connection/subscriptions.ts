@@ -26,8 +26,8 @@ export class Subscriptions {
   readonly #byScope = new Map<string, Subscription>();
   /** By the id of their latest subscribe on this connection. */
   readonly #asked = new Map<string, Subscription>();
-  /** Those that the server spells otherwise than we ask; few, if any. */
-  readonly #renamed = new Set<Subscription>();
+  /** Those that the server names otherwise than we ask, by its name. */
+  readonly #renamed = new Map<string, Set<Subscription>>();
   /** The id of each scope's latest unsubscribe, until it is acknowledged. */
   readonly #unsubscribes = new Map<string, string>();
   /** Scopes that the server may still hold. It would acknowledge a subscribe without a replay. */
@@ -92,7 +92,7 @@ export class Subscriptions {
 
   /** Requests the position of a subscription. */
   requestPosition(scope: string): void {
-    this.#send?.({ t: "subscribe", id: POSITION_ID, scope });
+    this.#send?.({ t: "subscribe", id: POSITION_ID, scope: this.get(scope)?.answeredAs ?? scope });
   }
 
   /**
@@ -137,9 +137,11 @@ export class Subscriptions {
     this.#send = undefined;
     for (const subscription of [...this.#byScope.values()]) {
       subscription.handleLost();
+      subscription.answeredAs = subscription.scope;
       if (!subscription.isFollowed) this.#letGo(subscription);
     }
     this.#asked.clear();
+    this.#renamed.clear();
     this.#unsubscribes.clear();
     this.#leftOver.clear();
   }
@@ -194,7 +196,9 @@ export class Subscriptions {
     const subscription = this.#byId(frame.id);
     if (!subscription) return false;
     subscription.handleAck(frame);
-    if (subscription.answeredAs !== subscription.scope) this.#renamed.add(subscription);
+    const name = subscription.answeredAs;
+    if (name !== subscription.scope)
+      this.#renamed.set(name, (this.#renamed.get(name) ?? new Set()).add(subscription));
     this.#flush(now);
     return true;
   }
@@ -229,11 +233,7 @@ export class Subscriptions {
   #answeredAs(scope: string | undefined): Subscription[] {
     if (scope === undefined) return [];
     const same = this.#byScope.get(scope);
-    const concerned = same?.answeredAs === scope ? [same] : [];
-    for (const subscription of this.#renamed) {
-      if (subscription.answeredAs === scope) concerned.push(subscription);
-    }
-    return concerned;
+    return [...(same?.answeredAs === scope ? [same] : []), ...(this.#renamed.get(scope) ?? [])];
   }
 
   #flush(now: number): void {
@@ -256,7 +256,9 @@ export class Subscriptions {
 
   #letGo(subscription: Subscription): void {
     this.#byScope.delete(subscription.scope);
-    this.#renamed.delete(subscription);
+    const renamed = this.#renamed.get(subscription.answeredAs);
+    if (renamed?.delete(subscription) && !renamed.size)
+      this.#renamed.delete(subscription.answeredAs);
     if (subscription.id === undefined) return;
     this.#asked.delete(subscription.id);
     this.#unsubscribe(subscription);

@@ -16,6 +16,8 @@ export const USERS = {
   ann: { id: 1, tenant: 1, password: "never leaves the backend" },
   bob: { id: 2, tenant: 1 },
   eve: { id: 3, tenant: 2 },
+  dan: { id: 4, tenant: 1 },
+  fay: { id: 5, tenant: 1 },
 };
 
 export async function resetRows({ execute }) {

@@ -47,6 +47,7 @@ function withDrizzle(db, { and, eq, gt, lte, sql }, core) {
         .where(and(eq(issues.authorId, team), gt(issues.id, after), lte(issues.id, through)))
         .orderBy(issues.id)
         .limit(limit),
+    total: () => db.select({ votes: sql`sum(${issues.votes})`.mapWith(Number) }).from(issues),
     member: (user) =>
       db
         .select()

@@ -26,6 +26,12 @@ pub trait Source: Debug + Send + Sync {
     /// authorisation, so an error must not reveal whether the scope exists.
     fn canonical(&self, scope: &str) -> Result<String, Fault>;
 
+    /// The name of a long canonical `scope` in the frames of a [short](SubscribeOptions::short)
+    /// subscription. It is a valid scope that grants nothing.
+    fn short_name(&self, _scope: &str) -> Option<String> {
+        None
+    }
+
     /// Authorises one subscription to `scopes`, which are valid, distinct and at least one.
     fn authorize(
         &self,
@@ -71,6 +77,8 @@ pub struct SubscribeOptions<'a> {
     pub inline: bool,
     /// True to list all members in a roster, however many there are. Clients cannot ask for it.
     pub complete_rosters: bool,
+    /// True if frames have the scope's [short name](Source::short_name), where it has one.
+    pub short: bool,
 }
 
 /// An event that a client publishes.
@@ -169,6 +177,11 @@ impl Sources {
             Ok(source) => source.canonical(scope),
             Err(_) => Ok(scope.parse::<Scope>()?.to_string()),
         }
+    }
+
+    /// See [`Source::short_name`].
+    pub fn short_name(&self, scope: &str) -> Option<String> {
+        self.get(Self::kind(scope)).ok()?.short_name(scope)
     }
 
     /// Authorises one subscription to `scopes`, which must be of one kind. Duplicates are ignored.

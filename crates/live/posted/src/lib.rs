@@ -10,7 +10,7 @@
 //! therefore serve it, and nothing is stored for it. Its result is kept like that of a declared
 //! query. A `POST /v1/live` takes this way:
 //!
-//! 1. `post` authorises and validates it, and `connection` compares the backend's session with ours.
+//! 1. `post` authorises and validates it. `connection` compares the backend's session with ours.
 //! 2. `form` reduces it to a `statement` that others can share, and `clock` finds times that move.
 //! 3. `plan` has [`rows`] plan that statement, and checks it against `[live]`.
 //! 4. `handle` seals the statement, its values and who may subscribe.

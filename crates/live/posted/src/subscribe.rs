@@ -18,20 +18,32 @@ use crate::{form, gate};
 
 /// The start of a handle's scope.
 pub const PREFIX: &str = "live:";
+/// The start of a scope's short name. No handle begins with `#`.
+const SHORT_PREFIX: &str = "live:#";
 
 impl Source for PostedQueries {
     fn canonical(&self, scope: &str) -> Result<String, Fault> {
-        parse(scope).map(|_| scope.to_owned())
+        if !scope.starts_with(SHORT_PREFIX) {
+            parse(scope)?;
+        }
+        Ok(scope.to_owned())
+    }
+
+    fn short_name(&self, scope: &str) -> Option<String> {
+        let hash = ContentHash::of(scope.as_bytes()).hex();
+        Some(format!("{SHORT_PREFIX}{hash:.16}"))
     }
 
     fn authorize(
         &self,
         scopes: &[&str],
-        _: SubscribeOptions<'_>,
+        options: SubscribeOptions<'_>,
         client: &mut Client,
         access: &Access,
     ) -> Decision<Arc<dyn Subscription>> {
-        authorize(&self.rows, only_scope(scopes)?, &client.principal, access)
+        let scope = only_scope(scopes)?;
+        let short = self.short_name(scope).filter(|_| options.short);
+        authorize(&self.rows, scope, short, &client.principal, access)
     }
 
     fn status(&self) -> SourceStatus {
@@ -97,6 +109,7 @@ fn open(
 fn authorize(
     rows: &Rows,
     scope: &str,
+    short_name: Option<String>,
     principal: &Principal,
     access: &Access,
 ) -> Decision<Arc<dyn Subscription>> {
@@ -123,6 +136,7 @@ fn authorize(
         let inner = QuerySubscription::new(rows, scope, output, permits);
         Ok(Arc::new(HandleSubscription {
             inner,
+            short_name: short_name.map(Into::into),
             validity,
             permissions,
             audience: grant.audience(),
@@ -187,6 +201,7 @@ impl Validity {
 #[derive(Debug)]
 struct HandleSubscription {
     inner: QuerySubscription,
+    short_name: Option<Arc<str>>,
     validity: Validity,
     permissions: Permissions,
     audience: Identity,
@@ -203,7 +218,12 @@ impl HandleSubscription {
 
 impl Subscription for HandleSubscription {
     fn share_key(&self) -> ShareKey {
-        self.inner.share_key()
+        // A cohort's reader checks one handle, so the key always includes the whole of it.
+        let key = self.inner.share_key();
+        match &self.short_name {
+            Some(name) => ShareKey::new([name.clone()], key),
+            None => key,
+        }
     }
 
     fn open(&self, since: &Since, outlet: &Arc<Outlet>) -> Opened {

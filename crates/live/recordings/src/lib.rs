@@ -12,13 +12,13 @@
 //! `follow` runs a task for each recording, and `subscribe` delivers the signal of its `page`.
 //! `stats` and `console` show why pages refetch, and `peers` has what a cluster's nodes exchange.
 //!
-//! `lifetime` decides when a recording expires or is forgotten, and `follow::follower` runs that on the
-//! clock. `follow::signals` delays a signal for the `replicas`. `refetches` reports what a refetch has
-//! written, and `permits` decides whether it bypasses caches. `policy` decides whether a page may
-//! refetch at all, and `allowance` what a refetch may write. `follow::later` reports further changes to a
-//! page that has not refetched.
-//! `tokens` keeps a refetch from replacing a session token that its page has just created.
-//! `page::verification` has a page refetch from time to time, for what its statements do not show.
+//! `lifetime` decides when a recording expires or is forgotten, and `follow::follower` runs that on
+//! the clock. `follow::signals` delays a signal for the `replicas`. `refetches` reports what a
+//! refetch has written, and `permits` decides whether it bypasses caches. `policy` decides whether
+//! a page may refetch at all, and `allowance` what a refetch may write. `follow::later` reports
+//! further changes to a page that has not refetched. `tokens` keeps a refetch from replacing a
+//! session token that its page has just created. `page::verification` has a page refetch from time
+//! to time, for what its statements do not show.
 //!
 //! Everything is in memory. An ID that the server does not know is `expired`, and its page makes a
 //! new recording, so a restart loses nothing.

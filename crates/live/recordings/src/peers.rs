@@ -11,14 +11,17 @@ use crate::tokens::Addition;
 
 /// The other nodes of a cluster. A recording's three calls can reach three of them.
 pub trait Peers: Debug + Send + Sync {
-    /// Asks for a recording. A node that [has it](crate::Recordings::recording_body) replies, and the reply is
-    /// passed to [`crate::Recordings::adopt_recording`]. It does not block, and the request can be lost.
+    /// Asks for a recording. A node that [has it](crate::Recordings::recording_body) replies, and
+    /// the reply is passed to [`crate::Recordings::adopt_recording`]. It does not block, and the
+    /// request can be lost.
     fn request(&self, id: &str);
 
-    /// Has the others [charge](crate::Recordings::charge_refetches) their budgets for refetches of this node.
+    /// Has the others [charge](crate::Recordings::charge_refetches) their budgets for refetches of
+    /// this node.
     fn report_refetches(&self, cost: Duration);
 
-    /// Has the others [apply](crate::Recordings::apply_notice) `notice`. It does not block, and can be lost.
+    /// Has the others [apply](crate::Recordings::apply_notice) `notice`. It does not block, and can
+    /// be lost.
     fn announce(&self, notice: Notice);
 }
 

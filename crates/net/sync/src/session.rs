@@ -74,7 +74,7 @@ pub struct Session {
     /// The application build that the client runs.
     build: Option<Box<str>>,
     announced_build: Option<Arc<str>>,
-    /// The watch of each canonical scope.
+    /// The watch of each scope, by its name in frames.
     active: Vec<(Box<str>, Key)>,
     // An idle session has none of these three, so each takes only a pointer.
     subscribing: ThinVec<PendingSubscribe>,
@@ -93,7 +93,8 @@ struct PendingSubscribe {
     id: String,
     /// As the client spelled it.
     scope: String,
-    canonical: String,
+    /// The canonical scope, or its short name.
+    name: String,
     since: Since,
     decision: BoxFuture<Result<Arc<dyn Subscription>, Fault>>,
 }
@@ -197,7 +198,7 @@ impl Session {
                 Poll::Pending => self.subscribing.push(request),
                 Poll::Ready(Ok(subscription)) => {
                     let (watch, start) = io.open(subscription, &request.since);
-                    let scope = request.canonical;
+                    let scope = request.name;
                     let resumed = start.is_resumed;
                     send_subscribed(&request.id, &scope, watch, &start.cursor, resumed, io);
                     io.start(watch, start);
@@ -283,6 +284,7 @@ impl Session {
                     observe: options.observe,
                     inline: options.inline,
                     complete_rosters: false,
+                    short: options.short,
                 };
                 if let Err(fault) = self.subscribe(&id, &scope, since, options, io) {
                     send_error(&fault, Subject::Subscribe(&id, &scope), io);
@@ -375,11 +377,13 @@ impl Session {
     ) -> Result<(), Fault> {
         let sources = &self.config.sources;
         let canonical = sources.canonical(scope)?;
-        if let Some((_, watch)) = self.active.iter().find(|(it, _)| **it == canonical) {
-            send_subscribed(id, &canonical, *watch, &io.position(*watch), true, io);
+        let short = sources.short_name(&canonical);
+        let is_same = |name: &str| name == canonical || Some(name) == short.as_deref();
+        if let Some((name, watch)) = self.active.iter().find(|(it, _)| is_same(it)) {
+            send_subscribed(id, name, *watch, &io.position(*watch), true, io);
             return Ok(());
         }
-        if self.subscribing.iter().any(|it| it.canonical == canonical) {
+        if self.subscribing.iter().any(|it| is_same(&it.name)) {
             return Err(Code::SubscriptionTaken.into());
         }
         let count = self.active.len() + self.subscribing.len();
@@ -388,7 +392,7 @@ impl Session {
             decision: sources.authorize(&[scope], options, &mut self.client, &io.access())?,
             id: id.to_owned(),
             scope: scope.to_owned(),
-            canonical,
+            name: short.filter(|_| options.short).unwrap_or(canonical),
             since,
         });
         Ok(())
@@ -398,9 +402,10 @@ impl Session {
     fn unsubscribe(&mut self, id: &str, scope: &str, io: &mut dyn Transport) {
         let canonical = self.config.sources.canonical(scope);
         let scope = canonical.as_deref().unwrap_or(scope);
-        self.subscribing
-            .retain(|request| request.canonical != scope);
-        for (_, watch) in self.active.extract_if(.., |(it, _)| **it == *scope) {
+        let short = self.config.sources.short_name(scope);
+        let is_same = |name: &str| name == scope || Some(name) == short.as_deref();
+        self.subscribing.retain(|request| !is_same(&request.name));
+        for (_, watch) in self.active.extract_if(.., |(it, _)| is_same(it)) {
             io.cancel(watch);
         }
         let ack = Ack {

@@ -45,28 +45,22 @@ pub(super) async fn start(
     if is_sqlite {
         sqlite::limit_heap(settings.memory_bytes.unwrap_or_default())?;
     }
-    let path = settings.private_dir().join(ResumeFile::NAME);
-    let resume = ResumeFile::open(&path, ResumeFile::BYTES_MAX)
-        .with_context(|| format!("open {}", path.display()))?;
+    let resume = open_resume_file(settings)?;
     let database = match (bus, &checked) {
         (Some(bus), _) => engine::join(settings, bus).await?,
         (None, Some(checked)) => checked.database.clone(),
         (None, None) => engine::open(settings)?,
     };
-    let rows = Rows::new(
-        database,
-        Arc::new(resume),
-        rows::Config {
-            default_secret: Some(default_secret(&settings.private_dir())?),
-            ..settings.rows()?
-        },
-        rows::Limits {
-            request_timeout: settings.web_limits.request_timeout,
-            sleep_after: settings.sleep_after(),
-            ..settings.query_limits.clone()
-        },
-        &mut mutex::lock(registry),
-    );
+    let config = rows::Config {
+        default_secret: Some(default_secret(&settings.private_dir())?),
+        ..settings.rows()?
+    };
+    let limits = rows::Limits {
+        request_timeout: settings.web_limits.request_timeout,
+        sleep_after: settings.sleep_after(),
+        ..settings.query_limits.clone()
+    };
+    let rows = Rows::new(database, resume, config, limits, &mut mutex::lock(registry));
     let sources = DatabaseSources::new(rows.clone(), &mut mutex::lock(registry));
     if let Some(bus) = bus {
         super::recordings::share(&sources.recordings, bus).await?;
@@ -102,6 +96,13 @@ pub(super) async fn start(
         }
     }
     Ok(Some(sources))
+}
+
+fn open_resume_file(settings: &Settings) -> anyhow::Result<Arc<ResumeFile>> {
+    let path = settings.private_dir().join(ResumeFile::NAME);
+    let file = ResumeFile::open(&path, ResumeFile::BYTES_MAX)
+        .with_context(|| format!("open {}", path.display()))?;
+    Ok(Arc::new(file))
 }
 
 async fn log_findings(checked: &Checked, settings: &Settings) -> anyhow::Result<()> {

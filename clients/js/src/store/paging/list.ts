@@ -201,7 +201,8 @@ export class PagedList implements Resource<PagesState<unknown>> {
     if (this.#cancelPoll || this.#isClosed) return;
     const { pages } = this.#ranges;
     if (!pages.every((page) => page.points.length > 0)) return;
-    this.#requestPositions();
+    // The server follows a grouped patch with all positions.
+    if (this.#waitedMs > 0 || !pages.some((page) => page.groupedPatch)) this.#requestPositions();
     const delayMs = this.#waitedMs + POLL_MS;
     this.#cancelPoll = this.#link.clock.schedule(delayMs, () => {
       this.#cancelPoll = undefined;

@@ -65,7 +65,7 @@ pub enum ClientFrame<'a> {
     },
 }
 
-/// The members of `subscribe` and `publish` frames that apply only to channels, and `inline`.
+/// The members of `subscribe` and `publish` frames that apply only to some sources.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct ChannelOptions<'a> {
@@ -81,6 +81,8 @@ pub struct ChannelOptions<'a> {
     pub last: Option<u64>,
     /// True for a backend that subscribes without becoming a member.
     pub observe: bool,
+    /// True if frames may name the subscription by a short name, in place of a long scope.
+    pub short: bool,
 }
 
 /// Why a frame is none.
@@ -146,6 +148,7 @@ struct Members<'a> {
     inline: Option<bool>,
     last: Option<u64>,
     observe: Option<bool>,
+    short: Option<bool>,
 }
 
 impl<'a> ClientFrame<'a> {
@@ -177,6 +180,7 @@ impl<'a> ClientFrame<'a> {
             inline: members.inline == Some(true),
             last: members.last,
             observe: members.observe == Some(true),
+            short: members.short == Some(true),
         };
         Ok((members.into_frame().map_err(|error| (error, id))?, options))
     }
@@ -198,6 +202,7 @@ fn mistyped(text: &str) -> (FrameError, Option<String>) {
         "idempotency_key",
     ];
     const NUMBERS: [&str; 3] = ["last", "min_gap_ms", "v"];
+    const FLAGS: [&str; 3] = ["observe", "inline", "short"];
     let Ok(members) = serde_json::from_str::<HashMap<String, &RawValue>>(text) else {
         return (FrameError::Malformed, None);
     };
@@ -207,18 +212,15 @@ fn mistyped(text: &str) -> (FrameError, Option<String>) {
     };
     let is_text = |value: &str| value.starts_with('"');
     let is_number = |value: &str| value.parse::<u64>().is_ok();
+    let is_flag = |value: &str| matches!(value, "true" | "false");
     let text = TEXTS.into_iter().find(|name| is_other(name, is_text));
     let number = NUMBERS.into_iter().find(|name| is_other(name, is_number));
-    let error = match (text, number) {
-        (Some(name), _) => FrameError::Mistyped(name, "a string"),
-        (None, Some(name)) => FrameError::Mistyped(name, "a non-negative integer"),
-        (None, None) if is_other("observe", |it| matches!(it, "true" | "false")) => {
-            FrameError::Mistyped("observe", "true or false")
-        }
-        (None, None) if is_other("inline", |it| matches!(it, "true" | "false")) => {
-            FrameError::Mistyped("inline", "true or false")
-        }
-        (None, None) => FrameError::Malformed,
+    let flag = FLAGS.into_iter().find(|name| is_other(name, is_flag));
+    let error = match (text, number, flag) {
+        (Some(name), ..) => FrameError::Mistyped(name, "a string"),
+        (_, Some(name), _) => FrameError::Mistyped(name, "a non-negative integer"),
+        (.., Some(name)) => FrameError::Mistyped(name, "true or false"),
+        (None, None, None) => FrameError::Malformed,
     };
     let id = members.get("id");
     let id = id.and_then(|id| serde_json::from_str::<String>(id.get()).ok());

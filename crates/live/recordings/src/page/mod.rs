@@ -33,8 +33,8 @@ pub(crate) struct Page {
     idle_repeats: u8,
     /// True if its subscribers can be the viewers of one cached response.
     is_shareable: bool,
-    /// For a [`later`](crate::follow::later) subscription, the scope of its recording. Its signals cause no
-    /// refetch, so they are neither paced nor counted.
+    /// For a [`later`](crate::follow::later) subscription, the scope of its recording. Its signals
+    /// cause no refetch, so they are neither paced nor counted.
     pub(crate) original_scope: Option<Arc<str>>,
     /// Not in `state`, because a subscriber can be dropped under that lock.
     reports: Mutex<Reports>,
@@ -537,7 +537,8 @@ impl Delivery {
     }
 
     /// Releases the page's signal, or else its verification, to the subscriber whose turn has come.
-    /// Before that, `permit` gets the key and the `idle_repeats` of a refetch that may bypass caches.
+    /// Before that, `permit` gets the key and the `idle_repeats` of a refetch that may bypass
+    /// caches.
     pub(crate) fn deliver(due: &Due<Self>, pages: &Pages, permit: impl FnOnce(u64, u8)) {
         let Some(subscriber) = due.item.subscriber.upgrade() else {
             return;

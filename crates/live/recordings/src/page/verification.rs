@@ -22,7 +22,8 @@ use tokio::time::sleep;
 use super::{Page, Pages};
 use crate::id::RecordingId;
 
-/// With [`BUDGET_WAIT`](crate::pacing::BUDGET_WAIT) and the page's own delay, this stays within five minutes.
+/// With [`BUDGET_WAIT`](crate::pacing::BUDGET_WAIT) and the page's own delay, this stays within
+/// five minutes.
 const INTERVAL_MAX: Duration = Duration::from_secs(290);
 
 /// An interval is shortened by up to this part, so that pages which were opened together separate.
