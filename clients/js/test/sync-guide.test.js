@@ -106,7 +106,7 @@ test("a list is live, works offline, and ends with its permission", {
 
   await execute("alter table jobs add column priority integer; delete from jobs where id = 2");
   await ann.context().setOffline(false);
-  await expect(ann, lines, ["Heater 2026", "Not saved: This job was deleted. Try again"]);
+  await expect(ann, lines, ["Heater 2026", "Not saved: This job was deleted"]);
   await expect(bob, lines, ["Heater 2026"]);
 
   await execute("delete from members where user_id = 'bob'");

@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { after, before, beforeEach, describe, test } from "node:test";
+import { refreshUser } from "@tidings/client/store";
 import { eq, sql } from "drizzle-orm";
 import { integer, sqliteTable, text } from "drizzle-orm/sqlite-core";
 import { z } from "zod";
@@ -129,6 +130,100 @@ describe("an offline store", { skip: noBinary }, () => {
     const { store, api } = openOffline(t);
     const list = observe(store.query(api.dates));
     await becomes(() => list.get().rows[0], { id: 1, name: "one" });
+  });
+
+  test("an open page stores the new rows when its service worker updates", async (t) => {
+    const registration = new EventTarget();
+    navigator.serviceWorker = { ready: Promise.resolve(registration) };
+    t.after(() => delete navigator.serviceWorker);
+    const renamed = () => [...items.values()].filter((value) => value.includes('"name":1')).length;
+    const deploy = (columns) => {
+      const run = () => orm.db.select(columns).from(issues);
+      const query = () => app.sync.query({ run, offline: true });
+      app.deploy({ open: query(), closed: query() });
+    };
+    deploy({ id: issues.id });
+    await visit(t, "open", "closed");
+    const { store, api } = app.open(t, "ann", { items });
+    const list = observe(store.query(api.open));
+    await until(() => list.get().status === "ready");
+    deploy({ id: issues.id, name: issues.title });
+    registration.dispatchEvent(new Event("updatefound"));
+    await becomes(renamed, 2);
+  });
+
+  test("while Tidings is down, new code gets the backend's rows, and not the stored ones", async (t) => {
+    t.mock.method(console, "warn", () => {});
+    deployDates({ id: issues.id });
+    await visit(t, "dates");
+    deployDates({ id: issues.id, title: issues.title });
+    await database.server.kill("SIGTERM");
+    t.after(() => database.server.restart());
+    const page = app.open(t, "ann", { items });
+    page.send = async (request) => {
+      if (request.url.includes("queries/")) await until(() => list.get().error);
+      return app.handle(request);
+    };
+    const list = observe(page.store.query(page.api.dates));
+    await becomes(() => [list.get().status, list.get().rows.length], ["stale", 3]);
+    assert.ok(list.seen.every(({ rows }) => rows.every((row) => row.title)));
+  });
+
+  test("nested rows that an earlier deployment has predicted are left out", async (t) => {
+    const notes = sql`'[]'`.mapWith(String);
+    deployDates({ id: issues.id, notes });
+    const open = () => {
+      const page = app.open(t, "ann", { items });
+      page.send = (request) =>
+        request.url.includes("mutations/") ? Promise.reject(new TypeError()) : app.handle(request);
+      return { ...page, list: observe(page.store.query(page.api.dates)) };
+    };
+    const first = open();
+    await until(() => first.list.get().status === "ready");
+    const local = (tx) => tx.list(first.api.dates).update(1, { notes: [{ text: "old" }] });
+    first.store.mutate(first.api.vote, { id: 1 }, { local }).catch(() => {});
+    await until(() => first.store.queue().get().pending[0]?.error);
+    first.store.close();
+    const same = open();
+    await becomes(() => same.list.get().rows[0], { id: 1, notes: [{ text: "old" }] });
+    same.store.close();
+
+    deployDates({ id: issues.id, notes, title: issues.title });
+    const { list, store } = open();
+    await becomes(() => list.get().rows[0], { id: 1, notes: "[]", title: "one" });
+    assert.equal(store.queue().get().pending.length, 1);
+  });
+
+  test("after a reload offline, `refreshUser` keeps the rows and the queue, which appear together", async (t) => {
+    await visit(t, "issues");
+    const local = (tx, { id }) => tx.list("api.issues").insert(id, { id, title: "new", votes: 7 });
+    const first = openOffline(t, { predictions: { vote: { local } } });
+    refreshUser(first.store);
+    first.store.mutate(first.api.vote, { id: 9 }).catch(() => {});
+    await becomes(() => first.store.queue().get().pending.length, 1);
+    first.store.close();
+
+    const { store, api } = openOffline(t, { predictions: { vote: { local } } });
+    await becomes(() => store.queue().get().pending.length, 1);
+    const list = observe(store.query(api.issues));
+    await becomes(() => summary(list), ["stale", [0, 0, 7]]);
+    assert.ok(list.seen.every(({ rows }) => rows.length !== 1));
+  });
+
+  test("the edits of a refused group end together", async (t) => {
+    await visit(t, "issues");
+    const local = (tx, { note }) => tx.update("issues", 1, { title: note });
+    const page = openOffline(t, { predictions: { vote: { local, group: () => "one" } } });
+    const list = observe(page.store.query(page.api.issues));
+    await becomes(() => list.get().status, "stale");
+    const calls = ["bad", "corrected"].map((note) =>
+      page.store.mutate(page.api.vote, { id: 9, note }),
+    );
+    const shownBefore = list.seen.length;
+    page.isOffline = false;
+    await Promise.allSettled(calls);
+    await becomes(() => list.get().rows[0].title, "one");
+    assert.ok(list.seen.slice(shownBefore).every(({ rows }) => rows[0].title !== "bad"));
   });
 
   test("a closed gate erases the stored rows, also of a query that is not open", async (t) => {

@@ -23,6 +23,8 @@ export interface List {
   synced: RowList;
   /** Where those rows contain records, unless they are records themselves. */
   origins?: readonly Origin[] | undefined;
+  /** Only on a query of `defineSync`: it differs if a deployment has changed the rows' members. */
+  mapping?: string | undefined;
   /** The sequence number of the last commit that `synced` includes. */
   seq: number;
   /** The position of `synced`, unless it has none. Unlike `seq`, it survives a change of history. */

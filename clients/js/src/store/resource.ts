@@ -5,7 +5,7 @@ import type { Link, Router } from "../connection/link.js";
 import type { Conflict, List, Transaction } from "./draft.js";
 import type { Origin } from "./origins.js";
 import type { Records } from "./records.js";
-import type { Row } from "./rows.js";
+import type { Row, Rows } from "./rows.js";
 
 /** The form in which a page sees the rows of a backend's live query. */
 export interface Shape {
@@ -30,6 +30,8 @@ export interface Backend extends Router {
   prepare(query: { shape: Shape | undefined; readonly list: List }, snapshot: Row): void;
   /** The ORM's rows, if the snapshot is of one of the backend's queries. */
   rowsOf(snapshot: object): Row[] | undefined;
+  /** True if stored rows have the members of those that the backend has just read. */
+  fits(stored: { readonly cached: Rows }, fresh: object): boolean;
 }
 
 export interface Host {

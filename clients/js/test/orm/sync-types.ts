@@ -118,3 +118,9 @@ isJobs(store.query(more.prisma).get().rows);
 isJobs((await store.mutate(more.inDrizzle)).result);
 isJobs((await store.mutate(more.inKysely)).result);
 isJobs((await store.mutate(more.inPrisma)).result);
+
+// @ts-expect-error: the query has run
+withPrisma.query({ run: async () => client.job.findMany() });
+declare const price: Decimal;
+const priced = { quote: withPrisma.mutation({ run: () => ({ price }) }) };
+(await store.mutate(references<typeof priced>().quote)).result.price satisfies string;

@@ -35,8 +35,9 @@ const ADVICE: [Tool; 3] = [
     (
         "_prisma_migrations",
         has_prisma_schema,
-        "Prisma reports the _tidings_* tables as drift, and needs the file for itself; stop the \
-         server and run `tidings uninstall` before `prisma migrate` or `prisma db push`",
+        "Prisma drops the _tidings_* tables, and needs the file for itself; stop the server during \
+         a migration, and add this to prisma.config.ts: experimental: { externalTables: true }, \
+         tables: { external: [\"_tidings_changes\", \"_tidings_meta\", \"_tidings_mutations\"] }",
     ),
 ];
 

@@ -6,8 +6,9 @@
  *               service worker downloads the new code
  *     later     offline, that code opens `parts`, whose stored rows must have the column
  *
- * A page gets new code only on a visit with a network. So each visit asks for one stored result of
- * each query, and reloads those whose rows have another shape by now.
+ * A device gets new code on a visit with a network, or when the service worker of an open page
+ * updates. The page then asks for one stored result of each query, and reloads those whose rows have
+ * another shape by now.
  */
 
 import type { TidingsError } from "../../connection/errors.js";
@@ -15,7 +16,7 @@ import { prefixOf } from "../../connection/scope.js";
 import type { Follower } from "../../connection/subscription.js";
 import type { OfflineLink } from "../persist/link.js";
 import { isBackend } from "../refs.js";
-import { equal } from "../rows.js";
+import { equal, isPlain, type Row } from "../rows.js";
 import { loadResult } from "./subscription.js";
 
 /** Rejects if the backend cannot be reached, or the user changes. */
@@ -65,4 +66,15 @@ function reload(link: OfflineLink, scope: string): Promise<void> {
     };
     link.join(follower);
   });
+}
+
+/** True if the objects among `stored` have every member of those among `fresh`, at any depth. */
+export function hasMembersOf(stored: readonly unknown[], fresh: readonly unknown[]): boolean {
+  const [old, current] = [stored, fresh].map((all) => all.flat().filter(isPlain)) as [Row[], Row[]];
+  if (old.length === 0) return true;
+  const names = [...new Set(current.flatMap(Object.keys))];
+  const valuesOf = (rows: Row[], name: string) => rows.map((row) => row[name]);
+  const isPresent = (name: string) =>
+    old.some((row) => name in row) && hasMembersOf(valuesOf(old, name), valuesOf(current, name));
+  return current.length > 0 && names.every(isPresent);
 }

@@ -10,6 +10,7 @@
 import { badRequest } from "../../connection/errors.js";
 import { type Link, links } from "../../connection/link.js";
 import type { StoreOptions } from "../options.js";
+import type { OfflineLink } from "../persist/link.js";
 import type { Store } from "../store.js";
 import { BackendClient } from "./client.js";
 import { BackendRouter, type OptionsByName } from "./router.js";
@@ -38,7 +39,9 @@ export function references<D extends Definitions>(predictions: Predictions<D> = 
 
 /** Asks the backend who the user is. Call it after a sign-in or a change of tenant. */
 export function refreshUser(store: Store): void {
-  const { router } = links.get(store) as Link;
+  const { router, identity } = links.get(store) as Link & Partial<OfflineLink>;
   if (!(router instanceof BackendRouter)) throw badRequest("the store has no `api` option");
-  store.setToken(router.token);
+  // A page that has loaded offline only assumes its user, and keeps them until the backend responds.
+  if (identity?.source === router.token && !identity.isKnown) identity.renew().catch(() => {});
+  else store.setToken(router.token);
 }

@@ -11,7 +11,8 @@ import type { Backend, MutationOptions } from "../resource.js";
 import type { Row } from "../rows.js";
 import { decodeValue } from "../values.js";
 import type { BackendClient } from "./client.js";
-import { refreshStoredResults } from "./deployments.js";
+import { hasMembersOf, refreshStoredResults } from "./deployments.js";
+import { onNewCode } from "./service-worker.js";
 import { BackendSubscription } from "./subscription.js";
 
 export type OptionsByName = Readonly<Record<string, MutationOptions<unknown>>>;
@@ -32,7 +33,10 @@ export class BackendRouter implements Backend {
     this.#options = options;
     // The link is still under construction.
     queueMicrotask(() => {
-      if ("storage" in link) refreshStoredResults(link as OfflineLink).catch(() => {});
+      if (!("storage" in link)) return;
+      const refresh = () => void refreshStoredResults(link as OfflineLink).catch(() => {});
+      refresh();
+      onNewCode(refresh);
     });
   }
 
@@ -71,6 +75,7 @@ export class BackendRouter implements Backend {
     const { list } = query;
     if (!isBackend(list.scope)) return;
     query.shape = shapeOf(snapshot as unknown as LiveQuery);
+    list.mapping = JSON.stringify(snapshot.mapping);
     // Rows without a position are read again after each write, so its edits end with them.
     if (!snapshot.cursor) list.handle = { scope: list.scope, requestPosition() {}, reread() {} };
     else if (list.handle?.reread) delete list.handle;
@@ -78,6 +83,11 @@ export class BackendRouter implements Backend {
 
   rowsOf(snapshot: object): Row[] | undefined {
     return "mapping" in snapshot ? [...firstState(snapshot as LiveQuery).rows] : undefined;
+  }
+
+  fits(...[stored, fresh]: Parameters<Backend["fits"]>): boolean {
+    const rows = [...stored.cached.values()].map((row) => ({ row }));
+    return hasMembersOf(this.rowsOf({ ...stored, rows }) ?? [], this.rowsOf(fresh) ?? []);
   }
 
   async #send(path: string, init: RequestInit): Promise<Response> {

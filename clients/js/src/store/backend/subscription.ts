@@ -22,6 +22,7 @@ import type { Follower } from "../../connection/subscription.js";
 import type { LiveQuery } from "../live/query.js";
 import { Renewal } from "../live/renewal.js";
 import { equal, type Row } from "../rows.js";
+import { onNewCode } from "./service-worker.js";
 
 /** The backend's response to a query. */
 export type BackendResult = LiveQuery & { readonly persist?: boolean };
@@ -63,8 +64,13 @@ export class BackendSubscription {
     const disconnect = this.#link.keepOpen(() => {
       if (!this.#upstream && !this.#loading) void this.#load();
     });
+    // That code will start from the stored rows, so they must be those of its own statement.
+    const ignoreCode = onNewCode(() => {
+      if (this.#result?.persist) void this.#load();
+    });
     this.#release = () => {
       signal.removeEventListener("abort", close);
+      ignoreCode();
       disconnect();
     };
   }

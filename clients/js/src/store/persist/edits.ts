@@ -1,8 +1,8 @@
 /** Optimistic edits as data, so that other tabs and later page loads need no `local` function. */
 
-import { type Edit, type List, select } from "../draft.js";
+import { type Edit, type List, type Local, select } from "../draft.js";
 import type { Records, Write } from "../records.js";
-import { NO_ROWS, type Row, type Rows } from "../rows.js";
+import { isPlain, NO_ROWS, type Row, type Rows } from "../rows.js";
 import { decodeValue, encodeValue } from "../values.js";
 import type { Shapes } from "./shapes.js";
 import type { StoredEdit, StoredWrite } from "./storage.js";
@@ -22,7 +22,9 @@ export function storeEdits({ edits }: Write, records: Records): StoredEdit[] {
       // The row already precedes the first greater one.
       at = rows.findIndex((other) => compare(row as Row, other) < 0) - 1;
     }
-    return { type, scope, key, row, at: at === Infinity ? -1 : at };
+    const members = Object.values(row ?? {}).flat();
+    const mapping = scope && members.some(isPlain) ? list?.mapping : undefined;
+    return { type, scope, key, row, at: at === Infinity ? -1 : at, mapping };
   });
   try {
     // A row can have values that cannot be cloned, such as the proxies of reactive stores.
@@ -46,4 +48,16 @@ export function restoreEdits(
       list.synced !== NO_ROWS && isNamed(list) && shapes.allows(list, edit, build);
     return { selects, key, row, ...(at === undefined ? { base: {} } : { insert: { at, known } }) };
   });
+}
+
+/** Runs this deployment's prediction of a stored write, which also waits for the lists' rows. */
+export function restoreLocal(predict: Local): Local {
+  return (tx, edits) => {
+    predict(tx, edits);
+    for (const edit of edits) {
+      const isNamed = edit.selects;
+      const selects = (list: List) => list.synced !== NO_ROWS && isNamed(list);
+      if (edit.insert) Object.assign(edit, { selects });
+    }
+  };
 }

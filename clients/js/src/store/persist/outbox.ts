@@ -12,14 +12,13 @@ import { parseJson } from "../../connection/frames.js";
 import { randomId } from "../../connection/random-id.js";
 import type { ServerClock } from "../../connection/server-clock.js";
 import { followBundled } from "../bindings/with-confirmation.js";
-import type { Local } from "../draft.js";
 import { type MutationResult, Mutations } from "../mutations.js";
 import type { Write } from "../records.js";
 import type { Host } from "../resource.js";
 import { type Rows, reuse } from "../rows.js";
 import { decodeValue } from "../values.js";
 import { CommittedWrites, type Device } from "./committed.js";
-import { restoreEdits, storeEdits } from "./edits.js";
+import { restoreEdits, restoreLocal, storeEdits } from "./edits.js";
 import type { Identity } from "./identity.js";
 import type { Message } from "./messages.js";
 import { fromPlain } from "./plain-error.js";
@@ -362,6 +361,11 @@ export class Outbox extends Mutations {
     // From now on any frame may include this write, and running `local` again would double it.
     if (write && stored.sentAt !== undefined) write.local = undefined;
     if (stored.failed) {
+      // A group fails from its last write to its first, and their edits end together.
+      for (const { stored: other, write: shown } of write ? this.#queue : []) {
+        const isAhead = stored.group && other.group === stored.group && other.order < stored.order;
+        if (shown && isAhead) this.host.records.writes.delete(shown);
+      }
       if (write) this.host.records.writes.delete(write);
       entry.write = undefined;
       entry.reject?.(entry.view.error as TidingsError);
@@ -377,9 +381,7 @@ export class Outbox extends Mutations {
       const edits = restoreEdits(stored, known, this.#link.shapes);
       // This deployment's own prediction suits its rows. See `#accept` for one that was sent.
       const predict = !stored.sentAt && this.host.backend?.optionsOf(stored.name)?.local;
-      const local: Local | undefined = predict
-        ? (tx) => predict(tx, entry.view?.params)
-        : undefined;
+      const local = predict ? restoreLocal((tx) => predict(tx, entry.view?.params)) : undefined;
       entry.write = { local, edits, conflict: stored.conflict };
     }
     if (entry.write) this.host.records.writes.add(entry.write);

@@ -14,6 +14,8 @@ import type { RowsFrame } from "../../connection/frames.js";
 import type { Notice, StateNotice, WatchState } from "../../connection/notice.js";
 import type { Follower } from "../../connection/subscription.js";
 import { RELOAD_MS } from "../queries.js";
+import { isBackend } from "../refs.js";
+import type { Backend } from "../resource.js";
 import { equal, patch, type Rows, snapshotRows } from "../rows.js";
 import type { CommittedWrites, Device } from "./committed.js";
 import type { Fit } from "./shapes.js";
@@ -31,6 +33,8 @@ export interface ReplicaHost extends Device {
   readonly keepMs: number;
   /** Set while the connection fails. */
   readonly lastError: unknown;
+  readonly identity: { readonly isKnown: boolean };
+  readonly router: unknown;
   readonly outbox: { readonly committed: CommittedWrites; restore(rows: Rows): void };
 }
 
@@ -101,8 +105,13 @@ export class Replica implements Follower {
   }
 
   /** Without the server, rows of an unknown shape are better than none. */
-  handleOutage(): void {
-    if (this.#fit === "unknown") this.#release();
+  handleOutage(isOwn?: boolean): void {
+    if (this.#fit === "unknown" && (isOwn || !this.#hasOtherSource)) this.#release();
+  }
+
+  /** A backend that has named the user may still send rows, although Tidings is down. */
+  get #hasOtherSource(): boolean {
+    return isBackend(this.scope) && this.#owner.identity.isKnown && !this.#lastFrame;
   }
 
   add(consumer: Follower): void {
@@ -180,7 +189,11 @@ export class Replica implements Follower {
     const { type, plan, origins, persist, columns, mapping } = body;
     const old = this.#result;
     // The backend has read these rows without Tidings. Queued edits would not find their keys.
-    if (!cursor && old?.cursor) return;
+    const backend = this.#owner.router as Backend;
+    if (!cursor && old?.cursor && (this.#fit === "fits" || backend.fits(old, body))) {
+      this.handleOutage(true);
+      return;
+    }
     try {
       if (kind === "snapshot") {
         const own = { build: this.#owner.shapes.build, receivedAt: this.#owner.clock.wall() };
@@ -232,7 +245,7 @@ export class Replica implements Follower {
     const { shapes, lastError } = this.#owner;
     this.#fit = this.#result ? shapes.judge(this.scope, this.#result) : "fits";
     if (this.#result && isDoubted && this.#fit === "fits") this.#fit = "unknown";
-    if (this.#fit === "unknown" && lastError) this.#fit = "fits";
+    if (this.#fit === "unknown" && lastError && !this.#hasOtherSource) this.#fit = "fits";
   }
 
   #release(): void {
@@ -293,7 +306,7 @@ export class Replica implements Follower {
     // Live rows are the server's own.
     if (notice.state === "live" && this.#fit !== "fits") this.#release();
     else this.#each((consumer) => consumer.take([notice]));
-    if (notice.error?.retry) this.handleOutage();
+    if (notice.error?.retry) this.handleOutage(true);
   }
 
   /** A consumer that a listener adds meanwhile already has the new rows. */

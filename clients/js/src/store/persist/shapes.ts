@@ -49,8 +49,9 @@ export class Shapes {
   }
 
   /** False if a stored edit, which `build` has made, would give `list` a row of another shape. */
-  allows(list: List, { key, row, at }: StoredEdit, build: string | undefined): boolean {
+  allows(list: List, { key, row, at, mapping }: StoredEdit, build: string | undefined): boolean {
     if (!row || (build && build === this.build)) return true;
+    if (mapping) return mapping === list.mapping;
     const isWhole = at !== undefined && !list.synced.has(idOf(key));
     const columns = this.#columns.get(prefixOf(list.scope, "?"));
     if (columns) return hasColumns(row, columns, isWhole);

@@ -39,6 +39,8 @@ export interface StoredEdit {
   readonly row: Row | undefined;
   /** In an insertion, the index. A negative one is the end. */
   readonly at?: number | undefined;
+  /** If `row` has nested rows: the mapping of the list for which they were made. */
+  readonly mapping?: string | undefined;
 }
 
 /** For each claim of a JWT, its user if that claim names the tenant. */

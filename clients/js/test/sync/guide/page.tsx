@@ -21,8 +21,8 @@ const api = references<typeof backend>({
 const store = createOfflineStore({ url, backend: "/sync", api });
 
 function Jobs() {
-  const { rows, error } = useQuery(api.jobs);
-  if (error && rows.length === 0) return <p role="alert">{error.message}</p>;
+  const { rows, status, error } = useQuery(api.jobs);
+  if (error && status !== "stale") return <p role="alert">{error.message}</p>;
   return rows.map((job) => (
     <p key={job.id}>
       {job.title} {job.notes[0]?.createdAt.getFullYear()} <Rename id={job.id} />
@@ -36,11 +36,13 @@ function Rename({ id }: { id: number }) {
 }
 
 function Unsaved() {
-  const { failed, retry } = useMutationQueue();
+  const { failed, retry, discard } = useMutationQueue();
   return failed.map(({ id, error }) => (
-    <button key={id} type="button" onClick={() => retry(id)}>
-      Not saved: {error?.message}. Try again
-    </button>
+    <p key={id}>
+      Not saved: {error?.message}
+      <input type="button" value="Try again" onClick={() => retry(id)} />
+      <input type="button" value="Discard" onClick={() => discard(id)} />
+    </p>
   ));
 }
 

@@ -12,8 +12,9 @@ export interface PrismaDatabase {
 }
 
 export interface PrismaTypes<Db> {
-  query: PromiseLike<unknown> | { readonly sql: string };
-  transaction: Omit<Db, "$connect" | "$disconnect" | "$extends" | "$on" | "$transaction">;
+  /** The promise of an `async` function has another tag, and has run its query. */
+  query: { readonly [Symbol.toStringTag]: "PrismaPromise" } | { readonly sql: string };
+  transaction: Omit<Db, "$connect" | "$disconnect" | "$extends" | "$on" | "$use">;
   /** By model. A model's object has its types under a symbol. */
   tables: {
     [Name in keyof Db & string as [FieldsOf<Db[Name]>] extends [never]

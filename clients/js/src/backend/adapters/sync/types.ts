@@ -98,7 +98,7 @@ export interface Sync<Orm extends OrmTypes, U, Context> {
   ): BackendQuery<Input, RowOfQuery<Query>>;
   mutation<Result, Input = NoArgs, Args = Input>(
     definition: MutationDefinition<U, Input, Args, Orm["transaction"], Result>,
-  ): BackendMutation<Input, Result, Orm["tables"]>;
+  ): BackendMutation<Input, WithoutDecimals<Result>, Orm["tables"]>;
   /** Serves `api`. Route every path below the page's `backend` to it, for GET and POST. */
   handler(api: Definitions): (request: Request, context?: Context) => Promise<Response>;
   /** Reads a query of that `api` for server rendering. Pass the result to `useQuery`. */
