@@ -4,11 +4,11 @@
 //! 1. `service` applies the caller policy, converts the parameters and validates the `events`.
 //! 2. `receipt` recognises a retry by its idempotency key, and has its response replayed.
 //! 3. `call` runs the SQL, with the receipt and an entry of the `outbox` in its transaction, or
-//!    calls the action.
+//!    calls the application's URL, which is the mutation's `action`.
 //! 4. `publish` sends the events. If the server dies first, the `outbox` does.
 //! 5. `service` responds with a cursor that includes the write.
 //!
-//! A `backend` runs its mutations itself, and leaves only the last two steps to us.
+//! An application with `defineSync` runs its mutations itself. `backend` then does steps 4 and 5.
 
 mod backend;
 mod call;

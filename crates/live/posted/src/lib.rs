@@ -11,11 +11,15 @@
 //! query. A `POST /v1/live` takes this way:
 //!
 //! 1. `post` authorises and validates it. `connection` compares the backend's session with ours.
-//! 2. `form` reduces it to a `statement` that others can share, and `clock` finds times that move.
-//! 3. `plan` has [`rows`] plan that statement, and checks it against `[live]`.
+//! 2. `form` reduces it to a `statement` that others can share, and `clock` finds parameters that
+//!    come from the backend's clock.
+//! 3. `plan` has [`rows`] plan that statement, and checks it against the settings in `[live]`.
 //! 4. `handle` seals the statement, its values and who may subscribe.
 //! 5. `subscribe` opens the handle for a page, and ends the subscription when it expires, or when
-//!    its `gate` closes.
+//!    its gate closes.
+//!
+//! A gate, which is the `while` of `live()`, is a second SELECT that must return a row. `gate`
+//! checks that it does. [`rows::Permissions`] holds each patch back until the gate has its commits.
 //!
 //! `recorded` plans the statements of the crate `recordings` in the same way.
 

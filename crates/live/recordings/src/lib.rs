@@ -17,8 +17,8 @@
 //! refetch has written, and `permits` decides whether it bypasses caches. `policy` decides whether
 //! a page may refetch at all, and `allowance` what a refetch may write. `follow::later` reports
 //! further changes to a page that has not refetched. `tokens` keeps a refetch from replacing a
-//! session token that its page has just created. `page::verification` has a page refetch from time
-//! to time, for what its statements do not show.
+//! session token that its page has just created. `page::verification` makes a page refetch at
+//! intervals, to find changes that its statements do not show, such as those in a cache.
 //!
 //! Everything is in memory. An ID that the server does not know is `expired`, and its page makes a
 //! new recording, so a restart loses nothing.

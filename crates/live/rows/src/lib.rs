@@ -11,7 +11,8 @@
 //!
 //! Before that, [`schema`] has planned the declarations of [`config`], with their policies and the
 //! checks that refuse an unsafe one. [`planning`] plans any other statement on its first use, and
-//! `capture` adds its tables to the stream. `reload` replaces the declarations.
+//! `capture` adds its tables to the stream. `reload` replaces the declarations. `sleep` disconnects
+//! from a database that has been unused for a while, so that a serverless one can suspend.
 //!
 //! [`Rows`] serves the declared queries, and `channels` the channels that need the database. The
 //! crates `posted`, `recordings`, `mutations` and `shapes` are built on the methods of [`Core`].

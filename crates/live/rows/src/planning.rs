@@ -1,6 +1,6 @@
 //! Plans a posted statement on its first use, and again after the stream has restarted.
 //!
-//! Several statements are analysed at once, without the [capture lock](crate::capture). A plan is
+//! Several statements are analysed at once, without the capture lock. A plan is
 //! then accepted only if it fits the catalog and the configuration that are current by then.
 
 use std::collections::BTreeSet;

@@ -5,13 +5,13 @@
 //! | declared | its own, such as `board` |
 //! | a channel's records or policy | `CHANNEL/ENTITY` or `CHANNEL#POLICY` |
 //! | the shapes of an entity, whose filters clients choose | `shape:ENTITY` |
-//! | a posted statement | `live:` and 12 hex digits of its hash; people see its [title] |
-//! | a posted statement beyond [`UNDECLARED_MAX`] | `live:other` |
+//! | a posted statement | `live:` and 12 hex digits of its hash; people see its `title` |
+//! | a posted statement beyond `UNDECLARED_MAX` | `live:other` |
 //!
-//! Each result refers to the [`Recorder`] of its query, so recording needs no lookup, and a change
+//! Each result refers to the `Recorder` of its query, so recording needs no lookup, and a change
 //! that is applied without a read records nothing. Recorders have their own locks, so a scrape does
 //! not wait for the matcher. No statistic contains the value of a parameter, a claim or a row.
-//! An [`Example`] and the database's last message can, so only the console receives them.
+//! An `Example` and the database's last message can, so only the console receives them.
 
 mod collector;
 mod history;
