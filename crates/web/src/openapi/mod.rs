@@ -294,14 +294,15 @@ mod tests {
             schemas.keys().cloned().collect::<Vec<_>>().join(" "),
             "Affected AggregatePage Anything Appended AppendedAtomically AppendedBatch \
              AtomicAppend Change ChannelBatch ChannelHistory ColumnInfo Compacted Cursor \
-             DatabasePosition Declaration Deletion Disconnect DocumentLinks Error Event EventBatch \
-             FiniteStreamOptions Hash History HoldEvent HoldEvents HoldPublished KeyedRow ListPage \
-             Listed Listing LiveColumn LiveConnection LiveRequest LiveResponse LogEntry LogPage \
-             LogStats Matches MovedDocument Mutated NewBatch NewEvent NewRecording Omitted \
-             ParamInfo Parameters Published PublishedBatch PusherEvent Queries QueryInfo Reading \
-             RecordOrigin RecordedConnection RecordedStatement RecordingRequest Roster \
-             SearchResults ShardStats Snapshot StartedRecording StoredEvent StringOrInteger Subset \
-             TopicPage TopicRecords WebTransport WhoAmI Written"
+             DatabasePosition Declaration Deletion Disconnect DocumentLinks Error Event \
+             EventBatch FiniteStreamOptions GateRequest Hash History HoldEvent HoldEvents \
+             HoldPublished KeyedRow ListPage Listed Listing LiveColumn LiveConnection LiveRequest \
+             LiveResponse LogEntry LogPage LogStats Matches MovedDocument Mutated NewBatch \
+             NewEvent NewRecording Omitted ParamInfo Parameters Published PublishedBatch \
+             PusherEvent Queries QueryInfo Reading RecordOrigin RecordedConnection \
+             RecordedStatement RecordingRequest Reported Roster SearchResults ShardStats Snapshot \
+             StartedRecording StoredEvent StringOrInteger Subset TopicPage TopicRecords \
+             WebTransport WhoAmI Written"
         );
     }
 
