@@ -47,6 +47,18 @@ const REPLAY_EVENTS_MAX: usize = 64;
 /// The id and the payload of each entry of a record.
 type Group<'a> = Vec<(Option<&'a str>, &'a [u8])>;
 
+/// Encodes a [`Group`]. Serde would encode each payload a byte at a time.
+fn encode_group(group: &[Queued]) -> Vec<u8> {
+    const HAS_ROOM: &str = "a vector has room for any header";
+    let mut record = vec![FORMAT];
+    postcard::to_extend(&group.len(), &mut record).expect(HAS_ROOM);
+    for Queued { id, payload, .. } in group {
+        postcard::to_extend(&(id.as_deref(), payload.len()), &mut record).expect(HAS_ROOM);
+        record.extend_from_slice(payload);
+    }
+    record
+}
+
 /// Orders the entries of all nodes. Its methods may be called from any thread.
 #[derive(Debug)]
 pub struct JetStreamBroker {
@@ -227,11 +239,7 @@ impl Shared {
                 bytes += next.payload.len();
                 group.push(next);
             }
-            let entries = group.iter().map(|it| (it.id.as_deref(), &*it.payload));
-            let mut record = vec![FORMAT];
-            postcard::to_extend(&entries.collect::<Group<'_>>(), &mut record)
-                .expect("a vector has room for any group");
-            let stored = self.log.append(record.into(), None).await;
+            let stored = self.log.append(encode_group(&group).into(), None).await;
             let stored = stored.map_err(|error| match error {
                 AppendError::Bus(error) => error.into(),
                 error => BrokerError::Unavailable(error.to_string()),

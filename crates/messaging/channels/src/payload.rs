@@ -9,6 +9,7 @@ use std::cell::Cell;
 use std::fmt;
 use std::sync::Arc;
 
+use memchr::memchr2;
 use serde::de::{DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 use thiserror::Error;
@@ -73,26 +74,36 @@ impl fmt::Debug for Payload {
 /// A valid JSON text without the space between its parts.
 fn without_space(text: &str) -> Arc<str> {
     let (mut kept, mut start) = (String::new(), 0);
-    let mut bytes = text.bytes().enumerate();
-    while let Some((index, byte)) = bytes.next() {
+    let (bytes, mut index) = (text.as_bytes(), 0);
+    while let Some(byte) = bytes.get(index) {
         match byte {
-            b'"' => {
-                let is_special = |(_, byte): &(usize, u8)| matches!(byte, b'"' | b'\\');
-                while let Some((_, b'\\')) = bytes.find(is_special) {
-                    bytes.next();
-                }
-            }
+            b'"' => index = closing_quote(bytes, index + 1),
             b' ' | b'\t' | b'\n' | b'\r' => {
                 kept.push_str(&text[start..index]);
                 start = index + 1;
             }
             _ => {}
         }
+        index += 1;
     }
     match kept.is_empty() {
         true => text[start..].into(),
         false => (kept + &text[start..]).into(),
     }
+}
+
+/// The end of the JSON string whose content starts at `start`.
+fn closing_quote(json: &[u8], mut start: usize) -> usize {
+    while let Some(offset) = json
+        .get(start..)
+        .and_then(|rest| memchr2(b'"', b'\\', rest))
+    {
+        if json[start + offset] == b'"' {
+            return start + offset;
+        }
+        start += offset + 2;
+    }
+    json.len()
 }
 
 /// What is left of the bounds, and the first that was passed.
