@@ -59,8 +59,10 @@ def fastapi(tmp_path_factory):
 
 
 def read_with_httpx(url):
+    # A backend that fails after its last event closes the connection, so none is used again.
+    headers = {"Connection": "close"}
     try:
-        with connect_sse(client, "POST", f"{url}/stream") as source:
+        with connect_sse(client, "POST", f"{url}/stream", headers=headers) as source:
             events = [(event.event, event.data, event.id) for event in source.iter_sse()]
     except httpx.TransportError:
         return {"state": "error"}

@@ -60,8 +60,8 @@ def request(app, target):
 
 
 def test_large_results_are_refused_once_the_budget_is_spent(app):
-    # The server logs this if one of its samples falls on the peak.
-    app.expected_warnings.append("limits.memory_bytes exceeded")
+    # The server logs these if one of its samples falls on the peak.
+    app.expected_warnings += ["limits.memory_bytes exceeded", "limits.memory_bytes is nearly"]
     start(app, "256MiB")
     streams = [request(app, f"/v1/watch?scope=query:big?after=-{n}") for n in range(1, 100)]
     statuses = [stream.readline().split()[1] for stream in streams]
