@@ -18,6 +18,8 @@ UNTRACED = """{
     trace.isOn = false;
     try { %s } finally { trace.isOn = wasOn; }
 }"""
+# Fewer processes pass fewer messages. The full browser keeps its processes, as users have it.
+SHELL_FLAGS = ["--in-process-gpu", "--enable-features=NetworkServiceInProcess2"]
 
 
 class NavigatedError(AssertionError):
@@ -44,6 +46,7 @@ def browser(home, *flags):
         "--remote-debugging-port=0",
         f"--user-data-dir={home}/chromium",
         *(["--no-sandbox"] if os.geteuid() == 0 else []),
+        *(SHELL_FLAGS if executable.endswith("headless-shell") else []),
     ]
     terminal = Terminal([*command, *flags], os.environ | {"HOME": str(home), "PWD": str(home)})
     try:

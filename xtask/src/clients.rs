@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::Mutex;
 
 use anyhow::Context;
 
@@ -151,8 +151,9 @@ fn install_if_changed(
 
 /// Compiles the JavaScript client once. Returns false if npm is missing.
 pub(crate) fn build_js() -> anyhow::Result<bool> {
-    static IS_BUILT: AtomicBool = AtomicBool::new(false);
-    if IS_BUILT.load(Ordering::Relaxed) {
+    static IS_BUILT: Mutex<bool> = Mutex::new(false);
+    let mut is_built = IS_BUILT.lock().expect("no build panics");
+    if *is_built {
         return Ok(true);
     }
     let is_installed = install_js()?;
@@ -160,7 +161,7 @@ pub(crate) fn build_js() -> anyhow::Result<bool> {
         let step = "build the JavaScript client";
         run(cpu_time::measured(step, npm(&["run", "--silent", "build"])))?;
         cpu_time::print(step);
-        IS_BUILT.store(true, Ordering::Relaxed);
+        *is_built = true;
     }
     Ok(is_installed)
 }

@@ -10,7 +10,7 @@ mod python;
 mod rust;
 mod selection;
 
-use std::thread;
+use std::thread::{self, ScopedJoinHandle};
 
 use anyhow::{anyhow, bail, ensure};
 
@@ -187,8 +187,12 @@ fn prepare(
     install::missing(tools.iter().filter(|tool| tool.name == "python"));
     let (built, client_jobs) = thread::scope(|scope| {
         scope.spawn(|| install::missing(tools));
-        let preparing = scope.spawn(|| client_jobs(selection, venv));
-        (build.tests(&tested, with_server), preparing.join())
+        let preparing = [
+            scope.spawn(|| python::jobs(selection, venv)),
+            scope.spawn(|| javascript::jobs(selection)),
+        ];
+        let built = build.tests(&tested, with_server);
+        (built, preparing.map(ScopedJoinHandle::join))
     });
     built?;
     cpu_time::print(build::STEP);
@@ -200,7 +204,10 @@ fn prepare(
         clients::install_pusher_jars()?;
     }
     let excluded = parse(CORE.split(' ').filter(|_| options.rest), None, crates)?;
-    let mut jobs = client_jobs.map_err(|_| anyhow!("installing the clients panicked"))??;
+    let mut jobs = Vec::new();
+    for prepared in client_jobs {
+        jobs.extend(prepared.map_err(|_| anyhow!("installing the clients panicked"))??);
+    }
     jobs.extend(rust::jobs(build.executables, selection, &excluded, crates)?);
     if options.lint {
         jobs.extend(lints::clients()?);
@@ -215,12 +222,6 @@ fn prepare(
             .position(|start| job.name.starts_with(start));
         position.unwrap_or(LONG_JOBS.len())
     });
-    Ok(jobs)
-}
-
-fn client_jobs(selection: &Selection, venv: Venv) -> anyhow::Result<Vec<Job>> {
-    let mut jobs = python::jobs(selection, venv)?;
-    jobs.extend(javascript::jobs(selection)?);
     Ok(jobs)
 }
 
