@@ -11,6 +11,7 @@ import httpx
 import pytest
 from django_backend import DjangoBackend, database_settings
 from live import TLS, App
+from matrix import further
 from recorder import Page, add_token
 from recordings_mock import RecordingsMock
 from waiting import PATIENCE_S, wait_for
@@ -590,7 +591,10 @@ def follow(site, path, params):
     return Page(site.app, recording_id)
 
 
-@pytest.mark.parametrize("variant", VARIANTS)
+@pytest.mark.parametrize(
+    "variant",
+    ["sqlite-wsgi", "postgres-pool", "postgres-psycopg2", *further("sqlite-asgi", "postgres-wsgi")],
+)
 def test_tidings_follows_what_the_recorder_sends(variant, request, tmp_path):
     """A statement that the server cannot follow would be a warning in its log."""
     postgres = variant.startswith("postgres") and request.getfixturevalue("cluster")

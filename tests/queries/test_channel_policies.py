@@ -4,7 +4,7 @@ import json
 import random
 
 from channel_member import Member, emit
-from live import STREAM_STOPPED, bearer, only, token
+from live import STREAM_STOPPED, any_database, bearer, only, token
 from waiting import wait_for
 
 SCHEMA = """
@@ -136,6 +136,7 @@ def test_a_backends_event_over_a_websocket_does_not_overtake_a_revocation(app):
         app.sql("insert into members values (1, 'bob', false)")
 
 
+@any_database
 def test_the_policy_follows_the_token_and_each_topic_of_a_stream(app):
     start(app)
     page = Member(app, CHAT, sub="ann")

@@ -6,7 +6,7 @@ import uuid
 from pathlib import Path
 
 import pytest
-from live import only
+from live import any_database, only
 from matrix import further
 from read_counts import assert_no_repairs, reads
 from test_handles import Backend, page, rows
@@ -184,6 +184,7 @@ def test_long_lists_are_live_and_routed(app, backend):
     assert_no_repairs(app)
 
 
+@any_database
 def test_the_error_says_what_a_list_exceeds(backend):
     rng = random.Random(1)
     for values, problem in [
@@ -253,6 +254,7 @@ def test_a_column_keeps_its_name_and_a_group_its_expression(app, backend):
         assert rows(backend.live(sql)) == app.select(sql)
 
 
+@any_database
 def test_a_name_is_one_short_line(backend):
     assert backend.post("select id from items", name="GET /items").is_success
     for name in ["", "a\nb", "a" * 201]:

@@ -13,6 +13,7 @@ import psycopg
 import pytest
 import tools
 from live import OUTDATED_QUERY, STREAM_STOPPED, App, Client, only
+from matrix import further
 from postgres import Postgres
 from recorder import Page, Recorder, add_token
 from test_setup import PUBLISHED, apply, create_role, doctor, script, use_role
@@ -167,7 +168,7 @@ def migration(
     return expected
 
 
-@each_role
+@pytest.mark.parametrize("role", ["shared", *further("separate")])
 def test_a_tool_migrates_and_describes_the_schema_as_without_tidings(
     shop: Shop, role: str, migration: Migration
 ) -> None:

@@ -90,9 +90,8 @@ def writing(app: App, statement: str) -> Iterator[None]:
 @pytest.mark.parametrize(
     ("app", "kind"),
     [
-        ("sqlite", "declared"),
         ("postgres", "posted"),
-        *further(("sqlite", "posted"), ("postgres", "declared")),
+        *further(("postgres", "declared"), ("sqlite", "declared"), ("sqlite", "posted")),
     ],
     indirect=["app"],
 )

@@ -111,6 +111,7 @@ def test_a_key_writes_once_across_races_and_a_crash(app):
     assert app.select("select votes from tasks") == [{"votes": 3}]
 
 
+@any_database
 def test_an_action_gets_the_token_and_the_key(app):
     calls, traces = [], []
 

@@ -249,6 +249,7 @@ def test_unknown_names_in_the_lists_are_reported(app):
         assert output.count("recordings.ignore") == 2
 
 
+@any_database
 def test_patterns_that_match_nothing_are_reported(app):
     app.expected_warnings += ["live.tables", "recordings.tables", "recordings.ignore"]
     routes = ["reports/*", "/reports/*/", "/reports/**"]
@@ -294,6 +295,7 @@ def test_statements_beyond_the_quota_go_by_their_tables(app):
     assert all(finding.startswith("tables: recordings already use 3") for finding in findings)
 
 
+@any_database
 def test_a_write_of_the_request_damps_signals_for_its_table(site):
     write = {"sql": "update tasks set rank = 1 where id = 1"}
     page = site.open(site.statement(TEAM, 1), write)
@@ -348,6 +350,7 @@ def test_a_view_that_changes_ends_the_pages_that_go_by_its_tables(app):
     assert page.last_reason() in (["expired"] if app.is_postgres else ["changed", "expired"])
 
 
+@any_database
 def test_a_column_can_be_ignored_in_some_routes(app):
     app.expected_warnings.append("a route can ignore only columns")
     entries = ["Tasks.title in /*", "tasks.rank  in /*", "tasks.owner in /other", "tasks in /*"]
@@ -369,6 +372,7 @@ def test_an_offset_of_zero_keeps_all_rows_also_as_a_string(site):
     assert_finding(findings, "touch", "keeps some of its rows")
 
 
+@any_database
 def test_only_the_renewal_of_a_better_auth_session_is_ignored(app):
     columns = 'id int primary key, token text, "userId" int, "expiresAt" text, team int'
     site = Site(

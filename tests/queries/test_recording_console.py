@@ -245,6 +245,7 @@ def test_an_unfollowed_statement_is_listed_and_logged_once_without_its_values(ap
     assert [secret for secret in secrets if secret in shown] == []
 
 
+@any_database
 def test_a_write_to_rows_that_cannot_be_compared_names_the_statement(app):
     console = Console(app)
     app.sql(f"{SERIES} insert into tasks select id + 2, 7, 'Tea', 0 from series")

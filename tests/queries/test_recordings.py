@@ -173,6 +173,7 @@ def test_a_write_between_the_read_and_the_subscription_signals(app, has_old_valu
         assert reason in (["changed"] if is_exact else ["changed", "unsure"]), (sql, script)
 
 
+@any_database
 def test_a_subscription_waits_for_its_statements(app, recorder):
     recording_id = recorder.post()
     page = Page(app, recording_id)

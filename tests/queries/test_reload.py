@@ -38,6 +38,7 @@ def reload(app, config, status=0):
     return output.replace("\t", " ").splitlines()
 
 
+@any_database
 def test_only_changed_queries_are_interrupted(app):
     start(app, query("kept") + query("narrowed") + query("old"))
     kept, narrowed, old = (Client(app, name, sub="ann") for name in ["kept", "narrowed", "old"])
@@ -120,6 +121,7 @@ def test_an_invalid_file_changes_nothing(app):
     assert status("GET", "/readyz/configuration") == 200
 
 
+@any_database
 def test_a_changed_channel_policy_applies_to_open_subscriptions(app):
     def room(policy):
         return channel("kept") + channel("room", policy, "history = 10\npresence = true")

@@ -296,6 +296,7 @@ def test_a_client_that_starts_again_with_its_rows_is_told_to_drop_them(tasks, ha
     assert log.changes() == [], "after a 409, it has a handle and no rows"
 
 
+@any_database
 def test_quick_lookups_keep_the_first_row_current(tasks, node):
     node.call("servers", tasks.url)
     options = {"params": {"table": "tasks"}, "token": token(**ANN), "syncMode": "on-demand"}

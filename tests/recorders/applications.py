@@ -115,6 +115,16 @@ APPLICATIONS += [
     ]
 ]
 
+# CI runs these only in the scenarios that depend on the database. Another application has the same
+# recorder and the same kind of server.
+REPEATED = [
+    "node-prisma-libsql-express-sqlite",
+    "rails-prepared-sqlite",
+    "sqlalchemy-fastapi_sync-pysqlite-sqlite",
+]
+ON_ANY_DATABASE = [site for site in APPLICATIONS if str(site) not in REPEATED]
+ON_ANY_DATABASE += further(*(site for site in APPLICATIONS if str(site) in REPEATED))
+
 # Each runs on `mysql` or on `mariadb`, and only in the scenarios that depend on the database.
 ON_MYSQL = [
     Application("django", "wsgi", "mysql", [sys.executable, "django_app.py"], PYTHON),

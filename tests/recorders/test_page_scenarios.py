@@ -7,18 +7,14 @@ from urllib.parse import quote
 from zlib import crc32
 
 import pytest
-from applications import APPLICATIONS, ROOT
+from applications import ON_ANY_DATABASE, ROOT
 from harness import RECORD, TEAMS, Site, replacing, running
-from matrix import further
 from waiting import wait_for
 
 TEAM = TEAMS[0]
 REFETCH = {"Tidings-Refetch": "1"}
 SESSIONS = json.loads((ROOT / "clients/session-vectors.json").read_text())
-# Each differs from another application only in how it reaches its database.
-REPEATED = ["rails-prepared-sqlite", "node-prisma-libsql-express-sqlite"]
-WITH_PAGES = [site for site in APPLICATIONS if site.has_page and str(site) not in REPEATED]
-WITH_PAGES += further(*(site for site in APPLICATIONS if str(site) in REPEATED))
+WITH_PAGES = [site for site in ON_ANY_DATABASE if site.has_page]
 
 
 @pytest.fixture(scope="module", params=WITH_PAGES, ids=str)

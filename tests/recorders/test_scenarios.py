@@ -8,7 +8,7 @@ from contextlib import closing, contextmanager, suppress
 
 import httpx
 import pytest
-from applications import APPLICATIONS, ON_MYSQL, ROOT
+from applications import APPLICATIONS, ON_ANY_DATABASE, ON_MYSQL, ROOT
 from harness import RECORD, TEAMS, Site, replacing, running
 from waiting import wait_for
 
@@ -19,12 +19,12 @@ STOPPED = "Tidings-Stopped"
 REFETCH = {"Tidings-Refetch": "1"}
 HTMX = {"HX-Request": "true"}
 ONE_OF_EACH = list({application.recorder: application for application in APPLICATIONS}.values())
-also_on_mysql = pytest.mark.parametrize(
-    "site", APPLICATIONS + ON_MYSQL, ids=str, indirect=True, scope="module"
-)
+# pytest starts an application only once if it has the same index in both lists.
+ALL = ON_ANY_DATABASE + [site for site in APPLICATIONS + ON_MYSQL if site not in ON_ANY_DATABASE]
+also_on_mysql = pytest.mark.parametrize("site", ALL, ids=str, indirect=True, scope="module")
 
 
-@pytest.fixture(scope="module", params=APPLICATIONS, ids=str)
+@pytest.fixture(scope="module", params=ON_ANY_DATABASE, ids=str)
 def site(request, tmp_path_factory):
     backend = request.getfixturevalue(f"{request.param.database}_backend")
     with running(request.param, backend, tmp_path_factory.mktemp("application")) as site:

@@ -153,6 +153,16 @@ const DRAFTS = {
       kept: { notes: "x", output: "Too short" },
       end: [type("Notes"), send("Save")],
     },
+    "a Vuetify dialog, until it is closed": {
+      page: vuetify("dialog"),
+      begin: [press("Open"), type("Comment")],
+      end: [press("Close")],
+    },
+    "a tag in a Vuetify combobox": {
+      page: vuetify("tags"),
+      begin: [type("Tags", "urgent"), enter, click("h1")],
+      end: [send("Save")],
+    },
     "a Vuetify checkbox": {
       page: vuetify("checkbox"),
       begin: [press("Done", "checkbox")],
@@ -239,16 +249,6 @@ const DRAFTS = {
   "text on an inactive Radix tab": {
     page: react("tabs"),
     begin: [type("Notes"), press("History", "tab")],
-    end: [send("Save")],
-  },
-  "a Vuetify dialog, until it is closed": {
-    page: vuetify("dialog"),
-    begin: [press("Open"), type("Comment")],
-    end: [press("Close")],
-  },
-  "a tag in a Vuetify combobox": {
-    page: vuetify("tags"),
-    begin: [type("Tags", "urgent"), enter, click("h1")],
     end: [send("Save")],
   },
   "a Shoelace select": {
@@ -428,8 +428,8 @@ const READING = {
     press("History", "tab"),
     press("Details", "tab"),
   ],
-  "Vuetify: a filter": [vuetify("filter"), ...pickBob(".v-field")],
   ...further({
+    "Vuetify: a filter": [vuetify("filter"), ...pickBob(".v-field")],
     "Vuetify: tabs": [vuetify("tabs"), press("History", "tab")],
     "Vuetify: sorting": [vuetify("table"), click("th:has-text('Name')")],
     "Vuetify: a pager": [vuetify("table"), press("Next page")],

@@ -37,7 +37,7 @@ const FRONT_ENDS = [
 ];
 
 /** One of each kind: a framework with loaders, a cache, another origin, and no library at all. */
-const BY_DEFAULT = ["sveltekit", "apollo", "zustand", "components", "no-bundler"];
+const BY_DEFAULT = ["sveltekit", "apollo", "zustand", "no-bundler"];
 const NAMED = process.env.TIDINGS_FRONT_ENDS?.split(",");
 
 /** Nuxt takes longer to install and build than all the others, so it runs only if it is named. */

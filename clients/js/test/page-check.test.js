@@ -21,14 +21,10 @@ const BY_DEFAULT = [
   "a plain form",
   "a list with ticks",
   "Trix",
-  "DataTables",
-  "Chart.js in an inline script",
   "Bootstrap modals",
-  "Alpine with a template",
   "hydrated React",
   "jQuery delegation with Turbo",
   "htmx 2 endless list",
-  "bundled htmx 2 search",
   "bundled htmx 2 buttons",
 ];
 

@@ -16,11 +16,12 @@ import { isMatrix } from "./support/matrix.js";
 /** One front end that morphs, and one that refreshes. */
 const FOR_EVERY_SCENARIO = ["page script", "connectPage"];
 
-/** Unless `--matrix` runs them all, the other front ends take turns, one for each scenario. */
+/** Unless `--matrix` runs them all, the other front ends take turns at every second scenario. */
 function frontEndsOf({ appliesTo = () => true }, index) {
   const names = Object.keys(FRONT_ENDS).filter((name) => appliesTo(FRONT_ENDS[name]));
   const others = names.filter((name) => !FOR_EVERY_SCENARIO.includes(name));
-  const chosen = [...FOR_EVERY_SCENARIO, others[index % others.length]];
+  const turn = index % 2 === 0 ? [others[(index / 2) % others.length]] : [];
+  const chosen = [...FOR_EVERY_SCENARIO, ...turn];
   return names.filter((name) => isMatrix || chosen.includes(name));
 }
 

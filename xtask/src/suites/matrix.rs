@@ -27,7 +27,7 @@ const LIVEWIRE_SUITES: &str = "recorders:test_real_livewire.py";
 const FRAMEWORKS: &str = "frameworks";
 const FRAMEWORK_SUITES: &str = "browser:scenarios.test.js browser:page-check.test.js \
     browser:front-ends.test.js browser:orm.test.js browser:drafts.test.js \
-    browser:inertia.test.js recorders:scenarios.py adapters:test_helpdesk_adapter.py queries";
+    browser:inertia.test.js recorders:scenarios.py adapters queries";
 
 /// The name of the repetition on the oldest supported Django, which comes from pip.
 const OLD_DJANGO: &str = "django-oldest";
