@@ -1,6 +1,7 @@
 /** The queries and mutations of `defineSync` in an offline store, through reloads and deployments. */
 
 import assert from "node:assert/strict";
+import { getEventListeners } from "node:events";
 import { readFileSync } from "node:fs";
 import { after, before, beforeEach, describe, test } from "node:test";
 import { refreshUser } from "@tidings/client/store";
@@ -150,6 +151,8 @@ describe("an offline store", { skip: noBinary }, () => {
     deploy({ id: issues.id, name: issues.title });
     registration.dispatchEvent(new Event("updatefound"));
     await becomes(renamed, 2);
+    store.close();
+    await becomes(() => getEventListeners(registration, "updatefound").length, 0);
   });
 
   test("while Tidings is down, new code gets the backend's rows, and not the stored ones", async (t) => {

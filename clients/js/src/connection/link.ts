@@ -18,6 +18,7 @@ export interface Router {
   requestPosition(scope: string): void;
   /** Returns undefined if the path is the server's own. */
   request(path: string, init: RequestInit): Promise<Response> | undefined;
+  close(): void;
 }
 
 export interface LinkOptions extends BaseOptions {
@@ -44,6 +45,11 @@ export abstract class Link extends BaseLink {
 
   override request(path: string, init: RequestInit): Promise<Response> {
     return this.router?.request(path, init) ?? super.request(path, init);
+  }
+
+  override close(): void {
+    this.router?.close();
+    super.close();
   }
 
   /** Notes whom some rows were read for. Without it, the first token is a change of user. */

@@ -25,6 +25,7 @@ export class BackendRouter implements Backend {
   readonly #client: BackendClient;
   readonly #options: OptionsByName;
   readonly #subscriptions = new Map<Follower, BackendSubscription>();
+  #ignoreCode: (() => void) | undefined;
 
   constructor(link: Link, client: BackendClient, token: TokenSource, options: OptionsByName) {
     this.token = token;
@@ -36,7 +37,7 @@ export class BackendRouter implements Backend {
       if (!("storage" in link)) return;
       const refresh = () => void refreshStoredResults(link as OfflineLink).catch(() => {});
       refresh();
-      onNewCode(refresh);
+      this.#ignoreCode = onNewCode(refresh);
     });
   }
 
@@ -65,6 +66,10 @@ export class BackendRouter implements Backend {
     if (path.startsWith("cursor?scope=query%3Aapi.")) return this.#send("cursor", init);
     // A queue asks this before a write, which must not depend on Tidings.
     return path === "whoami" && this.#client.signsToken ? this.#send(path, init) : undefined;
+  }
+
+  close(): void {
+    this.#ignoreCode?.();
   }
 
   optionsOf(name: string): MutationOptions<unknown> | undefined {
