@@ -5,11 +5,14 @@ import { test } from "node:test";
 import { isDeepStrictEqual } from "node:util";
 
 import "@tidings/client/live";
+import { references } from "@tidings/client/store";
 import { withMapping } from "../dist/backend/adapters/connection.js";
 import { entry, observe, Page } from "./support/store.js";
 
 /** Only the page changes this row, and only by increments that succeed. */
 const COUNTER = 0;
+
+const QUERY_PATH = "/sync/queries/joined";
 
 const QUERIES = {
   all: (rows) => rows.toSorted((a, b) => a.id - b.id),
@@ -42,7 +45,7 @@ const JOIN = {
 };
 
 /** The same join as a backend's live query, whose rows {@link mapJoined} predicts. */
-function liveJoin(rows) {
+function liveJoin(rows, more) {
   const live = {
     ...JOIN,
     handle: "joined",
@@ -51,6 +54,7 @@ function liveJoin(rows) {
     ttl_s: 3_600,
     columns: [{ name: "id" }, { name: "total" }, { name: "near" }],
     rows: QUERIES.joined(rows).map((row) => entry(row)),
+    ...more,
   };
   const task = { object: { id: 0, hearts: 1 } };
   return withMapping({ live }, { object: { task, near: [2, { each: { object: NEAR } }] } });
@@ -104,13 +108,28 @@ class Model {
     return { task: [{ key: [String(params.id)], row: row ?? null }] };
   }
 
-  /** Runs a request once per idempotency key. Returns false if it is rejected. */
-  execute({ url, headers, body }) {
-    if (url.pathname === "/v1/cursor") return {};
+  /** Returns the body of a response, or false if the request is rejected. */
+  execute(request) {
+    const path = request.url.pathname ?? request.url;
+    if (path === QUERY_PATH) {
+      // It expires several times in a run.
+      const handle = { handle: `joined:${this.seq}`, cursor: `h.r:${this.seq}`, ttl_s: 0.5 };
+      request.result ??= liveJoin(this.rows, handle);
+      return request.result;
+    }
+    const records = path.endsWith("/cursor") ? {} : this.#mutate(path.split("/").at(-1), request);
+    if (!path.startsWith("/sync/mutations/"))
+      return records && { cursor: `h:${this.seq}`, records };
+    // The backend knows no records, and no position if its call to Tidings fails.
+    return records && { cursor: this.pick(4) ? `h:${this.seq}` : null, records: {}, result: path };
+  }
+
+  /** Runs once per idempotency key. */
+  #mutate(name, { headers, body }) {
     const [key, params] = [headers.get("Idempotency-Key"), JSON.parse(body)];
     if (!this.#responses.has(key)) {
       const isAccepted = params.id === COUNTER || this.pick(4) > 0;
-      this.#responses.set(key, isAccepted && this.write(url.pathname.split("/").at(-1), params));
+      this.#responses.set(key, isAccepted && this.write(name, params));
     }
     return this.#responses.get(key);
   }
@@ -124,7 +143,7 @@ class Model {
     if (past) return this.#patch(scope);
     if (since) this.frames.push({ t: "gap", scope, reason: "too-old", cursor: "h.r:0" });
     const rows = this.sent.get(scope).map((row) => entry(row));
-    const kind = scope.endsWith("joined") ? JOIN : { type: "task" };
+    const kind = scope.includes("joined") ? JOIN : { type: "task" };
     this.frames.push({ t: "snapshot", scope, cursor, ...kind, plan: "incremental", rows });
   }
 
@@ -157,7 +176,9 @@ async function simulate(seed) {
     state = (Math.imul(state, 1664525) + 1013904223) >>> 0;
     return Math.floor((state / 2 ** 32) * count);
   };
-  const [page, model] = [new Page(), new Model(pick)];
+  const api = references(MUTATIONS);
+  const page = new Page({ api, backend: "/sync", token: () => undefined });
+  const model = new Model(pick);
   page.onFrame = (_, frame) => {
     if (frame.t === "subscribe") model.subscribe(frame);
     if (frame.t === "unsubscribe") model.sent.delete(frame.scope);
@@ -165,11 +186,12 @@ async function simulate(seed) {
   };
   const lists = Object.keys(QUERIES).map((name) => [name, observe(page.store.query(name))]);
   const live = observe(page.store.query(liveJoin(model.rows)));
+  const defined = observe(page.store.query(api.joined));
   const deliver = (count) => model.frames.splice(0, count).map((frame) => page.last.say(frame));
   const respond = () => {
     const request = page.requests.shift();
-    const records = request && model.execute(request);
-    if (records) request.respond({ cursor: `h:${model.seq}`, records });
+    const body = request && model.execute(request);
+    if (body) request.respond(body);
     else request?.respond({ error: { code: "mutation-rejected" } }, 409);
   };
   await page.clock.advance(1);
@@ -179,8 +201,9 @@ async function simulate(seed) {
   const wrong = [];
   const stopChecking = page.store.subscribe(() => {
     const [all, , , joined] = lists.map(([, list]) => list.get().rows[0]);
-    const { task, near } = live.get().rows[0];
-    const shown = [all.likes, joined.total, joined.near[0][1], task.hearts, near[0].likes];
+    const mapped = [live.get().rows[0], ...defined.get().rows.slice(0, 1)];
+    const shown = [all.likes, joined.total, joined.near[0][1]];
+    shown.push(...mapped.flatMap(({ task, near }) => [task.hearts, near[0].likes]));
     if (shown.some((count) => count !== likes)) wrong.push({ shown, likes });
   });
   /** The page's own function. Its application repeats a request whose response was lost. */
@@ -196,9 +219,13 @@ async function simulate(seed) {
       page.requests.push(request);
     });
   const mutate = (name, params) => {
-    const isOwn = pick(2) === 0;
-    page.store.mutate(isOwn ? ownFunction(name) : name, params, MUTATIONS[name]).then(
-      ({ result }) => assert.equal(result, isOwn ? name : undefined),
+    const [target, options, expected] = [
+      [name, MUTATIONS[name], undefined],
+      [ownFunction(name), MUTATIONS[name], name],
+      [api[name], undefined, `/sync/mutations/${name}`],
+    ][pick(3)];
+    page.store.mutate(target, params, options).then(
+      ({ result }) => assert.equal(result, expected),
       ({ code }) => assert.equal(code, "mutation-rejected"),
     );
   };
@@ -222,6 +249,8 @@ async function simulate(seed) {
   ];
   for (let step = 0; step < 150; step++) {
     steps[pick(steps.length)]();
+    // The backend reads at once, so writes and patches can overtake its rows.
+    for (const request of page.requests) if (request.url === QUERY_PATH) model.execute(request);
     await page.clock.advance(pick(60));
   }
   const isBusy = () => page.store.connection().get().pending > 0 || page.requests.length > 0;
@@ -236,10 +265,13 @@ async function simulate(seed) {
   for (const [name, list] of lists) {
     assert.deepEqual([list.get().status, list.get().rows], ["ready", QUERIES[name](model.rows)]);
   }
-  assert.deepEqual(live.get().rows, QUERIES.joined(model.rows).map(mapJoined));
+  for (const list of [live, defined]) {
+    assert.deepEqual(list.get().rows, QUERIES.joined(model.rows).map(mapJoined));
+  }
   for (const row of model.rows) assert.deepEqual(page.store.record("task", row.id).get(), row);
   stopChecking();
   live.stop();
+  defined.stop();
   for (const [, list] of lists) list.stop();
   await page.clock.advance(1);
   assert.equal(page.clock.pending, 0);
