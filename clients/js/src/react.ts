@@ -37,7 +37,7 @@ import {
   type PagesResult,
   queryPages,
 } from "./store/paging/pages.js";
-import type { ChannelRef, MutationRef, QueryRef } from "./store/refs.js";
+import type { ChannelRef, MutationRef, QueryArguments, QueryRef } from "./store/refs.js";
 import type {
   ChannelResult,
   ConnectionState,
@@ -78,8 +78,7 @@ export function useQuery<R = Row>(
 /** The result of a query of the backend, or of a declared one. It is live by default. */
 export function useQuery<R = Row, P = object>(
   query: string | QueryRef<P, R>,
-  params?: NoInfer<P>,
-  options?: QueryOptions,
+  ...rest: QueryArguments<P, NoInfer<P>, QueryOptions>
 ): QueryResult<R>;
 export function useQuery(query: unknown, params?: object, options?: QueryOptions): QueryResult {
   if (isLiveQuery(query) && !liveModule.open) throw liveModule.error ?? loadLiveModule();
@@ -94,8 +93,7 @@ export function useSuspenseQuery<R = Row>(
 /** A query by name is not read on the server, which renders the nearest fallback instead. */
 export function useSuspenseQuery<R = Row, P = object>(
   query: string | QueryRef<P, R>,
-  params?: NoInfer<P>,
-  options?: Pick<QueryOptions, "grouped" | "live">,
+  ...rest: QueryArguments<P, NoInfer<P>, Pick<QueryOptions, "grouped" | "live">>
 ): QueryResult<R>;
 export function useSuspenseQuery(
   query: unknown,

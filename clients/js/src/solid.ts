@@ -35,7 +35,7 @@ import {
   type PagesResult,
   queryPages,
 } from "./store/paging/pages.js";
-import type { ChannelRef, MutationRef, QueryRef } from "./store/refs.js";
+import type { ChannelRef, MutationRef, QueryArguments, QueryRef } from "./store/refs.js";
 import type {
   ChannelResult,
   ConnectionState,
@@ -113,8 +113,7 @@ export function useQuery<R = Row>(
 /** The result of a query of the backend, or of a declared one. It is live by default. */
 export function useQuery<R = Row, P = object>(
   query: string | QueryRef<P, R>,
-  params?: MaybeAccessor<NoInfer<P>>,
-  options?: MaybeAccessor<QueryOptions>,
+  ...rest: QueryArguments<P, MaybeAccessor<NoInfer<P>>, MaybeAccessor<QueryOptions>>
 ): Accessor<QueryResult<R>>;
 export function useQuery(
   query: unknown,

@@ -12,7 +12,7 @@ import type { MutationQueue } from "./persist.js";
 import { type MutationState, queueOf, switchTo, track } from "./store/bindings/binding.js";
 import { withChannels } from "./store/bindings/with-channels.js";
 import { queryPages } from "./store/paging/pages.js";
-import type { ChannelRef, MutationRef, QueryRef } from "./store/refs.js";
+import type { ChannelRef, MutationRef, QueryArguments, QueryRef } from "./store/refs.js";
 import type {
   ChannelResult,
   ConnectionState,
@@ -69,8 +69,7 @@ export function useQuery<R = Row>(
 /** The result of a query of the backend, or of a declared one. It is live by default. */
 export function useQuery<R = Row, P = object>(
   query: string | QueryRef<P, R>,
-  params?: MaybeGetter<NoInfer<P>>,
-  options?: MaybeGetter<QueryOptions>,
+  ...rest: QueryArguments<P, MaybeGetter<NoInfer<P>>, MaybeGetter<QueryOptions>>
 ): Readable<QueryResult<R>>;
 export function useQuery(
   query: unknown,

@@ -23,6 +23,12 @@ export interface QueryRef<P = object, R = Row> {
   readonly types?: { query: P; row: R };
 }
 
+/** The last arguments of a query. `Params` can be omitted only if `P` requires no member. */
+export type QueryArguments<P, Params, Options> =
+  Record<never, never> extends P
+    ? [params?: Params, options?: Options]
+    : [params: Params | undefined, options?: Options];
+
 /** A mutation with parameters `P`. One of the backend returns a `T`. */
 export interface MutationRef<P = object, T = unknown> {
   readonly name: string;

@@ -33,6 +33,7 @@ import {
   isBackend,
   type MutationRef,
   nameOf,
+  type QueryArguments,
   type QueryRef,
   scopeOf,
 } from "./refs.js";
@@ -162,8 +163,7 @@ export class Store {
   /** The result of a query of the backend, or of a declared one. */
   query<R = Row, P = object>(
     query: string | QueryRef<P, R>,
-    params?: NoInfer<P>,
-    options?: QueryOptions,
+    ...rest: QueryArguments<P, NoInfer<P>, QueryOptions>
   ): Observable<QueryResult<R>>;
   query(
     query: string | QueryRef | LiveQuery<unknown> | PreloadedQuery<unknown>,

@@ -1,12 +1,14 @@
 /** A page has the types of the backend's definitions, with each ORM and binding. */
 
 import type { Decimal, PrismaPromise } from "@prisma/client/runtime/client";
+import type { QueryRef } from "@tidings/client";
 import * as drizzle from "@tidings/client/drizzle";
 import * as kysely from "@tidings/client/kysely";
 import * as prisma from "@tidings/client/prisma";
 import * as react from "@tidings/client/react";
 import * as solid from "@tidings/client/solid";
 import { createStore, references } from "@tidings/client/store";
+import * as svelte from "@tidings/client/svelte";
 import * as vue from "@tidings/client/vue";
 import type { NodePgDatabase } from "drizzle-orm/node-postgres";
 import { integer, pgTable, timestamp } from "drizzle-orm/pg-core";
@@ -14,6 +16,7 @@ import { defineRelations } from "drizzle-orm-1";
 import type { LibSQLDatabase } from "drizzle-orm-1/libsql";
 import * as sqlite1 from "drizzle-orm-1/sqlite-core";
 import type { Generated, Kysely } from "kysely";
+import { get } from "svelte/store";
 import { z } from "zod";
 
 type Job = { id: number; due: Date | null };
@@ -63,6 +66,10 @@ isJobs(store.query(await sync.preload(backend.all, {}, await user())).get().rows
 isJobs((await store.mutate(api.move, move)).result);
 // @ts-expect-error: a wrong argument
 store.query(api.page, { team: 1, limit: 1 });
+// @ts-expect-error: the arguments are missing
+store.query(api.page);
+store.query(api.page, undefined, { enabled: false });
+export const wrap = <P, R>(query: QueryRef<P, R>, params: P) => store.query(query, params);
 // @ts-expect-error: a wrong argument
 store.mutate(api.move, { id: 1, due: "today" });
 
@@ -70,9 +77,11 @@ export async function useJobs(): Promise<void> {
   isJobs(react.useQuery(api.all).rows);
   isJobs(react.usePages(api.page, { team: "a" }, { by: ["id"] }).rows);
   isJobs(solid.useQuery(api.page, () => ({ team: "a", limit: 1 }))().rows);
+  isJobs(get(svelte.useQuery(api.all)).rows);
   isJobs(vue.useQuery(api.all).rows.value);
   isJobs((await react.useMutation(api.move).mutate(move)).result);
   isJobs((await solid.useMutation(api.move).mutate(move)).result);
+  isJobs((await get(svelte.useMutation(api.move)).mutate(move)).result);
   isJobs((await vue.useMutation(api.move).mutate(move)).result);
 }
 
