@@ -12,7 +12,7 @@ const members = pgTable("members", { teamId: integer(), userId: integer() });
 const projects = pgTable("projects", { id: id(), teamId: integer(), name: text() });
 const labels = pgTable("labels", { id: id(), name: text() });
 const issueLabels = pgTable("issue_labels", { issueId: integer(), labelId: integer() });
-const issues = pgTable("issues", {
+export const issues = pgTable("issues", {
   id: id(),
   projectId: integer(),
   assigneeId: integer(),
@@ -31,7 +31,7 @@ const comments = pgTable("comments", {
 const connection = { connectionString: process.env.DATABASE_URL, max: 1, idleTimeoutMillis: 0 };
 export const db = drizzle({ connection, casing: "snake_case" });
 
-export function board({ user, project }) {
+export function board({ user, project }, limit = 25) {
   const membership = db
     .select()
     .from(members)
@@ -55,7 +55,7 @@ export function board({ user, project }) {
     .leftJoin(users, eq(users.id, issues.assigneeId))
     .where(and(eq(issues.projectId, project), exists(membership)))
     .orderBy(desc(issues.updatedAt), issues.id)
-    .limit(25);
+    .limit(limit);
 }
 
 function thread({ issue }) {

@@ -1,6 +1,7 @@
 //! Compares the tracker written in Drizzle with the declared one.
 
 use anyhow::Context;
+use serde::de::DeserializeOwned;
 use testkit::process::ServerProcess;
 use tokio::process::Command;
 
@@ -34,6 +35,7 @@ impl Joins<'_> {
             figure.aim = matches!(&*figure.name, P99 | TOTAL_CPU).then_some(1.3 * floor.value);
         }
         figures.extend(self.post_times(&node, &trial, &server, 300).await?);
+        figures.extend(self.sync_times(&node, &trial, &server).await?);
         Ok(Section {
             title: "Tracker in Drizzle, with declared queries or Drizzle alone as the floor",
             file: "tracker-drizzle",
@@ -62,14 +64,9 @@ impl Joins<'_> {
         server: &ServerProcess,
         count: u32,
     ) -> anyhow::Result<[Figure; 5]> {
-        let mut command = Command::from(node.command("tracker-post.mjs"));
-        command.env("DATABASE_URL", trial.cluster.url());
-        let count = if self.is_quick { 10 } else { count };
-        command.args([server.http_url(), count.to_string()]);
-        let output = command.kill_on_drop(true).output().await?;
+        let script = node.command("tracker-post.mjs");
         let [query, new, open, adapter, again, prepared]: [f64; 6] =
-            serde_json::from_slice(&output.stdout)
-                .with_context(|| String::from_utf8_lossy(&output.stderr).into_owned())?;
+            self.run_script(script, trial, server, count).await?;
         let figure = |name, millis| {
             let mut figure = Figure::new(name, "ms", millis);
             figure.floor = Some(query);
@@ -82,5 +79,40 @@ impl Joins<'_> {
             figure("live(), open result, p50", again),
             figure("live(), least possible", again + prepared),
         ])
+    }
+
+    /// The median times of requests to `defineSync`, with a plain route as the floor.
+    async fn sync_times(
+        &self,
+        node: &Node,
+        trial: &Trial,
+        server: &ServerProcess,
+    ) -> anyhow::Result<Vec<Figure>> {
+        let script = node.command("tracker-sync.mjs");
+        let times: Vec<(String, f64, f64)> = self.run_script(script, trial, server, 300).await?;
+        let figure = |(name, millis, plain): (String, f64, f64)| {
+            let ratio = if name == "a mutation" { 1.5 } else { 2.0 };
+            let mut figure = Figure::new(format!("defineSync, {name}, p50"), "ms", millis);
+            figure.floor = Some(plain);
+            figure.aim(ratio * plain)
+        };
+        Ok(times.into_iter().map(figure).collect())
+    }
+
+    /// Returns the JSON that `script` prints after `count` turns.
+    async fn run_script<T: DeserializeOwned>(
+        &self,
+        script: std::process::Command,
+        trial: &Trial,
+        server: &ServerProcess,
+        count: u32,
+    ) -> anyhow::Result<T> {
+        let mut command = Command::from(script);
+        command.env("DATABASE_URL", trial.cluster.url());
+        let count = if self.is_quick { 10 } else { count };
+        command.args([server.http_url(), count.to_string()]);
+        let output = command.kill_on_drop(true).output().await?;
+        serde_json::from_slice(&output.stdout)
+            .with_context(|| String::from_utf8_lossy(&output.stderr).into_owned())
     }
 }
