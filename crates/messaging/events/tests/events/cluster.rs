@@ -262,7 +262,15 @@ fn concurrent_appends_share_messages_and_a_restart_resumes_at_its_checkpoint() {
     // Each is larger than a NATS message, and one of the nodes forwards it.
     let large = format!("\"{}\"", "x".repeat(9 << 20));
     for (log, name) in nodes.iter().zip(["a/large/1", "a/large/2"]) {
-        append(log, name, &large).unwrap();
+        // On a busy machine, it can outlast the timeout of a write.
+        wait_for("the large append", || {
+            let mut command = Command::append(name.parse().unwrap(), None, batch(&large));
+            command.idempotency = Some(IdempotencyKey::new("", name));
+            match log.execute_blocking(command) {
+                Err(fault) if fault.code == Code::BusUnavailable => false,
+                result => result.map(|_| true).unwrap(),
+            }
+        });
     }
     let last = append(&nodes[1], "a/b/c", "1").unwrap();
     drop(nodes);
