@@ -39,17 +39,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use std::{env, fs, thread};
 
-use mimalloc::MiMalloc;
 use mutex::lock;
 
 use self::database::Sqlite;
 use self::recordings::Outcome;
 use self::run::Run;
 use self::schedule::Schedule;
-
-/// The system's allocator takes a sixth of the simulator's time.
-#[global_allocator]
-static ALLOCATOR: MiMalloc = MiMalloc;
 
 /// The seeds that CI runs.
 const FIXED_SEEDS: u64 = 10_000;
