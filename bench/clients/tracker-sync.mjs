@@ -69,8 +69,8 @@ async function send(path, token, input) {
 const { token } = await send("/sync/token", "none", {});
 const median = (times) => times.sort((left, right) => left - right)[times.length >> 1];
 
-/** `requestOf` returns the path and the body of a turn's request. */
-async function compare(name, requestOf) {
+/** `requestOf` returns the path and the body of a turn's request. `ratioMax` is the aim. */
+async function compare(name, ratioMax, requestOf) {
   const times = { plain: [], sync: [] };
   for (let turn = -count; turn < count; turn++) {
     // The first of two finds fewer rows in the caches.
@@ -81,17 +81,17 @@ async function compare(name, requestOf) {
       if (turn >= 0) times[route].push(performance.now() - start);
     }
   }
-  return [name, median(times.sync), median(times.plain)];
+  return [name, median(times.sync), median(times.plain), ratioMax];
 }
 
 const projectOf = (turn) => 200 * (1 + (turn % 10));
 const figures = [
-  await compare("a new board", (turn) => [
+  await compare("a new board", 2, (turn) => [
     `queries/board?project=${projectOf(turn)}&limit=${25 + Math.floor(turn / 10)}`,
   ]),
-  await compare("an open board", () => ["queries/board?project=200&limit=25"]),
-  await compare("1,000 new rows", (turn) => [`queries/list?after=${turn}`]),
-  await compare("a mutation", (turn, route) => [
+  await compare("an open board", 2, () => ["queries/board?project=200&limit=25"]),
+  await compare("1,000 new rows", 2, (turn) => [`queries/list?after=${turn}`]),
+  await compare("a mutation", 1.5, (turn, route) => [
     "mutations/rename",
     { id: 90_001 + turn, title: route },
   ]),

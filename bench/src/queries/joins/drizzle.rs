@@ -89,12 +89,12 @@ impl Joins<'_> {
         server: &ServerProcess,
     ) -> anyhow::Result<Vec<Figure>> {
         let script = node.command("tracker-sync.mjs");
-        let times: Vec<(String, f64, f64)> = self.run_script(script, trial, server, 300).await?;
-        let figure = |(name, millis, plain): (String, f64, f64)| {
-            let ratio = if name == "a mutation" { 1.5 } else { 2.0 };
+        let times: Vec<(String, f64, f64, f64)> =
+            self.run_script(script, trial, server, 300).await?;
+        let figure = |(name, millis, plain, ratio_max): (String, f64, f64, f64)| {
             let mut figure = Figure::new(format!("defineSync, {name}, p50"), "ms", millis);
             figure.floor = Some(plain);
-            figure.aim(ratio * plain)
+            figure.aim(ratio_max * plain)
         };
         Ok(times.into_iter().map(figure).collect())
     }
